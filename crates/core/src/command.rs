@@ -76,12 +76,14 @@ impl FeatureLevel {
     pub const SPILLOVER: Self = Self(10);
     /// Tenants have secrets of their own, encrypted for the agent of their cluster.
     pub const TENANT_SECRETS: Self = Self(10);
+    /// After a restore, the service also waits for rented and newly declared clusters, and compares all reports before it binds a tenant.
+    pub const COMPARED_REPORTS: Self = Self(11);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(10);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(11);
 
 /// The content of one Raft entry: commands that were decided together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
