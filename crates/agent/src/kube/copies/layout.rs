@@ -2,13 +2,17 @@
 //!
 //! The volumes of one pod of the tenant form a group, and one holder mounts the group. In the target, the holder is the first user of the
 //! claims, so the holder's node determines the zone of the volumes. In the source, the holder follows the tenant's pod from node to node.
+//!
+//! No holder mounts a disk that is reattached. But the tenant's pod needs that disk together with its copied volumes, so the disk limits the
+//! nodes of the pod's holder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use roadstead_class::{AccessMode, MAX_REPLICA_VOLUMES, Manifest, ObjectId, replica_volume};
 use serde_json::Value;
 
 use super::volumes::MovingVolume;
+use crate::kube::disks::Disk;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -20,6 +24,8 @@ pub(super) struct Group {
     pub(super) template: Value,
     /// The workload that always has a pod with these volumes while the tenant runs.
     pub(super) workload: Option<ObjectId>,
+    /// The node selector terms of the reattached disks that the group's pods use.
+    pub(super) disk_terms: HashSet<Vec<Value>>,
 }
 
 impl Group {
@@ -32,11 +38,20 @@ impl Group {
     fn needs_same_node(&self, claim: &str) -> bool {
         self.volumes.iter().any(|volume| volume.name == claim && !volume.has_mode(AccessMode::ReadWriteMany))
     }
+
+    /// Adds the group of another pod that needs the same node. The first pod with a copied volume determines the template and the workload.
+    fn merge(&mut self, pod: Self) {
+        if self.volumes.iter().all(|volume| volume.disk.is_some()) {
+            (self.template, self.workload) = (pod.template, pod.workload);
+        }
+        self.volumes.extend(pod.volumes);
+        self.disk_terms.extend(pod.disk_terms);
+    }
 }
 
-/// Divides the volumes into groups. Each volume is in exactly one group.
-pub(super) fn groups(workloads: &[Manifest], volumes: &[MovingVolume]) -> Vec<Group> {
-    let (mut groups, mut left): (Vec<Group>, _) = (Vec::new(), volumes.to_vec());
+/// Divides the volumes into groups. Each volume that is copied is in exactly one group.
+pub(super) fn groups(workloads: &[Manifest], all: &[MovingVolume]) -> Vec<Group> {
+    let (mut groups, mut left): (Vec<Group>, _) = (Vec::new(), all.to_vec());
     for workload in workloads {
         let spec = &workload.body["spec"];
         let template = spec.pointer("/jobTemplate/spec/template").unwrap_or(&spec["template"]);
@@ -46,16 +61,26 @@ pub(super) fn groups(workloads: &[Manifest], volumes: &[MovingVolume]) -> Vec<Gr
             let common = texts(&template["spec"]["volumes"], "/persistentVolumeClaim/claimName").map(str::to_owned);
             let claims: Vec<String> = own.chain(common).collect();
             let volumes: Vec<MovingVolume> = left.extract_if(.., |volume| claims.contains(&volume.name)).collect();
-            if let Some(group) = groups.iter_mut().find(|group| claims.iter().any(|claim| group.needs_same_node(claim))) {
-                group.volumes.extend(volumes);
-            } else if !volumes.is_empty() {
-                let runs = has_replicas && u64::from(replica) < spec["replicas"].as_u64().unwrap_or(1);
-                groups.push(Group { volumes, template: template.clone(), workload: runs.then(|| workload.id.clone()) });
+            let disks = all.iter().filter(|volume| claims.contains(&volume.name)).filter_map(|volume| volume.disk.as_ref());
+            let runs = has_replicas && u64::from(replica) < spec["replicas"].as_u64().unwrap_or(1);
+            let pod = Group {
+                volumes,
+                template: template.clone(),
+                workload: runs.then(|| workload.id.clone()),
+                disk_terms: disks.map(Disk::node_terms).filter(|terms| !terms.is_empty()).map(<[Value]>::to_vec).collect(),
+            };
+            match groups.iter_mut().find(|group| claims.iter().any(|claim| group.needs_same_node(claim))) {
+                Some(group) => group.merge(pod),
+                None if !pod.volumes.is_empty() => groups.push(pod),
+                None => {}
             }
         }
     }
     // The other volumes may be in different zones, so each gets its own holder.
     groups.extend(left.into_iter().map(|volume| Group { volumes: vec![volume], ..Group::default() }));
+    // Reattached disks are removed last, because two pods that share such a disk need the same node too.
+    groups.iter_mut().for_each(|group| group.volumes.retain(|volume| volume.disk.is_none()));
+    groups.retain(|group| !group.volumes.is_empty());
     groups
 }
 
@@ -67,9 +92,9 @@ fn texts<'a>(list: &'a Value, pointer: &'a str) -> impl Iterator<Item = &'a str>
 /// Gives each `ReadWriteOncePod` volume its own group, so that the source can hold the pod's other volumes while the tenant runs.
 pub(super) fn split_exclusive(mut groups: Vec<Group>) -> Vec<Group> {
     let mut single = Vec::new();
-    for Group { volumes, template, workload } in &mut groups {
-        let exclusive = volumes.extract_if(.., |volume| volume.has_mode(AccessMode::ReadWriteOncePod));
-        single.extend(exclusive.map(|volume| Group { volumes: vec![volume], template: template.clone(), workload: workload.clone() }));
+    for group in &mut groups {
+        let exclusive: Vec<_> = group.volumes.extract_if(.., |volume| volume.has_mode(AccessMode::ReadWriteOncePod)).collect();
+        single.extend(exclusive.into_iter().map(|volume| Group { volumes: vec![volume], ..group.clone() }));
     }
     groups.into_iter().filter(|group| !group.volumes.is_empty()).chain(single).collect()
 }

@@ -119,6 +119,7 @@ pub(super) fn holder(
         None => scheduling::copy_node_rules(&group.template, &mut pod),
     }
     if !is_source {
+        group.disk_terms.iter().for_each(|terms| scheduling::require_nodes(terms, &mut pod));
         scheduling::copy_pod_rules(&group.template, &all.iter().map(|group| &group.template).collect::<Vec<_>>(), &mut pod);
     }
     pod

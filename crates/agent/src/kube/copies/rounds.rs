@@ -213,8 +213,9 @@ impl PodCopier {
         let Shared { pods, settings, start: Start { is_source, .. }, .. } = &*self.shared;
         let rendered = desired.rendered.as_ref().map_err(|why| Failed::Refused(why.clone()))?;
         let copied = volumes::copied(&volumes);
-        let groups = layout::groups(rendered.parts.get(&Part::Workloads).map_or(&[], Vec::as_slice), &copied);
-        let groups = if *is_source { layout::split_exclusive(groups) } else { groups };
+        let workloads = rendered.parts.get(&Part::Workloads).map_or(&[][..], Vec::as_slice);
+        let groups =
+            if *is_source { layout::split_exclusive(layout::groups(workloads, &copied)) } else { layout::groups(workloads, &volumes) };
 
         let (work, put_quota) = (TenantWork::new(&pods.writer, desired), Action::Put(Part::Bounds));
         self.interpreter.shared.fence.allows(&put_quota).await?;

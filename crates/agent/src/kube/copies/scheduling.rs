@@ -18,6 +18,20 @@ pub(super) fn copy_node_rules(template: &Value, holder: &mut Value) {
     holder["spec"]["affinity"]["nodeAffinity"] = template["spec"]["affinity"]["nodeAffinity"].clone();
 }
 
+/// Limits a holder to the nodes that also match one of these node selector terms. `terms` must not be empty.
+pub(super) fn require_nodes(terms: &[Value], holder: &mut Value) {
+    let required = &mut holder["spec"]["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
+    // A node must match all rules of any one term, so each existing term is combined with each new term.
+    let combined: Vec<Value> = entries(required).flat_map(|own| terms.iter().map(move |term| both_terms(own, term))).collect();
+    *required = if combined.is_empty() { terms.into() } else { combined.into() };
+}
+
+/// The node selector term with the rules of two terms.
+fn both_terms(first: &Value, second: &Value) -> Value {
+    let rules = |field: &str| (field.to_owned(), entries(&first[field]).chain(entries(&second[field])).cloned().collect::<Value>());
+    Map::from_iter(["matchExpressions", "matchFields"].map(rules)).into()
+}
+
 /// Copies the rules about other pods from a pod template to a holder. `held` contains the templates of all pods that have a holder.
 pub(super) fn copy_pod_rules(template: &Value, held: &[&Value], holder: &mut Value) {
     for (key, value) in renamed(&template["metadata"]["labels"]) {

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use roadstead_class::{Manifest, ObjectId};
 use roadstead_core::id::Name;
 use roadstead_core::intent::VolumeIntent;
+use roadstead_core::reconcile::Sharers;
 use roadstead_core::resources::Bytes;
 use roadstead_mover::{Root, RoundReport};
 use serde_json::{Value, from_value, json};
@@ -17,6 +18,7 @@ use super::totals::{Meter, combine};
 use super::volumes::MovingVolume;
 use super::*;
 use crate::kube::Kind;
+use crate::kube::disks::Disk;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::record::{Record, RecordedVolume};
 use crate::kube::store::Store;
@@ -99,7 +101,7 @@ fn a_targets_holder_has_the_rules_of_the_tenants_pod_but_not_its_labels() {
         "securityContext": {"fsGroup": 7, "seLinuxOptions": {"level": "s0:c1"}},
         "containers": [{"resources": {"requests": {"cpu": "2", "memory": "1Gi"}}}],
     }});
-    let all = [Group { volumes: vec![volume("data", "Once")], template, workload: None }];
+    let all = [Group { volumes: vec![volume("data", "Once")], template, ..Group::default() }];
     let holder = manifests::holder(&MoveSettings::default(), TenantId(7), &all[0], &all, false, None);
     let (labels, spec) = (&holder["metadata"]["labels"], &holder["spec"]);
     let selector = spec["affinity"]["podAntiAffinity"][required][0]["labelSelector"]["matchLabels"].as_object().unwrap();
@@ -109,6 +111,45 @@ fn a_targets_holder_has_the_rules_of_the_tenants_pod_but_not_its_labels() {
     assert_eq!(spec["containers"][0]["resources"]["requests"], json!({"cpu": "2000m", "memory": "1073741824"}));
     assert_eq!(spec["securityContext"]["seLinuxOptions"]["level"], "s0:c1");
     assert!(spec["securityContext"]["fsGroup"].is_null());
+}
+
+fn node_rule(key: &str, value: &str) -> Value {
+    json!({"key": key, "operator": "In", "values": [value]})
+}
+
+/// A volume that is reattached, and whose disk is in a zone.
+fn reattached(name: &str, zone: &str) -> MovingVolume {
+    let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [node_rule("zone", zone)]}]}});
+    let described = json!({"spec": {"csi": {"driver": "disks", "volumeHandle": name}, "nodeAffinity": affinity}});
+    MovingVolume { disk: Disk::of(&from_value(described).unwrap(), Sharers::new()), ..volume(name, "Once") }
+}
+
+#[test]
+fn a_copy_is_created_in_the_zone_of_the_disks_that_its_pod_takes_along() {
+    let required = "requiredDuringSchedulingIgnoredDuringExecution";
+    let mut db = workload("Deployment", "db", &["data", "index", "logs"]);
+    let pools = ["large", "fast"].map(|pool| json!({"matchExpressions": [node_rule("pool", pool)]}));
+    db.body["spec"]["template"]["spec"]["affinity"]["nodeAffinity"][required]["nodeSelectorTerms"] = json!(pools);
+    let workloads = [
+        db,
+        workload("Deployment", "web", &["files"]),
+        workload("Job", "thumbnails", &["files", "cache"]),
+        workload("Deployment", "queue", &["jobs"]),
+        workload("Deployment", "mail", &["spool"]),
+    ];
+    let disks = [reattached("data", "a"), reattached("index", "a"), reattached("files", "b"), reattached("jobs", "c")];
+    let all = groups(&workloads, &[&disks[..], &["logs", "cache", "spool"].map(|name| volume(name, "Once"))].concat());
+    assert_eq!(names(&all), ["logs", "cache", "spool"]);
+    assert_eq!(all[1].template, workloads[2].body["spec"]["template"], "a holder stands for a pod that uses its volumes");
+
+    let rules = |group: &Group| -> Vec<Value> {
+        let holder = manifests::holder(&MoveSettings::default(), TenantId(7), group, &all, false, None);
+        let terms = holder["spec"]["affinity"]["nodeAffinity"][required]["nodeSelectorTerms"].as_array();
+        terms.into_iter().flatten().map(|term| term["matchExpressions"].clone()).collect()
+    };
+    assert_eq!(rules(&all[0]), ["large", "fast"].map(|pool| json!([node_rule("pool", pool), node_rule("zone", "a")])));
+    assert_eq!(rules(&all[1]), [json!([node_rule("zone", "b")])]);
+    assert!(rules(&all[2]).is_empty(), "the disks of other pods do not limit a holder");
 }
 
 /// Lists the volumes of a tenant. The class has the volume `data`, and the tenant has kept the volumes `old` and `deleted`.

@@ -86,13 +86,18 @@ impl Disk {
         references.filter_map(|secret| secret["namespace"].as_str().zip(secret["name"].as_str())).collect()
     }
 
+    /// The node selector terms, of which a node must match one to attach the disk. Empty if every node can attach the disk.
+    pub(crate) fn node_terms(&self) -> &[Value] {
+        terms(self.field("nodeAffinity"))
+    }
+
     /// Whether a node with these labels can attach the disk.
     pub(crate) fn fits_node(&self, labels: &BTreeMap<String, String>) -> bool {
         let holds = |rule: &Value| {
             let value = rule["key"].as_str().and_then(|key| labels.get(key));
             rule["operator"] == "In" && value.is_some_and(|value| items(&rule["values"]).iter().any(|allowed| allowed == value))
         };
-        let terms = terms(self.field("nodeAffinity"));
+        let terms = self.node_terms();
         terms.is_empty() || terms.iter().any(|term| items(&term["matchExpressions"]).iter().all(holds))
     }
 
