@@ -155,6 +155,12 @@ fn settled(id: u64, role: Role, vacated: Option<(&str, u64)>) -> Result<DesiredT
     Ok(tenant)
 }
 
+/// The same intent for a migration that copies all volumes.
+fn copying(mut tenant: DesiredTenant) -> DesiredTenant {
+    tenant.intent.copy.iter_mut().for_each(|copy| copy.reattach = None);
+    tenant
+}
+
 /// Runs a tenant in `old`, and takes its migration to the end of `stage`.
 async fn move_until(old: &Site, new: &Site, id: u64, stage: Stage) -> Result<()> {
     old.run_with_disk(id, "a").await?;
@@ -183,6 +189,7 @@ async fn a_disk_changes_clusters_and_is_never_deleted_while_another_cluster_name
         Box::pin(a_purge_deletes_the_disk_only_with_proof(old, new, 7, END, "Delete")),
         Box::pin(a_purge_deletes_the_disk_only_with_proof(old, new, 8, MIGRATION - 1, "Retain")),
         Box::pin(a_disk_that_no_node_can_attach_is_refused(old, new, 9)),
+        Box::pin(a_copy_of_a_shared_disk_may_return_to_that_disk(old, new, 10)),
     )?;
     Ok(())
 }
@@ -248,8 +255,7 @@ async fn a_tenant_returns_to_its_old_persistent_volume(old: &Site, new: &Site, i
     old.world.until_condition(&target, &Condition::Stopped).await?;
 
     // After a restore, the service may have forgotten that the clusters share the disk. It must not be copied onto itself.
-    let mut copy = target.clone();
-    copy.intent.copy.iter_mut().for_each(|copy| copy.reattach = None);
+    let copy = copying(target.clone());
     let copied = new.world.kube.offer_volumes(&settled(id, Role::Run, None)?, false).await?;
     until("the copy is refused", || async {
         let refused = old.world.kube.receive_volumes(&copy, &copied).await;
@@ -264,6 +270,35 @@ async fn a_tenant_returns_to_its_old_persistent_volume(old: &Site, new: &Site, i
         "the old cluster has another volume"
     );
     new.leave(id, Side::Source, Stage::Cleanup).await
+}
+
+/// The disk in `old` has kept its protection after an earlier move, because a restore has lost the proof.
+async fn a_copy_of_a_shared_disk_may_return_to_that_disk(old: &Site, new: &Site, id: u64) -> Result<()> {
+    old.run_with_disk(id, "a").await?;
+    old.offer(id, Stage::PreCopy).await?;
+    let running = settled(id, Role::Run, None)?;
+    let volumes = until("the source has observed the protection", || async {
+        let volumes = old.world.kube.offer_volumes(&running, false).await?;
+        ensure!(json!(volumes)[0]["sharedClaim"].is_string(), "{volumes:?}");
+        Ok(volumes)
+    })
+    .await?;
+    let target = copying(new.reserve(id).await?);
+    new.receive(&target, &volumes, true).await?;
+    new.world.until_condition(&copying(new.moving(id, Side::Target, Stage::Activate, Role::Run)?), &Condition::Running).await?;
+
+    let mut back = copying(old.moving(id, Side::Target, Stage::PreCopy, Role::Receive)?);
+    back.intent.epoch = revision(20);
+    old.world.until_condition(&back, &Condition::Stopped).await?;
+    let copied = new.world.kube.offer_volumes(&running, false).await?;
+    old.receive(&back, &copied, true).await?;
+
+    let mut of_another_disk = json!(copied);
+    of_another_disk[0]["copyOf"] = "another-claim".into();
+    let refused = old.world.kube.receive_volumes(&back, &serde_json::from_value::<Vec<_>>(of_another_disk)?).await;
+    ensure!(refused.as_ref().is_err_and(|why| why.to_string().contains("nothing is copied into it")), "{refused:?}");
+    ensure!(old.policy(id).await? == "Retain", "the disk has lost its protection");
+    Ok(())
 }
 
 async fn a_switch_without_a_final_round_gives_the_tenant_its_disk(old: &Site, new: &Site, id: u64) -> Result<()> {

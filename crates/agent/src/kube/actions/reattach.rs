@@ -14,9 +14,9 @@ use tracing::info;
 use super::shared_disks::what;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::copies::MOVE_MANAGER;
+use crate::kube::copies::{MOVE_MANAGER, MovingVolume};
 use crate::kube::disks::marks::MarkedDisk;
-use crate::kube::disks::{self, DISK_ANNOTATION, Disk};
+use crate::kube::disks::{self, COPY_OF_ANNOTATION, DISK_ANNOTATION, Disk};
 use crate::kube::errors;
 use crate::kube::object::Extra;
 use crate::kube::record::core_object;
@@ -92,7 +92,7 @@ impl TenantWork<'_> {
     pub(super) async fn confirm_disk(&self, name: &str, disk: &Disk) -> Result<(), Failed> {
         let claim = self.read_claim(name).await?.ok_or_else(|| errors::retry(format!("volume {name} does not exist")))?;
         match self.volume_of_claim(&claim).await? {
-            None if self.waits_for(&claim, disk) => self.annotate_claim(name, Some(json!(disk).to_string())).await,
+            None if self.waits_for(&claim, disk) => self.annotate_claim(name, DISK_ANNOTATION, Some(&json!(disk).to_string())).await,
             Some(volume) if disk.is_named_by(&volume) => {
                 check_not_left_over(&volume, &claim)?;
                 let mut sharers = MarkedDisk::of(&volume).seen.sharers;
@@ -106,16 +106,30 @@ impl TenantWork<'_> {
         }
     }
 
-    /// In the target: refuses to copy into a volume that may be the source's own disk. A restore can make the service forget that the two
-    /// clusters share a disk.
-    pub(super) fn check_not_shared(&self, name: &str) -> Result<(), Failed> {
-        let is_marked = |volume: &str| self.read(|cluster| cluster.disks.values().any(|disks| disks.contains_key(volume)));
-        match self.live(&core_object("PersistentVolumeClaim", name)).map(|claim| claim.extra) {
-            Some(Extra::Claim { awaits_disk, volume, .. }) if awaits_disk || is_marked(&volume) => Err(Failed::Refused(format!(
+    /// Whether other clusters may name the disk of a claim.
+    pub(crate) fn has_shared_disk(&self, claim: &PersistentVolumeClaim) -> bool {
+        let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+        volume.is_some_and(|volume| self.read(|cluster| disks::is_shared(cluster, volume)))
+    }
+
+    /// In the target: refuses to copy into a shared disk, unless the source's volume is a copy of that disk. Any other volume may have the
+    /// same disk, because a restore can make the service forget that two clusters share a disk.
+    pub(super) fn check_may_overwrite(&self, MovingVolume { name, copy_of, .. }: &MovingVolume) -> Result<(), Failed> {
+        let Some(claim) = self.live(&core_object("PersistentVolumeClaim", name)) else { return Ok(()) };
+        let Extra::Claim { awaits_disk, volume, .. } = &claim.extra else { return Ok(()) };
+        let is_original = copy_of.as_deref() == Some(&*claim.uid);
+        if *awaits_disk || (!is_original && self.read(|cluster| disks::is_shared(cluster, volume))) {
+            return Err(Failed::Refused(format!(
                 "volume {name} has a disk that another cluster may use, so nothing is copied into it: abort the migration, and move again"
-            ))),
-            Some(Extra::Claim { .. } | Extra::Nothing | Extra::Secret(_)) | None => Ok(()),
+            )));
         }
+        Ok(())
+    }
+
+    /// In the target: records that a volume is a copy of a shared disk, so that the tenant can return to that disk.
+    pub(super) async fn record_origin(&self, volume: &MovingVolume) -> Result<(), Failed> {
+        let Some(uid) = &volume.shared_claim else { return Ok(()) };
+        self.annotate_claim(&volume.name, COPY_OF_ANNOTATION, Some(uid)).await
     }
 
     /// Gives each claim that waits for a disk its PersistentVolume. The tenant must be stopped in the cluster that the disks come from.
@@ -136,7 +150,7 @@ impl TenantWork<'_> {
             let is_bound = |volume: PersistentVolume| volume.status.is_some_and(|status| status.phase.as_deref() == Some(BOUND));
             until_bound(name, || async { Ok(self.volume_of_claim(&claim).await?.is_some_and(is_bound)) }).await?;
             // This change also makes Kubernetes examine the claim at once, instead of within 15 s.
-            self.annotate_claim(name, None).await?;
+            self.annotate_claim(name, DISK_ANNOTATION, None).await?;
         }
         let is_bound = |claim: PersistentVolumeClaim| claim.status.is_some_and(|status| status.phase.as_deref() == Some(BOUND));
         until_bound(name, || async { Ok(self.read_claim(name).await?.is_some_and(is_bound)) }).await
@@ -159,10 +173,10 @@ impl TenantWork<'_> {
         claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()) == Some(&disk.volume_name(self.desired.intent.id))
     }
 
-    /// Sets or removes the description of the disk that a claim waits for.
-    async fn annotate_claim(&self, name: &str, disk: Option<String>) -> Result<(), Failed> {
+    /// Sets or removes an annotation of a claim.
+    async fn annotate_claim(&self, name: &str, key: &str, value: Option<&str>) -> Result<(), Failed> {
         let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
-        let patch = Patch::Merge(json!({"metadata": {"annotations": {DISK_ANNOTATION: disk}}}));
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
         call(&format!("PersistentVolumeClaim/{name}"), self.claims().patch(name, &params, &patch)).await.map(drop)
     }
 }

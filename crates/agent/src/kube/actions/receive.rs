@@ -48,8 +48,9 @@ impl TenantWork<'_> {
                     self.confirm_disk(&volume.name, &disk).await?;
                 }
                 None => {
-                    self.check_not_shared(&volume.name)?;
+                    self.check_may_overwrite(volume)?;
                     self.create_if_missing(volume, None, storage).await?;
+                    self.record_origin(volume).await?;
                     self.grow_to_source(volume).await?;
                 }
             }

@@ -34,10 +34,12 @@ impl KubeInterpreter {
         let mut listed = volumes::list(&record, &desired.intent.volumes, &claims, &self.move_settings()?.storage)?;
         let (work, mut reattached) = (TenantWork::new(&self.writer, desired), Vec::new());
         for volume in &mut listed {
+            let claim = claim_of(&claims, &volume.name)?;
             if desired.intent.reattaches(&volume.name) {
-                let claim = claim_of(&claims, &volume.name)?;
                 volume.disk = Some(work.offer_disk(claim).await?);
                 reattached.push(claim);
+            } else if work.has_shared_disk(claim) {
+                volume.shared_claim = claim.uid();
             }
         }
         if is_final && !reattached.is_empty() {

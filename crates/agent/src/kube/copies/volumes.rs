@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::interpreter::Failed;
-use crate::kube::disks::Disk;
+use crate::kube::disks::{COPY_OF_ANNOTATION, Disk};
 use crate::kube::errors;
 use crate::kube::object::compare::nano;
 use crate::kube::record::Record;
@@ -39,6 +39,13 @@ pub struct MovingVolume {
     /// The volume's disk, if it is reattached instead of being copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<Disk>,
+    /// The UID of the source's claim, if the volume is copied although another cluster may name its disk. The target records the UID in
+    /// [`COPY_OF_ANNOTATION`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shared_claim: Option<String>,
+    /// The value of [`COPY_OF_ANNOTATION`] on the source's claim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copy_of: Option<String>,
 }
 
 impl MovingVolume {
@@ -84,6 +91,8 @@ pub(crate) fn list(
             kinds: storage.iter().filter(|(_, class)| **class == storage_class).map(|(kind, _)| kind.clone()).collect(),
             storage_class,
             disk: None,
+            shared_claim: None,
+            copy_of: claim.annotations().get(COPY_OF_ANNOTATION).cloned(),
         });
     }
     match of_class.iter().find(|wanted| volumes.iter().all(|volume| volume.name != wanted.name.as_str())) {

@@ -23,6 +23,15 @@ use super::record::core_object;
 use super::store::ClusterState;
 use crate::interpreter::DesiredTenant;
 
+/// The annotation of a claim whose data was copied from a shared disk: the UID of that disk's claim in the other cluster. It proves that
+/// the two claims have different disks, and that the copy has replaced the shared disk. Only such a copy may be copied back into the disk.
+pub(crate) const COPY_OF_ANNOTATION: &str = "roadstead.dev/copy-of";
+
+/// Whether other clusters may name the disk of this PersistentVolume.
+pub(crate) fn is_shared(cluster: &ClusterState, persistent_volume: &str) -> bool {
+    cluster.disks.values().any(|disks| disks.contains_key(persistent_volume))
+}
+
 /// The shared disks of a tenant, as the watches last reported them.
 pub(crate) fn observe(cluster: &ClusterState, desired: &DesiredTenant) -> DisksSeen {
     let namespace = namespace_of(desired);
