@@ -190,6 +190,7 @@ async fn a_disk_changes_clusters_and_is_never_deleted_while_another_cluster_name
         Box::pin(a_purge_deletes_the_disk_only_with_proof(old, new, 8, MIGRATION - 1, "Retain")),
         Box::pin(a_disk_that_no_node_can_attach_is_refused(old, new, 9)),
         Box::pin(a_copy_of_a_shared_disk_may_return_to_that_disk(old, new, 10)),
+        Box::pin(a_disk_without_proof_has_a_warning_until_an_operator_releases_it(old, new, 11)),
     )?;
     Ok(())
 }
@@ -315,6 +316,29 @@ async fn a_purge_deletes_the_disk_only_with_proof(old: &Site, new: &Site, id: u6
     new.world.until_condition(&settled(id, Role::Absent, Some(("old", vacated)))?, &Condition::Absent).await?;
     ensure!(new.policy(id).await? == policy, "{:#}", new.volume(id).await?);
     Ok(())
+}
+
+async fn a_disk_without_proof_has_a_warning_until_an_operator_releases_it(old: &Site, new: &Site, id: u64) -> Result<()> {
+    move_until(old, new, id, Stage::Soak).await?;
+    let (restored, volume) = (settled(id, Role::Run, None)?, new.volume(id).await?);
+    let volume = volume["metadata"]["name"].as_str().context("the PersistentVolume has no name")?;
+    let until_warning = async |tenant: &DesiredTenant, is_expected: bool| {
+        until("the warning is as expected", || async {
+            let warning = new.world.kube.observe(tenant)?.warning;
+            let names_disk = warning.as_ref().is_some_and(|text| text.contains(&format!("{volume}, because cluster old may")));
+            ensure!(if is_expected { names_disk } else { warning.is_none() }, "{warning:?}");
+            Ok(())
+        })
+        .await
+    };
+    until_warning(&restored, true).await?;
+    until_warning(&new.moving(id, Side::Target, Stage::Soak, Role::Run)?, false).await?;
+    until_warning(&settled(id, Role::Run, Some(("old", END)))?, false).await?;
+
+    let released = Patch::Merge(json!({"metadata": {"annotations": {"roadstead.dev/shared-with": null}}}));
+    Api::<PersistentVolume>::all(new.world.client()).patch(volume, &PatchParams::default(), &released).await?;
+    new.world.step_until("the policy is restored", &restored, || async { Ok(new.policy(id).await? == "Delete") }).await?;
+    until_warning(&restored, false).await
 }
 
 async fn a_disk_that_no_node_can_attach_is_refused(old: &Site, new: &Site, id: u64) -> Result<()> {

@@ -337,6 +337,7 @@ impl Interpreter for KubeInterpreter {
         let mut seen = self.compare(desired)?;
         // PersistentVolumes outlive their namespace, so they are not part of its cached comparison.
         seen.disks = disks::observe(&self.writer.store.read(), desired);
+        seen.warning = seen.warning.take().or_else(|| disks::warning(&self.writer.store.read(), desired));
         if is_stop_over(&desired.intent, &seen) {
             self.writer.stop_timers.remove(desired.intent.id);
         }

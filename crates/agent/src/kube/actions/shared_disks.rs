@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, ResourceExt};
-use roadstead_core::reconcile::{DiskStep, Sharers, disk_step};
+use roadstead_core::reconcile::{DiskStep, Sharers, disk_step, sharers_of};
 use serde_json::Value;
 use tracing::{info, warn};
 
@@ -56,7 +56,8 @@ impl TenantWork<'_> {
             return Ok(());
         }
         for volume in self.shared_volumes().await? {
-            let name = volume.name_any();
+            let (name, sharers) = (volume.name_any(), sharers_of(intent, &MarkedDisk::of(&volume).seen));
+            let handle = volume.spec.as_ref().and_then(|spec| Some(spec.csi.as_ref()?.volume_handle.clone()));
             if self.settle_disk(volume, true).await? == DiskStep::Reclaim {
                 continue;
             }
@@ -64,8 +65,9 @@ impl TenantWork<'_> {
             if !is_watched(&name) {
                 return Err(errors::retry(format!("{} is not observed yet", what(&name))));
             }
-            if intent.reattach().is_none() {
-                warn!(tenant = %intent.name, volume = name, "a disk is kept, because another cluster may still name it; see the annotations of its PersistentVolume");
+            if intent.reattach().is_none_or(|reattach| !sharers.contains_key(reattach.peer.as_str())) {
+                let clusters = sharers.into_keys().collect::<Vec<_>>().join(",");
+                warn!(tenant = %intent.name, volume = name, handle, clusters, "a disk is kept, because another cluster may still name it");
             }
         }
         Ok(())

@@ -13,7 +13,8 @@
 pub(crate) mod marks;
 mod description;
 
-use roadstead_core::reconcile::{DiskSeen, DisksSeen};
+use roadstead_core::id::TenantId;
+use roadstead_core::reconcile::{DiskSeen, DisksSeen, sharers_of};
 
 pub(crate) use self::description::{DISK_ANNOTATION, Disk, backing};
 use self::marks::MarkedDisk;
@@ -35,9 +36,29 @@ pub(crate) fn is_shared(cluster: &ClusterState, persistent_volume: &str) -> bool
 /// The shared disks of a tenant, as the watches last reported them.
 pub(crate) fn observe(cluster: &ClusterState, desired: &DesiredTenant) -> DisksSeen {
     let namespace = namespace_of(desired);
-    let marked = cluster.disks.get(&desired.intent.id).into_iter().flat_map(|disks| disks.values());
-    let shared = marked.filter(|disk| disk.namespace == namespace).map(|disk| seen(cluster, disk)).collect();
+    let shared = marked_disks(cluster, desired.intent.id, &namespace).map(|(_, disk)| seen(cluster, disk)).collect();
     DisksSeen { shared, has_waiting_claim: !waiting_claims(cluster, &namespace).is_empty() }
+}
+
+/// A warning about a disk that stays protected although its tenant does not move. Only an operator can find out whether the other clusters
+/// have given this disk up.
+pub(crate) fn warning(cluster: &ClusterState, desired: &DesiredTenant) -> Option<String> {
+    let intent = &desired.intent;
+    if intent.copy.is_some() || !cluster.disks.contains_key(&intent.id) {
+        return None;
+    }
+    marked_disks(cluster, intent.id, &namespace_of(desired)).find_map(|(name, disk)| {
+        let other = sharers_of(intent, &disk.seen).into_keys().next()?;
+        Some(format!(
+            "a purge would keep the disk of PersistentVolume {name}, because cluster {other} may still name it: see \"Release a disk\" in \
+             docs/shared-storage.md"
+        ))
+    })
+}
+
+/// The PersistentVolumes of a tenant's shared disks, with their names.
+fn marked_disks<'a>(cluster: &'a ClusterState, tenant: TenantId, namespace: &str) -> impl Iterator<Item = (&'a String, &'a MarkedDisk)> {
+    cluster.disks.get(&tenant).into_iter().flatten().filter(move |(_, disk)| disk.namespace == namespace)
 }
 
 /// Completes what a PersistentVolume records with the state of its claim.

@@ -113,6 +113,19 @@ fn a_disk_that_a_restore_left_in_two_clusters_outlives_a_purge() {
 }
 
 #[test]
+fn a_hand_over_to_the_other_cluster_releases_a_disk_that_a_restore_left_in_two_clusters() {
+    let mut world = World::new();
+    let backup = world.fleet.clone();
+    world.move_to(1);
+    world.run_until(Stage::Soak);
+    world.restore(&backup);
+    world.settle();
+    world.move_to(0);
+    finish(&mut world);
+    assert_owned_by(&world, 0);
+}
+
+#[test]
 fn a_move_to_a_cluster_with_a_forgotten_persistent_volume_does_not_delete_the_disk() {
     let mut world = World::new();
     let backup = world.fleet.clone();
