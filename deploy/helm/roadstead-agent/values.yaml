@@ -26,6 +26,11 @@ clusterIssuer: ""
 # Whether tenants may move from and to this cluster.
 moves: false
 kubeletFolder: ""
+# The address of this cluster's relay, as HOST:PORT. One of the two clusters of a move needs a relay. Implies `moves`.
+copyRelay: ""
+# The CSI drivers whose disks are handed over instead of being copied, as in [ebs.csi.aws.com]. Implies `moves`. Remove a driver only when
+# no PersistentVolume has the label roadstead.dev/disk-of: the agent needs its rights to restore their reclaim policy.
+sharedStorage: []
 # Whether classes may have podSecurity: privileged.
 allowPrivileged: false
 
@@ -38,7 +43,7 @@ classes:
   # The plural names for each API group, as in {postgresql.cnpg.io: [clusters]}.
   customResources: {}
 
-# Further flags of `roadstead agent`, such as --log-json or --copy-relay=HOST:PORT.
+# Further flags of `roadstead agent`, such as --log-json or --other-storage=STORAGECLASS.
 extraArgs: []
 # Variables of the agent's container.
 env: []

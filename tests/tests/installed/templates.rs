@@ -96,6 +96,12 @@ fn the_agents_chart_has_the_effect_of_join() -> Result<()> {
         (json!({"moves": true, "gateway": "entry/public"}), vec!["--moves", "--gateway=entry/public"]),
         (json!({"clusterIssuer": "acme", "ingress": "nginx=entry"}), vec!["--cluster-issuer=acme", "--ingress=nginx=entry"]),
         (json!({"clusterIssuer": "acme", "gateway": "entry/public"}), vec!["--cluster-issuer=acme", "--gateway=entry/public"]),
+        (json!({"copyRelay": "relay.example.com:7440"}), vec!["--copy-relay=relay.example.com:7440"]),
+        (
+            json!({"sharedStorage": ["ebs.csi.aws.com", "efs.csi.aws.com"], "kubeletFolder": "/var/lib/k0s/kubelet", "moves": true}),
+            vec!["--shared-storage=ebs.csi.aws.com", "--shared-storage=efs.csi.aws.com", "--kubelet-folder=/var/lib/k0s/kubelet"],
+        ),
+        (json!({"sharedStorage": ["rbd.csi.ceph.com"]}), vec!["--shared-storage=rbd.csi.ceph.com"]),
         (json!({"classes": {"commands": true}}), vec!["-f=commands.yaml"]),
         (
             json!({
@@ -153,6 +159,9 @@ fn values_that_cannot_work_are_refused_with_the_way_out() -> Result<()> {
         agent("default", json!({"token": "t"}), "token needs authorities"),
         agent("default", json!({"extraArgs": ["--gateway=a/b"]}), "set the value gateway instead"),
         agent("default", json!({"extraArgs": ["--cluster-issuer", "acme"]}), "set the value clusterIssuer instead"),
+        agent("default", json!({"extraArgs": ["--shared-storage=ebs.csi.aws.com"]}), "set the value sharedStorage instead"),
+        agent("default", json!({"extraArgs": ["--copy-relay=relay:7440"]}), "set the value copyRelay instead"),
+        agent("default", json!({"sharedStorage": ["ebs, efs"]}), "does not match pattern"),
         agent("default", json!({"classes": {"customResources": {"apps": ["daemonsets"]}}}), "not the API group of a custom resource"),
     ] {
         let error = render(chart, namespace, &values).err().with_context(|| format!("{chart} accepts {values}"))?;

@@ -18,12 +18,13 @@ const REASONS: &str = "roadstead.dev/why";
 /// Flags of `join` for an agent without options. The chart replaces the placeholders.
 const BASE: [&str; 6] = ["join", "cluster", "--server=replica:7420", "--certificate-secret=secret", "--image=image-placeholder", "-o=json"];
 /// Chart options that affect more than the agent's arguments, each with the matching flags of `join`.
-const OPTIONS: [(&str, &[&str]); 9] = [
+const OPTIONS: [(&str, &[&str]); 10] = [
     ("ingress", &["--ingress=class=namespace"]),
     ("gateway", &["--gateway=namespace/name"]),
     ("issuer", &["--cluster-issuer=name"]),
     ("issuer-with-gateway", &["--cluster-issuer=name", "--gateway=namespace/name"]),
     ("moves", &["--moves", "--kubelet-folder=/kubelet-placeholder"]),
+    ("shared-storage", &["--shared-storage=driver-placeholder", "--kubelet-folder=/kubelet-placeholder"]),
     ("privileged", &["--allow-privileged"]),
     ("autoscalers", &["--file=xtask/src/dist/rights/autoscalers.yaml"]),
     ("roles", &["--file=xtask/src/dist/rights/roles.yaml"]),

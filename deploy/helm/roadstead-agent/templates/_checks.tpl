@@ -24,12 +24,12 @@
   {{- end }}
   {{- range $values.extraArgs }}
     {{- $flag := first (splitList "=" .) }}
-    {{- $value := get (dict "--ingress" "ingress" "--gateway" "gateway" "--cluster-issuer" "clusterIssuer" "--moves" "moves" "--kubelet-folder" "kubeletFolder") $flag }}
+    {{- $value := get (dict "--ingress" "ingress" "--gateway" "gateway" "--cluster-issuer" "clusterIssuer" "--moves" "moves" "--kubelet-folder" "kubeletFolder" "--shared-storage" "sharedStorage") $flag }}
     {{- if $value }}
       {{- fail (printf "%s in extraArgs would not change the agent's rights: set the value %s instead" $flag $value) }}
     {{- end }}
-    {{- if and (eq $flag "--copy-relay") (not $values.moves) }}
-      {{- fail "--copy-relay in extraArgs needs the rights for moves: set moves=true" }}
+    {{- if and (eq $flag "--copy-relay") (or $values.copyRelay (not $values.moves)) }}
+      {{- fail "--copy-relay in extraArgs would not change the agent's rights: set the value copyRelay instead" }}
     {{- end }}
   {{- end }}
   {{- range $group, $_ := $values.classes.customResources }}

@@ -1,4 +1,4 @@
-{{/* Writes the values into the Deployment of join/base.json. Takes a dict with `deployment`, `values` and `image`. */}}
+{{/* Writes the values into the Deployment of join/base.json. Takes a dict with `deployment`, `values`, `image` and `moves`. */}}
 {{- define "agent.configure" }}
   {{- $values := .values }}
   {{- $pod := .deployment.spec.template.spec }}
@@ -26,8 +26,10 @@
   {{- with $values.ingress }}{{ $args = append $args (print "--ingress=" .) }}{{ end }}
   {{- with $values.gateway }}{{ $args = append $args (print "--gateway=" .) }}{{ end }}
   {{- with $values.clusterIssuer }}{{ $args = append $args (print "--cluster-issuer=" .) }}{{ end }}
-  {{- if $values.moves }}{{ $args = append $args "--moves" }}{{ end }}
+  {{- if .moves }}{{ $args = append $args "--moves" }}{{ end }}
+  {{- with $values.copyRelay }}{{ $args = append $args (print "--copy-relay=" .) }}{{ end }}
   {{- with $values.kubeletFolder }}{{ $args = append $args (print "--kubelet-folder=" .) }}{{ end }}
+  {{- range $values.sharedStorage }}{{ $args = append $args (print "--shared-storage=" .) }}{{ end }}
 
   {{- $_ := set $container "args" (concat $args $values.extraArgs) }}
   {{- $_ := set $container "image" .image }}

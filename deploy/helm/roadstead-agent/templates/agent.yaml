@@ -7,7 +7,12 @@ objects that one option adds or replaces, and the rules that it adds to the Clus
 {{- $image := $values.image | default (print "roadstead:" .Chart.AppVersion) }}
 {{- /* In the admission policy, the folder is part of a regular expression. */}}
 {{- $folder := $values.kubeletFolder | default "/var/lib/kubelet" | replace "." "[.]" }}
-{{- $options := dict "ingress" $values.ingress "gateway" $values.gateway "moves" $values.moves "privileged" $values.allowPrivileged }}
+{{- /* The drivers are a list within a JSON string. */}}
+{{- $drivers := join `\",\"` $values.sharedStorage }}
+{{- $moves := or $values.moves $values.copyRelay $drivers }}
+{{- $options := dict "ingress" $values.ingress "gateway" $values.gateway "privileged" $values.allowPrivileged }}
+{{- /* The file for shared storage also has everything for moves. */}}
+{{- $_ := set $options (ternary "moves" "shared-storage" (empty $drivers)) $moves }}
 {{- $_ := set $options (ternary "issuer" "issuer-with-gateway" (empty $values.gateway)) $values.clusterIssuer }}
 {{- $files := list "base" }}
 {{- range $option, $isSet := merge $options (omit $values.classes "customResources") }}
@@ -17,7 +22,8 @@ objects that one option adds or replaces, and the rules that it adds to the Clus
 {{- $objects := dict }}
 {{- $rules := list }}
 {{- range $files }}
-  {{- $file := $.Files.Get (printf "join/%s.json" .) | replace "image-placeholder" $image | replace "/kubelet-placeholder" $folder | mustFromJson }}
+  {{- $file := $.Files.Get (printf "join/%s.json" .) | replace "image-placeholder" $image | replace "/kubelet-placeholder" $folder }}
+  {{- $file = $file | replace "driver-placeholder" $drivers | mustFromJson }}
   {{- range $file.objects }}
     {{- $_ := set $objects (printf "%s/%s/%s" .kind (.metadata.namespace | default "") .metadata.name) . }}
   {{- end }}
@@ -35,7 +41,7 @@ objects that one option adds or replaces, and the rules that it adds to the Clus
 {{- end }}
 
 {{- $deployment := get $objects "Deployment/roadstead-system/roadstead-agent" }}
-{{- include "agent.configure" (dict "deployment" $deployment "values" $values "image" $image) }}
+{{- include "agent.configure" (dict "deployment" $deployment "values" $values "image" $image "moves" $moves) }}
 
 {{- range $objects }}
 ---
