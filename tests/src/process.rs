@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use roadstead_server::config::free_loopback_address;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -179,6 +179,27 @@ where
     F: Future<Output = Result<T>>,
 {
     poll(what, HUNG_AFTER, |check| (check * POLL_FACTOR).clamp(POLL, LONGEST_POLL), condition).await
+}
+
+/// Waits until no work is left. `left` returns a description of each unfinished item. The wait may last any time, as long as the number of
+/// these items keeps falling.
+///
+/// # Errors
+/// The unfinished items, if their number has not fallen for [`HUNG_AFTER`].
+pub async fn until_none_left<F>(what: &str, left: impl Fn() -> F) -> Result<()>
+where
+    F: Future<Output = Result<Vec<String>>>,
+{
+    let mut fewest = usize::MAX;
+    while fewest > 0 {
+        let fewer = until(what, || async {
+            let left = left().await?;
+            ensure!(left.len() < fewest, "{} are left:\n{}", left.len(), left.join("\n"));
+            Ok(left.len())
+        });
+        fewest = fewer.await?;
+    }
+    Ok(())
 }
 
 /// Runs a scenario again if it fails. Use this function only for behaviour that the product does not guarantee while a process is stalled,

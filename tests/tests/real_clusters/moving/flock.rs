@@ -2,21 +2,23 @@
 //! and both agents are killed in every stage.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Secret};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
-use roadstead_api::v1::{MigrationStage, VolumeWay};
+use roadstead_api::v1::placement_service_client::PlacementServiceClient;
+use roadstead_api::v1::{ListTenantsRequest, MigrationStage, Phase, VolumeWay};
 use roadstead_tests::cli;
 use roadstead_tests::group::Group;
-use roadstead_tests::process::until;
+use roadstead_tests::process::{until, until_none_left};
 use serde_json::{Value, json};
 
 use super::Cloud;
 use super::kills::Victims;
-use super::stages::Stages;
-use crate::{document, until_phase};
+use super::stages::{Stages, until_all_in};
+use crate::document;
 
 /// The variable with the number of tenants. If it is set, the moves with a copy are left out.
 pub(super) const COUNT_VARIABLE: &str = "SHARED_DISK_TENANTS";
@@ -42,7 +44,8 @@ struct Belongings {
 }
 
 pub(super) async fn drain_without_copying(group: &mut Group, old: &mut Cloud, new: &mut Cloud) -> Result<()> {
-    let flock = place(group, old, new).await?;
+    let began = Instant::now();
+    let flock = place(group, new).await?;
     let tenants: Vec<&str> = flock.iter().map(String::as_str).chain([HERD]).collect();
     let mut before = BTreeMap::new();
     for tenant in &tenants {
@@ -50,11 +53,15 @@ pub(super) async fn drain_without_copying(group: &mut Group, old: &mut Cloud, ne
     }
     let (all_disks, conflicts) = (old.disks.all()?, old.disks.conflicts()? + new.disks.conflicts()?);
     check_dry_runs(group, &flock[0], old).await?;
+    println!("{} tenants run after {:.0?}", tenants.len(), began.elapsed());
 
+    let began = Instant::now();
     let held = Victims { group, source: old, target: new }.drain_with_kills("flock").await?;
+    let migrations = until_all_in(group, &tenants, Some(MigrationStage::Soak)).await?;
+    println!("the drain took {:.0?}, including the kills", began.elapsed());
+    ensure!(new.disks.all()?.is_subset(&all_disks), "a disk was created during the drain");
     for tenant in &tenants {
-        let stages = Stages::of(group, tenant)?;
-        let migration = stages.until("the tenant runs in its target", |migration| migration.stage() == MigrationStage::Soak).await?;
+        let migration = migrations.get(*tenant).with_context(|| format!("{tenant} does not move"))?;
         let handed_over = migration.volumes.iter().filter(|volume| volume.way() == VolumeWay::HandOver).count();
         ensure!(handed_over == before[tenant].disks.len(), "not all volumes were handed over: {migration:?}");
         for cloud in [&*old, &*new] {
@@ -69,29 +76,26 @@ pub(super) async fn drain_without_copying(group: &mut Group, old: &mut Cloud, ne
     Stages::of(group, returning)?.until_arrival(old.site.name).await?;
     until("the tenant has returned with its data", || check_same(old, returning, &written, "Retain", 2)).await?;
 
-    Victims { group, source: old, target: new }.finish_with_kills(&held).await?;
+    let began = Instant::now();
     for tenant in tenants.iter().filter(|tenant| **tenant != held) {
         cli::run(group, 1, &["migration", "finish", tenant])?;
     }
+    Victims { group, source: old, target: new }.finish_with_kills(&held).await?;
+    until_all_in(group, &tenants, None).await?;
+    println!("the cleanup took {:.0?}", began.elapsed());
+    let (named_in_old, named_in_new) = (handles(old).await?, handles(new).await?);
     for tenant in &tenants {
-        let (home, left) = if *tenant == returning { (&*old, &*new) } else { (&*new, &*old) };
-        Stages::of(group, tenant)?.until_end().await?;
-        let named = handles(left).await?;
-        ensure!(
-            before[tenant].disks.values().all(|(handle, _)| !named.contains(handle)),
-            "{} still names a disk of {tenant}",
-            left.site.name
-        );
+        let (home, left) = if *tenant == returning { (&*old, &named_in_new) } else { (&*new, &named_in_old) };
+        ensure!(before[tenant].disks.values().all(|(handle, _)| !left.contains(handle)), "two clusters name a disk of {tenant}");
         until("the disks have their reclaim policy again", || check_same(home, tenant, &before[tenant], "Delete", 1)).await?;
     }
-    ensure!(new.disks.all()?.is_subset(&all_disks), "a disk was created during the drain");
     ensure!(old.disks.conflicts()? + new.disks.conflicts()? == conflicts, "a driver was asked to attach or delete a disk that was in use");
     println!("{} tenants kept their disks", tenants.len());
     purge(group, new, &held, &before[held.as_str()]).await
 }
 
-/// Declares the shared storage, and places the tenants in the cluster `old`. Returns their names.
-async fn place(group: &Group, old: &Cloud, new: &Cloud) -> Result<Vec<String>> {
+/// Declares the shared storage, and places the tenants in the other cluster than `new`. Returns their names.
+async fn place(group: &Group, new: &Cloud) -> Result<Vec<String>> {
     let herd = Stages::of(group, HERD)?;
     if herd.now().await?.is_some() {
         cli::run(group, 1, &["migration", "finish", HERD])?;
@@ -102,10 +106,14 @@ async fn place(group: &Group, old: &Cloud, new: &Cloud) -> Result<Vec<String>> {
     for tenant in &flock {
         cli::run(group, 1, &["place", tenant, "--owner", "rival-ag", "--class", "flock@1.0.0"])?;
     }
-    for tenant in &flock {
-        until_phase(group, tenant, "Running").await?;
-        old.site.namespace_of(tenant).await?;
-    }
+    let client = PlacementServiceClient::new(group.channel(1, "admin-test")?);
+    until_none_left("all tenants run", || async {
+        let all = client.clone().list_tenants(ListTenantsRequest { page_size: 1000, ..Default::default() }).await?.into_inner().tenants;
+        let own = all.iter().filter(|tenant| flock.contains(&tenant.name));
+        let waiting = own.filter(|tenant| tenant.status.as_ref().is_none_or(|status| status.phase() != Phase::Running));
+        Ok(waiting.map(|tenant| format!("{}: {:?}", tenant.name, tenant.status)).collect())
+    })
+    .await?;
     cli::run(group, 1, &["uncordon", new.site.name])?;
     herd.until_end().await?;
     Ok(flock)

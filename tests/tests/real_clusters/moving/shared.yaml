@@ -10,10 +10,11 @@ metadata: {name: blue}
 spec: {pool: home, provider: own, region: us-1, sharedStorage: [{driver: csi.testbed, name: cellar}]}
 ---
 # The test holds migrations in their stages and kills agents. Neither may abort a migration.
+# A hand-over mostly waits for kubelets, and all tenants are in one shard. With the default of 5 moves at once, 50 tenants need ten waves.
 apiVersion: roadstead.dev/v1
 kind: Policy
 metadata: {name: default}
-spec: {silentAfter: 1h, moves: {maxStop: 1h}}
+spec: {silentAfter: 1h, moves: {maxStop: 1h, atOnce: {cluster: 20, shard: 20}}}
 ---
 apiVersion: roadstead.dev/v1
 kind: Class

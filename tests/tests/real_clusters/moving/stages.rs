@@ -1,13 +1,14 @@
-//! Follows a tenant's migration through the API of the placement service.
+//! Follows migrations through the API of the placement service.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use roadstead_api::v1::migration_service_client::MigrationServiceClient;
 use roadstead_api::v1::{ListMigrationsRequest, Migration, MigrationStage};
 use roadstead_tests::group::Group;
-use roadstead_tests::process::until;
+use roadstead_tests::process::{until, until_none_left};
 use tonic::transport::Channel;
 
 /// Reads the migrations of one tenant.
@@ -25,14 +26,38 @@ pub(super) struct Stop {
     pub(super) stages: Vec<(MigrationStage, SystemTime)>,
 }
 
+/// All migrations, by the name of their tenant.
+async fn list(mut client: MigrationServiceClient<Channel>) -> Result<BTreeMap<String, Migration>> {
+    let (mut all, mut request) = (BTreeMap::new(), ListMigrationsRequest::default());
+    loop {
+        let page = client.list_migrations(request.clone()).await?.into_inner();
+        all.extend(page.migrations.into_iter().map(|migration| (migration.tenant.clone(), migration)));
+        if page.next_page_token.is_empty() {
+            return Ok(all);
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+/// Waits until the migrations of all these tenants are in a stage; with `None`, until they have ended. Returns the migrations of that moment.
+pub(super) async fn until_all_in(group: &Group, tenants: &[&str], stage: Option<MigrationStage>) -> Result<BTreeMap<String, Migration>> {
+    let client = MigrationServiceClient::new(group.channel(1, "admin-test")?);
+    until_none_left(&format!("the stage of all migrations is {stage:?}"), || async {
+        let all = list(client.clone()).await?;
+        let others = tenants.iter().filter(|tenant| all.get(**tenant).map(Migration::stage) != stage);
+        Ok(others.map(|tenant| format!("{tenant}: {:?}", all.get(*tenant))).collect())
+    })
+    .await?;
+    list(client).await
+}
+
 impl Stages {
     pub(super) fn of(group: &Group, tenant: &str) -> Result<Self> {
         Ok(Self { client: MigrationServiceClient::new(group.channel(1, "admin-test")?), tenant: tenant.to_owned() })
     }
 
     pub(super) async fn now(&self) -> Result<Option<Migration>> {
-        let all = self.client.clone().list_migrations(ListMigrationsRequest::default()).await?.into_inner().migrations;
-        Ok(all.into_iter().find(|migration| migration.tenant == self.tenant))
+        Ok(list(self.client.clone()).await?.remove(&self.tenant))
     }
 
     pub(super) async fn until(&self, what: &str, holds: impl Fn(&Migration) -> bool) -> Result<Migration> {
