@@ -1,6 +1,8 @@
 //! Tests of disks that two clusters reach. Both clusters have a real API server and real controllers, but no driver: the tests create the
 //! objects that a driver would create. A driver deletes a disk if its PersistentVolume is released with the reclaim policy `Delete`.
 
+use std::pin::Pin;
+
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
@@ -175,22 +177,28 @@ async fn move_until(old: &Site, new: &Site, id: u64, stage: Stage) -> Result<()>
     Ok(())
 }
 
+/// Creates a future in a stack frame of its own. Together, the futures of all scenarios are larger than the stack.
+fn boxed<F: Future>(scenario: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(scenario())
+}
+
 #[tokio::test]
 async fn a_disk_changes_clusters_and_is_never_deleted_while_another_cluster_names_it() -> Result<()> {
     let (old, new) = tokio::try_join!(Site::start("new"), Site::start("old"))?;
     let (old, new) = (&old, &new);
     tokio::try_join!(
-        Box::pin(the_target_gets_the_disk_only_after_it_is_retained_and_detached(old, new, 1)),
-        Box::pin(an_abort_leaves_the_disk_as_it_was(old, new, 2, Stage::Reserve)),
-        Box::pin(an_abort_leaves_the_disk_as_it_was(old, new, 3, Stage::PreCopy)),
-        Box::pin(an_abort_leaves_the_disk_as_it_was(old, new, 4, Stage::FinalCopy)),
-        Box::pin(a_tenant_returns_to_its_old_persistent_volume(old, new, 5)),
-        Box::pin(a_switch_without_a_final_round_gives_the_tenant_its_disk(old, new, 6)),
-        Box::pin(a_purge_deletes_the_disk_only_with_proof(old, new, 7, END, "Delete")),
-        Box::pin(a_purge_deletes_the_disk_only_with_proof(old, new, 8, MIGRATION - 1, "Retain")),
-        Box::pin(a_disk_that_no_node_can_attach_is_refused(old, new, 9)),
-        Box::pin(a_copy_of_a_shared_disk_may_return_to_that_disk(old, new, 10)),
-        Box::pin(a_disk_without_proof_has_a_warning_until_an_operator_releases_it(old, new, 11)),
+        boxed(|| the_target_gets_the_disk_only_after_it_is_retained_and_detached(old, new, 1)),
+        boxed(|| an_abort_leaves_the_disk_as_it_was(old, new, 2, Stage::Reserve)),
+        boxed(|| an_abort_leaves_the_disk_as_it_was(old, new, 3, Stage::PreCopy)),
+        boxed(|| an_abort_leaves_the_disk_as_it_was(old, new, 4, Stage::FinalCopy)),
+        boxed(|| a_tenant_returns_to_its_old_persistent_volume(old, new, 5)),
+        boxed(|| a_switch_without_a_final_round_gives_the_tenant_its_disk(old, new, 6)),
+        boxed(|| a_purge_deletes_the_disk_only_with_proof(old, new, 7, END, "Delete")),
+        boxed(|| a_purge_deletes_the_disk_only_with_proof(old, new, 8, MIGRATION - 1, "Retain")),
+        boxed(|| a_disk_that_no_node_can_attach_is_refused(old, new, 9)),
+        boxed(|| a_copy_of_a_shared_disk_may_return_to_that_disk(old, new, 10)),
+        boxed(|| a_disk_without_proof_has_a_warning_until_an_operator_releases_it(old, new, 11)),
+        boxed(|| a_disk_that_loses_all_its_marks_in_the_soak_time_is_protected_again(old, new, 12)),
     )?;
     Ok(())
 }
@@ -300,6 +308,15 @@ async fn a_copy_of_a_shared_disk_may_return_to_that_disk(old: &Site, new: &Site,
     ensure!(refused.as_ref().is_err_and(|why| why.to_string().contains("nothing is copied into it")), "{refused:?}");
     ensure!(old.policy(id).await? == "Retain", "the disk has lost its protection");
     Ok(())
+}
+
+/// The PersistentVolume is as it was before the migration, as after a restore of the cluster's etcd.
+async fn a_disk_that_loses_all_its_marks_in_the_soak_time_is_protected_again(old: &Site, new: &Site, id: u64) -> Result<()> {
+    move_until(old, new, id, Stage::Soak).await?;
+    let unmarked = json!({"metadata": {"labels": null, "annotations": null}, "spec": {"persistentVolumeReclaimPolicy": "Delete"}});
+    Api::<PersistentVolume>::all(old.world.client()).patch(&handle(id), &PatchParams::default(), &Patch::Merge(unmarked)).await?;
+    let source = old.moving(id, Side::Source, Stage::Soak, Role::Stopped)?;
+    old.world.step_until("the disk is protected again", &source, || async { Ok(old.policy(id).await? == "Retain") }).await
 }
 
 async fn a_switch_without_a_final_round_gives_the_tenant_its_disk(old: &Site, new: &Site, id: u64) -> Result<()> {

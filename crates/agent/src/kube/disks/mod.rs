@@ -36,8 +36,18 @@ pub(crate) fn is_shared(cluster: &ClusterState, persistent_volume: &str) -> bool
 /// The shared disks of a tenant, as the watches last reported them.
 pub(crate) fn observe(cluster: &ClusterState, desired: &DesiredTenant) -> DisksSeen {
     let namespace = namespace_of(desired);
-    let shared = marked_disks(cluster, desired.intent.id, &namespace).map(|(_, disk)| seen(cluster, disk)).collect();
-    DisksSeen { shared, has_waiting_claim: !waiting_claims(cluster, &namespace).is_empty() }
+    let marked = marked_disks(cluster, desired.intent.id, &namespace).map(|(_, disk)| seen(cluster, disk));
+    let unmarked = desired.intent.reattached_volumes().iter().filter_map(|volume| unmarked_disk(cluster, &namespace, volume.as_str()));
+    DisksSeen { shared: marked.chain(unmarked).collect(), has_waiting_claim: !waiting_claims(cluster, &namespace).is_empty() }
+}
+
+/// The disk of a volume, if the watch does not show its PersistentVolume. A manual change or a restore of the cluster may have removed the
+/// label together with the policy `Retain`.
+fn unmarked_disk(cluster: &ClusterState, namespace: &str, volume: &str) -> Option<DiskSeen> {
+    let claim = cluster.object(cluster.namespaces.get(namespace)?, &core_object("PersistentVolumeClaim", volume))?;
+    let Extra::Claim { volume: bound, awaits_disk: false, lost: false, .. } = &claim.extra else { return None };
+    let is_unmarked = !bound.is_empty() && !is_shared(cluster, bound);
+    is_unmarked.then(|| DiskSeen { volume: volume.to_owned(), is_in_use: !claim.deleting, ..DiskSeen::default() })
 }
 
 /// A warning about a disk that stays protected although its tenant does not move. Only an operator can find out whether the other clusters

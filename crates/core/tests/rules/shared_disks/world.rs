@@ -140,7 +140,8 @@ impl World {
     /// The agent carries out one action. If there is none, it reports.
     pub(super) fn run_agent(&mut self, cluster: usize) {
         let Some(intent) = self.intent(cluster) else { return };
-        let shared = self.disk_seen(cluster).filter(|disk| disk.is_retained).into_iter().collect();
+        let is_reattached = intent.tenants.iter().any(|wanted| wanted.reattaches("data"));
+        let shared = self.disk_seen(cluster).filter(|disk| disk.is_retained || (is_reattached && disk.is_in_use)).into_iter().collect();
         let site = &self.sites[cluster];
         let seen = TenantSeen { disks: DisksSeen { shared, has_waiting_claim: site.awaited.is_some() }, ..site.seen.clone() };
         let all = ClusterSeen { tenants: [(self.id, seen.clone())].into(), ..ClusterSeen::default() };
