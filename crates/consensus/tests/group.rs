@@ -13,7 +13,8 @@ use roadstead_core::codec;
 use roadstead_core::command::{Batch, Command, Envelope, FIRST_LEVEL, Outcome, SUPPORTED_LEVEL};
 use roadstead_core::id::Incarnation;
 use roadstead_core::request::{Ask, Principal};
-use test_group::{GROUP, TestGroup, info, member, register, small_config, write};
+use test_group::requests::{register, write};
+use test_group::{GROUP, TestGroup, info, member, small_config};
 
 #[test]
 fn a_single_voter_elects_itself_and_answers_after_apply() {
@@ -368,7 +369,7 @@ fn a_single_survivor_recovers_as_a_new_group() {
     let disk = &mut group.nodes.get_mut(&survivor).unwrap().disk;
     disk.entries = forced.entries;
     disk.hard_state = forced.hard_state;
-    disk.snapshots = vec![test_group::File {
+    disk.snapshots = vec![test_group::disk::File {
         term: forced.snapshot_term,
         index: forced.snapshot_index,
         membership: forced.membership,

@@ -9,7 +9,9 @@ use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::Input;
-use test_group::{Dice, Packet, TestGroup, small_config, write};
+use test_group::dice::Dice;
+use test_group::requests::write;
+use test_group::{Packet, TestGroup, small_config};
 
 const SEEDS: u64 = 150;
 const STEPS: u64 = 1_500;

@@ -8,7 +8,8 @@ use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input, Ticket};
 use roadstead_core::command::{Done, Outcome};
 use roadstead_core::request::Ask;
-use test_group::{TestGroup, cluster, fleet, place, small_config};
+use test_group::requests::{cluster, fleet, place};
+use test_group::{TestGroup, small_config};
 
 /// A group of three voters with a fleet of `clusters` clusters.
 fn with_fleet(clusters: u32, cap: u32, config: Config) -> TestGroup {

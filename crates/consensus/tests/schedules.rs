@@ -15,7 +15,9 @@ use roadstead_core::codec;
 use roadstead_core::command::Outcome;
 use roadstead_core::id::Revision;
 use roadstead_core::state::State;
-use test_group::{Dice, TestGroup, info, member, small_config, write};
+use test_group::dice::Dice;
+use test_group::requests::{register, write};
+use test_group::{TestGroup, info, member, small_config};
 
 const SEEDS: u64 = 150;
 const STEPS: u64 = 4_000;
@@ -336,8 +338,8 @@ fn run_restores(seed: u64) -> u16 {
     let state = schedule.group.replica(leader).state();
     let incarnation = state.incarnation().0;
     let expected = if incarnation == 0 { Some(2) } else { None };
-    assert_eq!(test_group::register(state, "new"), expected, "the backup is older than this write; incarnation {incarnation}");
-    assert_eq!(test_group::register(state, "old399"), Some(1));
+    assert_eq!(register(state, "new"), expected, "the backup is older than this write; incarnation {incarnation}");
+    assert_eq!(register(state, "old399"), Some(1));
     incarnation
 }
 

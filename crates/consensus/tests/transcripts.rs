@@ -9,7 +9,8 @@ mod test_group;
 use std::path::Path;
 
 use roadstead_consensus::interface::Input;
-use test_group::{TestGroup, info, member, small_config, write};
+use test_group::requests::write;
+use test_group::{TestGroup, info, member, small_config};
 
 /// A command's description and its function.
 type Line<'a> = (&'a str, &'a dyn Fn(&mut TestGroup));

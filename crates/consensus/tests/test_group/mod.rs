@@ -5,26 +5,27 @@
 #![allow(dead_code, unreachable_pub)] // each test file uses only a part of this module
 #![allow(clippy::unwrap_used)] // a test that cannot continue should panic
 
+pub mod requests;
+pub mod disk;
+pub mod dice;
+mod transcript;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use roadstead_consensus::config::Config;
-use roadstead_consensus::interface::{Answer, HardState, Input, LogEntry, LogWrite, Monotonic, Output, PersistedState, RaftStatus, Ticket};
-use roadstead_consensus::member::{GroupId, MemberId, MemberInfo, Membership};
+use roadstead_consensus::interface::{Answer, Input, Monotonic, Output, PersistedState, RaftStatus, Ticket};
+use roadstead_consensus::member::{GroupId, MemberId, MemberInfo};
 use roadstead_consensus::replica::Replica;
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::{Capacity, ClusterSpec};
 use roadstead_core::command::{FIRST_LEVEL, FeatureLevel, Outcome};
-use roadstead_core::id::{Name, Owner, RequestId, Revision};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{Ask, Principal, Report, Request, Retry};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::id::Revision;
+use roadstead_core::request::Request;
+use roadstead_core::time::Timestamp;
+
+use self::disk::{File, TestDisk};
+use self::requests::ORIGIN_MS;
+use self::transcript::describe;
 
 pub const GROUP: GroupId = GroupId(0xfeed);
-/// Wall-clock time at which every test group is created.
-pub const ORIGIN_MS: u64 = 1_700_000_000_000;
 
 pub fn member(n: u64) -> MemberId {
     MemberId(n)
@@ -32,144 +33,6 @@ pub fn member(n: u64) -> MemberId {
 
 pub fn info(n: u64) -> MemberInfo {
     MemberInfo { peer_address: format!("peer-{n}"), client_address: format!("client-{n}") }
-}
-
-/// A request that writes a value to a register, with `id` as its request id. A register is the price of a pool.
-pub fn write(register: &str, value: u64, id: u64) -> Request {
-    let name = name(register);
-    let spec = PoolSpec { name, kind: PoolKind::Home, order: 0, price_micros: value, policy: PoolPolicy::Spread };
-    let id = RequestId(u128::from(ORIGIN_MS) << 80 | u128::from(id));
-    let retry = Some(Retry { id, fingerprint: value });
-    Request { principal: Principal::new("admin:test").unwrap(), retry, ask: Ask::PutPool { spec, expected: None } }
-}
-
-fn name(text: &str) -> Name {
-    Name::new(text).unwrap()
-}
-
-fn ask(ask: Ask) -> Request {
-    Request { principal: Principal::new("admin:test").unwrap(), retry: None, ask }
-}
-
-/// Requests that create a fleet of `clusters` clusters with room for `cap` tenants each.
-pub fn fleet(clusters: u32, cap: u32) -> Vec<Request> {
-    let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread };
-    let one = Resources { cpu: Millicores(1), memory: Bytes(1), pods: 1, storage: Bytes(0), attachments: 0 };
-    let class = ClassVersion {
-        name: name("shop"),
-        version: "1".to_owned(),
-        requests: Requests { total: one, largest_pod: PodSize { cpu: Millicores(1), memory: Bytes(1) } },
-        volumes: Vec::new(),
-        retain: Millis(0),
-        values_schema: String::new(),
-        template: String::new(),
-        created: Revision::default(),
-    };
-    let mut requests = vec![ask(Ask::PutPool { spec: pool, expected: None }), ask(Ask::PutClass { class: Box::new(class) })];
-    for number in 0..clusters {
-        let spec = cluster(number, cap);
-        let allocatable =
-            Resources { cpu: Millicores(1 << 30), memory: Bytes(1 << 40), pods: 1 << 20, storage: Bytes(1 << 40), attachments: 1 << 20 };
-        let capacity = Some(Capacity { allocatable, used_by_others: Resources::default(), nodes: Vec::new() });
-        let report = Report {
-            cluster: spec.name.clone(),
-            uid: format!("uid-{number}"),
-            capacity,
-            tenants: Vec::new(),
-            by_agent: true,
-            complete: None,
-        };
-        requests.push(ask(Ask::PutCluster { spec: Box::new(spec), expected: None }));
-        requests.push(ask(Ask::Report(Box::new(report))));
-    }
-    requests
-}
-
-pub fn cluster(number: u32, cap: u32) -> ClusterSpec {
-    ClusterSpec {
-        name: name(&format!("c{number}")),
-        uid: String::new(),
-        provider: "own".to_owned(),
-        region: "eu-1".to_owned(),
-        zones: vec!["a".to_owned()],
-        residency: "eu".to_owned(),
-        labels: BTreeMap::new(),
-        taints: Vec::new(),
-        pool: name("home"),
-        dedicated_to: Vec::new(),
-        tenant_cap: cap,
-        high_water: cap,
-        shard_cap: cap.div_ceil(10),
-        max_shards: 10,
-        overcommit_percent: [100; 5],
-        cordoned: false,
-        draining: false,
-    }
-}
-
-/// A request that places the tenant `t{number}`.
-pub fn place(number: u64, wait: bool) -> Request {
-    let spec = TenantSpec {
-        name: name(&format!("t{number}")),
-        owner: Owner::new("acme").unwrap(),
-        class: name("shop"),
-        version: "1".to_owned(),
-        values: "{\"plan\":\"small\"}".to_owned(),
-        hostnames: Vec::new(),
-        volumes: Vec::new(),
-        desired: Desired::Running,
-        priority: 0,
-        deletion_protection: false,
-        deadline: None,
-        constraints: Default::default(),
-        requests: Requests::default(),
-    };
-    let id = RequestId(u128::from(ORIGIN_MS) << 80 | 1 << 60 | u128::from(number));
-    let ask = Ask::PlaceTenant { spec: Box::new(spec), wait };
-    Request { principal: Principal::new("client:test").unwrap(), retry: Some(Retry { id, fingerprint: number }), ask }
-}
-
-pub fn register(state: &State, name: &str) -> Option<u64> {
-    state.pool(name).map(|pool| pool.spec.price_micros)
-}
-
-/// A snapshot file.
-#[derive(Clone)]
-pub struct File {
-    pub term: u64,
-    pub index: u64,
-    pub membership: Membership,
-    pub state: Box<State>,
-}
-
-/// Synced data, which survives a crash, and unsynced writes, which a crash may lose.
-#[derive(Clone, Default)]
-pub struct TestDisk {
-    pub hard_state: HardState,
-    pub entries: Vec<LogEntry>,
-    pub snapshots: Vec<File>,
-    pub unsynced: VecDeque<(u64, LogWrite)>,
-}
-
-impl TestDisk {
-    /// Syncs the oldest unsynced write. Returns its number.
-    pub fn sync_one(&mut self) -> Option<u64> {
-        let (number, write) = self.unsynced.pop_front()?;
-        if let Some(after) = write.begins_after {
-            self.entries.clear();
-            assert!(self.snapshots.iter().any(|file| file.index == after), "the snapshot after which the log begins is on disk");
-        }
-        if let Some(first) = write.entries.first() {
-            self.entries.retain(|entry| entry.index < first.index);
-            assert!(self.entries.last().is_none_or(|last| last.index + 1 == first.index), "a log has no gap");
-        }
-        self.entries.extend(write.entries);
-        if let Some(hard_state) = write.hard_state {
-            assert!(hard_state.term >= self.hard_state.term, "a term never goes back");
-            self.hard_state = hard_state;
-        }
-        Some(number)
-    }
 }
 
 pub struct Node {
@@ -582,64 +445,5 @@ impl TestGroup {
 
     pub fn heal(&mut self) {
         self.cut.clear();
-    }
-}
-
-/// An output as one line of a transcript.
-pub fn describe(output: &Output) -> String {
-    match output {
-        Output::Send { to, messages } => {
-            let kinds: Vec<String> = messages.iter().map(|bytes| describe_message(bytes)).collect();
-            format!("-> {}: {}", to.0, kinds.join(", "))
-        }
-        Output::Persist { number, write } => {
-            let entries: Vec<String> = write.entries.iter().map(|entry| format!("{}/{}", entry.term, entry.index)).collect();
-            let hard_state = write.hard_state.map(|h| format!(" term {} vote {} commit {}", h.term, h.vote, h.commit)).unwrap_or_default();
-            let begins = write.begins_after.map(|index| format!(" begins after {index}")).unwrap_or_default();
-            format!("persist {number}:{begins} entries [{}]{hard_state}", entries.join(" "))
-        }
-        Output::Applied { index, applied, .. } => format!("applied {index}: {} outcomes", applied.outcomes.len()),
-        Output::StateReplaced { revision, .. } => format!("replaced by {revision}"),
-        Output::Answer { ticket, answer } => format!("answer {}: {answer:?}", ticket.0),
-        Output::ReadReady { ticket, revision } => format!("read {} may see {revision}", ticket.0),
-        Output::FetchSnapshot { from, term, index } => format!("fetch snapshot {term}/{index} of {}", from.0),
-        Output::TakeSnapshot { term, index, .. } => format!("take snapshot {term}/{index}"),
-        Output::Compact { through } => format!("compact through {through}"),
-        Output::StatusChanged(status) => {
-            let (voters, learners): (Vec<u64>, Vec<u64>) =
-                (status.membership.voters.keys().map(|id| id.0).collect(), status.membership.learners.keys().map(|id| id.0).collect());
-            let leader = status.leader.map_or("none".to_owned(), |id| id.0.to_string());
-            format!("status: leading {} leader {leader} term {} voters {voters:?} learners {learners:?}", status.leading, status.term)
-        }
-        Output::Removed => "removed".to_owned(),
-        Output::Alarm { problem, fatal } => format!("alarm (fatal: {fatal}): {problem}"),
-    }
-}
-
-fn describe_message(bytes: &[u8]) -> String {
-    use protobuf::Message as _;
-    if bytes[0] != 0 {
-        let names = ["Raft", "Digest", "Removed", "SnapshotFailed", "FetchingSnapshot", "AskToStop"];
-        return names[usize::from(bytes[0])].to_owned();
-    }
-    let message = raft::eraftpb::Message::parse_from_bytes(&bytes[17..]).unwrap();
-    let kind = format!("{:?}", message.get_msg_type());
-    let kind = kind.strip_prefix("Msg").unwrap_or(&kind);
-    let entries: Vec<String> = message.get_entries().iter().map(|entry| format!("{}/{}", entry.term, entry.index)).collect();
-    let entries = if entries.is_empty() { String::new() } else { format!(" [{}]", entries.join(" ")) };
-    let reject = if message.reject { " rejected" } else { "" };
-    format!("{kind} t{} {}/{}{entries} c{}{reject}", message.term, message.log_term, message.index, message.commit)
-}
-
-/// A random generator (SplitMix64), so that a seed gives the same schedule on every machine.
-pub struct Dice(pub u64);
-
-impl Dice {
-    pub fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (mixed ^ (mixed >> 31)) % sides
     }
 }
