@@ -102,7 +102,7 @@ async fn tenants_run_in_the_chosen_clusters_from_placement_to_purge() -> Result<
     blue.join(&group, &address, entries.blue.join_flag()).await?;
     red.start_agent(&group, "one")?;
     red.start_agent(&group, "two")?;
-    blue.start_agent(&group, "alone")?;
+    blue.start_agent_of(&upgrade::program_before()?, &group, "alone")?;
     live(&group, &mut red, &mut blue, entries).await.with_context(|| format!("{}{}", red.agent_logs(), blue.agent_logs()))
 }
 

@@ -115,7 +115,12 @@ impl Site {
 
     /// Starts a replica of the agent with the same arguments as in its pod.
     pub(crate) fn start_agent(&mut self, group: &Group, replica: &'static str) -> Result<()> {
-        let mut command = Command::new(binary()?);
+        self.start_agent_of(&binary()?, group, replica)
+    }
+
+    /// Like [`Self::start_agent`], with another program than the binary under test.
+    pub(crate) fn start_agent_of(&mut self, program: &Path, group: &Group, replica: &'static str) -> Result<()> {
+        let mut command = Command::new(program);
         command.arg("agent").args(&self.arguments).arg("--kubeconfig").arg(&self.kubeconfig);
         // The agent retries refused requests, and logs refusals only at level DEBUG.
         command.args(["--lease", replica, "--log-filter", "info,roadstead_agent=debug"]);

@@ -1,17 +1,16 @@
 //! A cluster is emptied by a plan, gets a new agent, and is filled again by a plan. In between, a roll-out changes the version of the class. A
 //! client writes to every tenant all the time, and counts the requests that fail.
-//!
-//! The test has only one version of the agent, so the upgrade replaces the agent's process by a new process of the same binary.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use roadstead_api::v1;
 use roadstead_api::v1::placement_service_client::PlacementServiceClient;
 use roadstead_tests::cli;
-use roadstead_tests::group::Group;
+use roadstead_tests::group::{Group, binary};
 use roadstead_tests::process::{HUNG_AFTER, until};
 use tokio::process::Command;
 use tonic::transport::Channel;
@@ -21,6 +20,11 @@ use super::{document, site::Site, status};
 const TENANTS: [&str; 2] = ["journal-a", "journal-b"];
 /// Pause of the client after one request to each tenant.
 const REQUEST_PAUSE: Duration = Duration::from_millis(250);
+
+/// The agent of `blue` before the upgrade: the program that `ROADSTEAD_EARLIER_BIN` names, or else the binary under test.
+pub(crate) fn program_before() -> Result<PathBuf> {
+    std::env::var_os("ROADSTEAD_EARLIER_BIN").map_or_else(binary, |path| Ok(path.into()))
+}
 
 /// Drains, upgrades and fills `blue`. Leaves both clusters without tenants.
 pub(crate) async fn drain_upgrade_and_fill(group: &Group, red: &Site, blue: &mut Site) -> Result<()> {
