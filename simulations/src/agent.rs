@@ -406,7 +406,7 @@ fn tenant_report(intent: &TenantIntent, seen: &TenantSeen, condition: &Condition
 /// The report on a namespace whose tenant the intent does not name, or names with an older epoch.
 fn unnamed_report(id: TenantId, seen: &TenantSeen) -> Option<TenantReport> {
     let NamespaceSeen::Ours(epoch) = seen.namespace else { return None };
-    let observed = if seen.stopped { reconcile::stopped_phase(seen) } else { ObservedPhase::Running };
+    let observed = reconcile::presence(seen);
     Some(TenantReport { seen: ObservedFacts { id, epoch, volumes: Vec::new(), trouble: None }, observed: Some(observed) })
 }
 

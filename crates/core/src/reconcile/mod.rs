@@ -150,6 +150,16 @@ pub fn observed_phase(wanted: &TenantIntent, seen: &TenantSeen, condition: &Cond
     }
 }
 
+/// The phase to report for a namespace that the intent does not name, or names with an older epoch. An incomplete or outdated copy never
+/// counts as running, even if it has pods: after a restore, the service would bind the tenant to that copy.
+#[must_use]
+pub fn presence(seen: &TenantSeen) -> ObservedPhase {
+    match stopped_phase(seen) {
+        ObservedPhase::Stopped if !seen.stopped => ObservedPhase::Running,
+        phase => phase,
+    }
+}
+
 /// The phase to report for a stopped tenant. The phase shows whether this cluster has the tenant's latest data, which only one cluster has.
 #[must_use]
 pub fn stopped_phase(seen: &TenantSeen) -> ObservedPhase {

@@ -9,7 +9,7 @@ use roadstead_api::v1;
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::intent::TenantIntent;
 use roadstead_core::observed::{MAX_VOLUMES, ObservedFacts, TroubleKind, one_line};
-use roadstead_core::reconcile::{self, Condition, NamespaceSeen, TenantSeen, VolumeSeen};
+use roadstead_core::reconcile::{self, Condition, NamespaceSeen, TenantSeen, VolumeSeen, presence};
 use roadstead_core::request::ObservedPhase;
 use roadstead_core::time::{Millis, Timestamp};
 
@@ -184,10 +184,6 @@ fn newer_epoch(intent: &TenantIntent, seen: &TenantSeen) -> Option<Epoch> {
         NamespaceSeen::Ours(epoch) if epoch > intent.epoch => Some(epoch),
         NamespaceSeen::Ours(_) | NamespaceSeen::None | NamespaceSeen::Terminating(_) | NamespaceSeen::Foreign(_) => None,
     }
-}
-
-fn presence(seen: &TenantSeen) -> ObservedPhase {
-    if seen.stopped { reconcile::stopped_phase(seen) } else { ObservedPhase::Running }
 }
 
 /// Returns at most [`MAX_VOLUMES`] of the tenant's volumes. Volumes in the intent come before volumes that the class has dropped.

@@ -56,9 +56,12 @@ pub(crate) fn unnamed(cluster: &ClusterState, id: TenantId, namespace: &str) -> 
     let comparison = Comparison { cluster, ns, rendered: None, lookups: Vec::new(), namespace, tenant: id, drift: Drift::default() };
     let volumes = comparison.claims(&[]).into_iter();
     let volumes = volumes.filter_map(|(name, claim)| Some((name, comparison.volume(&claim, None, None, None).ok()?))).collect();
+    let (receiving, handed_over) = ns.object.as_ref().map(|object| (object.receiving, object.handed_over)).unwrap_or_default();
     TenantSeen {
         namespace: observe_namespace(Some(ns), id),
         volumes,
+        receiving,
+        handed_over,
         stopped: stop_blocker(cluster, ns).is_none(),
         ..TenantSeen::default()
     }
