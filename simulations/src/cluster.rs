@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use roadstead_core::id::{Epoch, Name, Revision, TenantId, VolumeUid};
 use roadstead_core::intent::TenantIntent;
-use roadstead_core::reconcile::{Action, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, recorded_by_claim};
+use roadstead_core::reconcile::{Action, ClassMark, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, recorded_by_claim};
 use roadstead_core::time::Timestamp;
 
 use crate::fleet;
@@ -65,6 +65,8 @@ pub struct Namespace {
     pub receiving: bool,
     /// The epoch in which the tenant was handed over to another cluster.
     pub handed_over: Option<Epoch>,
+    /// The last change of the class version that an agent has acted on.
+    pub class_mark: Option<ClassMark>,
     /// An operator has made sure that the tenant does not run in this epoch, or in an older one.
     pub held_in: Option<Epoch>,
     parts: BTreeMap<Part, AppliedPart>,
@@ -185,6 +187,7 @@ impl Cluster {
             stopped: namespace.pods == Pods::None,
             receiving: namespace.receiving,
             handed_over: namespace.handed_over,
+            class_mark: namespace.class_mark.clone(),
             ..TenantSeen::default()
         }
     }
@@ -204,6 +207,7 @@ impl Cluster {
             namespace.accept(intent)?;
             namespace.epoch = intent.epoch;
             (namespace.receiving, namespace.handed_over) = recorded_by_claim(intent, (namespace.receiving, namespace.handed_over));
+            namespace.class_mark = ClassMark::after_claim(intent, namespace.class_mark.as_ref());
             return Ok(());
         }
         let namespace = self.namespaces.get_mut(&intent.id).ok_or(ActionError::Retry)?;
@@ -311,6 +315,7 @@ impl Namespace {
             gone_at: None,
             receiving: false,
             handed_over: None,
+            class_mark: None,
             held_in: None,
             parts: BTreeMap::new(),
         }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use roadstead_core::apply::{Applied, Change};
 use roadstead_core::command::FeatureLevel;
 use roadstead_core::id::{Epoch, Incarnation, Name, Revision, TenantId, VolumeUid};
-use roadstead_core::intent::{ClusterIntent, Role};
+use roadstead_core::intent::{ClusterIntent, Role, of_tenant};
 use roadstead_core::migration::{Moving, Stage};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::occupancy::place_in;
-use roadstead_core::reconcile::Limits;
+use roadstead_core::reconcile::{Limits, TenantSeen, undone_class_change};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Desired, Phase, Tenant};
 use roadstead_core::time::Timestamp;
@@ -380,6 +380,12 @@ pub fn orphans(state: &State, clusters: &[Cluster]) -> (u64, u64) {
     (all, running)
 }
 
+fn has_undone_class_change(state: &State, tenant: &Tenant, namespace: Option<&Namespace>) -> bool {
+    let seen = TenantSeen { class_mark: namespace.and_then(|namespace| namespace.class_mark.clone()), ..TenantSeen::default() };
+    let Phase::Bound { binding, .. } = tenant.phase else { return false };
+    of_tenant(state, tenant, binding.cluster).is_some_and(|wanted| undone_class_change(&wanted, &seen).is_some())
+}
+
 fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace>) -> Option<String> {
     let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.kind);
     let later = namespace.zip(tenant.phase.binding()).is_some_and(|(namespace, binding)| namespace.epoch > binding.epoch);
@@ -394,6 +400,10 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
         return Some("a volume is lost, but the service does not know it".to_owned());
     }
     let lost = lost || is_lost;
+    if trouble == Some(TroubleKind::Blocked) && has_undone_class_change(state, tenant, namespace) {
+        // The tenant stays as it is until an operator gives it the newer version again.
+        return None;
+    }
     match (tenant.phase, tenant.spec.desired) {
         (Phase::Bound { running, .. }, Desired::Running) if !lost => {
             if pods != Pods::Running {

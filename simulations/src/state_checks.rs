@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::apply::{Applied, Change};
+use roadstead_core::capacity::{CapacityAsk, CapacityCommand};
 use roadstead_core::cluster::Cluster;
 use roadstead_core::command::{Batch, Command, Envelope};
 use roadstead_core::history::{EventKind, TenantEvent};
@@ -98,9 +99,9 @@ pub fn check_losses(index: u64, state: &State, batch: &Batch, applied: &Applied)
         let mut known = state.cluster_by_id(binding.cluster).map(AsRef::as_ref).into_iter().chain(gone);
         let its_cluster = known.find(|cluster| cluster.id == binding.cluster).map(|cluster| &cluster.spec.name);
         let is_its_cluster = |name: &Name| its_cluster == Some(name);
-        let is_followed = |report: &Report| is_followed_after_restore(state, before, after.as_deref(), report);
         let is_allowed = |envelope: &Envelope| {
-            may_take(envelope, before, is_its_cluster, state.time()) || envelope.command.report().is_some_and(is_followed)
+            may_take(envelope, before, is_its_cluster, state.time())
+                || is_followed_after_restore(state, before, after.as_deref(), &envelope.command)
         };
         if !batch.commands.iter().any(is_allowed) {
             let by: Vec<&Principal> = batch.commands.iter().map(|envelope| &envelope.principal).collect();
@@ -130,15 +131,18 @@ fn remaining(phase: Phase) -> u8 {
     }
 }
 
-/// Whether a report after a restore binds a tenant to the cluster that it has moved to since the backup. Usually that cluster sends the
-/// report. A tenant that was handed over is bound when the last missing report arrives, from any cluster.
-fn is_followed_after_restore(state: &State, before: &Tenant, after: Option<&Tenant>, report: &Report) -> bool {
+/// Whether a command after a restore binds a tenant to the cluster that it has moved to since the backup. This happens when the last missing
+/// report arrives. At older feature levels, it also happens when that cluster reports the tenant.
+fn is_followed_after_restore(state: &State, before: &Tenant, after: Option<&Tenant>, command: &Command) -> bool {
     let cluster = after.and_then(|after| after.phase.binding()).and_then(|binding| state.cluster_by_id(binding.cluster));
     let has_run = |seen: &ObservedTenant| seen.id == before.id && matches!(seen.phase, ObservedPhase::Running | ObservedPhase::Stopped);
-    let is_reported = cluster.is_some_and(|cluster| cluster.spec.name == report.cluster) && report.tenants.iter().any(has_run);
-    let is_taken_back =
-        report.complete.is_some() && state.fenced_count() == 0 && after.is_some_and(|after| matches!(after.phase, Phase::Bound { .. }));
-    state.incarnation() > Incarnation::default() && (is_reported || is_taken_back)
+    let is_reported =
+        |report: &Report| cluster.is_some_and(|cluster| cluster.spec.name == report.cluster) && report.tenants.iter().any(has_run);
+    let is_awaited = command.report().is_some_and(|report| report.complete.is_some())
+        || matches!(command, Command::WaiveFence { .. } | Command::Capacity(CapacityCommand::Request(CapacityAsk::ConfirmOrders { .. })));
+    let is_last =
+        is_awaited && state.fenced_count() == 0 && after.is_some_and(|after| matches!(after.phase, Phase::Bound { .. } | Phase::Moving(_)));
+    state.incarnation() > Incarnation::default() && (is_last || command.report().is_some_and(is_reported))
 }
 
 /// Whether a command from this principal may stop, move or delete a tenant.

@@ -261,12 +261,13 @@ async fn a_backup_can_start_a_new_group_of_one_replica() -> Result<()> {
     // The restored state has no fourth cluster. Declare this cluster again before all other clusters have reported.
     declare_the_fourth(&group, 1).await?;
     let mut agents = agents(&group, 1, LARGER)?;
-    agents[3].report(&[running, lost.clone()], None).await.context("a report was refused")?;
     for agent in &mut agents[..3] {
         expect_fenced(&group, 1, &placements).await?;
         let tenants = tenants_of(&backed_up, agent.cluster());
         agent.report_everything(&tenants).await?;
     }
+    ensure!(fenced(&group, 1).await? == [cluster_name(3)], "the service does not wait for the cluster that was declared again");
+    agents[3].report_everything(&[running, lost.clone()]).await?;
     let mut client = Placing::new(group.channel(1, "client-test")?);
     let found = get(&mut client, placements.name(WAITING)).await?;
     ensure!(binding(&found).is_some_and(|binding| binding.cluster == cluster_name(3)), "a running tenant is not bound where it runs");

@@ -8,7 +8,7 @@ use roadstead_api::v1::tenant_intent::Role as WireRole;
 use roadstead_core::class::{ClassVersion, VolumeSpec};
 use roadstead_core::cluster::{Capacity, GrowthRoom, NodeSize};
 use roadstead_core::id::{Epoch, Incarnation, Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{CopyIntent, Role, TenantIntent, VolumeIntent};
+use roadstead_core::intent::{CopyIntent, RestoreGuard, Role, TenantIntent, VolumeIntent};
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{CopyProgress, MoveCheck, MoverState, ObservedMover, ObservedProgress, Side, Stage};
 use roadstead_core::observed::{
@@ -55,6 +55,10 @@ pub(crate) fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         volumes,
         requests: requests(wire.requests.as_ref()),
         removal_approved: wire.removal_agreed,
+        restore: RestoreGuard {
+            awaits_reports: wire.awaits_reports,
+            class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
+        },
         vacated: vacated(&wire.vacated),
         secrets: wire.secrets.as_ref().map(secrets).transpose()?.unwrap_or_default(),
         copy: wire.copy.as_ref().map(copy).transpose()?,

@@ -260,6 +260,7 @@ fn tenant_of(class: &Class, values: &Value, hostnames: Vec<String>, entry: Traff
         volumes,
         requests,
         removal_approved: false,
+        restore: Default::default(),
         vacated: Default::default(),
         secrets: Default::default(),
         copy: None,

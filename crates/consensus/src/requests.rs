@@ -186,6 +186,7 @@ fn approximate_bytes(request: &Request) -> usize {
         Ask::Capacity(CapacityAsk::PutPool { cloud, .. }) => REQUEST_BYTES + cloud.as_ref().map_or(0, |cloud| cloud.template.len()),
         Ask::Capacity(CapacityAsk::PutForecast(forecast)) => 32 * WEEK_HOURS * forecast.segments.len(),
         Ask::Capacity(CapacityAsk::Report { report, .. }) => report.message.len(),
+        Ask::Capacity(CapacityAsk::ConfirmOrders { .. }) => 0,
         Ask::ReportVolumes(report) => {
             16 * (report.volumes.bound.len() + report.volumes.free.values().map(|sizes| sizes.len()).sum::<usize>())
         }

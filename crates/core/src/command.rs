@@ -78,6 +78,8 @@ impl FeatureLevel {
     pub const TENANT_SECRETS: Self = Self(10);
     /// After a restore, the service also waits for rented and newly declared clusters, and compares all reports before it binds a tenant.
     pub const COMPARED_REPORTS: Self = Self(11);
+    /// Intents name the entry that set a tenant's class version, so that agents notice when a restore has undone that entry.
+    pub const CLASS_MARKS: Self = Self(11);
 }
 
 /// The level of the first release.

@@ -64,6 +64,17 @@ pub struct TenantIntent {
     pub secrets: SecretsIntent,
     /// How the tenant's volumes are copied; `None` unless the tenant moves.
     pub copy: Option<CopyIntent>,
+    /// What keeps an agent from acting on an intent that a restore has made outdated.
+    pub restore: RestoreGuard,
+}
+
+/// See [`TenantIntent::restore`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreGuard {
+    /// Whether the tenant's place comes from a backup, and other clusters have yet to report. The tenant may run in one of them.
+    pub awaits_reports: bool,
+    /// The entry that last changed the tenant's class or version; the oldest revision if no change is recorded.
+    pub class_set_at: Revision,
 }
 
 impl TenantIntent {
@@ -184,6 +195,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
             }
         },
         copy,
+        restore: RestoreGuard { awaits_reports: is_uncertain && role == Role::Run, class_set_at: state.class_set_at(tenant.id) },
     })
 }
 

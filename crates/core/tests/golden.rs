@@ -22,16 +22,17 @@ use std::path::PathBuf;
 use common::*;
 use roadstead_core::apply::apply;
 use roadstead_core::approval::APPROVAL_LIFETIME;
+use roadstead_core::capacity::CapacityAsk;
 use roadstead_core::command::{Batch, Command, FeatureLevel, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;
-use roadstead_core::id::Incarnation;
+use roadstead_core::id::{Epoch, Incarnation};
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{Control, MoveOptions, MoverState, MoverSupport, ObservedMover};
 use roadstead_core::notice::NoticeKind;
 use roadstead_core::observed::{Enforced, TroubleKind};
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};
 use roadstead_core::pool::EgressPrice;
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
+use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, TenantSpec};
 use roadstead_core::time::Timestamp;
@@ -166,10 +167,25 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
         shared_storage::hand_over(&mut fleet);
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
+    if level >= FeatureLevel(11) {
+        report_after_restore(&mut fleet);
+    }
     fleet.must(Ask::WaiveFence { cluster: None });
     fleet.must(Ask::DeleteCluster { name: name("c1"), forget: true });
     fleet.check();
     fleet.log
+}
+
+/// Adds two clusters that claim the same tenant, a cluster that is declared again, and the list of rented clusters. Requires level 11.
+fn report_after_restore(fleet: &mut Fleet) {
+    fleet.add_cluster(cluster("again", 5), 1000);
+    let (id, incarnation) = (fleet.tenant("t1").id, Incarnation(1));
+    for (cluster, index, phase) in [("c0", 100_001, ObservedPhase::Stopped), ("again", 100_000, ObservedPhase::Running)] {
+        let seen = ObservedTenant { id, epoch: Epoch { incarnation: Incarnation(0), index }, phase };
+        fleet.must(Ask::Report(Box::new(Report { complete: Some(incarnation), ..report(cluster, None, vec![seen]) })));
+    }
+    assert!(fleet.state.awaits_rented_clusters());
+    fleet.must(Ask::Capacity(CapacityAsk::ConfirmOrders { incarnation }));
 }
 
 /// Adds observations of agents, and the purge of a retained tenant. Requires level 4.

@@ -20,4 +20,5 @@ mod classes;
 mod admission;
 mod api_server_faults;
 mod restored_etcd;
+mod restored_service;
 mod way_back;

@@ -98,6 +98,7 @@ impl Shop {
             volumes: class.volumes.iter().map(volume).collect(),
             requests: class.requests,
             removal_approved: false,
+            restore: Default::default(),
             vacated: Default::default(),
             secrets: Default::default(),
             copy: None,

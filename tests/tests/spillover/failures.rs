@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use kube::api::DeleteParams;
 use roadstead_api::v1::{OrderProgress, OrderStage};
 use roadstead_tests::group::Group;
+use roadstead_tests::process::until;
 use serde_json::{Value, json};
 
 use crate::fleet::{Fleet, pool};
@@ -49,7 +50,23 @@ async fn fail_in_every_way(fleet: &Fleet, management: &Management) -> Result<()>
     without_an_order(fleet, management).await?;
     ensure!(management.cluster(&deleted).await?.is_none(), "{deleted} was created again");
     ensure!(management.cluster("taken-1").await? == foreign, "the Cluster of another fleet was changed");
-    Ok(())
+    after_a_restore(fleet, management).await
+}
+
+/// A restored service waits for the list of all rented clusters. The Cluster `taken-1` may be one of them: after a restore into a new group,
+/// every Cluster has the label of another fleet.
+async fn after_a_restore(fleet: &Fleet, management: &Management) -> Result<()> {
+    let file = fleet.group.folder().join("fleet.backup").display().to_string();
+    fleet.run(&["admin", "backup", "-o", &file])?;
+    fleet.run(&["admin", "restore", &file, "--i-know"])?;
+    fleet.until_logged("cluster/taken-1: the restored service decides nothing").await?;
+    let status = fleet.run(&["admin", "status"])?;
+    ensure!(status.contains("until `roadstead spill` reports all rented clusters"), "{status}");
+    management.clusters().delete("taken-1", &DeleteParams::default()).await?;
+    until("the list of rented clusters is confirmed", || async {
+        (!fleet.orders().await?.complete_wanted).then_some(()).context("it is not")
+    })
+    .await
 }
 
 async fn out_of_quota(fleet: &Fleet, management: &Management, name: &str) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Checks a move before the first byte is copied. The same checks answer a dry run and guard the stage `Reserve`.
 
 use roadstead_core::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
+use roadstead_core::reconcile;
 use roadstead_core::shared_storage::VolumeFacts;
 
 use crate::copier::Reach;
@@ -29,7 +30,8 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
                 devices.map(|(name, _)| format!("volume {name} is a block device, and only files can be copied")).collect();
             let is_source = tenant.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
-            [devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
+            let undone = if is_source { undone_class_change(interpreter, tenant)? } else { None };
+            [Vec::from_iter(undone), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
         }
     };
     let rendered = tenant.rendered.as_ref().ok();
@@ -39,6 +41,12 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
         ready_within: rendered.and_then(|rendered| rendered.ready_within),
         stop_within: rendered.and_then(|rendered| rendered.stop_within),
     })
+}
+
+/// Whether a restore has undone a change of the tenant's class version. The target would start the older version with the newer data.
+fn undone_class_change(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
+    let is_after_restore = tenant.intent.copy.as_ref().is_some_and(|copy| copy.migration.incarnation.0 > 0);
+    Ok(if is_after_restore { reconcile::undone_class_change(&tenant.intent, &interpreter.observe(tenant)?) } else { None })
 }
 
 /// The tenant's volumes, if the placement service waits for them to choose their ways. `None` after a check that has found an obstacle.

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use roadstead_core::id::{Epoch, Incarnation, TenantId};
+use roadstead_core::reconcile::ClassMark;
 use serde::{Deserialize, Serialize};
 
 use super::process::{Identity, Process, Program};
@@ -59,6 +60,9 @@ pub(super) struct Record {
     pub(super) receiving: bool,
     /// Incarnation and index of the epoch in which the tenant was handed over to another cluster.
     pub(super) handed_over: Option<(u16, u64)>,
+    /// The tenant's [`ClassMark`], as text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) class_mark: Option<String>,
     /// Digest of the bounds that were applied.
     pub(super) bounds: Option<String>,
     /// The hostnames that were applied, separated by spaces.
@@ -83,6 +87,10 @@ impl Record {
     /// The epoch in which the tenant was handed over to another cluster.
     pub(super) fn handed_over(&self) -> Option<Epoch> {
         self.handed_over.map(|(incarnation, index)| Epoch { incarnation: Incarnation(incarnation), index })
+    }
+
+    pub(super) fn class_mark(&self) -> Option<ClassMark> {
+        self.class_mark.as_deref().and_then(ClassMark::parse)
     }
 
     pub(super) fn read(folder: &Path) -> io::Result<Self> {

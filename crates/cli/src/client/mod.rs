@@ -437,7 +437,7 @@ impl Client {
         if fenced && !self.inner.fence_reported.swap(true, Ordering::Relaxed) {
             let most = self.inner.timeout.as_secs();
             print_note!("waiting up to {most} s for agents to report after a restore: {}", status.message());
-            print_note!("next: `roadstead admin status` lists the missing clusters; `roadstead admin waive-fence` continues without them");
+            print_note!("next: `roadstead admin status` lists the missing reports; `roadstead admin waive-fence` continues without them");
         }
     }
 

@@ -15,6 +15,10 @@ use crate::failure::{Exit, Failure};
 /// Time limit of one action, so that one cluster cannot hold up all others. An action has up to some hundred requests.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// The problem with a cluster that another group of replicas has rented.
+const FOREIGN_AFTER_RESTORE: &str = "the restored service decides nothing while this cluster may run its tenants: set the label \
+    roadstead.dev/fleet, or run `roadstead admin waive-fence --all --i-know` if the cluster belongs to another fleet";
+
 /// What was done for one cluster.
 #[derive(Debug)]
 pub struct Outcome {
@@ -50,9 +54,26 @@ impl<H> Survey<H> {
         let step = |name: &str| match self.order(name).map(wanted) {
             // A newer service may have stages that this version does not know.
             Some(None) => Step::default(),
+            // An order from a backup may have fewer nodes than the cluster's tenants use.
+            order if self.orders.complete_wanted => Step { action: None, ..next(order.flatten().as_ref(), self.seen(name)) },
             order => next(order.flatten().as_ref(), self.seen(name)),
         };
         names.into_iter().map(|name| (name.as_str(), step(name))).collect()
+    }
+
+    /// After a restore, confirms that every rented cluster was reported. Adds a failure for each cluster that prevents this.
+    async fn confirm(&self, service: &Client, outcomes: &mut [Outcome]) -> Result<(), Failure> {
+        for outcome in outcomes.iter_mut() {
+            // A backup may have been restored into a new group, which has another id than the group that rented the cluster.
+            if self.clusters.get(&outcome.cluster).is_some_and(|cluster| cluster.seen == Seen::Foreign && !cluster.pool.is_empty()) {
+                outcome.failures.push(Failure::failed(FOREIGN_AFTER_RESTORE));
+            }
+        }
+        if outcomes.iter().all(|outcome| outcome.failures.is_empty()) {
+            let request = v1::ConfirmOrdersRequest { listed_at: self.orders.revision };
+            send!(service, "confirm that all rented clusters were reported", spill, confirm_orders, request)?;
+        }
+        Ok(())
     }
 
     fn order(&self, name: &str) -> Option<&v1::Order> {
@@ -105,7 +126,11 @@ impl<H> Survey<H> {
 pub async fn round(service: &Client, cloud: &impl Cloud) -> Result<Vec<Outcome>, Failure> {
     let survey = Survey::read(service, cloud).await?;
     let steps = survey.steps().into_iter().map(|(name, step)| survey.take(service, cloud, name, step));
-    Ok(futures::future::join_all(steps).await)
+    let mut outcomes = futures::future::join_all(steps).await;
+    if survey.orders.complete_wanted {
+        survey.confirm(service, &mut outcomes).await?;
+    }
+    Ok(outcomes)
 }
 
 /// The present orders.

@@ -41,8 +41,9 @@ pub enum Admin {
     #[command(after_help = "Examples:
   roadstead admin restore fleet.backup --i-know
 
-All changes since the backup are lost. No decision is made until the agents of all active clusters have reported:
-`roadstead admin status` lists the missing clusters, and `roadstead admin waive-fence` continues without them.
+All changes since the backup are lost. No decision is made until the agents of all clusters have reported,
+and `roadstead spill` if a pool rents clusters. In a new group, first apply the pools and clusters that were added after the backup.
+`roadstead admin status` lists the missing reports, and `roadstead admin waive-fence` continues without them.
 The backup is sent to the leader, whichever replica the context names.")]
     Restore(Restore),
     /// Allow decisions although some agents have not reported since a restore.
@@ -151,7 +152,7 @@ pub struct Waive {
     /// Cluster: NAME, cluster NAME or cluster/NAME.
     #[arg(required_unless_present = "all", num_args = 1..=2, value_name = "NAME")]
     cluster: Vec<String>,
-    /// All clusters whose agents have not reported.
+    /// All clusters whose agents have not reported, and the report of `roadstead spill` about rented clusters.
     #[arg(long, conflicts_with = "cluster")]
     all: bool,
     /// Confirm that you know which tenants run in these clusters.
@@ -256,6 +257,7 @@ fn status_value(found: &v1::GetStatusResponse) -> serde_json::Value {
         "fencedClusters": found.fenced_clusters, "version": found.version, "logBackend": found.log_backend,
         "issuesCertificates": found.issues_certificates, "members": members.collect::<Vec<_>>(),
         "certificates": certificates.collect::<Vec<_>>(), "capacityWarnings": found.capacity_warnings,
+        "awaitsRentedClusters": found.awaits_rented_clusters,
     })
 }
 
@@ -284,6 +286,9 @@ fn status_text(found: &v1::GetStatusResponse) -> String {
             "FENCED       no decisions until the agents of these clusters report: {}\n",
             found.fenced_clusters.join(", ")
         ));
+    }
+    if found.awaits_rented_clusters {
+        text.push_str("FENCED       no decisions until `roadstead spill` reports all rented clusters: start it, or read its warnings\n");
     }
     for warning in &found.capacity_warnings {
         text.push_str(&format!("CAPACITY     {warning}\n"));

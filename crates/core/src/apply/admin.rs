@@ -41,6 +41,9 @@ impl Applier<'_> {
         self.state.records.removal_approvals = Default::default();
         // These sightings come from reports after an earlier restore, so they are outdated.
         self.state.records.sightings = Default::default();
+        self.state.records.data_claims = Default::default();
+        self.state.records.awaited_orders = Default::default();
+        self.await_rented_clusters();
         self.pause_restored_rollouts();
         self.halt_plans_after_restore();
         // Also fence clusters without tenants: they may have received tenants since the backup.
@@ -71,7 +74,10 @@ impl Applier<'_> {
             self.keep_cluster(after);
             self.record_waiver();
         }
-        self.take_back_handovers();
+        if name.is_none() && self.state.records.awaited_orders.remove(&()).is_some() {
+            self.record_waiver();
+        }
+        self.follow_reports();
         self.resume_removals();
         Ok(self.done())
     }

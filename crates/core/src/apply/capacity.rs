@@ -37,16 +37,22 @@ impl Applier<'_> {
             }
             CapacityAsk::Report { order, pool, report } => self.report_order(order, pool, report),
             CapacityAsk::PutForecast(forecast) => _ = self.state.records.forecast.insert((), Arc::from(forecast.clone())),
+            CapacityAsk::ConfirmOrders { incarnation } => self.confirm_orders(*incarnation),
         }
         Ok(self.done())
     }
 
     /// Replaces the cloud settings of a pool. Its clusters follow the new size of a node.
     pub(super) fn keep_cloud(&mut self, pool: &Name, cloud: Option<Arc<Cloud>>) {
-        match cloud {
+        let before = match cloud {
             Some(cloud) => self.state.records.clouds.insert(pool.clone(), cloud),
             None => self.state.records.clouds.remove(pool),
         };
+        // During the wait after a restore, an operator may declare a pool that began to rent after the backup.
+        let rents = |cloud: Option<&Arc<Cloud>>| cloud.is_some_and(|cloud| !cloud.is_forecast_only);
+        if self.state.fenced_count() > 0 && rents(self.state.cloud(pool)) && !rents(before.as_ref()) {
+            self.await_rented_clusters();
+        }
         for order in self.state.orders_of(pool).cloned().collect::<Vec<_>>() {
             self.keep_order(order);
         }
@@ -154,7 +160,7 @@ impl Applier<'_> {
     }
 
     /// Stores an order, and lets the limits of its cluster follow.
-    fn keep_order(&mut self, order: Order) {
+    pub(super) fn keep_order(&mut self, order: Order) {
         let name = order.name.clone();
         self.state.records.orders.insert(name.clone(), Arc::new(order));
         let rented = self.state.rented_resources(&name);
@@ -224,6 +230,7 @@ pub(crate) fn check_capacity_ask(state: &State, ask: &CapacityAsk) -> Result<(),
         }
         CapacityAsk::Report { order, pool, report } => check_order_report(state, order, pool, report),
         CapacityAsk::PutForecast(forecast) => forecast.check(),
+        CapacityAsk::ConfirmOrders { .. } => Ok(()),
     }
 }
 

@@ -73,7 +73,9 @@ impl Applier<'_> {
         self.state.set_generation(id, revision);
         self.follow_draining(id, false, spec.draining);
         let rented = self.state.rented_resources(&spec.name);
-        self.keep_cluster(Cluster { rented, ..Cluster::new(id, spec.clone(), revision) });
+        // A cluster that is declared during the wait after a restore may have joined after the backup, and may run tenants.
+        let fenced = self.state.fenced_count() > 0 && self.state.level() >= FeatureLevel::COMPARED_REPORTS;
+        self.keep_cluster(Cluster { rented, fenced, ..Cluster::new(id, spec.clone(), revision) });
     }
 
     pub(super) fn cordon_cluster(&mut self, name: &Name, cordoned: bool) -> CommandResult {

@@ -2,7 +2,7 @@
 
 use super::migration::migration_of;
 use super::{Applier, CommandResult, find_tenant, in_use};
-use crate::command::{Kind, Rejection};
+use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::Name;
 use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, needs_old_volumes};
@@ -33,7 +33,12 @@ impl Applier<'_> {
             // Switch in this same log entry, because the operator's confirmation is valid only while the source is silent.
             Control::ConfirmStopped => {
                 let record = Migration { is_stop_confirmed: true, is_paused: false, ..record };
-                self.switch_without_copy(tenant, moving, moving.switched_at_once(revision), record);
+                let mut after = moving.switched_at_once(revision);
+                if self.state.level() >= FeatureLevel::COMPARED_REPORTS {
+                    // The source has no record of a handover. After a restore, only this epoch shows that the target's data is newer.
+                    (after.target.epoch, after.target_seen) = (revision, None);
+                }
+                self.switch_without_copy(tenant, moving, after, record);
             }
             Control::Revert => {
                 let after = Moving { is_return: true, ..moving.switched_back(revision) };

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::report::is_restoring;
 use super::{Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, not_found};
 use crate::cluster::Cluster;
 use crate::command::{Kind, Placement, Rejection};
@@ -193,15 +192,14 @@ impl Applier<'_> {
         self.state.records.migrations.insert(id, Arc::new(record));
     }
 
-    /// Records the phase that the source or the target reports for a moving tenant.
-    pub(super) fn observe_moving(&mut self, cluster: &Cluster, tenant: Tenant, seen: &ObservedTenant) {
+    /// Records the phase that the source or the target reports for a moving tenant. For `is_restoring`, see [`Moving::observed`].
+    pub(super) fn observe_moving(&mut self, cluster: ClusterId, tenant: Tenant, seen: &ObservedTenant, is_restoring: bool) {
         let Phase::Moving(moving) = tenant.phase else { return };
-        let is_restoring = is_restoring(self.state, cluster);
-        let Some(after) = moving.observed(cluster.id, seen, tenant.spec.desired, is_restoring, self.revision()) else { return };
-        if seen.phase.has_latest_data() && place_in(&tenant, cluster.id).is_some_and(|place| seen.epoch > place.binding.epoch) {
+        let Some(after) = moving.observed(cluster, seen, tenant.spec.desired, is_restoring, self.revision()) else { return };
+        if seen.phase.has_latest_data() && place_in(&tenant, cluster).is_some_and(|place| seen.epoch > place.binding.epoch) {
             // Since the restored backup was taken, the tenant may have moved here and got new volumes. So the agent must report their UIDs
             // again.
-            self.state.put_facts(cluster.id, &tenant, TenantFacts::default());
+            self.state.put_facts(cluster, &tenant, TenantFacts::default());
         }
         let Some((_, record)) = migration_of(self.state, &tenant) else { return };
         let record =

@@ -10,13 +10,14 @@
 //! `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `admin`
 //! (expiry, levels, incarnations). `events` builds events for the histories of tenants. `capacity` changes rented clusters, and
 //! `bookkeeping` records the history and the bills of the fleet after each entry.
-//! Plans have `plan`, `planned_move` and `plan_settings`.
+//! `restored_orders` waits for rented clusters after a restore. Plans have `plan`, `planned_move` and `plan_settings`.
 
 mod tenant;
 mod misplaced;
 mod events;
 mod report;
 mod restored;
+mod restored_orders;
 mod observed;
 mod notices;
 mod stops;
@@ -66,6 +67,7 @@ pub(crate) use observed::{check_details, check_entry, check_growth, check_observ
 pub(crate) use plan::check_plans_supported;
 pub(crate) use report::{check_uid, has_later_epoch, is_restoring, may_be_adopted};
 pub(crate) use restored::has_moved;
+pub(crate) use restored_orders::ends_wait_for_orders;
 pub(crate) use rollout::{check_rollout_control, check_rollout_start, member_becoming_ready};
 pub(crate) use secret::{check_secret, has_news_about_secrets};
 pub(crate) use shared_storage::awaits_choice;

@@ -204,14 +204,16 @@ impl Applier<'_> {
     }
 
     /// Pauses all active plans after a restore: operators may have aborted them since the backup. A failover is aborted, because its
-    /// confirmation may no longer hold.
+    /// confirmation may no longer hold. A plan that the leader has applied goes on: no operator would resume it, and the leader makes no
+    /// other plan of its kind meanwhile.
     pub(super) fn halt_plans_after_restore(&mut self) {
         let active = self.state.plans().filter(|(_, run)| run.state.is_active()).map(|(stored, _)| stored.plan.name.clone());
         for name in active.collect::<Vec<_>>() {
             let Some((stored, mut run)) = self.find_plan(&name) else { continue };
+            let is_automatic = run.approval.as_ref().is_some_and(|approval| approval.by == leader_principal());
             if stored.plan.purpose.is_failover() {
                 self.abort_plan(&stored.plan, run, Halt::Restored);
-            } else {
+            } else if self.state.level() < FeatureLevel::COMPARED_REPORTS || !is_automatic {
                 (run.state, run.halt) = (RunState::Paused, Some(Halt::Restored));
                 self.keep_run(&stored.plan, run);
             }

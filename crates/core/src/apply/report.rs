@@ -1,7 +1,7 @@
 //! Reports of agents about capacity and phases. Reported facts are accepted even if they exceed a limit. A tenant's reported phase is
 //! ignored if its epoch differs from the tenant's epoch, or if the tenant is not placed in the reporting cluster.
 
-use super::restored::has_moved;
+use super::restored::{has_moved, is_data_claim};
 use super::tenant::all_shards;
 use super::{Applier, CommandResult, invalid, not_found};
 use crate::cluster::Cluster;
@@ -39,11 +39,16 @@ impl Applier<'_> {
             self.resume_removals();
         }
         for observed in &report.tenants {
-            self.observe_tenant(&cluster, *observed);
+            if !is_data_claim(self.state, &cluster, observed) {
+                self.observe_tenant(&cluster, *observed);
+            } else if awaited {
+                // Only a complete report counts. Another report may have been sent before the restore.
+                self.record_data_claim(cluster.id, *observed);
+            }
         }
         if awaited {
             report.tenants.iter().for_each(|seen| self.record_sighting(cluster.id, seen));
-            self.take_back_handovers();
+            self.follow_reports();
         }
         let nothing = self.changes.len() == changes;
         Ok(if nothing { Done::Changed { revision: cluster.changed } } else { self.done() })
@@ -65,7 +70,7 @@ impl Applier<'_> {
             return;
         };
         if let Phase::Moving(_) = tenant.phase {
-            return self.observe_moving(cluster, tenant, &seen);
+            return self.observe_moving(cluster.id, tenant, &seen, is_restoring(self.state, cluster));
         }
         let binding = place.binding;
         if has_later_epoch(self.state, &place, &seen) {

@@ -1,25 +1,29 @@
 //! Handles migrations that a restore has undone: binds each tenant to the cluster that has its latest data.
 //!
 //! A cluster that handed a tenant over reports `HandedOver`, and a cluster with an incomplete copy reports `Receiving`. So only the
-//! tenant's last place reports `Running` or `Stopped`, and the service binds the tenant there at once. Between the handover and the start
-//! in the target, no cluster reports these phases. The tenant then starts again in the cluster with the latest handover, but only when
-//! every cluster has reported. Requires [`FeatureLevel::MIGRATION`].
+//! tenant's last place reports `Running` or `Stopped`, which is a [`DataClaim`]. A cluster that lost the tenant while it was silent has no
+//! record of a handover, and may claim the data too. So the claims are compared when every cluster has reported; below
+//! [`FeatureLevel::COMPARED_REPORTS`], the first claim wins at once.
+//!
+//! Between the handover and the start in the target, no cluster claims the data. The tenant then starts again in the cluster with the
+//! latest handover. Requires [`FeatureLevel::MIGRATION`].
 
 use std::sync::Arc;
 
 use super::Applier;
-use super::report::is_restoring;
+use super::report::{has_later_epoch, is_restoring};
 use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::Sighting;
+use crate::migration::{DataClaim, Sighting};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
 impl Applier<'_> {
-    /// Records what a cluster's complete report shows about a tenant. The report must already have been applied to the tenant.
+    /// Records what a cluster's complete report shows about a tenant. The report must already have been applied to the tenant, or
+    /// recorded as a claim.
     pub(super) fn record_sighting(&mut self, cluster: ClusterId, seen: &ObservedTenant) {
         let Some(tenant) = self.state.tenant_by_id(seen.id).filter(|_| self.state.level() >= FeatureLevel::MIGRATION) else { return };
         let known = self.state.records.sightings.get(&seen.id).map(|known| **known).unwrap_or_default();
@@ -34,12 +38,37 @@ impl Applier<'_> {
         }
     }
 
-    /// When the last fence has ended, starts the tenants that were handed over and have not run anywhere since. If an operator has waived a
-    /// cluster's report, these tenants stay stopped, because they may be running in that cluster.
-    pub(super) fn take_back_handovers(&mut self) {
-        if self.state.fenced_count() > 0 {
-            return;
+    /// Keeps a claim until every cluster has reported, unless another cluster has a stronger claim.
+    pub(super) fn record_data_claim(&mut self, cluster: ClusterId, seen: ObservedTenant) {
+        let claim = DataClaim { cluster, seen };
+        if self.state.records.data_claims.get(&seen.id).is_none_or(|known| claim.beats(known)) {
+            self.state.records.data_claims.insert(seen.id, Arc::new(claim));
         }
+    }
+
+    /// When no report is missing any more, binds tenants to the clusters that have their latest data.
+    pub(super) fn follow_reports(&mut self) {
+        if self.state.fenced_count() == 0 {
+            self.follow_data_claims();
+            self.take_back_handovers();
+        }
+    }
+
+    fn follow_data_claims(&mut self) {
+        let claims = std::mem::take(&mut self.state.records.data_claims);
+        for (id, claim) in claims.iter() {
+            let Some(tenant) = self.state.tenant_by_id(*id) else { continue };
+            if matches!(tenant.phase, Phase::Moving(moving) if moving.side_of(claim.cluster).is_some()) {
+                self.observe_moving(claim.cluster, tenant, &claim.seen, true);
+            } else {
+                self.adopt_reported(claim.cluster, &tenant);
+            }
+        }
+    }
+
+    /// Starts the tenants that were handed over and have not run anywhere since. If an operator has waived a report, these tenants stay
+    /// stopped, because they may be running in a cluster that has not reported.
+    fn take_back_handovers(&mut self) {
         let sightings = std::mem::take(&mut self.state.records.sightings);
         if self.state.records.waived_in.get(&()).is_some_and(|waived| **waived == self.state.incarnation()) {
             return;
@@ -54,7 +83,7 @@ impl Applier<'_> {
         }
     }
 
-    /// Records that an operator has waived a cluster's report in this incarnation.
+    /// Records that an operator has waived a report in this incarnation.
     pub(super) fn record_waiver(&mut self) {
         if self.state.level() >= FeatureLevel::MIGRATION {
             self.state.records.waived_in.insert((), Arc::new(self.state.incarnation()));
@@ -68,6 +97,26 @@ impl Applier<'_> {
             self.state.records.migrations.remove(&id);
             self.state.records.tenant_facts.remove(&id);
         }
+        // A move that waits in the backup's queue has probably happened since.
+        if self.state.level() >= FeatureLevel::COMPARED_REPORTS {
+            self.state.remove_queued_move(id);
+        }
+    }
+}
+
+/// Whether a report after a restore would give a tenant another place or epoch, and must first be compared with the other clusters' reports.
+/// `cluster` is the cluster's record before the report.
+pub(super) fn is_data_claim(state: &State, cluster: &Cluster, seen: &ObservedTenant) -> bool {
+    if state.level() < FeatureLevel::COMPARED_REPORTS || !is_restoring(state, cluster) || !seen.phase.has_latest_data() {
+        return false;
+    }
+    let Some(tenant) = state.tenant_by_id(seen.id) else { return false };
+    match (place_in(&tenant, cluster.id), tenant.phase) {
+        (None, _) => is_newer_place(&tenant, seen.epoch),
+        (Some(_), Phase::Moving(moving)) => moving
+            .observed(cluster.id, seen, tenant.spec.desired, true, state.revision())
+            .is_some_and(|after| (after.source, after.target) != (moving.source, moving.target)),
+        (Some(place), _) => has_later_epoch(state, &place, seen),
     }
 }
 

@@ -18,7 +18,7 @@ mod home;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{Name, Revision};
+use crate::id::{Incarnation, Name, Revision};
 use crate::pool::{EgressPrice, PoolSpec};
 
 pub use account::{Account, Bill, Failure, Rent, Shortage, bills};
@@ -59,6 +59,11 @@ pub enum CapacityAsk {
     },
     /// Replace the forecast.
     PutForecast(Box<Forecast>),
+    /// Confirm that every rented cluster was reported since a restore. Requires [`crate::command::FeatureLevel::COMPARED_REPORTS`].
+    ConfirmOrders {
+        /// The incarnation in which the orders were read before these reports.
+        incarnation: Incarnation,
+    },
 }
 
 /// A command about rented capacity.

@@ -10,7 +10,7 @@ use super::move_counts::{LimitReached, MoveCounts, Route};
 use super::move_forecast::missing;
 use super::{WorkingCopy, leader_principal};
 use crate::command::Rejection;
-use crate::id::{ClusterId, Name, Owner};
+use crate::id::{ClusterId, Epoch, Name, Owner};
 use crate::maintenance::{Closed, Schedule};
 use crate::observed::one_line;
 use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, has_data};
@@ -159,7 +159,12 @@ impl<'a> Progress<'a> {
     fn check_tenant(&self, planned: &Move) -> Result<Tenant, Turn> {
         let Some(tenant) = self.state.tenant_by_id(planned.id) else { return never("the tenant was deleted") };
         let name = |id| self.state.cluster_by_id(id).map_or("", |cluster| cluster.spec.name.as_str());
+        let has_newer_place = |epoch: Epoch| epoch.incarnation > self.plan.revision.incarnation && !self.plan.purpose.is_failover();
         match tenant.phase {
+            // The move may have happened after the backup, and the tenant may have returned for a reason.
+            Phase::Bound { binding, .. } if binding.cluster == planned.source && has_newer_place(binding.epoch) => {
+                return never("the tenant has been moved or bound again since the restored backup");
+            }
             Phase::Bound { binding, .. } if binding.cluster == planned.source => {}
             Phase::Bound { binding, .. } => return never(format!("the tenant is in {} now", name(binding.cluster))),
             Phase::Moving(moving) if moving.deletion.is_some() => return never("the tenant was deleted"),

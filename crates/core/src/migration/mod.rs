@@ -28,7 +28,7 @@ pub(crate) use abort::recent_obstacles;
 pub(crate) use check::needs_old_volumes;
 pub use check::{Missing, check};
 pub use next::{Situation, Waits, next};
-pub(crate) use observe::Sighting;
+pub(crate) use observe::{DataClaim, Sighting};
 pub use progress::{CopyProgress, ObservedProgress, ProgressReport};
 pub use queue::{MAX_QUEUED_MOVES, QueuedMove, RequestedMove, Turn};
 pub use record::{

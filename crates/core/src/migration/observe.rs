@@ -19,6 +19,22 @@ pub(crate) struct Sighting {
     pub(crate) is_served: bool,
 }
 
+/// A cluster's report after a restore that it has a tenant's latest data, although the backup does not say so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DataClaim {
+    pub(crate) cluster: ClusterId,
+    pub(crate) seen: ObservedTenant,
+}
+
+impl DataClaim {
+    /// Whether this claim wins against the claim of another cluster. A running tenant wins against a stopped one, because the loser is not
+    /// stopped. Otherwise the newer epoch wins.
+    pub(crate) fn beats(&self, other: &Self) -> bool {
+        let rank = |claim: &Self| (claim.seen.phase == ObservedPhase::Running, claim.seen.epoch);
+        rank(self) > rank(other)
+    }
+}
+
 impl Moving {
     /// The side that a cluster is on; `None` if the cluster is neither source nor target.
     #[must_use]

@@ -2,7 +2,8 @@
 //!
 //! The same code decides for all interpreters of [`Action`]: a Kubernetes cluster, folders and processes, the simulator's model. An
 //! interpreter compares the rendered objects with the existing ones, [`Part`] by part, and carries actions out. Interpreters decide
-//! nothing. Modules in reading order: `disks` (disks that clusters share), `seen` (what exists), `step` (one tenant), `backoff`, `removal_limit` and `rollout_limit` (actions
+//! nothing. Modules in reading order: `disks` (disks that clusters share), `seen` (what exists), `restore_guard` (outdated intents),
+//! `step` (one tenant), `backoff`, `removal_limit` and `rollout_limit` (actions
 //! that must wait), `memory` (the data that these three modules keep between calls), and this module (a whole cluster).
 //!
 //! These rules hold for every state of the cluster. Each has a property test:
@@ -16,6 +17,7 @@
 
 mod disks;
 mod seen;
+mod restore_guard;
 mod step;
 mod backoff;
 mod removal_limit;
@@ -34,6 +36,7 @@ use crate::time::{Millis, Timestamp};
 
 pub use disks::{DiskSeen, DiskStep, DisksSeen, Sharers, disk_step, may_bind_disks, sharers_of};
 pub use memory::Memory;
+pub use restore_guard::{ClassMark, undone_class_change};
 pub use seen::{ClusterSeen, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 pub use step::{Action, Condition, Step, recorded_by_claim, volume_being_deleted};
 
@@ -137,6 +140,13 @@ pub fn observed_phase(wanted: &TenantIntent, seen: &TenantSeen, condition: &Cond
     // A restore may have undone the switch to this cluster. The report is the only proof that the tenant has run here after that switch.
     if wanted.role.is_receiver() && seen.namespace == NamespaceSeen::Ours(wanted.epoch) && !seen.receiving {
         return Some(if seen.stopped { stopped_phase(seen) } else { ObservedPhase::Running });
+    }
+    // A tenant that is left as it is after a restore keeps running. Without this report, a migration would take the tenant for failed.
+    if seen.namespace == NamespaceSeen::Ours(wanted.epoch)
+        && presence(seen) == ObservedPhase::Running
+        && restore_guard::held(wanted, seen).as_ref() == Some(condition)
+    {
+        return Some(ObservedPhase::Running);
     }
     // A stopped tenant may still lack some objects, for example its quota. Report the tenant as stopped without waiting for these objects.
     let is_stopped = || wanted.role == Role::Stopped && seen.stopped && seen.namespace == NamespaceSeen::Ours(wanted.epoch);

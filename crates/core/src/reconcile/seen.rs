@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::DisksSeen;
+use super::{ClassMark, DisksSeen};
 use crate::id::{Epoch, Name, Revision, TenantId, VolumeUid};
 
 /// Groups of a tenant's objects, in the order in which they are created. Volumes are created one by one ([`VolumeSeen`]), before the
@@ -96,6 +96,8 @@ pub struct TenantSeen {
     pub receiving: bool,
     /// The epoch in which the tenant was handed over to another cluster; `None` if this never happened.
     pub handed_over: Option<Epoch>,
+    /// The last change of the tenant's class version that an agent has acted on here; `None` if no change is recorded.
+    pub class_mark: Option<ClassMark>,
     /// The tenant's disks that other clusters may name too.
     pub disks: DisksSeen,
     /// Why the tenant is not stopped yet, as a message for people, if that is known.

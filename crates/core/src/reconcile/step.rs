@@ -1,6 +1,6 @@
 //! Decides what to do next for one tenant. Other tenants and limits are considered elsewhere in [`reconcile`](super).
 
-use super::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
+use super::{ClassMark, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, restore_guard};
 use crate::id::{Epoch, Name};
 use crate::intent::{Role, TenantIntent, VolumeIntent};
 use crate::migration::{Side, Stage};
@@ -8,7 +8,8 @@ use crate::migration::{Side, Stage};
 /// What an interpreter can do for a tenant. Every action may be repeated without harm.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// Creates the namespace, or updates its epoch to the epoch of the intent. Also records [`recorded_by_claim`].
+    /// Creates the namespace, or updates its epoch to the epoch of the intent. Also records [`recorded_by_claim`] and a
+    /// [`ClassMark`].
     Claim,
     /// Creates or updates a part as rendered, and deletes recorded objects of the part that are not rendered any more.
     Put(Part),
@@ -105,8 +106,13 @@ fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
         return idle(Condition::Blocked("it ran here in this epoch, so its volumes receive no data".to_owned()));
     }
     let recorded = (seen.receiving, seen.handed_over);
-    let is_claimed = is_current && (wanted.role == Role::Absent || recorded_by_claim(wanted, recorded) == recorded);
+    let is_marked = || ClassMark::after_claim(wanted, seen.class_mark.as_ref()) == seen.class_mark;
+    let is_claimed = is_current && (wanted.role == Role::Absent || (recorded_by_claim(wanted, recorded) == recorded && is_marked()));
     let claim = if is_claimed { Vec::new() } else { vec![Action::Claim] };
+    if let Some(condition) = restore_guard::held(wanted, seen) {
+        // A claim would erase the record of an incomplete copy, which the service still needs while it waits for reports.
+        return Step { actions: if wanted.restore.awaits_reports { Vec::new() } else { claim }, condition };
+    }
     let mut step = match wanted.role {
         Role::Run => run(wanted, seen, claim),
         // There is nothing to stop or to keep. Do not create the namespace: an earlier report may cause the placement service to drop the

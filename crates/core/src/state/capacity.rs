@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use super::State;
 use crate::capacity::{Account, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, OrderStage, Segment, Shortage};
 use crate::cluster::Cluster;
+use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name};
 use crate::resources::Resources;
 
@@ -108,17 +109,20 @@ impl State {
     }
 
     /// Takes orders and bills from the state that a backup replaces. A restore changes nothing at the providers, so the newer records are
-    /// right.
+    /// right. A new group has no orders yet, so a renting pool that the backup lacks is kept even without orders.
     pub(super) fn keep_orders_of(&mut self, replaced: &Self) {
-        for order in replaced.records.orders.values() {
-            let (Some(pool), Some(cloud)) = (replaced.pool(order.pool.as_str()), replaced.cloud(&order.pool)) else { continue };
-            if self.cloud(&order.pool).is_none() {
-                self.put_pool(pool.clone());
-                self.records.clouds.insert(order.pool.clone(), cloud.clone());
-                if let Some(price) = replaced.records.egress_prices.get(&order.pool) {
-                    self.records.egress_prices.insert(order.pool.clone(), price.clone());
-                }
+        for (name, cloud) in replaced.clouds() {
+            let is_newer =
+                replaced.level() >= FeatureLevel::COMPARED_REPORTS && !cloud.is_forecast_only && self.pool(name.as_str()).is_none();
+            let is_needed = self.cloud(name).is_none() && (is_newer || replaced.orders_of(name).next().is_some());
+            let Some(pool) = replaced.pool(name.as_str()).filter(|_| is_needed) else { continue };
+            self.put_pool(pool.clone());
+            self.records.clouds.insert(name.clone(), cloud.clone());
+            if let Some(price) = replaced.records.egress_prices.get(name) {
+                self.records.egress_prices.insert(name.clone(), price.clone());
             }
+        }
+        for order in replaced.records.orders.values() {
             self.records.orders.insert(order.name.clone(), order.clone());
         }
         for (pool, account) in replaced.records.accounts.iter() {

@@ -49,6 +49,7 @@ pub(crate) use packed::Packed;
 pub(crate) use principals::Principals;
 pub(crate) use records::Records;
 pub(crate) use requests::{Kept as KeptRequest, Key as RequestKey, LoadedRequests, Requests, Verdict};
+pub(crate) use restore::AwaitedOrders;
 pub use tenants::Job;
 pub(crate) use tenants::{PendingKey, Tenants, pending_key};
 
@@ -215,6 +216,10 @@ impl State {
         if old != new {
             if let Some(before) = before {
                 self.records.rolled_out.remove(&before.id);
+                self.records.class_changes.remove(&before.id);
+                if after.is_some() && self.level >= FeatureLevel::CLASS_MARKS {
+                    self.records.class_changes.insert(before.id, Arc::new(self.revision));
+                }
             }
             if let Some((class, version)) = old {
                 self.classes.remove_tenant(class, version);

@@ -278,10 +278,11 @@ impl State {
         Box::new(self.clusters().filter(|cluster| cluster.fenced))
     }
 
-    /// How many clusters have not reported since a restore. Until all clusters have reported, no tenant is placed, changed or deleted.
+    /// How many reports are missing since a restore: one for each fenced cluster, and one if [`Self::awaits_rented_clusters`]. Until all
+    /// have arrived, no tenant is placed, changed or deleted.
     #[must_use]
     pub fn fenced_count(&self) -> u32 {
-        self.fenced
+        self.fenced + u32::from(self.awaits_rented_clusters())
     }
 
     /// Clusters to which autoscaled groups may still add nodes.

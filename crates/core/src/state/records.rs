@@ -4,16 +4,17 @@
 
 use std::sync::Arc;
 
+use super::AwaitedOrders;
 use super::digest_map::{DigestMap, Digested};
 use crate::approval::RemovalApproval;
 use crate::capacity::{Account, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment};
 use crate::cluster::{ClusterEntry, Drain};
 use crate::codec::{self, CodecError};
 use crate::digest::{self, Tag};
-use crate::id::{ClusterId, Incarnation, Name, TenantId};
+use crate::id::{ClusterId, Incarnation, Name, Revision, TenantId};
 use crate::join::JoinToken;
 use crate::maintenance::{ClockLag, MaintenanceWindow};
-use crate::migration::{CopyProgress, Migration, MoverSupport, QueuedMove, Restarts, Sighting};
+use crate::migration::{CopyProgress, DataClaim, Migration, MoverSupport, QueuedMove, Restarts, Sighting};
 use crate::notice::ShortVolumes;
 use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
 use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
@@ -153,6 +154,12 @@ records! {
     sightings: TenantId => Sighting, tag 41, section 41;
     /// The last incarnation in which an operator waived the report of a cluster.
     waived_in: () => Incarnation, tag 42, section 42;
+    /// For each tenant, the strongest claim of a cluster that has reported since a restore. Empty unless the service waits for reports.
+    data_claims: TenantId => DataClaim, tag 100, section 100;
+    /// Present while the service waits for the list of all rented clusters after a restore.
+    awaited_orders: () => AwaitedOrders, tag 101, section 101;
+    /// The entries that last changed the class or version of tenants. Tenants that have their first version have no entry.
+    class_changes: TenantId => Revision, tag 102, section 102;
     /// The policy for plans, once an operator has declared it.
     plan_policy: () => PlanPolicy, tag 55, section 55;
     /// Plans, by their names.

@@ -1,12 +1,30 @@
-//! Prepares a state from a backup before it replaces the state of a running group.
+//! Prepares a state from a backup before it replaces the state of a running group, and shows what the restored state waits for.
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::State;
 use crate::cluster::Cluster;
-use crate::id::ClusterId;
+use crate::id::{ClusterId, Incarnation, Revision, TenantId};
+
+/// The incarnation in which the service waits for the list of all rented clusters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AwaitedOrders(pub(crate) Incarnation);
 
 impl State {
+    /// Whether the program that rents clusters has yet to report all of them since a restore. Clusters that were rented after the backup
+    /// may run tenants, so this report counts in [`Self::fenced_count`] like the report of a cluster.
+    #[must_use]
+    pub fn awaits_rented_clusters(&self) -> bool {
+        self.records.awaited_orders.get(&()).is_some()
+    }
+
+    /// The entry that last changed a tenant's class or version; the oldest revision if no change is recorded.
+    pub(crate) fn class_set_at(&self, id: TenantId) -> Revision {
+        self.records.class_changes.get(&id).map_or_else(Revision::default, |revision| **revision)
+    }
+
     /// Sets the index after which the log of the new group continues.
     ///
     /// The next entry must begin a new incarnation, so that its revision is newer than all revisions in the backup.

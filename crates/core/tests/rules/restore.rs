@@ -56,6 +56,7 @@ fn a_tenant_undeleted_after_the_backup_gets_an_epoch_that_its_agent_accepts() {
     // The tenant was undeleted after the backup was taken.
     let later = Epoch { incarnation: Incarnation(0), index: before.epoch.index + 1000 };
     let seen = |observed| Ask::Report(Box::new(report(&cluster, None, vec![ObservedTenant { id, epoch: later, phase: observed }])));
+    fleet.must(Ask::WaiveFence { cluster: None });
     fleet.must(seen(ObservedPhase::Absent));
     assert_eq!(fleet.tenant("a").phase.binding(), Some(before));
     fleet.must(seen(ObservedPhase::Running));

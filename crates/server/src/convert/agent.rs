@@ -39,6 +39,8 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         volumes: intent.volumes.iter().map(volume).collect(),
         requests: Some(wire_requests(&intent.requests)),
         removal_agreed: intent.removal_approved,
+        awaits_reports: intent.restore.awaits_reports,
+        class_set_at: Some(intent.restore.class_set_at).filter(|revision| *revision != Default::default()).map(wire_revision),
         vacated: wire_vacated(&intent.vacated),
         secrets: super::secret::wire_intent(&intent.secrets),
         copy: intent.copy.as_ref().map(migration::wire_copy),

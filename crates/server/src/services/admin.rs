@@ -204,6 +204,7 @@ impl AdminService for Admin {
             pending: state.pending_count() as u64,
             clusters: u32::try_from(state.clusters().count()).unwrap_or(u32::MAX),
             fenced_clusters: fenced,
+            awaits_rented_clusters: state.awaits_rented_clusters(),
             capacity_warnings: crate::convert::capacity::warnings(&state),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             log_backend: status.log_backend.to_owned(),

@@ -69,7 +69,7 @@ impl SpillService for Spill {
         let templates = with_orders.map(|(pool, cloud)| (pool.to_string(), cloud.template.clone())).collect();
         let orders = state.orders().map(|order| capacity::wire_order(&state, order)).collect();
         let (fleet, revision) = (group_id::format(self.context.handle.group()), Some(wire_revision(state.revision())));
-        Ok(Response::new(v1::ListOrdersResponse { orders, templates, fleet, revision }))
+        Ok(Response::new(v1::ListOrdersResponse { orders, templates, fleet, revision, complete_wanted: state.awaits_rented_clusters() }))
     }
 
     async fn report_order(&self, request: Request<v1::ReportOrderRequest>) -> Result<Response<v1::ReportOrderResponse>, Status> {
@@ -86,6 +86,20 @@ impl SpillService for Spill {
         self.context.submit(&access.caller().principal, None, Ask::Capacity(CapacityAsk::Report { order, pool, report })).await?;
         let state = self.context.state(true).await?;
         Ok(Response::new(v1::ReportOrderResponse { order: state.order(&message.name).map(|order| capacity::wire_order(&state, order)) }))
+    }
+
+    async fn confirm_orders(&self, request: Request<v1::ConfirmOrdersRequest>) -> Result<Response<v1::ConfirmOrdersResponse>, Status> {
+        let (access, at) = (Access::of_request(&request)?, At::Top("listed_at"));
+        let listed_at = Check::all(|check| match &request.get_ref().listed_at {
+            Some(revision) => check.revision(at, revision),
+            None => check.refuse(at, "must be the revision that ListOrders returned"),
+        })?;
+        // The service waits only at a feature level at which every replica knows this request.
+        if self.context.state(true).await?.awaits_rented_clusters() {
+            let ask = Ask::Capacity(CapacityAsk::ConfirmOrders { incarnation: listed_at.incarnation });
+            self.context.submit(&access.caller().principal, None, ask).await?;
+        }
+        Ok(Response::new(v1::ConfirmOrdersResponse {}))
     }
 
     async fn get_forecast(&self, request: Request<v1::GetForecastRequest>) -> Result<Response<v1::GetForecastResponse>, Status> {

@@ -2,7 +2,7 @@
 
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use roadstead_class::{EPOCH_LABEL, TENANT_LABEL};
-use roadstead_core::reconcile::recorded_by_claim;
+use roadstead_core::reconcile::{ClassMark, recorded_by_claim};
 use serde_json::json;
 
 use super::work::TenantWork;
@@ -10,7 +10,7 @@ use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::object::labels::parse_epoch;
 use crate::kube::object::managed_fields::MANAGER;
-use crate::kube::observe::namespace::{HANDED_OVER, RECEIVING, namespace_body};
+use crate::kube::observe::namespace::{CLASS_MARK, HANDED_OVER, RECEIVING, namespace_body};
 use crate::kube::record::{self, Record, core_object};
 use crate::kube::requests::{call, call_opt};
 
@@ -36,6 +36,9 @@ impl TenantWork<'_> {
             if self.desired.intent.role.is_receiver() {
                 body["metadata"]["annotations"][RECEIVING] = "true".into();
             }
+            if let Some(mark) = ClassMark::after_claim(&self.desired.intent, None) {
+                body["metadata"]["annotations"][CLASS_MARK] = mark.to_string().into();
+            }
             let object = serde_json::from_value(body).map_err(|error| Failed::Refused(format!("{what}: {error}")))?;
             let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
             let created = call(&what, api.create(&params, &object)).await?;
@@ -57,8 +60,11 @@ impl TenantWork<'_> {
         let annotation = |name: &str| existing.metadata.annotations.as_ref().and_then(|all| all.get(name));
         let known = (annotation(RECEIVING).is_some(), annotation(HANDED_OVER).map(String::as_str).and_then(parse_epoch));
         let (receiving, handed_over) = recorded_by_claim(&self.desired.intent, known);
+        let mark = annotation(CLASS_MARK).and_then(|text| ClassMark::parse(text));
+        let mark = ClassMark::after_claim(&self.desired.intent, mark.as_ref()).map(|mark| mark.to_string());
         // Null removes an annotation.
-        let annotations = json!({ RECEIVING: receiving.then_some("true"), HANDED_OVER: handed_over.map(|epoch| epoch.to_string()) });
+        let annotations =
+            json!({ RECEIVING: receiving.then_some("true"), HANDED_OVER: handed_over.map(|epoch| epoch.to_string()), CLASS_MARK: mark });
         let patch =
             json!({ "metadata": { "resourceVersion": existing.metadata.resource_version, "labels": labels, "annotations": annotations } });
         let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };

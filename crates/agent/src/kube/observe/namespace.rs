@@ -17,6 +17,8 @@ const NAME_OF_NAMESPACE: &str = "kubernetes.io/metadata.name";
 pub(crate) const RECEIVING: &str = "roadstead.dev/receiving";
 /// The annotation with the epoch in which the tenant was handed over to another cluster.
 pub(crate) const HANDED_OVER: &str = "roadstead.dev/handed-over";
+/// The annotation with the tenant's [`roadstead_core::reconcile::ClassMark`].
+pub(crate) const CLASS_MARK: &str = "roadstead.dev/class-changed";
 
 /// The name of a tenant's namespace. The name depends only on the tenant and not on labels, because a copy of a namespace has the same
 /// labels.
@@ -67,12 +69,16 @@ pub(crate) fn namespace_differs(cluster: &ClusterState, desired: &DesiredTenant,
     let body = namespace_body(desired, rendered);
     // Skip the annotations that the agent adds itself. If the class has no annotations, skip all annotations.
     let epoch = ["metadata", "labels", EPOCH_LABEL].map(str::to_owned);
-    let plan = ["metadata", "annotations", PLAN].map(str::to_owned);
-    let [receiving, handed_over] = [RECEIVING, HANDED_OVER].map(|name| ["metadata", "annotations", name].map(str::to_owned));
+    let [plan, receiving, handed_over, class] =
+        [PLAN, RECEIVING, HANDED_OVER, CLASS_MARK].map(|name| ["metadata", "annotations", name].map(str::to_owned));
     let length = if body["metadata"]["annotations"].is_object() { 3 } else { 2 };
     let object = cluster.namespaces.get(namespace).and_then(|ns| ns.object.as_ref());
     object.is_none_or(|object| {
-        matches_rendering(&body, &object.live.managed, Ceded::new(&[&epoch, &plan[..length], &receiving[..length], &handed_over[..length]]))
-            .is_err()
+        matches_rendering(
+            &body,
+            &object.live.managed,
+            Ceded::new(&[&epoch, &plan[..length], &receiving[..length], &handed_over[..length], &class[..length]]),
+        )
+        .is_err()
     })
 }

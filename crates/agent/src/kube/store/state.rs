@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use kube::api::{ApiResource, DynamicObject};
 use roadstead_class::{EPOCH_LABEL, ObjectId, TENANT_LABEL};
 use roadstead_core::id::{Epoch, TenantId, VolumeUid};
-use roadstead_core::reconcile::TenantSeen;
+use roadstead_core::reconcile::{ClassMark, TenantSeen};
 
 use super::lookup::LookupResults;
 use super::unapplied::Unapplied;
@@ -19,7 +19,7 @@ use crate::kube::object::managed_fields::FieldNames;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secrets::SlimSecret;
 use crate::kube::object::{Extra, LiveObject};
-use crate::kube::observe::namespace::{HANDED_OVER, RECEIVING};
+use crate::kube::observe::namespace::{CLASS_MARK, HANDED_OVER, RECEIVING};
 use crate::kube::record::{Record, VanishedPod, api_group};
 
 /// An index into [`ClusterState::kinds`]. Zero is Namespace.
@@ -43,6 +43,8 @@ pub(crate) struct NamespaceObject {
     pub(crate) receiving: bool,
     /// The epoch in which the tenant was handed over to another cluster.
     pub(crate) handed_over: Option<Epoch>,
+    /// The last change of the tenant's class version that an agent has acted on.
+    pub(crate) class_mark: Option<ClassMark>,
     /// The UIDs of the pods that keep the tenant's volumes mounted while they are copied, separated by commas.
     pub(crate) holders: Option<Box<str>>,
     /// What a running copy needs beyond the tenant's quota.
@@ -64,6 +66,7 @@ impl NamespaceObject {
             planned: Record::planned(&object.metadata).map(Box::new),
             receiving: annotation(RECEIVING).is_some(),
             handed_over: annotation(HANDED_OVER).as_deref().and_then(parse_epoch),
+            class_mark: annotation(CLASS_MARK).as_deref().and_then(ClassMark::parse),
             holders: annotation(HOLDER_ANNOTATION).map(Box::from),
             room: annotation(ROOM_ANNOTATION).map(|text| serde_json::from_str(&text).unwrap_or_default()),
             stuck: (!messages.is_empty()).then(|| messages.join("; ").into()),

@@ -10,7 +10,7 @@ use rand::RngExt;
 use roadstead_class::{Rendered, SecretPlan, SecretSource, StopStep};
 use roadstead_core::id::{Name, VolumeUid};
 use roadstead_core::intent::{Role, TenantIntent};
-use roadstead_core::reconcile::{Part, recorded_by_claim};
+use roadstead_core::reconcile::{ClassMark, Part, recorded_by_claim};
 use roadstead_mover::VolumePath;
 
 use super::{STOP_WITHIN, Tenant, VOLUME_FILE, log, routes};
@@ -58,6 +58,7 @@ impl Tenant {
         let (receiving, handed_over) = recorded_by_claim(intent, (self.record.receiving, self.record.handed_over()));
         self.record.receiving = receiving;
         self.record.handed_over = handed_over.map(|epoch| (epoch.incarnation.0, epoch.index));
+        self.record.class_mark = ClassMark::after_claim(intent, self.record.class_mark().as_ref()).map(|mark| mark.to_string());
         // The record is written before anything else, because it identifies the owner of the folder.
         self.save()?;
         self.create_folders()

@@ -47,7 +47,8 @@ impl Tenant {
         let (namespace, receiving, handed_over) =
             (NamespaceSeen::Ours(self.record.epoch()), self.record.receiving, self.record.handed_over());
         let warning = desired.and_then(|desired| self.warning(desired));
-        TenantSeen { namespace, parts, volumes, stopped, receiving, handed_over, warning, ..TenantSeen::default() }
+        let class_mark = self.record.class_mark();
+        TenantSeen { namespace, parts, volumes, stopped, receiving, handed_over, class_mark, warning, ..TenantSeen::default() }
     }
 
     /// A problem with a secret that does not keep the tenant from running.

@@ -48,7 +48,8 @@ pub(super) struct Renting {
 /// Decides a request about rented capacity. A report that changes nothing is answered without a log entry.
 pub(super) fn decide(state: &State, ask: &CapacityAsk) -> Decided {
     apply::check_capacity_ask(state, ask)?;
-    if matches!(ask, CapacityAsk::Report { order, report, .. } if !apply::is_new_order_report(state, order, report)) {
+    let is_known = matches!(ask, CapacityAsk::Report { order, report, .. } if !apply::is_new_order_report(state, order, report));
+    if is_known || matches!(ask, CapacityAsk::ConfirmOrders { incarnation } if !apply::ends_wait_for_orders(state, *incarnation)) {
         return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
     }
     Ok(Decision::Propose(Command::Capacity(CapacityCommand::Request(ask.clone()))))

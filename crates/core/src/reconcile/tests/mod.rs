@@ -42,6 +42,7 @@ fn wanted(id: u64, index: u64, role: Role) -> TenantIntent {
         volumes: vec![volume("data", 10 + index), volume("logs", 5)],
         requests: Requests::default(),
         removal_approved: false,
+        restore: Default::default(),
         vacated: Default::default(),
         secrets: Default::default(),
         copy: None,

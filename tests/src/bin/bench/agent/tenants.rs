@@ -106,10 +106,7 @@ pub(super) fn intent(number: u32, shard: u32) -> v1::TenantIntent {
         hostnames: vec![format!("tenant-{number:05}.shop.example")],
         volumes: vec![v1::VolumeIntent { name: VOLUME.to_owned(), size_bytes: GIB, storage: STORAGE.to_owned(), uid: String::new() }],
         requests: Some(wire_requests()),
-        removal_agreed: false,
-        vacated: Vec::new(),
-        secrets: None,
-        copy: None,
+        ..v1::TenantIntent::default()
     }
 }
 
@@ -188,6 +185,7 @@ impl Renderer {
             volumes: vec![VolumeIntent { name: name(VOLUME)?, size: Bytes(GIB), storage: STORAGE.to_owned(), uid: None }],
             requests: requests(),
             removal_approved: false,
+            restore: Default::default(),
             vacated: Default::default(),
             secrets: Default::default(),
             copy: None,

@@ -32,6 +32,7 @@ fn tenant(id: u64) -> TenantIntent {
         volumes: Vec::new(),
         requests: Requests::default(),
         removal_approved: false,
+        restore: Default::default(),
         vacated: Default::default(),
         secrets: Default::default(),
         copy: None,

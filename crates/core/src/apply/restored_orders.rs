@@ -1,0 +1,45 @@
+//! After a restore, waits for the list of all rented clusters. Requires [`FeatureLevel::COMPARED_REPORTS`].
+//!
+//! The backup lacks the clusters that were rented later, and the nodes that were added later. The program that rents clusters reports each
+//! cluster, which declares and fences the unknown ones. It then confirms that it has reported all of them.
+
+use std::sync::Arc;
+
+use super::Applier;
+use crate::capacity::Order;
+use crate::command::FeatureLevel;
+use crate::id::Incarnation;
+use crate::state::{AwaitedOrders, State};
+
+impl Applier<'_> {
+    /// Begins to wait for the list, if any pool may have rented a cluster.
+    pub(super) fn await_rented_clusters(&mut self) {
+        let may_have_rented = self.state.clouds().any(|(_, cloud)| !cloud.is_forecast_only) || self.state.orders().next().is_some();
+        if may_have_rented && self.state.level() >= FeatureLevel::COMPARED_REPORTS {
+            self.state.records.awaited_orders.insert((), Arc::new(AwaitedOrders(self.state.incarnation())));
+        }
+    }
+
+    /// Ends the wait. Each order keeps the nodes that exist, because tenants that the backup does not place there may use them. The leader
+    /// gives unneeded nodes back later.
+    pub(super) fn confirm_orders(&mut self, incarnation: Incarnation) {
+        if !ends_wait_for_orders(self.state, incarnation) {
+            return;
+        }
+        let grown = |order: &Order| {
+            let nodes = order.billed_nodes().filter(|nodes| order.is_active() && *nodes > order.nodes)?;
+            Some(order.resized(nodes, self.time()))
+        };
+        for order in self.state.orders().filter_map(grown).collect::<Vec<_>>() {
+            self.keep_order(order);
+        }
+        self.state.records.awaited_orders.remove(&());
+        self.follow_reports();
+        self.resume_removals();
+    }
+}
+
+/// Whether the service waits for a list of rented clusters that was made in this incarnation.
+pub(crate) fn ends_wait_for_orders(state: &State, incarnation: Incarnation) -> bool {
+    state.records.awaited_orders.get(&()).is_some_and(|awaited| awaited.0 == incarnation)
+}

@@ -1,0 +1,144 @@
+//! A restore repeats no move of a plan or of the queue, and takes no tenant back to an older class version.
+
+use roadstead_core::command::{Command, Envelope};
+use roadstead_core::decide::leader_principal;
+use roadstead_core::id::Epoch;
+use roadstead_core::migration::Stage;
+use roadstead_core::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
+use roadstead_core::policy::MovesAtOnce;
+use roadstead_core::reconcile::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, observed_phase};
+use roadstead_core::request::Ask;
+use roadstead_core::request::ObservedPhase::Running;
+use roadstead_core::tenant::TenantSpec;
+
+use super::common::*;
+use super::moving_fleet::OPTIONS;
+use super::plan_fleet::*;
+use super::restore_fleet::*;
+
+/// An epoch that was given after the backup.
+fn later(backup: &Fleet) -> Epoch {
+    Epoch { index: backup.state.revision().index + 100, ..backup.state.revision() }
+}
+
+/// A fleet in which the leader has not started the plan `p` yet. The plan moves `a` from `c0` to `c1`.
+fn with_queued_plan(is_automatic: bool) -> Fleet {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1")]));
+    let principal = if is_automatic { leader_principal() } else { fleet.principal() };
+    let command = Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true }));
+    fleet.entry(vec![Envelope { principal, retry: None, command }], false);
+    fleet
+}
+
+#[test]
+fn a_resumed_plan_skips_a_tenant_that_has_moved_or_returned_since_the_backup() {
+    let backup = with_queued_plan(false);
+    for (home, why) in [("c1", "the tenant is in c1 now"), ("c0", "since the restored backup")] {
+        let mut fleet = restore(&backup);
+        report_all(&mut fleet, home, &[("a", later(&backup), Running)]);
+        report_rest(&mut fleet);
+        fleet.must(control("p", PlanControl::Resume));
+        act(&mut fleet);
+        assert!(states(&fleet, "p")[0].contains(why), "{:?}", states(&fleet, "p"));
+        assert_eq!((home_of(&fleet, "a"), stage_of(&fleet, "a")), (home.to_owned(), None));
+    }
+}
+
+#[test]
+fn a_plan_that_the_leader_has_applied_goes_on_when_all_clusters_have_reported() {
+    let mut fleet = restore(&with_queued_plan(true));
+    act(&mut fleet);
+    assert_eq!(stage_of(&fleet, "a"), None);
+    report_rest(&mut fleet);
+    act(&mut fleet);
+    assert_eq!((run_of(&fleet, "p").state, stage_of(&fleet, "a")), (RunState::Running, Some(Stage::Reserve)));
+}
+
+#[test]
+fn a_queued_move_is_dropped_if_the_tenant_has_moved_since_the_backup() {
+    let mut backup = fleet_with(&[("first", "c0"), ("a", "c0")]);
+    backup.limit_moves(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    for tenant in ["first", "a"] {
+        backup.must(Ask::MoveTenant { name: name(tenant), to: None, options: OPTIONS });
+    }
+    assert!(backup.state.queued_move(backup.tenant("a").id).is_some());
+    let mut fleet = restore(&backup);
+    report_all(&mut fleet, "c2", &[("a", later(&backup), Running)]);
+    report_rest(&mut fleet);
+    fleet.limit_moves(UNLIMITED_MOVES);
+    act(&mut fleet);
+    assert_eq!((home_of(&fleet, "a"), stage_of(&fleet, "a")), ("c2".to_owned(), None));
+}
+
+fn set_version(fleet: &mut Fleet, version: &str) {
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { version: version.to_owned(), ..spec("a") }), expected: None });
+}
+
+/// Tenant `a` has version 1 of its class, and the versions 2 and 3 exist.
+fn with_versions() -> Fleet {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    for version in ["2", "3"] {
+        fleet.must(Ask::PutClass { class: Box::new(class(version, 100)) });
+    }
+    fleet
+}
+
+/// The running tenant after its agent has claimed it under this fleet's intent. Its workloads differ from the next intent.
+fn claimed(fleet: &Fleet, known: Option<&ClassMark>) -> TenantSeen {
+    let wanted = wanted_in(fleet, "c0").expect("named");
+    let class_mark = ClassMark::after_claim(&wanted, known).and_then(|mark| ClassMark::parse(&mark.to_string()));
+    let parts = [(Part::Workloads, PartSeen::Differs)].into();
+    TenantSeen { namespace: NamespaceSeen::Ours(wanted.epoch), class_mark, parts, ..TenantSeen::default() }
+}
+
+fn restored_and_reported(backup: &Fleet) -> Fleet {
+    let mut fleet = restore(backup);
+    report_rest(&mut fleet);
+    fleet
+}
+
+fn actions(fleet: &Fleet, seen: &TenantSeen) -> Vec<Action> {
+    step_of(&wanted_in(fleet, "c0").expect("named"), seen).actions
+}
+
+#[test]
+fn a_change_of_the_version_is_recorded_before_it_is_applied() {
+    let mut fleet = with_versions();
+    let before = claimed(&fleet, None);
+    assert!(!actions(&fleet, &before).contains(&Action::Claim));
+    set_version(&mut fleet, "2");
+    assert_eq!(actions(&fleet, &before)[0], Action::Claim);
+    assert!(!actions(&fleet, &claimed(&fleet, None)).contains(&Action::Claim));
+}
+
+#[test]
+fn a_tenant_keeps_the_version_that_it_got_after_the_backup_until_its_version_is_set_again() {
+    let (backup, mut upgraded) = (with_versions(), with_versions());
+    set_version(&mut upgraded, "2");
+    let (seen, mut fleet) = (claimed(&upgraded, None), restored_and_reported(&backup));
+    let wanted = wanted_in(&fleet, "c0").expect("named");
+    let step = step_of(&wanted, &seen);
+    assert!(
+        matches!(&step.condition, Condition::Blocked(why) if why.contains("it got shop@2 after the restored backup, which has shop@1"))
+    );
+    assert_eq!((observed_phase(&wanted, &seen, &step.condition), step.actions), (Some(Running), Vec::new()));
+    for version in ["2", "1"] {
+        set_version(&mut fleet, version);
+        assert!(actions(&fleet, &seen).contains(&Action::Put(Part::Workloads)), "{version}");
+    }
+}
+
+#[test]
+fn a_change_that_the_backup_contains_or_that_was_undone_blocks_nothing() {
+    let mut fleet = with_versions();
+    set_version(&mut fleet, "2");
+    let behind = claimed(&fleet, None);
+    set_version(&mut fleet, "3");
+    let backup = fleet.clone();
+    set_version(&mut fleet, "1");
+    set_version(&mut fleet, "3");
+    for seen in [claimed(&fleet, behind.class_mark.as_ref()), behind] {
+        assert!(actions(&restored_and_reported(&backup), &seen).contains(&Action::Put(Part::Workloads)));
+    }
+}
