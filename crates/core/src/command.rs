@@ -68,6 +68,8 @@ impl FeatureLevel {
     pub const PLANS: Self = Self(10);
     /// Admission keeps the headroom that the policy demands for the loss of a cluster or region.
     pub const HEADROOM: Self = Self(10);
+    /// A plan whose last migrations wait for silent clusters lets other plans start.
+    pub const STALLED_PLANS: Self = Self(11);
     /// Tenants move to a new class version in cohorts.
     pub const ROLLOUTS: Self = Self(10);
     /// A volume that both clusters can attach is handed over instead of being copied.

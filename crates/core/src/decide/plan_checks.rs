@@ -2,6 +2,9 @@
 //!
 //! A move waits for anything that passes by itself or is unknown: limits, windows, silent clusters, room that a leaving tenant still holds.
 //! A move is skipped if the fleet has changed in a way that the plan did not expect.
+//!
+//! No operator watches a plan that the leader has applied. If such a plan waited for ever, so would all later plans for its clusters. So its
+//! moves are also skipped if a cluster of the plan is silent, or if their windows are never open together.
 
 use std::collections::BTreeMap;
 
@@ -69,12 +72,19 @@ pub(super) struct Progress<'a> {
     owners: BTreeMap<Owner, u32>,
     /// The sources of the moves that this pass began.
     sources: Vec<ClusterId>,
+    /// Whether the leader has applied the plan.
+    is_automatic: bool,
+    /// A cluster of the plan that is silent.
+    silent: Option<&'a Name>,
 }
 
 impl<'a> Progress<'a> {
     pub(super) fn new(state: &'a State, plan: &'a Plan, run: &'a Run, owners: BTreeMap<Owner, u32>, now: Timestamp) -> Self {
         let open = plan.moves.iter().zip(&run.moves).filter(|(_, state)| state.is_open());
-        Self { state, plan, run, now, wave: open.map(|(planned, _)| planned.wave).min().unwrap_or(0), owners, sources: Vec::new() }
+        let wave = open.map(|(planned, _)| planned.wave).min().unwrap_or(0);
+        let is_automatic = run.approval.as_ref().is_some_and(|approval| approval.by == leader_principal());
+        let silent = plan.clusters.iter().find(|outlook| state.cluster_by_id(outlook.id).is_some_and(|cluster| cluster.silent));
+        Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent: silent.map(|outlook| &outlook.name) }
     }
 
     /// Counts a move that begins in this pass.
@@ -85,6 +95,9 @@ impl<'a> Progress<'a> {
 
     /// Makes all checks that need no search for a place, the cheapest first. Returns the tenant.
     pub(super) fn check(&self, planned: &Move, counts: &MoveCounts<'_>) -> Result<Tenant, Turn> {
+        if let Some(cluster) = self.silent.filter(|_| self.is_automatic) {
+            return never(format!("the agent of cluster {cluster} does not report; the next plan leaves this cluster out"));
+        }
         self.check_order(planned)?;
         self.check_clusters(planned)?;
         // A failover copies nothing, and its tenants are down already.
@@ -98,12 +111,10 @@ impl<'a> Progress<'a> {
         Ok(tenant)
     }
 
-    /// No operator watches a plan that the leader has applied. If such a plan waited for ever, so would all later plans for its clusters.
     fn check_windows(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
-        let is_automatic = || self.run.approval.as_ref().is_some_and(|approval| approval.by == leader_principal());
         match Schedule::of(self.state, Some(tenant), &[planned.source, planned.target]).check(self.now) {
             Ok(()) => Ok(()),
-            Err(closed) if closed.opens_in.is_none() && is_automatic() => never(closed.to_string()),
+            Err(closed) if closed.opens_in.is_none() && self.is_automatic => never(closed.to_string()),
             Err(closed) => Err(Turn::MuchLater(Wait::Window(closed))),
         }
     }

@@ -1,6 +1,9 @@
 //! Plans that the leader makes without an operator, such as the plans of the automatic rebalancer.
 //!
 //! Computing a plan takes up to a second, so the caller runs [`Automatic::next`] on a frozen state, outside of the replica's thread.
+//!
+//! A silent cluster neither causes nor blocks these plans. The planner leaves the cluster out, and does not make up for its room. A plan
+//! that is under way skips its waiting moves, and does not keep the next plan from starting (see [`State::is_stalled`]).
 
 use std::collections::BTreeMap;
 
@@ -49,9 +52,6 @@ impl Automatic {
             return None;
         }
         let wish = wishes(state, now).into_iter().find(|wish| self.is_due(state, wish, now))?;
-        if has_unknown_cluster(state) {
-            return None;
-        }
         self.computed.insert(wish.order.purpose.kind(), now);
         let revision = state.revision();
         let plan = make_at(state, &wish.order, revision.index ^ (u64::from(revision.incarnation.0) << 48), now, self.obstacle).ok()?;
@@ -65,7 +65,8 @@ impl Automatic {
         // The pause begins when a plan ends, so that an aborted plan is not repeated at once.
         let stored = of_kind().map(|(stored, run)| run.ended.unwrap_or(stored.created_at));
         let last = stored.chain(self.computed.get(kind).copied()).max();
-        !of_kind().any(|(_, run)| run.state.is_active()) && last.is_none_or(|last| now.since(last) >= wish.every)
+        let is_busy = of_kind().any(|(stored, run)| run.state.is_active() && !state.is_stalled(&stored.plan, run));
+        !is_busy && last.is_none_or(|last| now.since(last) >= wish.every)
     }
 }
 
@@ -82,12 +83,6 @@ fn rebalance_wish(state: &State) -> Option<Wish> {
         RebalancerMode::Apply => true,
     };
     Some(Wish { order: Order::new(Purpose::Rebalance), every: rebalancer.every, apply })
-}
-
-/// Whether a cluster is silent, and no operator has taken it out of service. Its room seems to be gone, so every plan would be a reaction to
-/// the silence.
-fn has_unknown_cluster(state: &State) -> bool {
-    state.clusters().any(|cluster| cluster.silent && !cluster.spec.cordoned && !cluster.spec.draining)
 }
 
 /// Whether the leader has proposed the same moves already.

@@ -1,6 +1,7 @@
 //! Queries of the state about plans, and the invariants of their records.
 
-use super::{MoveState, PlanPolicy, PlannedMove, Run, RunState, StoredPlan};
+use super::{Move, MoveState, Plan, PlanPolicy, PlannedMove, Run, RunState, StoredPlan};
+use crate::command::FeatureLevel;
 use crate::headroom::Survive;
 use crate::id::{Name, TenantId};
 use crate::sabotage::{self, Fault};
@@ -59,13 +60,23 @@ impl State {
         let turn = (self.plan_run(name)?.approval.as_ref()?.revision, &plan.name);
         self.plans().filter(|(other, _)| other.plan.name != plan.name).find_map(|(other, run)| {
             let is_earlier = run.state == RunState::Queued && (run.approval.as_ref()?.revision, &other.plan.name) < turn;
-            let cluster = if (run.holds_clusters() || is_earlier) && !sabotage::has(Fault::OverlapPlans) {
-                plan.common_cluster(&other.plan)
-            } else {
-                None
-            };
-            Some((&other.plan.name, cluster?))
+            let holds_clusters = run.holds_clusters() && !self.is_stalled(&other.plan, run);
+            let goes_first = (holds_clusters || is_earlier) && !sabotage::has(Fault::OverlapPlans);
+            Some((&other.plan.name, goes_first.then(|| plan.common_cluster(&other.plan))??))
         })
+    }
+
+    /// Whether all that is left of a running, optional plan are migrations that wait for silent clusters. Such a plan begins no further
+    /// move, and the planner counts its migrations, so other plans may use its clusters. [`crate::apply`] uses this function, so its
+    /// results must never change.
+    #[must_use]
+    pub fn is_stalled(&self, plan: &Plan, run: &Run) -> bool {
+        let is_silent = |id| self.cluster_by_id(id).is_some_and(|cluster| cluster.silent);
+        let waits_for_agent =
+            |(planned, state): (&Move, &MoveState)| *state == MoveState::Moving && (is_silent(planned.source) || is_silent(planned.target));
+        let mut open = plan.moves.iter().zip(&run.moves).filter(|(_, state)| state.is_open()).peekable();
+        let may_stall = self.level() >= FeatureLevel::STALLED_PLANS && run.state == RunState::Running && plan.purpose.is_optional();
+        may_stall && open.peek().is_some() && open.all(waits_for_agent)
     }
 
     /// Adds a description of each broken invariant of plans to `problems`.

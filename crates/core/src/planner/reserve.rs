@@ -1,6 +1,10 @@
 //! The cost of missing headroom, kept up to date while loads change. [`crate::headroom`] defines what is counted.
+//!
+//! A silent cluster seems to have no room, but silence must move no tenant. So while a cluster is silent, winning headroom back gains
+//! nothing, and only a further loss has a cost.
 
 use super::goals::Points;
+use crate::cluster::ClusterState;
 use crate::headroom::{Average, Failure, failing_together};
 use crate::ledger::{Ledger, Load};
 
@@ -27,13 +31,18 @@ pub(super) struct Reserve {
     /// The group with the greatest loss, and the greatest loss of all other groups.
     worst: (usize, u64),
     room: u64,
+    /// The missing room that costs nothing.
+    tolerated: u64,
 }
 
 impl Reserve {
     pub(super) fn new(ledger: &Ledger, failure: Failure, average: Average, weight: u32) -> Self {
         let groups = failing_together(ledger, failure);
         let losses = vec![0; groups.len()];
-        let mut reserve = Self { weight: Points::whole(weight).0, average, members: Vec::new(), losses, worst: (0, 0), room: 0 };
+        let mut reserve =
+            Self { weight: Points::whole(weight).0, average, members: Vec::new(), losses, worst: (0, 0), room: 0, tolerated: 0 };
+        let has_silent =
+            groups.iter().flatten().any(|cluster| ledger.site(*cluster).is_some_and(|site| site.state() == ClusterState::Silent));
         for (group, clusters) in groups.into_iter().enumerate() {
             for cluster in clusters {
                 let limits = ledger.site(cluster).filter(|_| ledger.is_open(cluster)).map(|site| site.limits());
@@ -41,6 +50,9 @@ impl Reserve {
                 reserve.members[cluster.row()] = Some(Member { group, limits, room: 0, needs: 0 });
                 reserve.set(cluster.row(), &ledger.load(cluster));
             }
+        }
+        if has_silent {
+            reserve.tolerated = reserve.greatest_loss().saturating_sub(reserve.room);
         }
         reserve
     }
@@ -81,6 +93,6 @@ impl Reserve {
     }
 
     fn cost_of(&self, loss: u64, room: u64) -> i64 {
-        loss.saturating_sub(room).cast_signed().saturating_mul(self.weight)
+        loss.saturating_sub(room + self.tolerated).cast_signed().saturating_mul(self.weight)
     }
 }

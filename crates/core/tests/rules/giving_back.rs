@@ -197,6 +197,17 @@ fn a_plan_returns_the_tenant_and_the_cluster_goes_after_the_soak_time() {
 }
 
 #[test]
+fn a_silent_cluster_elsewhere_does_not_block_the_way_home() {
+    let mut fleet = ready_to_return(EURO);
+    fleet.add_cluster(cluster("far", 10), 1000);
+    fleet.command(Command::MarkSilent { cluster: fleet.state.cluster("far").expect("declared").id });
+    pass(&mut fleet, 1);
+    fleet.must(Ask::Plan(Automatic::default().next(&fleet.state, fleet.time).expect("a plan for the way home")));
+    act(&mut fleet);
+    assert_eq!(fleet.moving(), ["a"]);
+}
+
+#[test]
 fn a_tenant_stays_if_its_egress_costs_more_than_a_month_of_rent() {
     let fleet = ready_to_return(8 * EURO);
     assert_eq!((fleet.state.room_at_home(), Automatic::default().next(&fleet.state, fleet.time)), (1, None));

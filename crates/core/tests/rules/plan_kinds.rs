@@ -12,6 +12,7 @@ use roadstead_core::plan::{
     Automatic, Halt, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState, make,
 };
 use roadstead_core::planner::Goals;
+use roadstead_core::policy::MovesAtOnce;
 use roadstead_core::request::Ask;
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::Millis;
@@ -153,7 +154,7 @@ fn fail_over(accepts_loss: bool) -> Ask {
 }
 
 fn lose_c0(fleet: &mut Fleet) {
-    fleet.command(Command::MarkSilent { cluster: id_of(fleet, "c0") });
+    silence(fleet, "c0");
 }
 
 #[test]
@@ -295,11 +296,37 @@ fn the_rebalancer_applies_one_plan_at_a_time_and_pauses_after_an_abort() {
     assert!(rebalance(&mut fleet));
 }
 
+fn silence(fleet: &mut Fleet, cluster: &str) {
+    fleet.command(Command::MarkSilent { cluster: id_of(fleet, cluster) });
+}
+
 #[test]
-fn the_rebalancer_does_not_react_to_a_silent_cluster() {
+fn the_rebalancer_moves_no_tenant_of_a_silent_cluster() {
     let mut fleet = crowded(RebalancerMode::Apply);
-    fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c3") });
+    silence(&mut fleet, "c0");
     assert!(!rebalance(&mut fleet));
-    fleet.must(Ask::CordonCluster { name: name("c3"), cordoned: true });
-    assert!(rebalance(&mut fleet), "an operator has taken the cluster out of service");
+}
+
+#[test]
+fn the_rebalancer_goes_on_with_the_clusters_that_report() {
+    let mut fleet = crowded(RebalancerMode::Apply);
+    silence(&mut fleet, "c1");
+    assert!(rebalance(&mut fleet) && fleet.moving().len() >= 2);
+    assert_eq!(fleet.state.plans().next().expect("stored").0.plan.cluster(id_of(&fleet, "c1")), None);
+}
+
+#[test]
+fn a_cluster_that_falls_silent_during_an_automatic_plan_does_not_block_the_next_plan() {
+    let mut fleet = crowded(RebalancerMode::Apply);
+    fleet.limit_moves(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1"), ("b", "c2")]));
+    fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
+    act(&mut fleet);
+    silence(&mut fleet, "c1");
+    fleet.limit_moves(UNLIMITED_MOVES);
+    act(&mut fleet);
+    assert_eq!(states(&fleet, "p"), ["Moving", "the agent of cluster c1 does not report; the next plan leaves this cluster out"]);
+    fleet.time = fleet.time.after(HOUR);
+    assert!(rebalance(&mut fleet));
+    assert_eq!((states(&fleet, "p")[0].as_str(), fleet.moving().len() > 1), ("Moving", true));
 }

@@ -62,6 +62,18 @@ fn a_move_that_frees_stranded_room_restores_headroom() {
 }
 
 #[test]
+fn no_tenant_moves_to_make_up_for_the_room_of_a_silent_cluster() {
+    let classes = "class job cpu=3 memory=1\nclass db cpu=1 memory=3\n";
+    let clusters = ["a", "b", "c", "d"].map(|cluster| format!("cluster {cluster} cpu=12 memory=12\n")).concat();
+    let tenants = "tenants job 4 in=a class=job\ntenants db 4 in=b class=db\ntenant extra in=c class=db\n";
+    let mut script = Script::of(&format!("{classes}{clusters}{tenants}goals even=0\nsurvive cluster\nsilent d\nplan rebalance"));
+    assert_eq!(script.last.moves, []);
+    script.fleet.must(Ask::CordonCluster { name: name("d"), cordoned: true });
+    script.run("plan rebalance");
+    assert!(script.last.moves.iter().any(|planned| planned.reason == Reason::Headroom), "an operator has given the room up");
+}
+
+#[test]
 fn planned_tenants_use_up_the_static_volumes_of_their_target() {
     let mut script = Script::of("class web\ncluster a\ncluster b\ntenants t 3 in=a");
     script.fleet.must(report_volumes("b", &[1 << 30, 1 << 30], &[]));
