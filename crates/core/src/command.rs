@@ -70,6 +70,8 @@ impl FeatureLevel {
     pub const HEADROOM: Self = Self(10);
     /// A plan whose last migrations wait for silent clusters lets other plans start.
     pub const STALLED_PLANS: Self = Self(11);
+    /// A plan does not lift the cordon of a cluster that an operator has cordoned since the plan started.
+    pub const OPERATOR_CORDONS: Self = Self(11);
     /// Tenants move to a new class version in cohorts.
     pub const ROLLOUTS: Self = Self(10);
     /// A volume that both clusters can attach is handed over instead of being copied.

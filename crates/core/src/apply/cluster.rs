@@ -31,6 +31,9 @@ impl Applier<'_> {
             return Ok(Done::Changed { revision: before.changed });
         }
         after.changed = self.revision();
+        if after.spec.cordoned != before.spec.cordoned {
+            self.take_cordon_from_plans(before.id);
+        }
         self.state.touch_generation(before.id);
         self.follow_draining(before.id, before.spec.draining, after.spec.draining);
         self.keep_cluster(after);
@@ -80,6 +83,7 @@ impl Applier<'_> {
 
     pub(super) fn cordon_cluster(&mut self, name: &Name, cordoned: bool) -> CommandResult {
         let before = self.state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?.clone();
+        self.take_cordon_from_plans(before.id);
         // From this feature level on, uncordoning also ends a drain, so that the cluster takes new tenants again.
         let ends_drain = !cordoned && before.spec.draining && self.state.level() >= FeatureLevel::MIGRATION;
         if before.spec.cordoned == cordoned && !ends_drain {

@@ -195,6 +195,20 @@ impl Applier<'_> {
         }
     }
 
+    /// Records that a cluster's cordon was set or lifted on request, so that no earlier plan lifts the cordon when it ends.
+    pub(super) fn take_cordon_from_plans(&mut self, cluster: ClusterId) {
+        if self.state.level() < FeatureLevel::OPERATOR_CORDONS {
+            return;
+        }
+        let is_about_cluster = |plan: &Plan| plan.subject().is_some_and(|subject| subject.id == cluster);
+        let owners = self.state.plans().filter(|(stored, run)| run.has_cordoned && run.state.is_active() && is_about_cluster(&stored.plan));
+        for name in owners.map(|(stored, _)| stored.plan.name.clone()).collect::<Vec<_>>() {
+            let Some((stored, mut run)) = self.find_plan(&name) else { continue };
+            run.has_cordoned = false;
+            self.keep_run(&stored.plan, run);
+        }
+    }
+
     fn expire_plans(&mut self) -> CommandResult {
         let expired = self.state.plans().filter(|(stored, run)| run.expires(stored).is_some_and(|end| end <= self.time()));
         for name in expired.map(|(stored, _)| stored.plan.name.clone()).collect::<Vec<_>>() {

@@ -180,7 +180,7 @@ pub struct Run {
     pub ended: Option<Timestamp>,
     /// Why the plan is paused or aborted.
     pub halt: Option<Halt>,
-    /// Whether the plan has cordoned a cluster that took tenants before.
+    /// Whether the cordon of the plan's cluster is the plan's own: the cluster took tenants before, and no request has set the cordon since.
     pub has_cordoned: bool,
     /// How long moves were in progress before `busy_since`.
     busy: Millis,

@@ -118,6 +118,27 @@ fn an_upgrade_in_place_warns_the_tenants_and_pauses_placement_until_the_cluster_
 }
 
 #[test]
+fn a_plan_does_not_lift_a_cordon_that_an_operator_has_set_meanwhile() {
+    let cordon = |cordoned| Ask::CordonCluster { name: name("c0"), cordoned };
+    let declare = |cordoned| Ask::PutCluster { spec: Box::new(ClusterSpec { cordoned, ..cluster("c0", 10) }), expected: None };
+    for requests in [vec![cordon(true)], vec![cordon(false), cordon(true)], vec![declare(false), declare(true)]] {
+        let mut done = fleet_with(&[("a", "c0")]);
+        let plan = made(&done, upgrade("c0", true));
+        apply(&mut done, plan);
+        for request in requests {
+            done.must(request);
+        }
+        let mut aborted = done.clone();
+        aborted.must(control("p", PlanControl::Abort));
+        report_version(&mut done, "c0", "v1.35.2");
+        act(&mut done);
+        for (fleet, state) in [(&done, RunState::Done), (&aborted, RunState::Aborted)] {
+            assert_eq!((run_of(fleet, "p").state, is_cordoned(fleet, "c0")), (state, true));
+        }
+    }
+}
+
+#[test]
 fn a_version_matches_by_whole_parts() {
     let mut fleet = fleet_with(&[]);
     for (reported, matches) in [("v1.35", true), ("1.35.2", true), ("v1.35+k3s1", true), ("v1.350.0", false), ("v1.35rc", false)] {
