@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data};
+use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, upgrade};
 use crate::apply::check_plans_supported;
 use crate::command::{Kind, Rejection};
 use crate::decide::{price, volume_bytes};
@@ -88,6 +88,7 @@ pub fn make_at(state: &State, order: &Order, seed: u64, now: Timestamp, obstacle
     let proposal = match (subject, purpose.version_in_place()) {
         (Some(cluster), Some(version)) => {
             plan.notes.push(check_upgrade_in_place(state, cluster, version)?);
+            plan.notes.extend(upgrade::doubt(state, cluster, version));
             Proposal::default()
         }
         _ => propose(state, &plan, now, obstacle)?,
@@ -240,16 +241,11 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
     }
 }
 
-/// Checks that a cluster needs the upgrade, and that the canary clusters have had it. Returns a note about what the plan does.
+/// Checks that a cluster can be upgraded to a version. Returns a note about what the plan does.
 fn check_upgrade_in_place(state: &State, id: ClusterId, version: &str) -> Result<String, Rejection> {
-    let name = &state.cluster_by_id(id).ok_or(Rejection::Stale)?.spec.name;
-    if state.has_version(id, version) {
-        return Err(refused(name, format!("it has version {version} already")));
-    }
-    let canaries = &state.plan_policy().goals.canaries.clusters;
-    let is_behind = |canary: &&Name| state.cluster(canary.as_str()).is_some_and(|canary| !state.has_version(canary.id, version));
-    if let Some(canary) = canaries.iter().find(is_behind).filter(|_| !canaries.contains(name)) {
-        return Err(refused(name, format!("the canary cluster {canary} does not have version {version} yet; upgrade it first")));
+    let cluster = state.cluster_by_id(id).ok_or(Rejection::Stale)?;
+    if let Some(problem) = upgrade::obstacle(state, cluster, version) {
+        return Err(refused(&cluster.spec.name, problem));
     }
     let note = format!("no tenant moves; the tenants get an event, and the cluster takes no new tenants until it reports {version}");
     Ok(one_line(&note, MAX_TEXT_BYTES))

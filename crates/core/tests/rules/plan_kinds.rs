@@ -9,7 +9,8 @@ use roadstead_core::history::EventKind;
 use roadstead_core::id::ShardId;
 use roadstead_core::migration::{Control, Stage};
 use roadstead_core::plan::{
-    Automatic, Halt, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState, make,
+    Automatic, Halt, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState,
+    explain_upgrade, make,
 };
 use roadstead_core::planner::Goals;
 use roadstead_core::policy::MovesAtOnce;
@@ -136,6 +137,38 @@ fn a_plan_does_not_lift_a_cordon_that_an_operator_has_set_meanwhile() {
             assert_eq!((run_of(fleet, "p").state, is_cordoned(fleet, "c0")), (state, true));
         }
     }
+}
+
+#[test]
+fn an_upgrade_in_place_refuses_a_mistyped_version_and_warns_of_an_unusual_one() {
+    let mut fleet = fleet_with(&[]);
+    report_version(&mut fleet, "c0", "v1.34.4-gke.100");
+    let notes = |version: &str| {
+        let purpose = Purpose::Upgrade { cluster: name("c0"), version: version.to_owned(), in_place: true };
+        make(&fleet.state, &Order::new(purpose), 1).map(|plan| plan.notes[1..].concat()).map_err(|why| why.to_string())
+    };
+    let (malformed, far) = ("write a version of Kubernetes", "more than 9 minor versions away");
+    let wrong = [("latest", malformed), ("1,35", malformed), ("v1.35.x", malformed), ("v1.3", far), ("v1.53", far), ("v2.34", far)];
+    for (version, expected) in wrong {
+        assert!(notes(version).is_err_and(|why| why.contains(expected)), "{version}: {:?}", notes(version));
+    }
+    for (version, expected) in [("v1.33", "is older"), ("v1.34.1", "is older"), ("v1.38.0+k3s1", "is 4 minor versions ahead")] {
+        assert!(notes(version).is_ok_and(|note| note.contains(expected)), "{version}: {:?}", notes(version));
+    }
+    for version in ["1.35", "v1.34.5", "v1.34.4-gke.200"] {
+        assert_eq!(notes(version), Ok(String::new()), "{version}");
+    }
+}
+
+#[test]
+fn a_waiting_upgrade_in_place_names_both_versions_and_the_way_out() {
+    let mut fleet = fleet_with(&[]);
+    let plan = made(&fleet, upgrade("c0", true));
+    apply(&mut fleet, plan.clone());
+    report_version(&mut fleet, "c0", "v1.36.1");
+    let expected = "upgrade cluster c0 now; the plan waits until it reports v1.35, and it last reported v1.36.1; if v1.35 is wrong, \
+                    `roadstead plan abort p` ends the plan and lifts its cordon";
+    assert_eq!(explain_upgrade(&fleet.state, &plan, &run_of(&fleet, "p")).as_deref(), Some(expected));
 }
 
 #[test]

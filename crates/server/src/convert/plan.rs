@@ -9,7 +9,9 @@ use roadstead_core::headroom::Loss;
 use roadstead_core::id::ShardId;
 use roadstead_core::maintenance::Schedule;
 use roadstead_core::observed::one_line;
-use roadstead_core::plan::{MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Run, RunState, StoredPlan};
+use roadstead_core::plan::{
+    MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Run, RunState, StoredPlan, explain_upgrade,
+};
 use roadstead_core::state::State;
 use roadstead_core::time::Timestamp;
 
@@ -206,13 +208,7 @@ fn wire_status(state: &State, stored: &StoredPlan, run: &Run) -> v1::PlanStatus 
             let before = state.plan_before(plan.name.as_str());
             (v1::PlanState::Queued, before.map(|(other, cluster)| format!("it waits for plan {other}, which also uses cluster {cluster}")))
         }
-        RunState::Running => {
-            let upgrade = plan.purpose.cluster().zip(plan.purpose.version_in_place());
-            (
-                v1::PlanState::Running,
-                upgrade.map(|(cluster, version)| format!("upgrade cluster {cluster} now; the plan waits until it reports {version}")),
-            )
-        }
+        RunState::Running => (v1::PlanState::Running, explain_upgrade(state, plan, run)),
         RunState::Paused => (v1::PlanState::Paused, halt()),
         RunState::Done => (v1::PlanState::Done, None),
         RunState::Aborted => (v1::PlanState::Aborted, halt()),
