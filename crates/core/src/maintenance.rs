@@ -157,12 +157,12 @@ impl<'a> Schedule<'a> {
     }
 
     /// Time until all groups are open together; `None` if they never are.
-    fn opens_in(&self, now: Timestamp) -> Option<Millis> {
-        let mut time = now;
-        while time.since(now) < HORIZON {
-            match self.longest_wait(time) {
-                Millis(0) => return Some(time.since(now)),
-                wait => time = time.after(wait),
+    pub(crate) fn opens_in(&self, now: Timestamp) -> Option<Millis> {
+        let mut waited = Millis(0);
+        while waited < HORIZON {
+            match self.longest_wait(now.after(waited)) {
+                Millis(0) => return Some(waited),
+                wait => waited.0 += wait.0,
             }
         }
         None

@@ -18,6 +18,8 @@ use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 
+const MINUTE: Millis = Millis::from_secs(60);
+
 /// Returns the reason if a tenant's class version prevents every move. The caller provides this function, because this crate does not read
 /// the templates of classes.
 pub type ClassObstacle = fn(&State, &Tenant) -> Option<String>;
@@ -198,7 +200,11 @@ fn add_moves(state: &State, plan: &mut Plan, proposal: &Proposal) {
     });
     plan.staying = staying.collect();
     plan.staying_count = (proposal.stays.len() as u32).saturating_add(proposal.unlisted_stays);
-    (plan.gain, plan.duration) = (proposal.gain().rounded(), proposal.time());
+    (plan.gain, plan.duration) = (proposal.gain().rounded(), proposal.time);
+    if proposal.done_after() > proposal.time {
+        let end = Millis(proposal.done_after().0.div_ceil(MINUTE.0).saturating_mul(MINUTE.0));
+        plan.notes.push(format!("moves wait for maintenance windows; if the plan is applied at once, it ends after about {end}"));
+    }
     plan.notes.extend(proposal.limited_by.map(|limit| format!("the budget for {limit} is used up; a later plan can go on")));
     if plan.purpose.cordons() && plan.purpose.version_in_place().is_none() {
         plan.notes.push("the cluster is cordoned when the plan starts, and stays cordoned when the plan is done".to_owned());

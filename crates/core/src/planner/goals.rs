@@ -137,7 +137,8 @@ pub struct Budget {
     pub moves: Option<u32>,
     /// The declared size of all volumes that are copied.
     pub bytes: Option<u64>,
-    /// The expected time until the last tenant runs in its target, without waiting for maintenance windows.
+    /// The expected time until the last tenant runs in its target, without the periods in which all moves wait for their maintenance
+    /// windows to begin.
     pub time: Option<Millis>,
     /// The price of all copies, in millionths of the fleet's currency.
     pub money_micros: Option<u64>,

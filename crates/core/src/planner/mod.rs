@@ -8,7 +8,7 @@
 //! Effort is counted in evaluations, not in time, so the same input always gives the same plan. Modules in reading order:
 //!
 //! 1. Input and output: `goals`, `snapshot`, `proposal`.
-//! 2. What is asked: `task` (the rules of each kind of plan), `movable` (which tenants may move).
+//! 2. What is asked: `task` (the rules of each kind of plan), `movable` (which tenants may move), `calendar` (when they may move).
 //! 3. The model: `cost` (of one cluster), `spread` and `reserve` (costs that span clusters), `hosts` and `problem` (the clusters and tenants
 //!    of one round), `layout` (where the tenants are during a search), `mirror` (the layout in the ledger).
 //! 4. The search: `search` (its steps), `greedy`, `emptying`, `packing`, `making_room`, `annealing`, `ordering`, and `dice`.
@@ -20,6 +20,7 @@ mod proposal;
 
 mod task;
 mod movable;
+mod calendar;
 
 mod cost;
 mod spread;

@@ -1,7 +1,7 @@
 //! Puts the moves of a layout into an order in which each move has room, and no move makes the fleet worse.
 //!
-//! The preferred order is: canaries, then in an upgrade shard by shard, then hibernated tenants, then the moves that gain most. A move that
-//! is not possible in its turn follows as soon as another move has made it possible.
+//! The preferred order is: canaries, then in an upgrade shard by shard, then by the opening of maintenance windows, then hibernated
+//! tenants, then the moves that gain most. A move that is not possible in its turn follows as soon as another move has made it possible.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -88,8 +88,8 @@ fn order(layout: &mut Layout<'_>, wanted: &[Shift]) -> (i64, Vec<Shift>) {
     let mut wanted = wanted.to_vec();
     wanted.sort_by_cached_key(|shift @ &(tenant, target)| {
         let gain = layout.relief(tenant) - layout.problem.toll(layout.candidate(tenant), target);
-        let examined = &layout.candidate(tenant).examined;
-        (stage(layout, *shift), !examined.is_hibernated(), Reverse(gain), examined.bytes, tenant)
+        let (examined, wait) = (&layout.candidate(tenant).examined, layout.problem.wait_minutes(layout.candidate(tenant), target));
+        (stage(layout, *shift), wait, !examined.is_hibernated(), Reverse(gain), examined.bytes, tenant)
     });
     let mut best = (0, Vec::new());
     for _ in 0..MAX_ATTEMPTS {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use super::books::Books;
+use super::calendar::OwnWindows;
 use super::cost::units;
 use super::goals::{Bar, Points};
 use super::hosts::{Host, Route, hosts, scaled};
@@ -22,6 +23,7 @@ use crate::ledger::{BuildFold, Ledger, Load, Neighbours, Site};
 use crate::resources::{PodSize, Resource};
 use crate::schedule::choose_shard;
 use crate::tenant::TenantSpec;
+use crate::time::Millis;
 
 /// The greatest value of each part of a bar, so that a tenant that must leave always leaves.
 const MAX_BAR: u64 = units(10_000_000);
@@ -31,6 +33,8 @@ const LATER_POOL: i64 = Points::whole(100_000).0;
 const BYSTANDER: i64 = Points::whole(10_000_000).0;
 /// What each `PreferNoSchedule` taint that a tenant does not tolerate adds to the bar, in points. A preference adds its weight.
 const TAINT_POINTS: i32 = 200;
+/// What a minute of waiting for maintenance windows costs: about one point a day, so that it decides only between equally good moves.
+const WAITING_MINUTE: i64 = 7;
 
 /// The place of a candidate that is in no cluster during a step of the search.
 pub(super) const NOWHERE: usize = usize::MAX;
@@ -66,7 +70,7 @@ pub(super) struct Candidate {
     pub(super) is_canary: bool,
     /// The number of the owner in [`Spread`].
     pub(super) owner: Option<usize>,
-    /// Tenants with the same profile have the same constraints.
+    /// Tenants with the same profile have the same constraints and maintenance windows.
     pub(super) profile: usize,
     /// Tenants with the same shape differ only in their storage, and have the same routes to the same targets.
     pub(super) shape: usize,
@@ -85,14 +89,16 @@ impl Candidate {
 /// How much the tenants of a profile dislike a cluster.
 #[derive(Clone, Copy, Debug, Default)]
 struct Liking {
-    /// Whether the constraints that do not depend on other tenants hold.
+    /// Whether the constraints that do not depend on other tenants hold, and the maintenance windows are ever open together.
     is_allowed: bool,
+    /// Time until the maintenance windows of a move to this cluster are open.
+    wait_minutes: u16,
     /// In points; negative if preferences hold.
     dislike: i32,
 }
 
 /// What a profile depends on. The owner matters only if clusters are dedicated.
-type ProfileKey = (Arc<Constraints>, PodSize, Option<Owner>);
+type ProfileKey = (Arc<Constraints>, PodSize, Option<Owner>, OwnWindows);
 /// A profile, a load, the rank and the region of the tenant's cluster, and that cluster if it shares storage.
 type ShapeKey = (usize, Load, usize, usize, Option<usize>);
 
@@ -189,6 +195,12 @@ impl<'a> Problem<'a> {
         self.profiles[candidate.profile][cluster].dislike
     }
 
+    /// How long a move would wait for its maintenance windows.
+    #[inline]
+    pub(super) fn wait_minutes(&self, candidate: &Candidate, target: usize) -> u16 {
+        self.profiles[candidate.profile][target].wait_minutes
+    }
+
     /// What a move must gain. This includes the preferences that hold in the present cluster and not in the target.
     #[inline]
     pub(super) fn bar(&self, candidate: &Candidate, target: usize) -> i64 {
@@ -196,7 +208,8 @@ impl<'a> Problem<'a> {
         candidate.bars[self.route(candidate, target) as usize] + i64::from(lost) * Points::UNITS
     }
 
-    /// What a move costs in the search: its bar, and the price of going against the order of pools or of disturbing a bystander.
+    /// What a move costs in the search: its bar, and the price of waiting for windows, of going against the order of pools, and of
+    /// disturbing a bystander.
     #[inline]
     pub(super) fn toll(&self, candidate: &Candidate, target: usize) -> i64 {
         self.bar(candidate, target) + self.surcharge(candidate, target)
@@ -204,16 +217,17 @@ impl<'a> Problem<'a> {
 
     #[inline]
     pub(super) fn surcharge(&self, candidate: &Candidate, target: usize) -> i64 {
+        let waiting = i64::from(self.wait_minutes(candidate, target)) * WAITING_MINUTE;
         if self.task.emptied().is_none() {
-            return 0;
+            return waiting;
         }
-        self.hosts[target].rank as i64 * LATER_POOL + if candidate.must_leave { 0 } else { BYSTANDER }
+        waiting + self.hosts[target].rank as i64 * LATER_POOL + if candidate.must_leave { 0 } else { BYSTANDER }
     }
 
     fn candidate(&mut self, examined: &Rc<Examined>, spread: &Spread) -> Candidate {
         let (spec, home) = (&examined.tenant.spec, examined.cluster.row());
         let need = Load::new(spec.requests.total, 1);
-        let (profile, host) = (self.profile_of(spec), &self.hosts[home]);
+        let (profile, host) = (self.profile_of(examined), &self.hosts[home]);
         let shape = (profile, without_storage(need), host.rank, host.region, (!host.storage.is_empty()).then_some(home));
         let next_shape = self.shapes.len();
         let spendings = Route::ALL.map(|route| Spending {
@@ -236,15 +250,18 @@ impl<'a> Problem<'a> {
         }
     }
 
-    fn profile_of(&mut self, spec: &TenantSpec) -> usize {
-        let key = (Arc::clone(&spec.constraints), spec.requests.largest_pod, self.has_dedicated.then(|| spec.owner.clone()));
+    fn profile_of(&mut self, examined: &Examined) -> usize {
+        let (spec, calendar) = (&examined.tenant.spec, &self.task.calendar);
+        let (owner, windows) = (self.has_dedicated.then(|| spec.owner.clone()), calendar.own_windows(&examined.tenant, examined.cluster));
+        let key = (Arc::clone(&spec.constraints), spec.requests.largest_pod, owner, windows);
         if let Some(known) = self.profile_numbers.get(&key) {
             return *known;
         }
         let (ledger, mut likings) = (self.books.ledger(), vec![Liking::default(); self.hosts.len()]);
         let neighbours = Neighbours::of(ledger, &self.books.residents(self.task.state), spec);
         for (cluster, site) in ledger.sites() {
-            likings[cluster.row()] = liking(ledger, &neighbours, spec, cluster, site);
+            let wait = calendar.wait(&examined.tenant, examined.cluster, cluster);
+            likings[cluster.row()] = liking(ledger, &neighbours, spec, cluster, site, wait);
         }
         self.profiles.push(likings);
         self.profile_numbers.insert(key, self.profiles.len() - 1);
@@ -252,12 +269,21 @@ impl<'a> Problem<'a> {
     }
 }
 
-fn liking(ledger: &Ledger, neighbours: &Neighbours<'_>, spec: &TenantSpec, cluster: ClusterId, site: &Site) -> Liking {
+/// `wait` is the time until the windows of a move to the cluster are open; `None` if they never are.
+fn liking(
+    ledger: &Ledger,
+    neighbours: &Neighbours<'_>,
+    spec: &TenantSpec,
+    cluster: ClusterId,
+    site: &Site,
+    wait: Option<Millis>,
+) -> Liking {
     let shard = if neighbours.has_affinity_preferences() { choose_shard(ledger, neighbours, cluster, site) } else { None };
     let preferred = site.preference_weight(spec) + shard.map_or(0, |(_, weight)| weight);
     let taints = site.untolerated(spec, TaintEffect::PreferNoSchedule).count() as i32;
-    let is_allowed = site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod);
-    Liking { is_allowed, dislike: taints * TAINT_POINTS - preferred.cast_signed() }
+    let is_allowed = site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod) && wait.is_some();
+    let wait_minutes = u16::try_from(wait.unwrap_or_default().0 / 60_000).unwrap_or(u16::MAX);
+    Liking { is_allowed, wait_minutes, dislike: taints * TAINT_POINTS - preferred.cast_signed() }
 }
 
 fn bar_of(task: &Task<'_>, examined: &Examined, spending: Spending) -> i64 {

@@ -27,6 +27,9 @@ pub struct Proposal {
     pub unlisted_stays: u32,
     /// The cost of the fleet before the plan. The gains of the moves lower it.
     pub cost_before: Points,
+    /// The expected time that counts against the budget: until the last tenant runs in its target, without the periods in which the plan
+    /// only waits for maintenance windows.
+    pub time: Millis,
     /// The budget that kept further moves out of the plan, if any.
     pub limited_by: Option<Limit>,
     /// The tenants of the cluster in a plan of the kind [`super::Kind::Failover`]; empty in other plans.
@@ -58,9 +61,9 @@ impl Proposal {
         self.moves.iter().map(|planned| planned.money_micros).fold(0, u64::saturating_add)
     }
 
-    /// The expected time until the last tenant runs in its target.
+    /// The expected time until the last tenant runs in its target, if the plan is applied at once.
     #[must_use]
-    pub fn time(&self) -> Millis {
+    pub fn done_after(&self) -> Millis {
         self.moves.iter().map(|planned| planned.done_after).max().unwrap_or_default()
     }
 }
@@ -94,7 +97,7 @@ pub struct Move {
     pub wave: u32,
     /// Positions of earlier moves whose migrations must have ended, including the soak time, before the target takes this tenant.
     pub after: Vec<u32>,
-    /// The expected time from the start of the plan until the tenant runs in its target.
+    /// The expected time until the tenant runs in its target, if the plan is applied at once.
     pub done_after: Millis,
 }
 

@@ -33,6 +33,7 @@ pub(super) fn report(layout: &mut Layout<'_>, start: &Sequence, end: &Sequence) 
         moves: end.moves().to_vec(),
         clusters: clusters.into_iter().map(change).collect(),
         limited_by: stays.iter().find_map(|stay| limit_in(&stay.why)).or_else(|| reporter.limit()),
+        time: end.time(),
         stays,
         unlisted_stays,
         ..Proposal::default()
@@ -147,6 +148,9 @@ impl Reporter<'_, '_> {
                 (None, Err(refusal)) => Cause::of(&refusal).describe(),
                 (None, Ok(_)) if problem.is_too_late(candidate, cluster.row()) => "in a pool that is filled later",
                 (None, Ok(_)) if examined.avoided.contains(&cluster) => "with an obstacle at the last attempt",
+                (None, Ok(_)) if problem.task.calendar.wait(&examined.tenant, examined.cluster, cluster).is_none() => {
+                    "whose maintenance windows are never open together with those of the tenant and its cluster"
+                }
                 (None, Ok(_)) => "as full as this plan may make them",
             };
             *counts.entry(cause).or_default() += 1;

@@ -17,6 +17,7 @@ use super::task::{Style, Task};
 use super::timetable::{Timetable, Trip, last_copy};
 use crate::id::{ClusterId, ShardId, TenantId};
 use crate::ledger::Ledger;
+use crate::maintenance::Schedule;
 use crate::occupancy::{Share, places};
 use crate::state::State;
 use crate::tenant::Phase;
@@ -71,7 +72,7 @@ impl Sequence {
             peak: hard.clone(),
             hard,
             awaited: BTreeSet::new(),
-            timetable: Timetable::default(),
+            timetable: Timetable::new(task.snapshot.now),
             wave: (0, Millis(0)),
             is_out_of_time: false,
         }
@@ -79,6 +80,11 @@ impl Sequence {
 
     pub(super) fn moves(&self) -> &[Move] {
         &self.moves
+    }
+
+    /// The time of the moves that counts against the budget.
+    pub(super) fn time(&self) -> Millis {
+        self.timetable.time()
     }
 
     pub(super) fn standing(&self) -> Standing<'_> {
@@ -218,14 +224,16 @@ impl Sequence {
     }
 
     /// The new value of `self.wave` with this move, and the move for the timetable.
-    fn trip(&self, layout: &Layout<'_>, shift: Shift, planned: &Move) -> ((u32, Millis), Trip) {
+    fn trip<'a>(&self, layout: &Layout<'a>, shift: Shift, planned: &Move) -> ((u32, Millis), Trip<'a>) {
         let (stage, soak) = (stage(layout, shift), layout.problem.task.budget.soak);
         let all_done = || self.moves.iter().map(|earlier| earlier.done_after).max().unwrap_or_default();
         let wave = if stage == self.wave.0 { self.wave } else { (stage, all_done()) };
-        let ends = planned.after.iter().map(|earlier| Millis(self.moves[*earlier as usize].done_after.0.saturating_add(soak.0)));
+        let awaited = planned.after.iter().map(|earlier| self.moves[*earlier as usize].done_after.0).max();
+        let soak = awaited.map_or(0..0, |done| done..done.saturating_add(soak.0));
         let Move { source, shard, target, bytes, stop, .. } = *planned;
         let regions = [source, target].map(|cluster| layout.problem.hosts[cluster.row()].region);
-        (wave, Trip { source, shard, target, regions, bytes, stop, not_before: ends.fold(wave.1, Millis::max) })
+        let windows = Schedule::of(layout.problem.task.state, Some(&layout.candidate(shift.0).examined.tenant), &[source, target]);
+        (wave, Trip { source, shard, target, regions, bytes, stop, not_before: wave.1.max(Millis(soak.end)), soak, windows })
     }
 
     /// Gives each move from position `first` on that does not pay for itself the reason for which it is in the plan.

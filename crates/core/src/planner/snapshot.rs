@@ -16,7 +16,7 @@ pub struct Snapshot<'a> {
     pub state: &'a State,
     /// The kind of plan.
     pub kind: Kind,
-    /// The present replicated time, which decides whether a tenant still rests.
+    /// The present replicated time, which decides whether a tenant still rests, and when maintenance windows open.
     pub now: Timestamp,
     /// The failure that the fleet must survive, if any.
     pub survive: Option<Failure>,

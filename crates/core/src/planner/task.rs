@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::calendar::Calendar;
 use super::goals::{Budget, Goals, MAX_WEIGHT};
 use super::movable::{Examined, examine};
 use super::proposal::{Error, Reason};
@@ -31,6 +32,7 @@ pub(super) struct Task<'a> {
     pub(super) goals: Goals,
     pub(super) budget: Budget,
     pub(super) style: Style,
+    pub(super) calendar: Calendar<'a>,
     /// The tenants of the clusters that were read so far. Reading tenants takes most of the time of a large plan.
     examined: RefCell<BTreeMap<ClusterId, Rc<[Rc<Examined>]>>>,
 }
@@ -42,7 +44,8 @@ impl<'a> Task<'a> {
             Kind::Fill(_) => Goals { fewer_clusters: 0, ..goals.clone() },
             Kind::Rebalance | Kind::Drain(_) | Kind::Evacuate(..) | Kind::Upgrade { .. } | Kind::Failover(_) => goals.clone(),
         };
-        let task = Self { snapshot, state: snapshot.state, goals, budget: *budget, style, examined: RefCell::default() };
+        let calendar = Calendar::new(snapshot.state, snapshot.now);
+        let task = Self { snapshot, state: snapshot.state, goals, budget: *budget, style, calendar, examined: RefCell::default() };
         if let Some(id) = task.emptied().or(task.filled()) {
             let cluster = task.state.cluster_by_id(id).ok_or(Error::NoSuchCluster(id))?;
             if let Some(problem) = task.problem_with(cluster) {

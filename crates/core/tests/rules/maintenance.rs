@@ -2,12 +2,14 @@
 
 use super::common::*;
 use super::plan_fleet::*;
+use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
 use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
 use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::plan::{PlanCommand, PlanRequest, RunState};
+use roadstead_core::plan::{Limits, Order, Plan, PlanCommand, PlanPolicy, PlanRequest, Purpose, RunState, make_at};
+use roadstead_core::planner::Goals;
 use roadstead_core::request::Ask;
-use roadstead_core::time::Timestamp;
+use roadstead_core::time::{Millis, Timestamp};
 use roadstead_core::window::Window;
 
 const HOUR: u64 = 3_600_000;
@@ -163,4 +165,68 @@ fn windows_go_by_the_wall_clock_after_an_outage_has_delayed_replicated_time() {
     fleet.must(Ask::Plan(PlanRequest::RecordLag(lag)));
     assert_eq!(open_hours(&fleet, 24), [0, 23]);
     assert_eq!(lag_to_record(&fleet.state, now, Timestamp(4 * HOUR + 1000)), None);
+}
+
+/// The plan that is made at a minute of the first day, with a budget of minutes.
+fn plan_at(fleet: &Fleet, purpose: Purpose, minute: u64, budget: Option<u64>) -> Plan {
+    let limits = Limits { duration: budget.map(|minutes| Millis::from_secs(minutes * 60)), ..Limits::default() };
+    make_at(&fleet.state, &Order { limits, ..Order::new(purpose) }, 1, Timestamp(minute * 60_000), |_, _| None).expect("a plan")
+}
+
+fn drain_c0() -> Purpose {
+    Purpose::Drain { cluster: name("c0") }
+}
+
+/// The tenants `a` and `b` are in `c0`. `a` may move from 10:00 to 11:00, and `b` from 02:00 to 03:00.
+fn fleet_with_own_windows() -> Fleet {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+    declare(&mut fleet, WindowSpec { tenants: [name("a")].into(), ..daily("late", (10, 11)) });
+    declare(&mut fleet, WindowSpec { tenants: [name("b")].into(), ..daily("early", (2, 3)) });
+    fleet
+}
+
+#[test]
+fn of_equally_good_tenants_a_plan_moves_the_one_whose_window_opens_first() {
+    let mut fleet = fleet_with_own_windows();
+    fleet.must(Ask::PutCluster { spec: Box::new(ClusterSpec { high_water: 1, ..cluster("c0", 10) }), expected: None });
+    set_policy(&mut fleet, PlanPolicy { goals: Goals { high_water: 1000, ..Goals::NONE }, ..PlanPolicy::DEFAULT });
+    for (hour, tenant) in [(1, "b"), (5, "a")] {
+        let plan = plan_at(&fleet, Purpose::Rebalance, hour * 60, None);
+        assert_eq!(plan.moves.iter().map(|planned| planned.tenant.as_str()).collect::<Vec<_>>(), [tenant]);
+    }
+}
+
+#[test]
+fn of_equally_good_targets_a_plan_chooses_the_one_whose_window_opens_first() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    declare(&mut fleet, WindowSpec { clusters: [name("c1"), name("c3")].into(), ..daily("late", (10, 11)) });
+    declare(&mut fleet, WindowSpec { clusters: [name("c2")].into(), ..daily("early", (2, 3)) });
+    assert_eq!(plan_at(&fleet, drain_c0(), 60, None).moves[0].target, id_of(&fleet, "c2"));
+}
+
+#[test]
+fn a_plan_has_no_move_whose_windows_are_never_open_together() {
+    let mut fleet = fleet_with_own_windows();
+    declare(&mut fleet, WindowSpec { clusters: [name("c0")].into(), ..daily("nights", (2, 4)) });
+    let plan = plan_at(&fleet, drain_c0(), 60, None);
+    assert_eq!((plan.moves.len(), plan.staying[0].tenant.as_str()), (1, "a"));
+    assert!(plan.staying[0].why.contains("maintenance windows are never open together"), "{}", plan.staying[0].why);
+}
+
+#[test]
+fn the_times_of_moves_in_different_windows_add_up_and_the_wait_between_them_is_free() {
+    // Each move takes a minute. Without windows, both run at once.
+    let fleet = fleet_with_own_windows();
+    let plan = plan_at(&fleet, drain_c0(), 60, Some(2));
+    assert_eq!((plan.moves.len(), plan.duration), (2, Millis::from_secs(120)));
+    assert!(plan.notes[0].ends_with("if the plan is applied at once, it ends after about 9h1m"), "{:?}", plan.notes);
+    assert_eq!(plan_at(&fleet, drain_c0(), 60, Some(1)).staying[0].why, "the budget for time is used up");
+}
+
+#[test]
+fn a_copy_that_would_outlast_its_window_counts_until_the_next_window() {
+    let fleet = fleet_with_nights();
+    let order = Order::new(drain_c0());
+    let time_at = |now| make_at(&fleet.state, &order, 1, Timestamp(now), |_, _| None).expect("a plan").duration.0;
+    assert_eq!([time_at(3 * HOUR) / HOUR, time_at(4 * HOUR - 10_000) / HOUR], [0, 22]);
 }

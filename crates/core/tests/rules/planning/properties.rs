@@ -133,7 +133,7 @@ fn no_plan_exceeds_its_budget_or_moves_a_pinned_tenant() {
     for_each_case(|Script { fleet, budget, last: plan, .. }| {
         assert!(budget.moves.is_none_or(|max| plan.moves.len() <= max as usize));
         assert!(budget.bytes.is_none_or(|max| plan.bytes() <= max));
-        assert!(budget.time.is_none_or(|max| plan.time() <= max));
+        assert!(budget.time.is_none_or(|max| plan.time <= max));
         assert!(budget.money_micros.is_none_or(|max| plan.money_micros() <= max));
         assert!(plan.moves.iter().all(|planned| fleet.tenant(planned.tenant.as_str()).spec.constraints.cluster.is_none()));
     });
