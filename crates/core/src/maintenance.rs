@@ -192,6 +192,13 @@ pub fn is_open(state: &State, tenant: &Tenant, source: ClusterId, target: Cluste
     Schedule::of(state, Some(tenant), &[source, target]).is_open(now)
 }
 
+/// The clusters whose own maintenance windows are closed.
+pub(crate) fn closed_clusters(state: &State, now: Timestamp) -> Vec<ClusterId> {
+    let named = state.maintenance_windows().flat_map(|window| &window.spec.clusters);
+    let clusters = named.filter_map(|name| Some(state.cluster(name.as_str())?.id));
+    clusters.filter(|cluster| !Schedule::of(state, None, &[*cluster]).is_open(now)).collect()
+}
+
 /// The lag of replicated time, if any window is in use and the recorded lag is wrong. `now` and `wall_clock` must be the same moment.
 #[must_use]
 pub fn lag_to_record(state: &State, now: Timestamp, wall_clock: Timestamp) -> Option<ClockLag> {

@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
 use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
-use crate::maintenance::{Closed, Schedule};
+use crate::maintenance::{Closed, Schedule, closed_clusters};
 use crate::migration::{MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, recent_obstacles};
 use crate::occupancy::{Share, places};
 use crate::schedule::{self, PlacementCache};
@@ -154,9 +154,7 @@ impl WorkingCopy {
         }
         pass.searches += 1;
         let (state, now) = (pass.state, pass.now);
-        let is_closed = |cluster: &ClusterId| options.needs_maintenance_window() && !Schedule::of(state, None, &[*cluster]).is_open(now);
-        let windows = state.maintenance_windows().flat_map(|window| &window.spec.clusters);
-        let closed: Vec<ClusterId> = windows.filter_map(|name| Some(state.cluster(name.as_str())?.id)).filter(is_closed).collect();
+        let closed = if options.needs_maintenance_window() { closed_clusters(state, now) } else { Vec::new() };
         match self.find_target_outside(state, tenant, to, None, &closed) {
             Ok(target) if pass.counts.check(target.1).is_ok() => {
                 pass.counts.add(target.1);
@@ -196,7 +194,7 @@ impl WorkingCopy {
     }
 
     /// Like [`Self::find_target_by`], but never chooses one of the `closed` clusters.
-    fn find_target_outside(
+    pub(super) fn find_target_outside(
         &self,
         state: &State,
         tenant: &Tenant,

@@ -9,6 +9,7 @@ use crate::apply::check_stop;
 use crate::command::Rejection;
 use crate::history::EventKind;
 use crate::id::ClusterId;
+use crate::maintenance::{Closed, Schedule, closed_clusters};
 use crate::migration::{MoveOptions, Stage, recent_obstacles};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
@@ -124,4 +125,29 @@ pub fn forecast_drain_by(
         }
     }
     forecast
+}
+
+/// The windows that keep tenants in a cluster, with one entry for each tenant, the earliest opening first. A tenant waits either to begin
+/// its move, or to be stopped after its copy.
+#[must_use]
+pub fn closed_windows_of_drain(state: &State, cluster: ClusterId, now: Timestamp) -> Vec<Closed> {
+    if state.maintenance_windows().next().is_none() {
+        return Vec::new();
+    }
+    let (working, closed) = (WorkingCopy::new(state), closed_clusters(state, now));
+    let target_of = |tenant: &Tenant| match tenant.phase {
+        Phase::Bound { .. } => {
+            let open = working.find_target_outside(state, tenant, None, None, &closed);
+            open.or_else(|_| working.find_target(state, tenant, None)).ok().map(|(_, route)| route.target)
+        }
+        Phase::Moving(moving) if moving.source.cluster == cluster && moving.stage <= Stage::PreCopy && !moving.is_return => {
+            let migration = state.migration_of(tenant.id)?;
+            (migration.options.needs_maintenance_window() && !migration.is_switch_requested).then_some(moving.target.cluster)
+        }
+        Phase::Moving(_) | Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
+    };
+    let wait_of = |tenant: Tenant| Schedule::of(state, Some(&tenant), &[cluster, target_of(&tenant)?]).check(now).err();
+    let mut waits: Vec<Closed> = state.tenants_of_cluster(cluster).filter_map(wait_of).collect();
+    waits.sort_by_key(|closed| (closed.opens_in.is_none(), closed.opens_in));
+    waits
 }

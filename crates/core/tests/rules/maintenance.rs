@@ -4,6 +4,7 @@ use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
+use roadstead_core::decide::closed_windows_of_drain;
 use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
 use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::plan::{Limits, Order, Plan, PlanCommand, PlanPolicy, PlanRequest, Purpose, RunState, make_at};
@@ -122,6 +123,22 @@ fn a_drain_chooses_among_the_targets_whose_windows_are_open() {
     act(&mut fleet);
     carry(&mut fleet, "a", Stage::Soak);
     assert_eq!(home_of(&fleet, "a"), "c3");
+}
+
+#[test]
+fn a_drain_names_the_windows_that_its_tenants_wait_for() {
+    let waits_at = |fleet: &Fleet, hour: u64| -> Vec<String> {
+        closed_windows_of_drain(&fleet.state, id_of(fleet, "c0"), Timestamp(hour * HOUR)).iter().map(ToString::to_string).collect()
+    };
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    declare(&mut fleet, WindowSpec { clusters: [name("c1"), name("c2")].into(), ..daily("nights", (2, 4)) });
+    assert_eq!(waits_at(&fleet, 1), [""; 0], "c3 is open");
+    fleet.must(Ask::CordonCluster { name: name("c3"), cordoned: true });
+    assert_eq!(waits_at(&fleet, 1), ["it waits 1h for the maintenance window nights (2 to 4)"]);
+    fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
+    act_at(&mut fleet, 3);
+    carry(&mut fleet, "a", Stage::PreCopy);
+    assert_eq!(waits_at(&fleet, 4), ["it waits 22h for the maintenance window nights (2 to 4)"], "the copy has outlasted the window");
 }
 
 #[test]

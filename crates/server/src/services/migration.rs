@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_api::v1::migration_service_server::MigrationService;
 use roadstead_core::command::{FeatureLevel, Kind, Rejection};
-use roadstead_core::decide::{QueueReport, QueuedBecause, Stuck, forecast_drain_by, plan_rebalance};
+use roadstead_core::decide::{QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance};
 use roadstead_core::id::{ClusterId, Name, TenantId};
 use roadstead_core::migration::MoveOptions;
 use roadstead_core::occupancy::place_in;
@@ -24,7 +24,7 @@ use super::listing::PageRequest;
 use super::move_checks::{self, class_obstacle};
 use crate::auth::Access;
 use crate::convert::check::{At, Check};
-use crate::convert::{cluster_names, migration, shared_storage, wire_revision, wire_timestamp};
+use crate::convert::{cluster_names, migration, shared_storage, wire_duration, wire_revision, wire_timestamp};
 use crate::errors::{ApiError, rejection_error};
 
 /// The error reason for a tenant that is not moving.
@@ -53,7 +53,8 @@ impl Migrations {
 
     async fn drain(&self, name: Name, way: Option<Way>) -> Result<v1::Drain, ApiError> {
         let state = self.context.state(true).await?;
-        self.context.heavy(move || drain_of(&state, &name, way)).await
+        let now = self.context.now(&state, v1::Consistency::Linearizable.into()).await?;
+        self.context.heavy(move || drain_of(&state, &name, way, now)).await
     }
 
     /// The way to submit. While a leader may not know ways, all volumes are copied anyway, so only a hand-over must be refused.
@@ -66,7 +67,7 @@ impl Migrations {
 }
 
 /// What a drain does, or would do, with the tenants of a cluster.
-fn drain_of(state: &State, name: &Name, way: Option<Way>) -> Result<v1::Drain, ApiError> {
+fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Result<v1::Drain, ApiError> {
     let cluster = state.cluster(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Cluster, name.as_str()))?.id;
     let mut by_class = BTreeMap::new();
     let obstacle = |tenant: &Tenant| {
@@ -86,7 +87,14 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>) -> Result<v1::Drain, A
         deleted: forecast.deleted,
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
+        window_wait: window_wait(state, cluster, now),
     })
+}
+
+fn window_wait(state: &State, cluster: ClusterId, now: Timestamp) -> Option<v1::WindowWait> {
+    let waits = closed_windows_of_drain(state, cluster, now);
+    let (first, tenants) = (waits.first()?, u32::try_from(waits.len()).unwrap_or(u32::MAX));
+    Some(v1::WindowWait { tenants, windows: first.windows.clone(), opens_in: first.opens_in.map(wire_duration) })
 }
 
 /// Why a tenant cannot move, as a message without the tenant's name.

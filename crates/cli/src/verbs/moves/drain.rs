@@ -9,7 +9,7 @@ use super::follow::Display;
 use super::ways::{self, Way};
 use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, request_id};
-use crate::document::Kind;
+use crate::document::{Kind, duration_from_wire};
 use crate::failure::Failure;
 use crate::output::out;
 use crate::verbs::kinds::one_of_kind;
@@ -70,6 +70,7 @@ impl Drain {
             out(&format!("  {} go to a cluster that reaches their storage, and hand their volumes over\n", forecast.without_copy));
         }
         out(&stuck(&forecast));
+        out(&window_wait(&forecast));
         if self.dry_run {
             out("the agents check each move when it begins; `roadstead move TENANT --dry-run` runs their checks now\n");
             return Ok(());
@@ -77,7 +78,7 @@ impl Drain {
         change(&client, &name, false, self.volumes).await?;
         out(&format!("cluster/{name} is being drained\n"));
         if self.watch {
-            return watch(&client, &name).await;
+            return watch(&client, &name, forecast).await;
         }
         Ok(())
     }
@@ -95,14 +96,18 @@ async fn read(client: &Client, name: &str, way: Option<Way>) -> Result<v1::Drain
     Ok(answer.drain.unwrap_or_default())
 }
 
-/// Draws progress bars until no tenant is left that can move. Fails if any tenant still runs in the cluster.
-async fn watch(client: &Client, name: &str) -> Result<(), Failure> {
+/// Draws progress bars until no tenant is left that can move. Fails if any tenant still runs in the cluster. `shown` was printed before.
+async fn watch(client: &Client, name: &str, mut shown: v1::Drain) -> Result<(), Failure> {
     let mut display = Display::new(true, false);
+    let closed_windows = |drain: &v1::Drain| drain.window_wait.as_ref().map(|wait| wait.windows.clone());
     loop {
         let drain = read(client, name, None).await?;
         let migrations = client.migrations(name, false).await?;
         let leaving: Vec<v1::Migration> = migrations.into_iter().filter(|migration| migration.source == name).collect();
         display.show(&leaving, summary(&drain).trim_end());
+        if closed_windows(&drain) != closed_windows(&shown) {
+            display.print(&window_wait(&drain));
+        }
         if drain.movable + drain.moving == 0 || drain.stopped || drain.start_time.is_none() {
             display.finish();
             out(&summary(&drain));
@@ -113,6 +118,7 @@ async fn watch(client: &Client, name: &str) -> Result<(), Failure> {
             let hint = format!("remove the causes, then run `roadstead drain {name} --watch` again");
             return Err(Failure::failed(format!("tenants still run in cluster/{name}")).hint(hint));
         }
+        shown = drain;
         tokio::time::sleep(READ_EVERY).await;
     }
 }
@@ -129,6 +135,16 @@ fn summary(drain: &v1::Drain) -> String {
     let parts: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
     let tenants = if parts.is_empty() { "no tenants".to_owned() } else { format!("tenants: {}", parts.join(", ")) };
     format!("cluster/{}: {tenants}\n", drain.cluster)
+}
+
+/// The maintenance windows that tenants wait for, in one line; empty if no tenant waits.
+fn window_wait(drain: &v1::Drain) -> String {
+    let Some(v1::WindowWait { tenants, windows, opens_in }) = &drain.window_wait else { return String::new() };
+    let waiting = if *tenants == 1 { "1 tenant waits".to_owned() } else { format!("{tenants} tenants wait") };
+    match opens_in.as_ref().map(duration_from_wire) {
+        Some(time) => format!("  {waiting} for maintenance windows; the next opens in {time}: {windows}\n"),
+        None => format!("  {waiting} for maintenance windows that are never open together: {windows}; change one of them\n"),
+    }
 }
 
 /// The tenants that cannot move, with the reasons.

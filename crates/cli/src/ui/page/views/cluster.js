@@ -5,7 +5,7 @@ import { fleet, migrations, present } from "../api.js";
 import { ask, input, perform } from "../dialog.js";
 import { h } from "../dom.js";
 import { chosenHours, fillByResource, fillOf, fullAt, histories, peakChart, periodFilter } from "../fill.js";
-import { count, NONE, number, percent } from "../format.js";
+import { count, duration, NONE, number, percent } from "../format.js";
 import { action, card, facts, heading, link, notice, problem, progress, tiles, time } from "../parts.js";
 import { address } from "../route.js";
 import { pagedTable } from "../table.js";
@@ -102,9 +102,16 @@ function drainCard(drain) {
   const isEmpty = drain.moving + drain.stuck + drain.movable === 0;
   return card(
     "Drain",
-    [h("div.body", isEmpty ? "No tenant runs in this cluster any more." : shares), stuckTable(drain)],
+    [h("div.body", isEmpty ? "No tenant runs in this cluster any more." : shares, windowNotice(drain)), stuckTable(drain)],
     drain.stopped && "stopped",
   );
+}
+
+/** @param {T.Drain} drain */
+function windowNotice({ windowWait: wait }) {
+  if (!wait) return false;
+  const opening = wait.opensIn ? `The next opens in ${duration(wait.opensIn)}` : "They are never open together";
+  return notice("warn", `Maintenance windows hold ${count(wait.tenants, "tenant")} back. ${opening}: ${wait.windows}`);
 }
 
 /** @param {T.Drain} drain */
@@ -156,6 +163,7 @@ function beginDrain(name) {
           ["Cannot move", count(drain.stuck, "tenant")],
         ]),
         first && notice("warn", `For example ${first.tenant}: ${first.why}`),
+        windowNotice(drain),
       ];
     },
     run: () => migrations.DrainCluster({ name }).then(() => `${name} is being drained.`),
