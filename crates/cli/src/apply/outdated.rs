@@ -1,6 +1,10 @@
-//! Refuses a saved document that would undo a safeguard that was set after the document was saved.
+//! Refuses a saved document that would undo a safeguard or a roll-out that came after the document was saved.
+
+use roadstead_api::v1;
 
 use super::Change;
+use super::put::send;
+use crate::client::{Client, Services};
 use crate::document::files::Loaded;
 use crate::failure::{Exit, Failure};
 use crate::output::objects::Object;
@@ -24,6 +28,30 @@ pub fn check(item: &Loaded, change: &Change) -> Result<(), Failure> {
     let message = format!("{identity} has changed since the document was saved (revision {saved}, now {present})");
     Err(Failure::new(Exit::Conflict, format!("{message}, and the document would {effects}"))
         .hint(format!("write {fields} in the document; or remove `metadata.revision` if you want to {effects}")))
+}
+
+/// The failure with which `apply` would end because a roll-out has replaced the version in a tenant's document, if any.
+///
+/// # Errors
+/// A replica cannot be reached.
+pub async fn replaced_version(client: &Client, change: &Change) -> Result<Option<Failure>, Failure> {
+    let (Some(Object::Tenant(current)), Object::Tenant(desired)) = (&change.current, &change.desired) else { return Ok(None) };
+    let (Some(present), Some(wanted)) = (&current.spec, &desired.spec) else { return Ok(None) };
+    if present.class != wanted.class || present.version == wanted.version {
+        return Ok(None);
+    }
+    let (name, request) = (&current.name, v1::GetReplacedVersionsRequest { tenants: vec![current.name.clone()] });
+    let known = match send!(client, &format!("read the versions of tenant/{name}"), rollout, get_replaced_versions, request) {
+        Ok(answer) => answer.tenants,
+        // The role `client` may not read roll-outs, and an older service has none.
+        Err(failure) if matches!(failure.exit, Exit::Permission | Exit::Failed) => return Ok(None),
+        Err(failure) => return Err(failure),
+    };
+    Ok(known.iter().any(|known| known.replaced.contains(&wanted.version)).then(|| {
+        let (old, new) = (&wanted.version, &present.version);
+        Failure::failed(format!("tenant/{name} would be refused: a roll-out has replaced its version {old} by {new}"))
+            .hint("`roadstead rollout --write FILES` updates the documents; `roadstead apply --undo-rollout` applies the replaced version")
+    }))
 }
 
 /// The safeguards that an object has. Each entry is a pair: a description of the safeguard's removal, and the line that keeps the safeguard

@@ -279,6 +279,7 @@ impl Diff {
                 if let Err(failure) = outdated::check(&item, &change) {
                     refused.push(Failure { exit: Exit::Failed, ..failure.at(&item.place()) });
                 }
+                refused.extend(outdated::replaced_version(&client, &change).await?.map(|failure| failure.at(&item.place())));
                 if change.report.is_some() {
                     out("  its capacity would be reported again\n");
                 }

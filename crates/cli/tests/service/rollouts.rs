@@ -65,7 +65,7 @@ async fn outdated_documents_are_refused_until_they_are_written() {
     service.run(&["apply", "-f", &yaml, "-f", &json_file, "-f", &escaped]).await.exits(0);
     service.run(&["rollout", "job@10", "--watch"]).await.exits(0).says("5 unverified");
 
-    for command in [&["apply", "-f", &json_file][..], &["apply", "--dry-run", "-f", &json_file]] {
+    for command in [&["apply", "-f", &json_file][..], &["apply", "--dry-run", "-f", &json_file], &["diff", "-f", &json_file]] {
         service.run(command).await.exits(1).says("a roll-out has replaced its version 1 by 10");
     }
     let edited = tenant("edited", "job@11");
