@@ -83,6 +83,11 @@ async fn outdated_documents_are_refused_until_they_are_written() {
 
     service.run(&["rollout", "job@11", "--cohort", "5"]).await.exits(2).says("such as 5%");
     service.run(&["rollout", "job@11", "--cohort", "50%,5%"]).await.exits(2).says("must be more than 50%");
+    for mistyped in [&["rollout", "stauts"][..], &["rollout", "stauts", "job", "--watch"]] {
+        service.run(mistyped).await.exits(2).says("did you mean `roadstead rollout status`?");
+    }
+    service.run(&["rollout", "job"]).await.exits(2).says("as in shop@3.2.0, or one of the subcommands status, list");
+    service.run(&["rollout", "job@11", "status"]).await.exits(2).says("a subcommand comes first");
     service.run(&["rollout", "status", "shop-small"]).await.exits(3).says("has no roll-out");
     service.run(&["rollout", "pause", "job"]).await.exits(1).says("has ended");
     service.stop().await;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::control_rollout_request::Action;
+use roadstead_class::closest_name;
 use roadstead_core::rollout::{Cohort, FailureLimit};
 use roadstead_server::convert::rollout::{wire_cohort, wire_failure_limit};
 
@@ -46,8 +47,11 @@ pub struct Rollout {
     #[command(subcommand)]
     verb: Option<RolloutVerb>,
     /// The class and the version that its tenants should get.
-    #[arg(value_name = "CLASS@VERSION", required_unless_present = "write")]
+    #[arg(value_name = "CLASS@VERSION", required_unless_present = "write", value_parser = class_version)]
     class: Option<ClassRef>,
+    /// Further words, which are always an error. Without this argument, the parser would complain about `shop` in `rollout stauts shop`.
+    #[arg(hide = true)]
+    surplus: Vec<String>,
     /// The stages, in order: a share of all tenants of the class, owner:NAME, or label:KEY=VALUE for a label of the tenants' clusters. If
     /// omitted: 5%,25%,100%.
     #[arg(long, value_delimiter = ',', requires = "class")]
@@ -143,6 +147,19 @@ struct UndoArgs {
     begin: BeginFlags,
 }
 
+/// Reads `CLASS@VERSION`. A word without a version is probably a mistyped subcommand.
+fn class_version(text: &str) -> Result<ClassRef, String> {
+    if text.contains('@') {
+        return text.parse();
+    }
+    let command = RolloutVerb::augment_subcommands(clap::Command::new("rollout"));
+    let verbs: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
+    Err(match closest_name(text, verbs.iter().copied()) {
+        Some(verb) => format!("there is no such subcommand; did you mean `roadstead rollout {verb}`?"),
+        None => format!("write a class with its version, as in shop@3.2.0, or one of the subcommands {}", verbs.join(", ")),
+    })
+}
+
 fn class_name(text: &str) -> Result<String, String> {
     match text.split_once('@') {
         Some((name, _)) => Err(format!("a class has one roll-out at a time, so name only the class: {name}")),
@@ -156,6 +173,10 @@ impl Rollout {
     /// # Errors
     /// The service refuses the request, a file cannot be updated, or a roll-out that is watched does not change all its tenants.
     pub async fn run(mut self) -> Result<(), Failure> {
+        if let Some(word) = self.surplus.first() {
+            return Err(Failure::usage(format!("unexpected argument {word:?}"))
+                .hint("a roll-out has one class, and a subcommand comes first, as in `roadstead rollout status shop`"));
+        }
         match (self.verb.take(), self.class.take()) {
             (Some(verb), _) => verb.run().await,
             (None, Some(class)) => self.start(class).await,
