@@ -341,7 +341,8 @@ impl Agent {
             complete,
         };
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        let info = ClusterInfo { orphans: count(round.orphans.len()), held_back: count(round.held_back.len()), ..ClusterInfo::default() };
+        let (orphans, held_back) = (count(round.orphans.len()), count(round.held_back.len()));
+        let info = ClusterInfo { version: cluster.version.to_owned(), orphans, held_back, ..ClusterInfo::default() };
         let tenants = news.values().map(|report| report.seen.clone()).collect();
         self.sent = news;
         self.movers.forget_sent();

@@ -109,6 +109,10 @@ pub struct Cluster {
     pub silent_until: Micros,
     /// Pods of [`fleet::BROKEN_VERSION`] do not become ready before this time.
     pub broken_until: Micros,
+    /// The version of Kubernetes.
+    pub version: &'static str,
+    /// Whether the cluster is destroyed. It carries out no action, and its agents never reach the placement service again.
+    pub is_lost: bool,
     number: usize,
     /// Number of volumes created so far.
     created_volumes: u64,
@@ -127,6 +131,8 @@ impl Cluster {
             namespaces: BTreeMap::new(),
             silent_until: 0,
             broken_until: 0,
+            version: if number.is_multiple_of(2) { fleet::OLD_KUBERNETES } else { fleet::NEW_KUBERNETES },
+            is_lost: false,
             number,
             created_volumes: 0,
             rng,
@@ -198,6 +204,9 @@ impl Cluster {
     /// Why the action was not carried out.
     pub fn act(&mut self, call: &Call, now: Micros, checks_generation: bool) -> Result<(), ActionError> {
         self.advance(now);
+        if self.is_lost {
+            return Err(ActionError::Retry);
+        }
         if checks_generation && call.generation < self.generation {
             return Err(ActionError::Stale);
         }

@@ -67,6 +67,8 @@ pub struct ClusterChecks {
     namespaces: BTreeSet<(usize, TenantId)>,
     /// Tenants with objects that were deleted by hand.
     damaged: BTreeSet<TenantId>,
+    /// Tenants that had a place or a namespace in a cluster that is lost.
+    of_lost_cluster: BTreeSet<TenantId>,
     /// Recent removals without an operator's approval, by cluster, each with the time when it began. Both agents of a cluster count
     /// together, also across restarts.
     unapproved: BTreeMap<usize, BTreeMap<TenantId, Timestamp>>,
@@ -205,6 +207,12 @@ impl ClusterChecks {
         }
     }
 
+    /// Records that a tenant has lost everything that it had in a cluster.
+    pub fn lost_with_cluster(&mut self, number: usize, tenant: TenantId) {
+        self.deleted_by_hand(number, tenant, true);
+        self.of_lost_cluster.insert(tenant);
+    }
+
     /// Whether objects of a tenant were deleted by hand.
     #[must_use]
     pub fn is_damaged(&self, tenant: TenantId) -> bool {
@@ -340,7 +348,7 @@ impl ClusterChecks {
             }
         }
         if state.incarnation() == Incarnation::default()
-            && let Some((cluster, id)) = left_copy(state, clusters)
+            && let Some((cluster, id)) = left_copy(state, clusters, &self.of_lost_cluster)
         {
             return Some(format!("a copy of tenant {id} is left in cluster {cluster}"));
         }
@@ -356,12 +364,13 @@ impl ClusterChecks {
     }
 }
 
-/// Finds a namespace of an existing tenant in a cluster where the tenant has no place. Returns the cluster and the tenant.
-fn left_copy(state: &State, clusters: &[Cluster]) -> Option<(Name, TenantId)> {
+/// Finds a namespace of an existing tenant in a cluster where the tenant has no place. Returns the cluster and the tenant. The
+/// incomplete copy of a tenant whose source is lost may stay, because it is all that is left of the data.
+fn left_copy(state: &State, clusters: &[Cluster], of_lost_cluster: &BTreeSet<TenantId>) -> Option<(Name, TenantId)> {
     clusters.iter().find_map(|cluster| {
         let known = state.cluster(cluster.name.as_str())?.id;
         let is_left = |id: &&TenantId| state.tenant_by_id(**id).is_some_and(|tenant| place_in(&tenant, known).is_none());
-        cluster.namespaces.keys().find(is_left).map(|id| (cluster.name.clone(), *id))
+        cluster.namespaces.keys().filter(|id| !of_lost_cluster.contains(id)).find(is_left).map(|id| (cluster.name.clone(), *id))
     })
 }
 

@@ -27,6 +27,11 @@ pub const STRICT_VERSION: &str = "2.0.0";
 /// A version whose pods do not become ready until the faults have ended.
 pub const BROKEN_VERSION: &str = "3.0.0";
 
+/// The version of Kubernetes in clusters with even numbers, until an operator upgrades them.
+pub const OLD_KUBERNETES: &str = "v1.34.4";
+/// The version of Kubernetes in the other clusters.
+pub const NEW_KUBERNETES: &str = "v1.35.1";
+
 /// Converts a text to a name.
 ///
 /// # Panics

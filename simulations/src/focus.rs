@@ -55,12 +55,30 @@ pub struct FocusStats {
     pub done_plans: u64,
     /// How often another leader took over a running plan.
     pub inherited_plans: u64,
+    /// Moves that upgrades began.
+    pub upgrade_moves: u64,
+    /// Upgrades in place that were done.
+    pub upgrades_in_place: u64,
+    /// Tenants that failovers started elsewhere.
+    pub failed_over: u64,
 }
 
 impl FocusStats {
     /// Adds the numbers of another run.
     pub fn add(&mut self, other: Self) {
-        let Self { rolled_out, undone, done_rollouts, stopped_rollouts, planned_moves, skipped_moves, done_plans, inherited_plans } = other;
+        let Self {
+            rolled_out,
+            undone,
+            done_rollouts,
+            stopped_rollouts,
+            planned_moves,
+            skipped_moves,
+            done_plans,
+            inherited_plans,
+            upgrade_moves,
+            upgrades_in_place,
+            failed_over,
+        } = other;
         self.rolled_out += rolled_out;
         self.undone += undone;
         self.done_rollouts += done_rollouts;
@@ -69,5 +87,8 @@ impl FocusStats {
         self.skipped_moves += skipped_moves;
         self.done_plans += done_plans;
         self.inherited_plans += inherited_plans;
+        self.upgrade_moves += upgrade_moves;
+        self.upgrades_in_place += upgrades_in_place;
+        self.failed_over += failed_over;
     }
 }

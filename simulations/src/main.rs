@@ -21,7 +21,7 @@ struct Arguments {
     /// report-during-work, ignore-removal-limit, forget-removals-on-restart, delete-orphans, release-silent-tenants,
     /// forget-silent-clusters, accept-old-copies, switch-without-verification, forget-reservation, delete-source-early, accept-old-stopped,
     /// accept-old-readiness, ignore-failed-tenants, apply-undoes-rollout, forget-moves-of-old-leader, ignore-owner-limit, ignore-windows,
-    /// ignore-budget, ignore-time-budget, repeat-failed-move, forget-waiting-moves, overlap-plans,
+    /// ignore-budget, ignore-time-budget, repeat-failed-move, forget-waiting-moves, overlap-plans, lose-data-unasked, lift-any-cordon,
     /// answer-before-commit, decide-before-first-entry, count-without-reservations, lose-request-ids-in-snapshot,
     /// forget-fence.
     #[arg(long)]
@@ -62,6 +62,8 @@ fn planted(name: &str) -> anyhow::Result<PlantedFault> {
         "repeat-failed-move" => PlantedFault::InCore(Fault::RepeatFailedMove),
         "forget-waiting-moves" => PlantedFault::InCore(Fault::ForgetWaitingMoves),
         "overlap-plans" => PlantedFault::InCore(Fault::OverlapPlans),
+        "lose-data-unasked" => PlantedFault::InCore(Fault::LoseDataUnasked),
+        "lift-any-cordon" => PlantedFault::InCore(Fault::LiftAnyCordon),
         "answer-before-commit" => PlantedFault::InReplica(Sabotage::AnswerBeforeCommit),
         "decide-before-first-entry" => PlantedFault::InReplica(Sabotage::DecideBeforeFirstEntry),
         "count-without-reservations" => PlantedFault::InReplica(Sabotage::CountWithoutReservations),

@@ -10,12 +10,13 @@ use roadstead_core::command::{Command, Outcome};
 use roadstead_core::decide::explain_moves;
 use roadstead_core::id::{ClusterId, Name};
 use roadstead_core::migration::{Moving, Stage};
-use roadstead_core::plan::{MoveState, Plan, PlanCommand, Run, RunState, Skip};
+use roadstead_core::plan::{Move, MoveState, Plan, PlanCommand, Run, RunState, Skip, StoredPlan};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
 
 use crate::focus::FocusStats;
 use crate::transition::Transition;
+use crate::upgrade_checks::UpgradeChecks;
 
 /// What a plan has used since the last restore.
 #[derive(Debug, Default)]
@@ -34,12 +35,14 @@ pub struct PlanChecks {
     spent: BTreeMap<Name, Spent>,
     /// The term of the last entry.
     term: u64,
+    upgrades: UpgradeChecks,
 }
 
 impl PlanChecks {
     /// Forgets what plans have used: a restore may undo their moves.
     pub fn incarnation_begins(&mut self) {
         self.spent.clear();
+        self.upgrades.incarnation_begins();
     }
 
     /// Checks an entry.
@@ -60,12 +63,13 @@ impl PlanChecks {
         let begun = begun_moves(entry);
         for (name, index) in &begun {
             stats.planned_moves += 1;
+            stats.failed_over += u64::from(entry.after.plan(name.as_str()).is_some_and(|stored| stored.plan.purpose.is_failover()));
             self.check_move(entry, name, *index).map_err(|rule| format!("move {index} of plan {name} began {rule}"))?;
         }
         for (stored, run) in entry.after.plans() {
             check_record(entry, &stored.plan, run, &begun, stats).map_err(|rule| format!("plan {} {rule}", stored.plan.name))?;
         }
-        Ok(())
+        self.upgrades.check(entry, &begun, stats)
     }
 
     /// Checks a move of a plan that an entry has begun.
@@ -73,18 +77,25 @@ impl PlanChecks {
         let (stored, run) = entry.before.plan(name.as_str()).zip(entry.before.plan_run(name.as_str())).ok_or("without a plan")?;
         let (planned, limits) = (&stored.plan.moves[index as usize], stored.plan.limits);
         let tenant = entry.after.tenant_by_id(planned.id).ok_or("without a tenant")?;
-        let Phase::Moving(moving) = tenant.phase else { return Err("without a migration") };
         let spent = self.spent.entry(name.clone()).or_default();
+        let has_open_wave = stored.plan.moves.iter().zip(&run.moves).any(|(other, state)| other.wave < planned.wave && state.is_open());
+        first_broken([
+            (!spent.moves.insert(index), "a second time"),
+            (run.state != RunState::Running, "although the plan does not run"),
+            (planned.after.iter().any(|earlier| run.moves[*earlier as usize] != MoveState::Done), "before a move that it depends on"),
+            (has_open_wave, "before an earlier wave had ended"),
+        ])?;
+        if stored.plan.purpose.is_failover() {
+            return check_restart(entry, planned);
+        }
+        let Phase::Moving(moving) = tenant.phase else { return Err("without a migration") };
         let volumes = entry.after.class(tenant.spec.class.as_str(), &tenant.spec.version).map_or(&[][..], |class| &class.volumes);
         spent.bytes += volumes.iter().map(|volume| tenant.spec.size_of(volume).0).sum::<u64>();
         spent.price_micros += planned.price_micros;
         let of_owner = in_progress(&entry.after).filter(|(other, _)| other.spec.owner == tenant.spec.owner);
         let of_owner = of_owner.filter(|(other, _)| entry.after.planned_move(other.id).is_some()).count();
         first_broken([
-            (!spent.moves.insert(index), "a second time"),
-            (run.state != RunState::Running, "although the plan does not run"),
             ((moving.source.cluster, moving.target.cluster) != (planned.source, planned.target), "between other clusters than planned"),
-            (planned.after.iter().any(|earlier| run.moves[*earlier as usize] != MoveState::Done), "before a move that it depends on"),
             (limits.moves.is_some_and(|most| spent.moves.len() > most as usize), "beyond the budget for moves"),
             (limits.bytes.is_some_and(|most| spent.bytes > most), "beyond the budget for bytes"),
             (limits.price_micros.is_some_and(|most| spent.price_micros > most), "beyond the budget for money"),
@@ -94,7 +105,14 @@ impl PlanChecks {
     }
 }
 
-fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Result<(), &'static str> {
+/// Checks a move of a failover, which starts the tenant elsewhere without a migration.
+fn check_restart(entry: &Transition<'_>, planned: &Move) -> Result<(), &'static str> {
+    let reports = |state: &State| state.cluster_by_id(planned.source).is_some_and(|cluster| cluster.has_agent && !cluster.silent);
+    first_broken([(reports(&entry.before) && reports(&entry.after), "although the agent of its cluster reports")])
+}
+
+/// The first rule that is broken, as an error.
+pub(crate) fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Result<(), &'static str> {
     rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, rule)| Err(rule))
 }
 
@@ -172,12 +190,21 @@ fn check_record(entry: &Transition<'_>, plan: &Plan, run: &Run, begun: &[(Name, 
             (run.state == RunState::Done && is.is_open(), "is done although a move is open"),
         ])?;
     }
-    let mut others = entry.after.plans().filter(|(other, run)| other.plan.name != plan.name && run.state == RunState::Running);
+    let starts = was.started.is_none() && run.started.is_some() && !plan.purpose.is_failover();
     let shares_cluster = |other: &Plan| other.clusters.iter().any(|one| plan.clusters.iter().any(|own| own.id == one.id));
-    first_broken([(
-        run.state == RunState::Running && others.any(|(other, _)| shares_cluster(&other.plan)),
-        "shares a cluster with another running plan",
-    )])
+    let is_in_the_way = |(other, run): (&StoredPlan, &Run)| {
+        let had_started = entry.before.plan_run(other.plan.name.as_str()).is_some_and(|before| before.started.is_some());
+        let has_priority = other.plan.purpose.is_failover() && !had_started;
+        let runs = other.plan.name != plan.name && run.state == RunState::Running && !has_priority;
+        runs && shares_cluster(&other.plan) && !may_wait_for_silence(entry, &other.plan, run)
+    };
+    first_broken([(starts && entry.after.plans().any(is_in_the_way), "shares a cluster with another running plan")])
+}
+
+/// Whether a plan begins no further move, and one of its clusters was silent.
+fn may_wait_for_silence(entry: &Transition<'_>, plan: &Plan, run: &Run) -> bool {
+    let has_silent = |state: &State| plan.clusters.iter().any(|own| state.cluster_by_id(own.id).is_some_and(|cluster| cluster.silent));
+    !run.moves.contains(&MoveState::Waiting) && (has_silent(&entry.before) || has_silent(&entry.after))
 }
 
 /// A plan that has not ended although no migration is in progress.

@@ -46,6 +46,7 @@ impl PlantedFault {
     pub fn favour(self, profile: &mut Profile) {
         let none = Weights::default();
         (profile.mixed_levels, profile.backup_after_step_percent, profile.fault_every_us) = (false, 0, 300_000);
+        profile.lost_cluster_percent = 0;
         profile.weights = match self {
             Self::ReportSyncTooEarly => Weights { power_loss: 10, blackout: 10, ..none },
             Self::InReplica(Sabotage::ForgetFence) | Self::ReportCompleteTooEarly | Self::DeleteOrphans => Weights { backup: 20, ..none },
@@ -73,6 +74,11 @@ impl PlantedFault {
                 profile.time_budget_percent = 100;
                 none
             }
+            Self::InCore(Fault::LoseDataUnasked) => {
+                Focus::Plans.adjust(profile);
+                profile.lost_cluster_percent = 100;
+                none
+            }
             Self::InCore(Fault::ForgetMovesOfOldLeader) => {
                 Focus::Plans.adjust(profile);
                 Weights { leadership_transfer: 10, ..none }
@@ -83,7 +89,8 @@ impl PlantedFault {
                 | Fault::IgnoreBudget
                 | Fault::RepeatFailedMove
                 | Fault::ForgetWaitingMoves
-                | Fault::OverlapPlans,
+                | Fault::OverlapPlans
+                | Fault::LiftAnyCordon,
             ) => {
                 Focus::Plans.adjust(profile);
                 none

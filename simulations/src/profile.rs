@@ -23,6 +23,8 @@ pub struct Profile {
     pub focus: Option<Focus>,
     /// Percentage of plans that have a budget for time.
     pub time_budget_percent: u64,
+    /// Probability, in percent, that a run about plans loses a cluster for good.
+    pub lost_cluster_percent: u64,
     /// Number of model clusters.
     pub clusters: usize,
     /// Lost messages in parts per million.
@@ -126,6 +128,7 @@ impl Profile {
             client_slowdown: 1,
             focus: None,
             time_budget_percent: 25,
+            lost_cluster_percent: 40,
             clusters: rng.between(2, 4) as usize,
             loss_ppm,
             duplicate_ppm,

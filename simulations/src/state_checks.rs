@@ -10,6 +10,7 @@ use roadstead_core::history::{EventKind, TenantEvent};
 use roadstead_core::id::{ClusterId, Incarnation, Name, ShardId};
 use roadstead_core::migration::Control;
 use roadstead_core::occupancy::{Place, place_in};
+use roadstead_core::plan::PlanCommand;
 use roadstead_core::request::{ObservedPhase, ObservedTenant, Principal, Report};
 use roadstead_core::resources::{Requests, Resources};
 use roadstead_core::rollout::RolloutCommand;
@@ -102,6 +103,7 @@ pub fn check_losses(index: u64, state: &State, batch: &Batch, applied: &Applied)
         let is_allowed = |envelope: &Envelope| {
             may_take(envelope, before, is_its_cluster, state.time())
                 || is_followed_after_restore(state, before, after.as_deref(), &envelope.command)
+                || is_accepted_loss(state, envelope, before)
         };
         if !batch.commands.iter().any(is_allowed) {
             let by: Vec<&Principal> = batch.commands.iter().map(|envelope| &envelope.principal).collect();
@@ -145,10 +147,22 @@ fn is_followed_after_restore(state: &State, before: &Tenant, after: Option<&Tena
     state.incarnation() > Incarnation::default() && (is_last || command.report().is_some_and(is_reported))
 }
 
+/// Whether a command carries out the failover of one of a tenant's clusters, and a person has given up the data. Every simulated tenant
+/// has volumes.
+fn is_accepted_loss(state: &State, envelope: &Envelope, tenant: &Tenant) -> bool {
+    let Command::Plan(PlanCommand::BeginMove { name, .. } | PlanCommand::End { name }) = &envelope.command else { return false };
+    let Some((stored, run)) = state.plan(name.as_str()).zip(state.plan_run(name.as_str())) else { return false };
+    let is_accepted = run.approval.as_ref().is_some_and(|approval| approval.accepts_loss && is_person(&approval.by));
+    is_accepted && stored.plan.purpose.is_failover() && stored.plan.subject().is_some_and(|subject| place_in(tenant, subject.id).is_some())
+}
+
+fn is_person(principal: &Principal) -> bool {
+    !principal.as_str().starts_with("replica:") && !principal.as_str().starts_with("agent:")
+}
+
 /// Whether a command from this principal may stop, move or delete a tenant.
 fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name) -> bool, now: Timestamp) -> bool {
-    let by = envelope.principal.as_str();
-    let by_a_person = !by.starts_with("replica:") && !by.starts_with("agent:");
+    let by_a_person = is_person(&envelope.principal);
     match &envelope.command {
         Command::ReleaseTenant { name, .. } => by_a_person && *name == before.spec.name,
         Command::UpdateTenant { spec, .. } | Command::Rollout(RolloutCommand::Override { spec, .. }) => {

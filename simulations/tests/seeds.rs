@@ -50,10 +50,13 @@ fn three_hundred_seeds_are_sound() {
     let Stats { rented_clusters, returned_clusters, failed_orders, .. } = summary.stats;
     assert!(rented_clusters > SEEDS / 20 && returned_clusters > 0 && failed_orders > 0, "{:?}", summary.stats);
     // Roll-outs and plans make progress, end in every way, and outlast leaders.
-    let FocusStats { rolled_out, undone, done_rollouts, stopped_rollouts, planned_moves, skipped_moves, done_plans, inherited_plans } =
-        summary.stats.focused;
+    let FocusStats {
+        rolled_out, undone, done_rollouts, stopped_rollouts, planned_moves, skipped_moves, done_plans, inherited_plans, ..
+    } = summary.stats.focused;
     assert!(rolled_out.min(planned_moves) > SEEDS / 6 && done_rollouts.min(done_plans) > SEEDS / 20, "{:?}", summary.stats);
     assert!(undone.min(stopped_rollouts).min(skipped_moves).min(inherited_plans) > 0, "{:?}", summary.stats);
+    let FocusStats { upgrade_moves, upgrades_in_place, failed_over, .. } = summary.stats.focused;
+    assert!(upgrade_moves.min(upgrades_in_place).min(failed_over) > 0, "{:?}", summary.stats);
     // Migrations end in every way.
     let Stats { moves, aborted_moves, returns, confirmed_stops, .. } = summary.stats;
     assert!(moves > SEEDS / 2 && aborted_moves > SEEDS / 4 && returns > SEEDS / 20 && confirmed_stops > 0, "{:?}", summary.stats);
@@ -225,6 +228,16 @@ fn a_plan_that_forgets_a_move_is_found() {
 #[test]
 fn a_second_plan_in_the_same_cluster_is_found() {
     assert_found_by(PlantedFault::InCore(Fault::OverlapPlans), "shares a cluster");
+}
+
+#[test]
+fn a_failover_that_gives_up_data_unasked_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::LoseDataUnasked), "without a request");
+}
+
+#[test]
+fn a_plan_that_lifts_an_operators_cordon_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::LiftAnyCordon), "the operator's cordon");
 }
 
 #[test]

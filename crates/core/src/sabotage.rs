@@ -35,6 +35,10 @@ pub enum Fault {
     ForgetWaitingMoves,
     /// A plan starts while another plan uses its clusters.
     OverlapPlans,
+    /// A failover gives up data although the operator has not accepted the loss.
+    LoseDataUnasked,
+    /// A plan lifts a cordon that an operator has set meanwhile.
+    LiftAnyCordon,
 }
 
 #[cfg(feature = "sabotage")]

@@ -17,7 +17,8 @@ impl World {
         // After a confirmed stop, the source has no record of the handover. The manual forbids a restore in this state.
         let has_confirmed_stop =
             self.clusters.iter().flat_map(|cluster| cluster.namespaces.values()).any(|namespace| namespace.held_in.is_some());
-        if !self.callers[0].is_done() || has_confirmed_stop {
+        // A restore would wait for the report of a lost cluster.
+        if !self.callers[0].is_done() || has_confirmed_stop || self.clusters.iter().any(|cluster| cluster.is_lost) {
             return;
         }
         if let Some(backup) = self.backup.take().filter(|_| self.rng.percent(60)) {

@@ -276,7 +276,8 @@ impl World {
 
     /// Whether a caller is an agent whose cluster cannot reach the placement service.
     pub(super) fn is_silent(&self, number: usize) -> bool {
-        matches!(&self.callers[number].kind, Kind::Agent(agent) if self.clusters[agent.cluster].silent_until > self.now)
+        let Kind::Agent(agent) = &self.callers[number].kind else { return false };
+        self.clusters[agent.cluster].silent_until > self.now || self.clusters[agent.cluster].is_lost
     }
 
     /// Records an operation on a register for the linearizability check. `result` is `None` if there was no answer, `Some(None)` for an

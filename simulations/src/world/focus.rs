@@ -25,6 +25,8 @@ pub(super) struct Focused {
     pub(super) rng: Rng,
     pub(super) rollout_checks: RolloutChecks,
     pub(super) automatic: Automatic,
+    /// When a cluster is destroyed; `None` if the run loses no cluster, or has lost it.
+    pub(super) loss_at: Option<Micros>,
     plan_checks: PlanChecks,
     transitions: Transitions,
 }
@@ -35,6 +37,7 @@ impl Focused {
             rng: Rng::new(!seed),
             rollout_checks: RolloutChecks::default(),
             automatic: Automatic::default(),
+            loss_at: None,
             plan_checks: PlanChecks::default(),
             transitions: Transitions::default(),
         }
@@ -90,7 +93,10 @@ impl World {
     pub(super) fn unsettled_focus(&self) -> Option<String> {
         match self.profile.focus? {
             Focus::Rollouts => rollout_checks::unsettled(self.newest_state()?),
-            Focus::Plans => plan_checks::unsettled(self.newest_state()?),
+            Focus::Plans => {
+                let state = self.newest_state()?;
+                plan_checks::unsettled(state).or_else(|| self.unsettled_loss(state))
+            }
         }
     }
 }

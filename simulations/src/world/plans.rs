@@ -2,7 +2,9 @@
 
 use roadstead_core::id::ShardId;
 use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec};
-use roadstead_core::plan::{Limits, Order, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState, make};
+use roadstead_core::plan::{
+    Limits, Order, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState, make,
+};
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};
 use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::request::Ask;
@@ -18,10 +20,13 @@ use crate::rng::Rng;
 const EGRESS_PRICE: u64 = 10_000;
 /// The operator makes no plan while this many plans are active.
 const MAX_ACTIVE: usize = 2;
+/// Probability, in percent, that the operator upgrades a cluster at each decision while a plan waits for that.
+const UPGRADE_PERCENT: u64 = 25;
 
 impl World {
     /// The requests that set small limits, a price for traffic, and usually a maintenance window.
     pub(super) fn plan_settings(&mut self) -> Vec<Ask> {
+        self.schedule_loss();
         let rng = &mut self.focused.rng;
         let mut limit = |most| rng.between(1, most) as u32;
         let at_once = MovesAtOnce { fleet: limit(4), cluster: limit(4), shard: limit(3), link: limit(3) };
@@ -44,6 +49,11 @@ impl World {
 
     /// The operator's next request, if any. After the faults have ended, the operator removes everything that keeps a plan from ending.
     pub(super) fn manage_plans(&mut self, state: &State) -> Option<Ask> {
+        self.lose_cluster();
+        self.upgrade_clusters(state);
+        if let Some(ask) = self.fail_over(state) {
+            return Some(ask);
+        }
         let named = |wanted: RunState| state.plans().find(|(_, run)| run.state == wanted).map(|(stored, _)| stored.plan.name.clone());
         let control = |wanted: RunState, control: PlanControl| Some(Ask::Plan(PlanRequest::Control { name: named(wanted)?, control }));
         if self.faults_ended {
@@ -59,15 +69,27 @@ impl World {
             7..35 => control(RunState::Paused, PlanControl::Resume).or_else(|| control(RunState::Proposed, PlanControl::Apply)),
             35..45 => {
                 let cordoned = state.clusters().find(|cluster| cluster.spec.cordoned)?;
-                Some(Ask::CordonCluster { name: cordoned.spec.name.clone(), cordoned: false })
+                // Sometimes the operator takes over the cordon of a plan.
+                Some(Ask::CordonCluster { name: cordoned.spec.name.clone(), cordoned: rng.percent(40) })
             }
             _ if active >= MAX_ACTIVE => None,
             _ => {
-                let mut plan =
-                    make(state, &draw_order(rng, self.clusters.len()), rng.next_u64()).ok().filter(|plan| !plan.moves.is_empty())?;
+                let mut plan = make(state, &draw_order(rng, self.clusters.len()), rng.next_u64()).ok().filter(has_effect)?;
                 // The planner expects real copies, so it would plan no move for a budget of simulated seconds.
                 plan.limits.duration = rng.percent(self.profile.time_budget_percent).then(|| Millis(rng.between(500, 3_000)));
                 Some(Ask::Plan(PlanRequest::Store { plan: Box::new(plan), apply: rng.percent(75) }))
+            }
+        }
+    }
+
+    /// Upgrades the clusters that upgrades in place wait for: sooner or later, and at once after the faults have ended.
+    fn upgrade_clusters(&mut self, state: &State) {
+        let running =
+            state.plans().filter(|(stored, run)| run.state == RunState::Running && stored.plan.purpose.version_in_place().is_some());
+        for name in running.filter_map(|(stored, _)| stored.plan.purpose.cluster()) {
+            let is_due = self.faults_ended || self.focused.rng.percent(UPGRADE_PERCENT);
+            if let Some(cluster) = self.clusters.iter_mut().find(|cluster| is_due && cluster.name == *name) {
+                cluster.version = fleet::NEW_KUBERNETES;
             }
         }
     }
@@ -82,12 +104,21 @@ impl World {
     }
 }
 
+fn has_effect(plan: &Plan) -> bool {
+    !plan.moves.is_empty() || plan.purpose.version_in_place().is_some()
+}
+
 fn draw_order(rng: &mut Rng, clusters: usize) -> Order {
     let cluster = fleet::cluster_name(rng.below(clusters as u64) as usize);
-    let purpose = match rng.below(10) {
+    let purpose = match rng.below(16) {
         0..5 => Purpose::Drain { cluster },
         5..7 => Purpose::Evacuate { cluster, shard: ShardId(0) },
         7 => Purpose::Fill { cluster },
+        8..14 => {
+            // Only clusters with even numbers have the old version.
+            let cluster = fleet::cluster_name(2 * rng.below(clusters.div_ceil(2) as u64) as usize);
+            Purpose::Upgrade { cluster, version: fleet::NEW_KUBERNETES.to_owned(), in_place: rng.percent(15) }
+        }
         _ => Purpose::Rebalance,
     };
     let mut maybe = |most: u64| rng.percent(25).then(|| rng.between(1, most));

@@ -15,6 +15,7 @@ use crate::plan::{
     StoredPlan, is_unreachable, unlisted_tenant,
 };
 use crate::request::Principal;
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::Phase;
 
@@ -197,7 +198,7 @@ impl Applier<'_> {
 
     /// Records that a cluster's cordon was set or lifted on request, so that no earlier plan lifts the cordon when it ends.
     pub(super) fn take_cordon_from_plans(&mut self, cluster: ClusterId) {
-        if self.state.level() < FeatureLevel::OPERATOR_CORDONS {
+        if self.state.level() < FeatureLevel::OPERATOR_CORDONS || sabotage::has(Fault::LiftAnyCordon) {
             return;
         }
         let is_about_cluster = |plan: &Plan| plan.subject().is_some_and(|subject| subject.id == cluster);

@@ -23,7 +23,7 @@ impl Applier<'_> {
             self.state.tenant_by_id(planned.id).filter(|tenant| is_due(&run, position, planned, tenant)).ok_or(Rejection::Stale)?;
         if plan.purpose.is_failover() {
             let may_lose_data = || run.accepts_loss() && plan.staying.iter().any(|listed| listed.id == tenant.id);
-            if has_data(self.state, &tenant, planned.source) && !may_lose_data() {
+            if has_data(self.state, &tenant, planned.source) && !may_lose_data() && !sabotage::has(Fault::LoseDataUnasked) {
                 return Err(Rejection::Stale);
             }
             self.restart_elsewhere(&tenant, planned, placement)?;

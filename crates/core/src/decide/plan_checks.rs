@@ -213,7 +213,7 @@ impl<'a> Progress<'a> {
     fn check_loss(&self, planned: &Move, tenant: Tenant) -> Result<Tenant, Turn> {
         if !has_data(self.state, &tenant, planned.source) {
             Ok(tenant)
-        } else if !self.run.accepts_loss() {
+        } else if !self.run.accepts_loss() && !sabotage::has(Fault::LoseDataUnasked) {
             never("the tenant has data only in the lost cluster, and the loss was not accepted")
         } else if self.plan.staying.iter().any(|listed| listed.id == tenant.id) {
             Ok(tenant)
