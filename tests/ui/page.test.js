@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before } from "node:test";
 import { confirm, launch, open, picture, press, untilRows, untilState, visit } from "./browser.js";
-import { documentOf, Fleet, MARKUP } from "./fleet.js";
+import { documentOf, Fleet, MARKUP, until } from "./fleet.js";
 import { testGuards } from "./guards.js";
 import { test } from "./ordered.js";
 
@@ -97,6 +97,8 @@ test("tenants are searched and paged by the service", async () => {
   await page.getByRole("link", { name: "Next" }).click();
   const names = (await fleet.run("get", "tenants", "-o", "name")).trim().replaceAll("tenant/", "").split("\n");
   assert.deepEqual([...first, ...(await untilRows(page, 7))], names);
+  await page.getByRole("link", { name: "Previous" }).click();
+  assert.deepEqual(await untilRows(page, 50), first);
   await page.getByLabel("Name begins with").fill("cobalt-l");
   assert.deepEqual(await untilRows(page, 1), ["cobalt-ledger"]);
   await page.getByLabel("Owner").fill("not an owner!");
@@ -139,12 +141,16 @@ test("a cluster is cordoned with the keyboard, and a drain needs a confirmation"
   await press(page, "Drain…");
   await confirm(page, "Drain");
   await untilState(page, "Draining");
+  await press(page, "Stop the drain");
+  await card("Drain").getByText("stopped", { exact: true }).waitFor();
   await press(page, "Uncordon");
   await untilState(page, "Active");
 });
 
 test("a tenant is hibernated, woken, deleted and undeleted", async () => {
   await visit(page, "/tenants/dunlin-store-5");
+  await press(page, "Hibernate…");
+  await confirm(page, "Cancel");
   await press(page, "Hibernate…");
   await confirm(page, "Hibernate");
   await untilState(page, "Hibernated");
@@ -183,6 +189,24 @@ test("a move shows its dry run, and holds until it is switched", async () => {
   assert.equal((await fleet.get("tenant", "acme-store-4")).status.cluster, "ams-1");
 });
 
+test("a move is aborted before its switch, and moved back after it", async () => {
+  const tenant = "borealis-store-5";
+  const clusterOf = async () => (await fleet.get("tenant", tenant)).status.cluster;
+  await fleet.run("move", tenant, "--to", "aws-dub-1", "--hold");
+  await visit(page, `/tenants/${tenant}`);
+  await press(page, "Abort…");
+  await confirm(page, "Abort");
+  await card("Migration").waitFor({ state: "detached" });
+  assert.equal(await clusterOf(), "fra-2");
+  await fleet.run("move", tenant, "--to", "gcp-bru-1", "--wait");
+  await press(page, "Move back…");
+  await confirm(page, "Move back");
+  await until(
+    async () => (await clusterOf()) === "fra-2",
+    () => `${tenant} does not return`,
+  );
+});
+
 test("a plan is made, read, applied, paused and resumed", async () => {
   // A held move takes the fleet's only place for a move, so the plan cannot end before it is paused.
   await fleet.apply([fleet.policy(1)]);
@@ -208,7 +232,7 @@ test("a plan is made, read, applied, paused and resumed", async () => {
   assert.equal((await fleet.run("get", "tenants", "--cluster", "fra-1", "-o", "name")).trim().split("\n").length, 18);
 });
 
-test("a failover lists the loss and needs a confirmation, and a running plan is aborted", async () => {
+test("a failover lists the loss, needs a confirmation and a silent cluster, and a running plan is aborted", async () => {
   const make = async (/** @type {string[]} */ ...words) =>
     (await fleet.run("plan", ...words, "-o", "name")).trim().replace("plan/", "/plans/");
   await visit(page, await make("failover", "par-1"));
@@ -216,6 +240,13 @@ test("a failover lists the loss and needs a confirmation, and a running plan is 
   await press(page, "Apply…");
   await page.getByLabel("Type par-1 to confirm").fill("par-1");
   assert.equal(await page.locator("dialog form:invalid").count(), 1, "the stop is not confirmed");
+  await page.getByLabel("I have made sure").check();
+  await page.getByLabel("Give up the data of 12 tenants").check();
+  const sent = page.waitForRequest("**/ControlPlan");
+  await press(page, "Fail over");
+  const { confirmStopped, acceptLoss } = (await sent).postDataJSON();
+  assert.deepEqual([confirmStopped, acceptLoss], [true, true]);
+  await page.getByRole("dialog").getByText("the agent of cluster par-1 reports").waitFor();
   await page.keyboard.press("Escape");
   await press(page, "Discard");
   await untilState(page, "Aborted");
@@ -224,7 +255,7 @@ test("a failover lists the loss and needs a confirmation, and a running plan is 
   await visit(page, await make("upgrade", "par-1", "--to", "v1.99", "--in-place"));
   await press(page, "Apply…");
   await confirm(page, "Apply");
-  await untilState(page, "Running");
+  await untilText("the plan waits until it reports v1.99");
   await press(page, "Abort…");
   await confirm(page, "Abort");
   await untilState(page, "Aborted");
@@ -245,7 +276,21 @@ test("a refused change keeps its dialog open, and says why", async () => {
     .waitFor();
 });
 
-test("a roll-out is started, undone, paused and aborted", async () => {
+test("a made-up failure of a change without a dialog is shown", async () => {
+  await visit(page, "/clusters/gcp-bru-1");
+  await page.route("**/UncordonCluster", (route) => route.abort(), { times: 1 });
+  await press(page, "Uncordon");
+  await page.getByRole("dialog", { name: "The change failed" }).getByRole("alert").waitFor();
+  await confirm(page, "Close");
+});
+
+test("the keyboard skips to the content", async () => {
+  await visit(page, "/clusters");
+  await page.getByRole("button", { name: "Skip to the content" }).press("Enter");
+  await page.locator("main:focus").waitFor();
+});
+
+test("a roll-out is started, undone, paused, resumed and aborted", async () => {
   await visit(page, "/rollouts");
   await press(page, "Start a roll-out…");
   await page.getByLabel("Class and version").selectOption("ledger@1.1.0");
@@ -268,9 +313,24 @@ test("a roll-out is started, undone, paused and aborted", async () => {
   await fleet.run("rollout", "ledger@1.1.0", "--soak", "24h");
   await press(page, "Pause");
   await untilState(page, "Paused");
+  await press(page, "Resume");
+  await untilState(page, "Running");
   await press(page, "Abort…");
   await confirm(page, "Abort");
   await untilState(page, "Aborted");
+});
+
+test("removals beyond the agent's limit are allowed", async () => {
+  const tenantsLeft = async () => (await fleet.run("get", "tenants", "--cluster", "par-1", "-o", "name")).trim().split("\n");
+  // The agent removes five tenants without an approval.
+  await fleet.run("delete", ...(await tenantsLeft()).slice(0, 6), "--purge");
+  await visit(page, "/clusters/par-1");
+  await press(page, "Allow removals…");
+  await confirm(page, "Allow");
+  await until(
+    async () => (await tenantsLeft()).length === 6,
+    () => "a purged tenant is left",
+  );
 });
 
 test("headroom is shown for the loss of a cluster and of a region", async () => {

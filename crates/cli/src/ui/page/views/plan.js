@@ -146,7 +146,7 @@ function actions(plan) {
     action("Abort…", () => ask(abort), "danger"),
     plan.status?.state === "PLAN_STATE_PAUSED"
       ? action("Resume", () => perform(() => control("ACTION_RESUME"), `${name} goes on.`), "primary")
-      : action("Pause", () => perform(() => control("ACTION_PAUSE"), `${name} is paused.`)),
+      : !isFailover(plan) && action("Pause", () => perform(() => control("ACTION_PAUSE"), `${name} is paused.`)),
   ];
 }
 
