@@ -80,6 +80,8 @@ impl FeatureLevel {
     pub const SPILLOVER: Self = Self(10);
     /// Tenants have secrets of their own, encrypted for the agent of their cluster.
     pub const TENANT_SECRETS: Self = Self(10);
+    /// A pool that crosses a spending limit takes no further tenants, and `apply` checks the egress of planned moves.
+    pub const SPENDING_CHECKS: Self = Self(11);
     /// After a restore, the service also waits for rented and newly declared clusters, and compares all reports before it binds a tenant.
     pub const COMPARED_REPORTS: Self = Self(11);
     /// Intents name the entry that set a tenant's class version, so that agents notice when a restore has undone that entry.

@@ -7,6 +7,10 @@ pub enum Fault {
     SwitchWithoutVerification,
     /// Pools rent more than their spending limit per hour allows.
     IgnoreSpendingLimit,
+    /// Pools rent more than their spending limit per month allows.
+    IgnoreMonthlyLimit,
+    /// Plans begin moves whose egress crosses a spending limit per month.
+    IgnoreEgress,
     /// A tenant does not count in its target until it is switched.
     ForgetReservation,
     /// The source deletes its volumes before the soak time has passed.

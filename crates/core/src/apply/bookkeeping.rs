@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Applier, Change};
-use crate::capacity::{FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MAX_SEGMENTS, STEP, Segment, gb_price, present_rent};
-use crate::id::{ClusterId, Name};
+use crate::capacity::{Egress, FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MAX_SEGMENTS, STEP, Segment, present_rent};
+use crate::id::ClusterId;
 use crate::occupancy::places;
-use crate::state::State;
-use crate::tenant::{Phase, Tenant};
+use crate::tenant::Phase;
 
 /// The maximum number of old hours that one entry removes from the history: twice as many as an entry can add.
 const MAX_EXPIRED_HOURS: usize = 2 * (MAX_SEGMENTS + 1);
@@ -20,12 +19,10 @@ struct Sums {
     demand: BTreeMap<Segment, (u32, Growth)>,
     /// Clusters whose fill may have changed.
     clusters: BTreeSet<ClusterId>,
-    /// Price of the volumes that have left each pool's rented clusters.
-    egress: BTreeMap<Name, u64>,
 }
 
 impl Sums {
-    fn add(&mut self, state: &State, change: &Change) {
+    fn add(&mut self, change: &Change) {
         if let Change::Cluster { after: Some(cluster), .. } = change {
             self.clusters.insert(cluster.id);
         }
@@ -39,10 +36,6 @@ impl Sums {
                 add_growth(growth, tenant.spec.requests.total.to_array().map(|amount| sign * i64::try_from(amount).unwrap_or(i64::MAX)));
             }
         }
-        if let Some((pool, price)) = before.as_deref().zip(after.as_deref()).and_then(|(before, after)| egress(state, before, after)) {
-            let sum = self.egress.entry(pool).or_default();
-            *sum = sum.saturating_add(price);
-        }
     }
 }
 
@@ -50,28 +43,31 @@ fn add_growth(sum: &mut Growth, more: Growth) {
     sum.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(more));
 }
 
-/// The pool and the price, if this change is the switch of a tenant from a rented cluster to another region.
-fn egress(state: &State, before: &Tenant, after: &Tenant) -> Option<(Name, u64)> {
-    let (Phase::Moving(was), Phase::Moving(is)) = (before.phase, after.phase) else { return None };
-    if was.stage.is_switched() || !is.stage.is_switched() {
-        return None;
-    }
-    let (source, target) = (&state.cluster_by_id(is.source.cluster)?.spec, &state.cluster_by_id(is.target.cluster)?.spec);
-    let pool = &state.order(source.name.as_str())?.pool;
-    let leaves_region = (&source.provider, &source.region) != (&target.provider, &target.region);
-    leaves_region.then(|| (pool.clone(), gb_price(state.egress_price(pool).0, after.spec.requests.total.storage.0)))
-}
-
 impl Applier<'_> {
     pub(super) fn keep_books(&mut self) {
         let mut sums = Sums::default();
-        self.changes.iter().for_each(|change| sums.add(self.state, change));
+        self.changes.iter().for_each(|change| sums.add(change));
         self.expire_demand();
         for (segment, (arrivals, growth)) in sums.demand.into_iter().filter(|(_, sum)| *sum != (0, Growth::default())) {
             self.record_demand(segment, arrivals, growth);
         }
         sums.clusters.into_iter().for_each(|cluster| self.record_fill(cluster));
-        self.record_rents(&sums.egress);
+        self.record_rents(&self.unbilled_egress());
+    }
+
+    /// The egress of the tenants that this entry has switched to their targets so far. It is billed at the end of the entry.
+    pub(super) fn unbilled_egress(&self) -> Egress {
+        let mut egress = Egress::default();
+        for change in &self.changes {
+            if let Change::Tenant { before: Some(before), after: Some(after), .. } = change
+                && let (Phase::Moving(was), Phase::Moving(is)) = (before.phase, after.phase)
+                && !was.stage.is_switched()
+                && is.stage.is_switched()
+            {
+                egress.add(self.state, after, is.source.cluster, is.target.cluster);
+            }
+        }
+        egress
     }
 
     fn record_demand(&mut self, segment: Segment, arrivals: u32, growth: Growth) {
@@ -112,12 +108,12 @@ impl Applier<'_> {
     }
 
     /// Settles the account of each pool whose rent has changed, or that has paid for egress.
-    fn record_rents(&mut self, egress: &BTreeMap<Name, u64>) {
+    fn record_rents(&mut self, egress: &Egress) {
         let (state, now) = (&*self.state, self.time());
         let rents = state.clouds().map(|(pool, cloud)| (pool, present_rent(state, cloud, state.orders_of(pool))));
-        let changed = rents.filter(|(pool, rent)| *rent != state.account(pool).rent || egress.contains_key(*pool));
+        let changed = rents.filter(|(pool, rent)| *rent != state.account(pool).rent || egress.of_pool(pool).is_some());
         for (pool, rent) in changed.map(|(pool, rent)| (pool.clone(), rent)).collect::<Vec<_>>() {
-            self.change_account(&pool, |account| account.settle(now, rent, egress.get(&pool).copied().unwrap_or(0)));
+            self.change_account(&pool, |account| account.settle(now, rent, egress.of_pool(&pool).unwrap_or(0)));
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{Applier, CommandResult};
-use crate::command::{Placement, Rejection};
+use crate::capacity::check_planned_egress;
+use crate::command::{FeatureLevel, Placement, Rejection};
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
 use crate::migration::{MoveOptions, Stage};
@@ -29,6 +30,10 @@ impl Applier<'_> {
             self.restart_elsewhere(&tenant, planned, placement)?;
             run.set_move(position, MoveState::Done, self.time());
         } else {
+            if self.state.level() >= FeatureLevel::SPENDING_CHECKS {
+                check_planned_egress(self.state, &tenant, (planned.source, planned.target), &self.unbilled_egress(), self.time())
+                    .map_err(|_| Rejection::Stale)?;
+            }
             self.move_tenant(planned.id, placement, &MoveOptions { soak: plan.soak, ..MoveOptions::default() })?;
             self.add_event(planned.id, EventKind::MovePlanned { plan: name.clone(), why: planned.why.clone() });
             self.state.records.planned_moves.insert(planned.id, Arc::new(PlannedMove { plan: name.clone(), index }));

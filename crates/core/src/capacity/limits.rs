@@ -138,25 +138,8 @@ pub(crate) fn is_over_limit(state: &State, pool: &Name, cloud: &Cloud, now: Time
     crossed_limit(state, pool, cloud, committed_size(state, pool), now).is_some()
 }
 
-/// Whether a pool's rent fits into its monthly limit, but not together with the egress of the volumes in its clusters. Its tenants then do
-/// not return by themselves. If even the rent does not fit, they do return, because that ends the rent.
-#[must_use]
-pub fn is_egress_unaffordable(state: &State, pool: &Name, now: Timestamp) -> bool {
-    let Some((cloud, limit)) = monthly_limit(state, pool) else { return false };
-    let clusters = state.orders_of(pool).filter_map(|order| state.cluster(order.name.as_str()));
-    let bytes = clusters.map(|cluster| state.ledger().used(cluster.id).storage.0).fold(0, u64::saturating_add);
-    let left = limit.checked_sub(bill_of_this_month(state, pool, cloud, committed_rent(state, pool), now));
-    left.is_some_and(|left| gb_price(state.egress_price(pool).0, bytes) > left)
-}
-
-/// The amount by which this month's bill exceeds a pool's monthly limit, if the present rent is paid until the pool's horizon.
-#[must_use]
-pub fn month_overrun(state: &State, pool: &Name, now: Timestamp) -> u64 {
-    let Some((cloud, limit)) = monthly_limit(state, pool) else { return 0 };
-    bill_of_this_month(state, pool, cloud, state.account(pool).rent.total(), now).saturating_sub(limit)
-}
-
-fn monthly_limit<'a>(state: &'a State, pool: &Name) -> Option<(&'a Cloud, u64)> {
+/// The settings and the monthly limit of a pool that has one.
+pub(super) fn monthly_limit<'a>(state: &'a State, pool: &Name) -> Option<(&'a Cloud, u64)> {
     state.cloud(pool).and_then(|cloud| Some((&**cloud, cloud.limit.month?)))
 }
 
@@ -165,7 +148,8 @@ fn crossed_limit(state: &State, pool: &Name, cloud: &Cloud, size: Size, now: Tim
     if cloud.limit.hour.is_some_and(|limit| size.highest_rent(cloud) > limit) && !sabotage::has(Fault::IgnoreSpendingLimit) {
         return Some(Obstacle::HourLimit);
     }
-    cloud.limit.month.is_some_and(|limit| highest_bill(state, pool, cloud, size, now) > limit).then_some(Obstacle::MonthLimit)
+    let crosses_month = cloud.limit.month.is_some_and(|limit| highest_bill(state, pool, cloud, size, now) > limit);
+    (crosses_month && !sabotage::has(Fault::IgnoreMonthlyLimit)).then_some(Obstacle::MonthLimit)
 }
 
 /// The highest bill of this or a later month, if the pool keeps `size` until its horizon and then sends all volumes home.
@@ -177,7 +161,7 @@ fn highest_bill(state: &State, pool: &Name, cloud: &Cloud, size: Size, now: Time
 }
 
 /// What a pool has spent in this month, plus `rent` per hour until its horizon or the end of the month, whichever comes first.
-fn bill_of_this_month(state: &State, pool: &Name, cloud: &Cloud, rent: u64, now: Timestamp) -> u64 {
+pub(super) fn bill_of_this_month(state: &State, pool: &Name, cloud: &Cloud, rent: u64, now: Timestamp) -> u64 {
     let spent = bills(state, pool, now).first().map_or(0, |bill| bill.total());
     spent.saturating_add(cost(rent, horizon(cloud, now).min(Month::of(now).end()).since(now)))
 }

@@ -4,14 +4,16 @@
 //! program carries the orders out and reports what exists. Everything here requires [`crate::command::FeatureLevel::SPILLOVER`].
 //!
 //! Modules in reading order: `cloud` (a pool's settings), `order` (one rented cluster), `month` and `account` (the bill, lead times and
-//! failures of a pool), `limits` (what may be bought), `history` (past demand and fill), `forecast` (expected demand), `home`
-//! (the plan that returns tenants).
+//! failures of a pool), `limits` (what may be bought), `egress` (which moves the limits allow), `overrun` (pools beyond a limit),
+//! `history` (past demand and fill), `forecast` (expected demand), `home` (the plan that returns tenants).
 
 mod cloud;
 mod order;
 mod month;
 mod account;
 mod limits;
+mod egress;
+mod overrun;
 mod history;
 mod forecast;
 mod home;
@@ -23,16 +25,20 @@ use crate::pool::{EgressPrice, PoolSpec};
 
 pub use account::{Account, Bill, Failure, Rent, Shortage, bills};
 pub use cloud::{Cloud, CloudQuota, LeadTime, MAX_CLOUD_NODES, MAX_CLOUD_TEMPLATE_BYTES, Prices, SpendingLimit};
+pub use egress::{egress_warnings, is_egress_unaffordable};
 pub use forecast::{ExpectedHour, Forecast, ForecastError, MARGIN_PERMILLES, MARGIN_STEPS, Margins, Model, SegmentForecast, WEEK_HOURS};
 pub use history::{DemandHour, FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MAX_SEGMENTS, STEP, STEPS_PER_HOUR, Segment};
-pub use limits::{Obstacle, Size, committed_rent, committed_size, is_egress_unaffordable, month_overrun, present_rent};
+pub use limits::{Obstacle, Size, committed_rent, committed_size, present_rent};
 pub use month::Month;
 pub use order::{MAX_ORDER_MESSAGE_BYTES, Order, OrderReport, OrderStage, Progress};
+pub use overrun::month_overrun;
 
 pub(crate) use account::gb_price;
+pub(crate) use egress::{Egress, Overdraft, check_planned_egress};
 pub(crate) use home::home_wish;
 pub(crate) use limits::{is_over_limit, obstacle};
 pub(crate) use order::{Arrival, OrderNumber, RoomAtHome};
+pub(crate) use overrun::{overrun_clusters, overrun_refusal};
 
 /// A request about rented capacity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use super::begin::{Pass, check_movable, refused};
 use crate::apply::check_stop;
 use crate::command::Rejection;
 use crate::history::EventKind;
-use crate::id::ClusterId;
+use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
 use crate::migration::{MoveOptions, Stage, recent_obstacles};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
@@ -34,6 +34,8 @@ pub struct Stuck {
 pub struct DrainForecast {
     /// Tenants that can move, one after the other.
     pub movable: u32,
+    /// Each of the `movable` tenants, with the cluster that it would go to.
+    pub targets: Vec<(TenantId, ClusterId)>,
     /// How many of the `movable` tenants would go to a cluster that reaches their storage, and would not be copied.
     pub without_copy: u32,
     /// Tenants that move to another cluster, and still run here.
@@ -109,6 +111,7 @@ pub fn forecast_drain_by(
                         Way::Copy => false,
                         Way::Reattach => true,
                     });
+                    forecast.targets.push((tenant.id, target.1.target));
                     working.begin_move(&tenant, target, MoveOptions::default());
                     forecast.movable += 1;
                 }

@@ -36,6 +36,7 @@ mod what_if;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::apply::{self, Applied, Change};
+use crate::capacity::overrun_clusters;
 use crate::command::{Batch, Command, Outcome, Rejection};
 use crate::id::{ClusterId, TenantId};
 use crate::ledger::{Ledger, PlacedTenants};
@@ -87,6 +88,8 @@ pub struct WorkingCopy {
     expiring: bool,
     moves: Moves,
     renting: Renting,
+    /// Rented clusters that take no further tenants because of a spending limit, at the time of the applied state.
+    overrun: BTreeSet<ClusterId>,
     /// Moving tenants for which a `StepMigration` is in flight.
     stepping: BTreeSet<TenantId>,
 }
@@ -104,7 +107,8 @@ impl WorkingCopy {
     /// A working copy without proposals in flight: for a new leader, and after proposals were dropped.
     #[must_use]
     pub fn new(state: &State) -> Self {
-        Self { ledger: state.ledger().clone(), waiting: Waiting::new(), moves: Moves::new(state), ..Self::default() }
+        let overrun = overrun_clusters(state, state.time());
+        Self { ledger: state.ledger().clone(), waiting: Waiting::new(), moves: Moves::new(state), overrun, ..Self::default() }
     }
 
     /// Decides one request, and reserves the room that it needs. Requests must be decided in the order in which their commands will be in
@@ -133,6 +137,10 @@ impl WorkingCopy {
         }
         for change in &applied.changes {
             self.follow(state, change, &counted);
+        }
+        let were_overrun = std::mem::replace(&mut self.overrun, overrun_clusters(state, state.time()));
+        if !were_overrun.is_subset(&self.overrun) {
+            self.waiting.retry_all();
         }
     }
 

@@ -12,6 +12,7 @@ use super::begin::Target;
 use super::move_counts::{LimitReached, MoveCounts, Route};
 use super::move_forecast::missing;
 use super::{WorkingCopy, leader_principal};
+use crate::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::command::Rejection;
 use crate::id::{ClusterId, Epoch, Name, Owner};
 use crate::maintenance::{Closed, Schedule};
@@ -43,6 +44,8 @@ pub(super) enum Wait {
     OwnSoak,
     #[error("it needs room in {0} that moved tenants keep until their soak time ends; `roadstead migration finish` ends it early")]
     Room(Name),
+    #[error("{0}; raise the limit, or wait for the next month")]
+    Egress(Overdraft),
 }
 
 /// Why a move does not begin now.
@@ -108,7 +111,16 @@ impl<'a> Progress<'a> {
         let tenant = self.check_tenant(planned)?;
         self.check_cost(planned, &tenant)?;
         self.check_windows(planned, &tenant)?;
+        self.check_egress(planned, &tenant)?;
         Ok(tenant)
+    }
+
+    fn check_egress(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
+        match check_planned_egress(self.state, tenant, (planned.source, planned.target), &Egress::default(), self.now) {
+            Ok(()) => Ok(()),
+            Err(overdraft) if self.is_automatic => never(overdraft.to_string()),
+            Err(overdraft) => Err(Turn::MuchLater(Wait::Egress(overdraft))),
+        }
     }
 
     fn check_windows(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {

@@ -52,6 +52,7 @@ impl Changed {
             | Cause::Label
             | Cause::Taint
             | Cause::OtherConstraint
+            | Cause::SpendingLimit
             | Cause::Cordoned
             | Cause::Draining => Self::Spec,
         }

@@ -15,9 +15,9 @@ pub trait Residents {
     /// Calls `visit` for every shard that a tenant is in: no shard while the tenant waits, two shards while it moves between clusters.
     fn for_each_shard_of(&self, tenant: &Name, visit: &mut dyn FnMut(ClusterId, ShardId));
 
-    /// A refusal that the ledger's sums do not show: a new tenant would find no static volume in the cluster, or would use up the headroom.
-    /// May read every tenant of the cluster, so call this after all other checks. Proposals in flight do not count for static volumes, but
-    /// [`crate::apply`] repeats that check.
+    /// A refusal that the ledger's sums do not show: a new tenant would find no static volume in the cluster, would use up the headroom,
+    /// or the cluster's pool crosses a spending limit. May read every tenant of the cluster, so call this after all other checks. Proposals
+    /// in flight do not count for static volumes, but [`crate::apply`] repeats that check.
     fn last_refusal(&self, _spec: &TenantSpec, _cluster: ClusterId) -> Option<Refusal> {
         None
     }

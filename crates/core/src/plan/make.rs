@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, upgrade};
 use crate::apply::check_plans_supported;
+use crate::capacity::egress_warnings;
 use crate::command::{Kind, Rejection};
 use crate::decide::{price, volume_bytes};
 use crate::id::{ClusterId, Name, ShardId};
@@ -98,6 +99,10 @@ pub fn make_at(state: &State, order: &Order, seed: u64, now: Timestamp, obstacle
     match subject.filter(|_| purpose.is_failover()) {
         Some(lost) => add_casualties(state, &mut plan, lost, &proposal.failover)?,
         None => add_moves(state, &mut plan, &proposal),
+    }
+    if !purpose.is_failover() {
+        let warnings = egress_warnings(state, plan.moves.iter().map(|planned| (planned.id, planned.target)), now);
+        plan.notes.extend(warnings);
     }
     plan.clusters = outlooks(state, &plan, subject, &proposal);
     Ok(plan)

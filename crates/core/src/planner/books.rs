@@ -7,7 +7,6 @@ use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
 use crate::occupancy::Share;
 use crate::schedule::{choose_shard, shard_refusals};
 use crate::state::State;
-use crate::static_volumes;
 use crate::tenant::TenantSpec;
 
 /// A shard of a cluster.
@@ -123,6 +122,6 @@ impl Residents for MovedResidents<'_> {
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {
         let claimants = self.books.claimants.iter().filter(|(other, _)| *other == cluster).map(|(_, spec)| spec);
-        static_volumes::refusal(self.state, spec, cluster, claimants)
+        self.state.refusal_with_arrivals(spec, cluster, claimants)
     }
 }

@@ -11,7 +11,6 @@ use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
 use crate::occupancy::{Role, Share, places};
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
-use crate::static_volumes;
 use crate::tenant::{Phase, Tenant, TenantSpec};
 
 pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
@@ -94,6 +93,6 @@ impl Residents for Survivors<'_> {
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {
-        static_volumes::refusal(self.state, spec, cluster, self.arrivals.get(&cluster).into_iter().flatten().copied())
+        self.state.refusal_with_arrivals(spec, cluster, self.arrivals.get(&cluster).into_iter().flatten().copied())
     }
 }

@@ -77,6 +77,8 @@ pub enum Cause {
     Volumes,
     /// The tenant would use up the room that is kept for a failure. Requires [`crate::command::FeatureLevel::PLANS`].
     Headroom,
+    /// The cluster is rented, and its pool crosses a spending limit. Requires [`crate::command::FeatureLevel::SPENDING_CHECKS`].
+    SpendingLimit,
 }
 
 impl Cause {
@@ -120,6 +122,7 @@ impl Cause {
             "owner limit" => Self::OwnerLimit,
             "volumes" => Self::Volumes,
             "headroom" => Self::Headroom,
+            "spending limit" => Self::SpendingLimit,
             _ => Self::OtherConstraint,
         }
     }
@@ -156,6 +159,7 @@ impl Cause {
             Self::Attachments => "short of volume attachments",
             Self::Volumes => "without a free volume that is large enough",
             Self::Headroom => "keeping their room for a failure",
+            Self::SpendingLimit => "in a pool that crosses its spending limit",
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Packed, State, Verdict};
 use crate::approval::RemovalApproval;
+use crate::capacity::overrun_refusal;
 use crate::class::ClassVersion;
 use crate::cluster::{Cluster, ClusterState, Drain};
 use crate::command::{FeatureLevel, Outcome};
@@ -428,6 +429,18 @@ impl Residents for State {
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {
-        static_volumes::refusal(self, spec, cluster, [])
+        self.refusal_with_arrivals(spec, cluster, [])
+    }
+}
+
+impl State {
+    /// [`Residents::last_refusal`], if the tenants in `arrivals` enter the cluster first.
+    pub(crate) fn refusal_with_arrivals<'a>(
+        &self,
+        spec: &TenantSpec,
+        cluster: ClusterId,
+        arrivals: impl IntoIterator<Item = &'a TenantSpec>,
+    ) -> Option<Refusal> {
+        overrun_refusal(self, spec, cluster).or_else(|| static_volumes::refusal(self, spec, cluster, arrivals))
     }
 }

@@ -242,12 +242,6 @@ fn a_restore_into_a_running_group_keeps_the_egress_price_of_a_newer_pool() {
     assert_eq!(restored.state.egress_price(&name("aws")), EgressPrice(EURO * 100_000_000));
 }
 
-fn set_limit(fleet: &mut Fleet, limit: SpendingLimit) {
-    let cloud = Some(Box::new(Cloud { limit, ..Cloud::clone(fleet.state.cloud(&name("aws")).expect("declared")) }));
-    let egress = fleet.state.egress_price(&name("aws"));
-    fleet.must(Ask::Capacity(CapacityAsk::PutPool { spec: burst("aws"), egress, cloud, expected: None }));
-}
-
 #[test]
 fn a_tenant_stays_while_only_its_egress_would_cross_the_monthly_limit() {
     // The rent of January is just below 14.88, and that of February is 13.44. The egress is 1.

@@ -39,6 +39,7 @@ mod restored_failures;
 mod restored_renting;
 mod rollouts;
 mod secrets;
+mod spending;
 mod spill_steps;
 mod shared_disks;
 mod static_volumes;

@@ -1,7 +1,7 @@
 //! A fleet whose own cluster holds two tenants, pools that rent nodes for two tenants each, and the reports of their provider.
 
 use super::common::*;
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, Obstacle, OrderReport, OrderStage, Prices, Progress};
+use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, Obstacle, OrderReport, OrderStage, Prices, Progress, SpendingLimit};
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, SUPPORTED_LEVEL};
 use roadstead_core::pool::{EgressPrice, PoolKind, PoolSpec};
@@ -27,6 +27,13 @@ pub(super) fn burst(text: &str) -> PoolSpec {
 
 pub(super) fn put_cloud(pool: &str, cloud: Option<Cloud>) -> Ask {
     Ask::Capacity(CapacityAsk::PutPool { spec: burst(pool), egress: EgressPrice(0), cloud: cloud.map(Box::new), expected: None })
+}
+
+/// Replaces the spending limit of the pool `aws`.
+pub(super) fn set_limit(fleet: &mut Fleet, limit: SpendingLimit) {
+    let cloud = Some(Box::new(Cloud { limit, ..Cloud::clone(fleet.state.cloud(&name("aws")).expect("declared")) }));
+    let egress = fleet.state.egress_price(&name("aws"));
+    fleet.must(Ask::Capacity(CapacityAsk::PutPool { spec: burst("aws"), egress, cloud, expected: None }));
 }
 
 /// The own cluster `c0` is full with the tenants `own-0` and `own-1`, and the pool `aws` rents with these settings.

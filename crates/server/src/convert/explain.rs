@@ -124,6 +124,7 @@ fn cause_name(cause: Cause) -> &'static str {
         Cause::Attachments => "attachments",
         Cause::Volumes => "volumes",
         Cause::Headroom => "headroom",
+        Cause::SpendingLimit => "spending_limit",
     }
 }
 

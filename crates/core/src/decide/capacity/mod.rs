@@ -16,7 +16,7 @@ use super::admission;
 use super::request::Decided;
 use super::{Decision, WorkingCopy, quota_reason};
 use crate::apply;
-use crate::capacity::{CapacityAsk, CapacityCommand, Obstacle, OrderStage};
+use crate::capacity::{CapacityAsk, CapacityCommand, Obstacle, OrderStage, overrun_clusters};
 use crate::command::{Command, Done, Outcome};
 use crate::headroom::WhenShort;
 use crate::id::Name;
@@ -62,6 +62,10 @@ impl WorkingCopy {
             return Vec::new();
         }
         self.renting.next_pass = now.after(PASS_EVERY);
+        if overrun_clusters(state, now) != self.overrun {
+            // Placements go by the time of the state, which stands still in an idle fleet. An entry that changes nothing advances it.
+            return vec![Command::Expire { limit: 0 }];
+        }
         let mut commands = end_orders(state, now);
         if commands.is_empty() {
             commands = self.follow_demand(state, now);
