@@ -190,6 +190,7 @@ fn usage_and_explanation() {
     let answer = v1::ExplainTenantResponse {
         tenant: Some(tenant("acme", v1::Phase::Running, Some("eu-1"))),
         kept_reason: "emptiest of 3 that fit".to_owned(),
+        shortages: Vec::new(),
         now: Some(v1::Explanation {
             summary: "would go to eu-1 shard 2".to_owned(),
             candidates: vec![

@@ -31,6 +31,9 @@ pub fn explained(name: &str, answer: &v1::ExplainTenantResponse, colour: bool) -
         let now = if same { v1::Explanation { summary: "unchanged".to_owned(), ..now.clone() } } else { now.clone() };
         text.push_str(&explanation(&now, colour));
     }
+    if !answer.shortages.is_empty() {
+        text.push_str(&format!("\nNo further capacity is rented:\n{}", indented(&answer.shortages.join("\n"))));
+    }
     text
 }
 
@@ -155,6 +158,7 @@ fn remedy(cause: &str) -> Option<&'static str> {
         "cpu" | "memory" | "pods" | "storage" | "attachments" | "overfull" => "add nodes or a cluster, or delete tenants",
         "volumes" => "create a PersistentVolume of this size and StorageClass",
         "tenant_cap" | "shards" => "raise `tenantCap` and `maxShards` of a cluster, or add a cluster",
+        "spending_limit" => "raise `spendingLimit` of the pool: `roadstead get spend` shows its rent",
         "cordoned" => "run `roadstead uncordon CLUSTER`",
         "draining" => "run `roadstead uncordon CLUSTER`, which ends the drain",
         "silent" => "check the agent: `roadstead describe cluster CLUSTER` shows its last contact",

@@ -99,6 +99,7 @@ pub fn wire_spend(state: &State, pool: &Name, cloud: &Cloud, now: Timestamp) -> 
         cluster_lead_time: Some(wire_lead_time(account.cluster_lead(cloud.cluster_lead))),
         node_lead_time: Some(wire_lead_time(account.node_lead(cloud.node_lead))),
         last_failure: account.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default(),
+        warnings: monthly_limit_warning(state, pool, now).into_iter().collect(),
     }
 }
 
@@ -155,14 +156,14 @@ pub fn warnings(state: &State) -> Vec<String> {
         )),
         OrderStage::Ordered | OrderStage::Ready | OrderStage::Released => None,
     };
-    let limits = state.clouds().filter_map(|(pool, _)| monthly_limit_warning(state, pool));
+    let limits = state.clouds().filter_map(|(pool, _)| monthly_limit_warning(state, pool, state.time()));
     shortage_messages(state).chain(limits).chain(state.orders().filter_map(warning)).collect()
 }
 
-fn monthly_limit_warning(state: &State, pool: &Name) -> Option<String> {
-    let problem = if capacity::month_overrun(state, pool, state.time()) > 0 {
+fn monthly_limit_warning(state: &State, pool: &Name, now: Timestamp) -> Option<String> {
+    let problem = if capacity::month_overrun(state, pool, now) > 0 {
         "crosses its spending limit per month at its present rent; drain its clusters, or raise spendingLimit.month"
-    } else if state.room_at_home() > 0 && capacity::is_egress_unaffordable(state, pool, state.time()) {
+    } else if state.room_at_home() > 0 && capacity::is_egress_unaffordable(state, pool, now) {
         "returns no tenants, because their egress could cross its spending limit per month; wait for the next month, or raise \
          spendingLimit.month"
     } else {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::migration_service_server::MigrationService;
+use roadstead_core::capacity::egress_warnings;
 use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::decide::{QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance};
 use roadstead_core::id::{ClusterId, Name, TenantId};
@@ -88,6 +89,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
         window_wait: window_wait(state, cluster, now),
+        warnings: egress_warnings(state, forecast.targets, now),
     })
 }
 
@@ -166,13 +168,14 @@ impl MigrationService for Migrations {
             return Ok(Response::new(move_checks::forecast(&self.context, &name, to.as_ref(), &options, way).await?));
         }
         move_checks::refuse_obstacles(&self.context, &name, to.as_ref(), &options, way).await?;
+        let warnings = move_checks::spending_warnings(&self.context, &name, to.as_ref(), way).await?;
         let ask = match way {
             Some(way) => Ask::Storage(StorageAsk::MoveTenant { name: name.clone(), to, options: Box::new(options), way }),
             None => Ask::MoveTenant { name: name.clone(), to, options },
         };
         let ask = self.context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
         self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
-        Ok(Response::new(v1::MoveTenantResponse { migration: Some(self.current(&name).await?), forecast: None }))
+        Ok(Response::new(v1::MoveTenantResponse { migration: Some(self.current(&name).await?), forecast: None, warnings }))
     }
 
     async fn control_migration(
@@ -255,13 +258,15 @@ impl MigrationService for Migrations {
         let state = self.context.state(true).await?;
         let names = Arc::clone(&state);
         let plan = self.context.heavy(move || Ok(plan_rebalance(&state))).await?;
+        let targets: Vec<_> = plan.iter().map(|planned| (planned.id, planned.target)).collect();
+        let now = self.context.now(&names, v1::Consistency::Linearizable.into()).await?;
+        let warnings = egress_warnings(&names, targets.iter().copied(), now);
         if !call.message.dry_run && !plan.is_empty() {
-            let moves = plan.iter().map(|planned| (planned.id, planned.target)).collect();
-            let ask = Ask::QueueMoves { moves };
+            let ask = Ask::QueueMoves { moves: targets };
             self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
         }
         let moves = plan.iter().map(|planned| migration::wire_planned(planned, &cluster_names(&names))).collect();
-        Ok(Response::new(v1::RebalanceResponse { moves }))
+        Ok(Response::new(v1::RebalanceResponse { moves, warnings }))
     }
 
     async fn get_drain(&self, request: Request<v1::GetDrainRequest>) -> Result<Response<v1::GetDrainResponse>, Status> {

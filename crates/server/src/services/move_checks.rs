@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_class::Class;
+use roadstead_core::capacity::egress_warnings;
 use roadstead_core::command::{Kind, Rejection};
 use roadstead_core::decide::{MoveForecast, forecast_move_by};
 use roadstead_core::id::{ClusterId, Name};
@@ -92,7 +93,22 @@ pub(super) async fn forecast(
     let restart = predicted_restart(&state, &tenant).map(wire_duration);
     let volumes = shared_storage::wire_choices(&choices);
     let forecast = v1::MoveForecast { bytes, price_micros, lacks: [lacks, obstacles].concat(), waits_for, restart, unchecked, volumes };
-    Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast) })
+    let warnings = egress_warnings(&state, target.map(|target| (tenant.id, target)), now);
+    Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast), warnings })
+}
+
+/// The spending limits that a move would cross, as messages for people; none if the tenant cannot move.
+pub(super) async fn spending_warnings(
+    context: &Context,
+    name: &Name,
+    to: Option<&Name>,
+    way: Option<Way>,
+) -> Result<Vec<String>, ApiError> {
+    let state = context.state(true).await?;
+    let Some(tenant) = state.tenant(name.as_str()).filter(|_| state.orders().next().is_some()) else { return Ok(Vec::new()) };
+    let target = find_target(context, &state, name, to, way).await.ok().and_then(|found| found.target);
+    let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
+    Ok(egress_warnings(&state, target.map(|target| (tenant.id, target)), now))
 }
 
 /// Refuses a move if the class prevents it or an agent reports an obstacle. All other checks are left to the leader, because the leader can

@@ -68,6 +68,7 @@ pub(super) async fn explain(
             tenant: Some(convert::tenant::wire_in(&state, &tenant)),
             kept_reason: schedule::describe_reason(&tenant.reason, &names),
             now: Some(now),
+            shortages: convert::capacity::shortage_messages(&state).filter(|_| matches!(tenant.phase, Phase::Pending { .. })).collect(),
             revision: Some(wire_revision(state.revision())),
         })
     };

@@ -1,13 +1,15 @@
 //! Cloud settings of pools, orders, reports about them, and the bill.
 
 use roadstead_api::v1;
+use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::spill_service_client::SpillServiceClient;
 use roadstead_core::command::SUPPORTED_LEVEL;
 use tonic::Code;
 
 use crate::harness::until;
+use crate::moving;
 use crate::retrying::RetryingChannel;
-use crate::world::{World, fields, put_cluster, put_pool, report};
+use crate::world::{World, fields, put_cluster, put_pool, report, spec};
 
 type Spill = SpillServiceClient<RetryingChannel>;
 
@@ -35,13 +37,17 @@ fn put_burst(cloud: Option<v1::CloudSpec>) -> v1::PutPoolRequest {
 /// A fleet without clusters, at the newest feature level.
 async fn world() -> (World, Spill) {
     let world = World::with_clusters(1, 0).await;
+    let spill = connect_at_newest_level(&world).await;
+    (world, spill)
+}
+
+async fn connect_at_newest_level(world: &World) -> Spill {
     until("the newest feature level", || async {
         let status = world.admin.clone().get_status(v1::GetStatusRequest::default()).await.unwrap().into_inner();
         (status.feature_level == u32::from(SUPPORTED_LEVEL.0)).then_some(())
     })
     .await;
-    let spill = Spill::new(world.connect("operator", "spill", &[]).await);
-    (world, spill)
+    Spill::new(world.connect("operator", "spill", &[]).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -92,4 +98,32 @@ async fn waiting_tenants_cause_an_order_and_a_reached_limit_shows_everywhere() {
     assert!(world.get("second").await.status.unwrap().reason.ends_with(&shortage.message));
     let status = world.admin.get_status(v1::GetStatusRequest::default()).await.unwrap().into_inner();
     assert_eq!(status.capacity_warnings, [shortage.message]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_move_and_a_drain_warn_of_egress_beyond_the_monthly_limit() {
+    let (mut world, mut moves) = moving::world().await;
+    let mut spill = connect_at_newest_level(&world).await;
+    let mut cloud = v1::CloudSpec { month_limit_micros: Some(1), ..cloud() };
+    cloud.cluster.as_mut().unwrap().region = "far".into();
+    let mut pool = put_burst(Some(cloud));
+    pool.pool.as_mut().unwrap().spec.as_mut().unwrap().egress_price_micros = Some(1_000_000);
+    world.fleet.put_pool(pool).await.unwrap();
+    let found = v1::OrderReport { progress: v1::OrderProgress::Joining.into(), nodes: 1, ..Default::default() };
+    spill.report_order(v1::ReportOrderRequest { name: "aws-1".into(), pool: "aws".into(), report: Some(found) }).await.unwrap();
+    let support = v1::ObserveRequest { uid: "uid-aws-1".into(), mover_support: Some(v1::MoverSupport::default()), ..Default::default() };
+    AgentServiceClient::new(world.connect("agent", "aws-1", &[]).await).observe(support).await.unwrap();
+    let adopt = v1::AdoptTenantRequest { name: "far".into(), spec: Some(spec("acme")), cluster: "aws-1".into(), ..Default::default() };
+    world.placement.adopt_tenant(adopt).await.unwrap();
+
+    let expected = ["the egress costs 0.01 EUR, but spendingLimit.month of pool aws leaves only 0.00 EUR after rent and other moves"];
+    let drain = moves.get_drain(v1::GetDrainRequest { name: "aws-1".into(), ..Default::default() }).await.unwrap().into_inner().drain;
+    assert_eq!(drain.unwrap().warnings, expected);
+    for dry_run in [true, false] {
+        let answer = moves.move_tenant(v1::MoveTenantRequest { dry_run, ..moving::to("far", "c1") }).await.unwrap().into_inner();
+        assert_eq!(answer.warnings, expected, "{dry_run}");
+    }
+    let spend = spill.get_spend(v1::GetSpendRequest::default()).await.unwrap().into_inner().pools.remove(0);
+    assert!(spend.warnings.concat().contains("crosses its spending limit per month"), "{spend:?}");
+    assert!(moves.move_tenant(moving::to("a", "c1")).await.unwrap().into_inner().warnings.is_empty());
 }

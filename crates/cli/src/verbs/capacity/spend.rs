@@ -22,6 +22,7 @@ pub(super) fn view(pools: &[v1::PoolSpend], wide: bool) -> View {
             table.row(cells(pool, bill, age == 0));
         }
         notes.extend(pool.shortage.as_ref().map(|shortage| format!("warning: {}", shortage.message)));
+        notes.extend(pool.warnings.iter().map(|warning| format!("warning: {warning}")));
         if !pool.last_failure.is_empty() {
             notes.push(format!("last failure of pool {}: {}", pool.pool, pool.last_failure));
         }
@@ -69,6 +70,6 @@ fn document(pool: &v1::PoolSpend) -> Value {
         "hourLimitMicros": pool.hour_limit_micros, "monthLimitMicros": pool.month_limit_micros,
         "months": pool.months.iter().map(bill).collect::<Vec<_>>(), "shortage": pool.shortage.as_ref().map(shortage),
         "leadTime": { "cluster": pool.cluster_lead_time.map(lead), "node": pool.node_lead_time.map(lead) },
-        "lastFailure": pool.last_failure,
+        "lastFailure": pool.last_failure, "warnings": pool.warnings,
     })
 }

@@ -12,7 +12,7 @@ use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, parse_span, request_id};
 use crate::document::Kind;
 use crate::failure::{BatchResult, Failure};
-use crate::output::{json, out};
+use crate::output::{json, out, print_note};
 use crate::verbs::kinds::of_kind;
 
 /// Arguments of `roadstead move`.
@@ -130,6 +130,9 @@ impl Move {
             Some(found) => display.print(&forecast(&migration, &found)),
             None if migration.stage() == v1::MigrationStage::Queued => display.print(&format!("tenant/{name} {}\n", sentence(&migration))),
             None => display.print(&format!("tenant/{name} moves from {} to {}\n", migration.source, migration.target)),
+        }
+        for warning in &answer.warnings {
+            print_note!("warning: tenant/{name}: {warning}");
         }
         Ok(migration)
     }

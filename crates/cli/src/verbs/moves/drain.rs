@@ -11,7 +11,7 @@ use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, request_id};
 use crate::document::{Kind, duration_from_wire};
 use crate::failure::Failure;
-use crate::output::out;
+use crate::output::{out, print_note};
 use crate::verbs::kinds::one_of_kind;
 
 /// How often `--watch` reads the cluster. The server examines every tenant each time.
@@ -71,6 +71,9 @@ impl Drain {
         }
         out(&stuck(&forecast));
         out(&window_wait(&forecast));
+        for warning in &forecast.warnings {
+            print_note!("warning: {warning}");
+        }
         if self.dry_run {
             out("the agents check each move when it begins; `roadstead move TENANT --dry-run` runs their checks now\n");
             return Ok(());

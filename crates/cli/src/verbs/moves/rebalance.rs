@@ -8,7 +8,7 @@ use super::follow::{Display, until_moved};
 use crate::apply::put::send;
 use crate::client::{Connection, Services, request_id};
 use crate::failure::Failure;
-use crate::output::out;
+use crate::output::{out, print_note};
 
 /// Arguments of `roadstead rebalance`.
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ impl Rebalance {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.connect()?;
         let request = v1::RebalanceRequest { request_id: request_id(), dry_run: self.dry_run };
-        let moves = send!(client, "rebalance the fleet", migration, rebalance, request)?.moves;
+        let v1::RebalanceResponse { moves, warnings } = send!(client, "rebalance the fleet", migration, rebalance, request)?;
         if moves.is_empty() {
             out(
                 "no tenant would move: no cluster is above its high-water mark, or the tenants of such clusters fit nowhere else or are moving\n",
@@ -51,6 +51,9 @@ impl Rebalance {
         let price = moves.iter().map(|planned| planned.price_micros).fold(0, u64::saturating_add);
         let verb = if self.dry_run { "would move" } else { "move" };
         out(&format!("tenants: {} {verb}, with at most {}\n", moves.len(), bytes_and_price(bytes, price)));
+        for warning in &warnings {
+            print_note!("warning: {warning}");
+        }
         if !self.watch {
             return Ok(());
         }
