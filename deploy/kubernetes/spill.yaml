@@ -25,6 +25,10 @@ rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusterclasses]
   verbs: [get]
+# The providers' errors, such as an exhausted quota.
+- apiGroups: [infrastructure.cluster.x-k8s.io, controlplane.cluster.x-k8s.io]
+  resources: ["*"]
+  verbs: [list]
 # Kubeconfigs, template secrets and add-ons.
 - apiGroups: [""]
   resources: [secrets, configmaps]
@@ -74,6 +78,8 @@ spec:
         - --ca=/pki/ca.crt
         - --cert=/pki/tls.crt
         - --key=/pki/tls.key
+        # For the user kubeconfig of EKS, if the image contains this program:
+        # - --credential-program=aws-iam-authenticator
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true

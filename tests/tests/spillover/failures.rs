@@ -71,9 +71,12 @@ async fn after_a_restore(fleet: &Fleet, management: &Management) -> Result<()> {
 
 async fn out_of_quota(fleet: &Fleet, management: &Management, name: &str) -> Result<()> {
     management.hold(name, true).await?;
-    let refused = condition("WorkerMachinesReady", "False", "* Machine m: failed to create instance: VcpuLimitExceeded");
-    management.play(name, json!({"conditions": [refused]})).await?;
-    fleet.until_logged("out of quota (nodes: 0, ready: 0): Machine m: failed to create instance: VcpuLimitExceeded").await?;
+    // The Cluster shows no cause. Its name has the word `quota`, which must not count.
+    let summary = format!("Machine {name}-m: 0 of 2 completed");
+    management.play(name, json!({"conditions": [condition("Available", "False", &summary)]})).await?;
+    fleet.until_order("quota", OrderProgress::Creating, &summary).await?;
+    management.add_failed_machine(name, "failed to create instance: VcpuLimitExceeded").await?;
+    fleet.until_logged("out of quota (nodes: 0, ready: 0): PlayedMachine m: failed to create instance: VcpuLimitExceeded").await?;
     let order = fleet.until_order("quota", OrderProgress::Deleting, "").await?;
     ensure!(order.stage() == OrderStage::Released, "{order:?}");
     management.hold(name, false).await?;

@@ -98,6 +98,29 @@ impl Management {
             .await
     }
 
+    /// Adds a machine of a made-up provider to a Cluster. Its conditions have the shape that the provider for AWS writes after an error.
+    pub(crate) async fn add_failed_machine(&self, cluster: &str, error: &str) -> Result<()> {
+        let (group, definition) = ("infrastructure.cluster.x-k8s.io", self.folder().join("machines.json"));
+        let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        let spec = json!({
+            "group": group, "scope": "Namespaced", "names": {"kind": "PlayedMachine", "plural": "playedmachines"},
+            "versions": [{"name": "v1beta2", "served": true, "storage": true, "schema": schema}],
+        });
+        let metadata = json!({"name": format!("playedmachines.{group}")});
+        let manifest =
+            json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec});
+        std::fs::write(&definition, manifest.to_string())?;
+        kubectl(self.plane.kubeconfig(), &["create", "--validate=false", &format!("--filename={}", definition.display())])?;
+
+        let failed = |kind: &str, message: &str| json!({"type": kind, "status": "False", "severity": "Error", "message": message});
+        let machine = json!({
+            "apiVersion": format!("{group}/v1beta2"), "kind": "PlayedMachine",
+            "metadata": {"name": "m", "labels": {"cluster.x-k8s.io/cluster-name": cluster}},
+            "status": {"conditions": [failed("Ready", "0 of 2 completed"), failed("InstanceReady", error)]},
+        });
+        until("the provider's machines are served", || self.apply(machine.clone())).await
+    }
+
     pub(crate) async fn put_add_on(&self, name: &str, manifests: &[Value]) -> Result<()> {
         let text = manifests.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n");
         self.apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"all.yaml": text}})).await

@@ -1,6 +1,6 @@
 //! Templates, the status of Clusters, and kubeconfigs.
 
-use roadstead_cli::spill::cluster_api::{access, status};
+use roadstead_cli::spill::cluster_api::{access, provider_errors, status};
 use roadstead_cli::spill::template::Template;
 use roadstead_core::spill::{Contents, Rented, Seen, Trouble};
 use serde_json::{Value, json};
@@ -31,6 +31,30 @@ fn fields_that_latch_do_not_make_a_cluster_available() {
 fn fixed_workers_do_not_count_as_nodes() {
     let cluster = rented(json!({"workers": {"replicas": 4, "readyReplicas": 2}}), 0);
     assert_eq!((cluster.asked_nodes, cluster.nodes, cluster.ready_nodes), (3, 3, 1));
+}
+
+#[test]
+fn a_cluster_with_a_machine_pool_is_available_only_with_its_nodes() {
+    let with = |ready: u32| rented(json!({"conditions": [condition("Available", "True", "")], "workers": {"readyReplicas": ready}}), 0);
+    assert_eq!((with(3).is_available, with(3).message.as_str()), (false, "waiting for the nodes of the machine pool"));
+    assert_eq!((with(4).is_available, with(4).message.as_str()), (true, ""));
+}
+
+#[test]
+fn an_error_of_a_provider_is_shown_but_only_an_exhausted_quota_is_a_trouble() {
+    let shown = |cluster: &str, deleted: Value, message: &str| {
+        let failed = |kind: &str, message: &str| json!({"type": kind, "status": "False", "reason": "ProvisionFailed", "message": message});
+        let metadata = json!({"name": "m", "deletionTimestamp": deleted, "labels": {"cluster.x-k8s.io/cluster-name": cluster}});
+        let machine =
+            json!({"metadata": metadata, "status": {"conditions": [failed("Ready", "0 of 2"), failed("InstanceReady", message)]}});
+        let mut rented = Rented::default();
+        status::add_errors(&mut rented, "aws-1", &provider_errors::errors_of("AWSMachine", &machine));
+        (rented.trouble, rented.message)
+    };
+    assert_eq!(shown("aws-1", Value::Null, "no such image"), (None, "AWSMachine m: no such image".to_owned()));
+    assert_eq!(shown("aws-1", Value::Null, "VcpuLimitExceeded").0, Some(Trouble::OutOfQuota));
+    assert_eq!(shown("aws-2", Value::Null, "VcpuLimitExceeded"), (None, String::new()));
+    assert_eq!(shown("aws-1", json!("2020-01-01T00:00:00Z"), "VcpuLimitExceeded"), (None, String::new()));
 }
 
 #[test]

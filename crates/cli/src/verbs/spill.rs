@@ -62,7 +62,7 @@ impl Spill {
     pub async fn run(self) -> Result<(), Failure> {
         let service = self.connection.connect()?;
         if let Some(format) = self.output {
-            return print_clusters(&service, format).await;
+            return print_clusters(&service, &self.namespace, format).await;
         }
         let cloud = ClusterApi::new(Settings {
             management: self.management.connect().await?,
@@ -134,12 +134,18 @@ async fn dry_run(service: &Client, cloud: &ClusterApi) -> Result<(), Failure> {
     several.finish()
 }
 
-async fn print_clusters(service: &Client, format: ManifestFormat) -> Result<(), Failure> {
+async fn print_clusters(service: &Client, namespace: &str, format: ManifestFormat) -> Result<(), Failure> {
     let (fleet, mut clusters) = (list_orders(service).await?.fleet, Vec::new());
     for (order, template) in &samples(service).await? {
         let job = Job { order, template, fleet: &fleet };
         let template = template_of(job).map_err(Failure::failed)?;
-        clusters.push(manifest::new_cluster(job, &template, order.nodes));
+        let mut cluster = manifest::new_cluster(job, &template, order.nodes);
+        if let Some(metadata) = cluster["metadata"].as_object_mut() {
+            // The version is only a precondition of the request.
+            metadata.remove("resourceVersion");
+            metadata.insert("namespace".to_owned(), json!(namespace));
+        }
+        clusters.push(cluster);
     }
     out(&match format {
         ManifestFormat::Yaml => yaml(&clusters)?,

@@ -82,16 +82,19 @@ pub(super) struct Size {
     /// Workers for tenants; with an autoscaler, their upper limit.
     pub(super) asked: u32,
     pub(super) is_autoscaled: bool,
+    /// Whether the workers for tenants are a `MachinePool`.
+    pub(super) is_machine_pool: bool,
     /// Workers in all other groups.
     pub(super) fixed: u32,
 }
 
 pub(super) fn size(cluster: &Value) -> Size {
     let mut size = Size::default();
-    for (_, group) in groups(cluster) {
+    for (kind, group) in groups(cluster) {
         let (replicas, most) = (count(&group["replicas"]), group["metadata"]["annotations"][MAX_SIZE].as_str());
         if group["name"] == TENANT_WORKERS {
             (size.asked, size.is_autoscaled) = (most.and_then(|most| most.parse().ok()).unwrap_or(replicas), most.is_some());
+            size.is_machine_pool = kind == WorkerKind::MachinePool;
         } else {
             size.fixed = size.fixed.saturating_add(replicas);
         }

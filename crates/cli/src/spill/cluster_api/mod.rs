@@ -1,11 +1,13 @@
 //! Real clouds, through a management cluster with Cluster API. Roadstead never calls the API of a cloud.
 //!
-//! In reading order: [`manifest`] (a new Cluster), [`status`] (the state of a Cluster), [`clusters`] (calls to the management cluster),
-//! [`access`] (connects to a rented cluster), `add_ons`, `agent` and `clearing` (calls to a rented cluster), this module (the [`Cloud`]).
+//! In reading order: [`manifest`] (a new Cluster), [`status`] (the state of a Cluster), [`clusters`] and [`provider_errors`]
+//! (calls to the management cluster), [`access`] (connects to a rented cluster), `add_ons`, `agent` and `clearing` (calls to a rented
+//! cluster), this module (the [`Cloud`]).
 
 pub mod manifest;
 pub mod status;
 pub mod clusters;
+pub mod provider_errors;
 pub mod access;
 mod add_ons;
 mod agent;
@@ -119,6 +121,26 @@ impl ClusterApi {
         seen
     }
 
+    /// Adds the providers' errors to the clusters that lack something. If these errors cannot be read, orders still end by their time limit.
+    async fn add_provider_errors(&self, sightings: &mut Sightings<Value>) {
+        let is_short = |seen: &Seen| matches!(seen, Seen::Present(rented) if status::is_short(rented));
+        let short: Vec<&Value> = sightings.values().filter(|one| is_short(&one.seen)).map(|one| &one.handle).collect();
+        if short.is_empty() {
+            return;
+        }
+        let names: Vec<&str> = short.iter().map(|cluster| name(cluster)).collect();
+        let errors = provider_errors::read(&self.settings.management, &self.settings.namespace, &names).await.unwrap_or_else(|failure| {
+            let warning = format!("warning: the errors of its provider are not known: {}", failure.message);
+            short.iter().for_each(|cluster| self.note_once(cluster, &warning));
+            Vec::new()
+        });
+        for (name, sighting) in sightings {
+            if let Seen::Present(rented) = &mut sighting.seen {
+                status::add_errors(rented, name, &errors);
+            }
+        }
+    }
+
     async fn connect(&self, cluster: &Value) -> Result<kube::Client, Failure> {
         let Settings { management, namespace, credential_programs, .. } = &self.settings;
         let secret = cluster["metadata"]["annotations"][KUBECONFIG_ANNOTATION].as_str();
@@ -195,7 +217,9 @@ impl Cloud for ClusterApi {
             let pool = cluster["metadata"]["labels"][POOL_LABEL].as_str().unwrap_or_default().to_owned();
             (name(&cluster).to_owned(), Sighting { pool, seen: self.seen(&cluster, orders), handle: cluster })
         };
-        Ok(clusters.into_iter().map(sighting).collect())
+        let mut sightings: Sightings<Value> = clusters.into_iter().map(sighting).collect();
+        self.add_provider_errors(&mut sightings).await;
+        Ok(sightings)
     }
 
     async fn act(&self, job: Job<'_>, cluster: Option<&Value>, action: Action) -> Result<(), ActionError> {
