@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::constraint::Taint;
-use super::fleet::{ClusterSpec, Overcommit};
-use super::quantity::{Bytes, Cpu, OwnerName, Price, Span};
+use super::fleet::{ClusterSpec, Overcommit, SharedStorage};
+use super::quantity::{Bytes, Cpu, Label, OwnerName, Price, Span};
+use super::resources::Capacity;
 use super::{Findings, duration_from_wire, duration_to_wire};
 use crate::spill::template::Template;
 
@@ -16,6 +18,10 @@ use crate::spill::template::Template;
 const DEFAULT_PODS: u64 = 110;
 /// Default of a node's `attachments`. Common machines of the large providers allow at least this number.
 const DEFAULT_ATTACHMENTS: u64 = 16;
+/// No node is this small, so a smaller size lacks its unit.
+const SMALLEST_NODE_BYTES: u64 = 1 << 20;
+/// No node has this many cores, so a larger number was meant as thousandths.
+const MOST_NODE_MILLICORES: u64 = 1_000_000;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -62,7 +68,8 @@ pub struct Cloud {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrink_after: Option<Span>,
     /// The spec that each rented cluster gets in the fleet.
-    pub cluster: RentedCluster,
+    #[serde(with = "RentedCluster")]
+    pub cluster: ClusterSpec,
     /// How `roadstead spill` creates a cluster.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub template: serde_json::Value,
@@ -89,14 +96,20 @@ pub struct Prices {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct SpendingLimit {
     /// Rent per hour.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "not_blank", skip_serializing_if = "Option::is_none")]
     pub hour: Option<Price>,
     /// Rent and egress per calendar month (UTC).
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "not_blank", skip_serializing_if = "Option::is_none")]
     pub month: Option<Price>,
     /// How long a purchase must be payable within `month`; for ever if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub horizon: Option<Span>,
+}
+
+/// Reads a limit. A blank value is refused: it may come from a variable that was not set, and would mean no limit at all.
+fn not_blank<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Price>, D::Error> {
+    let limit = Option::<Price>::deserialize(deserializer)?;
+    limit.map(Some).ok_or_else(|| D::Error::custom("is blank: write an amount, or remove the field to spend without this limit"))
 }
 
 /// The most capacity that a pool rents at a time.
@@ -162,43 +175,58 @@ pub struct LeadTime {
 }
 
 /// The fields of a cluster's spec that a rented cluster gets from its pool.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct RentedCluster {
+// This type has no values: it reads and writes a `ClusterSpec`, and the compiler checks that both have the same fields. `flatten` would
+// save the list, but errors would lose their lines and fields.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(remote = "ClusterSpec", rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "RentedCluster")]
+struct RentedCluster {
     /// Provider: `aws`, `gcp`, `azure` or any other word.
-    pub provider: String,
+    provider: String,
     /// Region of the provider.
-    pub region: String,
+    region: String,
     /// Zones of the cluster's nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub zones: Vec<String>,
+    zones: Vec<String>,
     /// Jurisdiction in which the cluster's volumes stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub residency: Option<String>,
+    residency: Option<String>,
     /// Labels for constraints.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
     /// Taints: restrictions for new tenants that do not tolerate them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub taints: Vec<Taint>,
+    taints: Vec<Taint>,
     /// Owners that may use the cluster; all owners if omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub dedicated_to: Vec<OwnerName>,
+    dedicated_to: Vec<OwnerName>,
     /// Maximum number of tenants; 1000 if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tenant_cap: Option<u32>,
+    tenant_cap: Option<u32>,
     /// Soft limit on the number of tenants; nine tenths of `tenantCap` if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub high_water: Option<u32>,
+    high_water: Option<u32>,
     /// Maximum number of tenants in a shard; 100 if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shard_cap: Option<u32>,
+    shard_cap: Option<u32>,
     /// Maximum number of shards. If omitted, enough shards for `tenantCap` tenants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_shards: Option<u32>,
+    max_shards: Option<u32>,
     /// Limit on the sum of all tenants' requests, in percent of the capacity.
     #[serde(default, skip_serializing_if = "Overcommit::is_empty")]
-    pub overcommit_percent: Overcommit,
+    overcommit_percent: Overcommit,
+    #[serde(skip)]
+    uid: Option<String>,
+    #[serde(skip)]
+    pool: Label,
+    #[serde(skip)]
+    cordoned: Option<bool>,
+    #[serde(skip)]
+    draining: Option<bool>,
+    #[serde(skip)]
+    shared_storage: Vec<SharedStorage>,
+    #[serde(skip)]
+    capacity: Option<Capacity>,
 }
 
 impl Cloud {
@@ -219,6 +247,36 @@ impl Cloud {
                 findings.add(format!("spec.cloud.leadTime.{field}"), "p50 must not be above p99");
             }
         }
+    }
+
+    /// Settings that are valid, but probably not meant: each field below `spec.cloud`, with a message.
+    #[must_use]
+    pub fn doubts(&self) -> Vec<(&'static str, &'static str)> {
+        const NO_UNIT: &str = "is in bytes, which is too small for a node: add a unit, as in 64Gi";
+        let (limit, node) = (&self.spending_limit, &self.node);
+        let is_impatient = self.give_up_after.zip(self.lead_time.cluster).is_some_and(|(patience, lead)| patience.0 < lead.p99.0);
+        let agent = match Template::from_value(&self.template) {
+            Ok(Template::ClusterApi(template)) => template.agent_settings().ok(),
+            Ok(Template::Model(_)) | Err(_) => None,
+        };
+        let doubts = [
+            (limit.horizon.is_some() && limit.month.is_none(), "spendingLimit.horizon", "has no effect without `month`"),
+            (node.cpu.0 >= MOST_NODE_MILLICORES, "node.cpu", "is in cores: for thousandths, write it as in 2000m"),
+            (node.memory.0 < SMALLEST_NODE_BYTES, "node.memory", NO_UNIT),
+            ((1..SMALLEST_NODE_BYTES).contains(&node.storage.0), "node.storage", NO_UNIT),
+            (
+                (1..self.cluster_nodes.min.unwrap_or(1)).contains(&self.quota.nodes),
+                "clusterNodes.min",
+                "is above quota.nodes, so the pool can never buy a cluster",
+            ),
+            (is_impatient, "giveUpAfter", "is below leadTime.cluster.p99, so clusters are deleted before they can be ready"),
+            (
+                agent.is_some_and(|agent| !agent.moves.moves && agent.moves.copy_relay.is_none()),
+                "template.join",
+                "has neither --moves nor --copy-relay, so tenants never come home",
+            ),
+        ];
+        doubts.into_iter().filter(|(applies, ..)| *applies).map(|(_, field, message)| (field, message)).collect()
     }
 }
 
@@ -253,7 +311,7 @@ impl From<&Cloud> for v1::CloudSpec {
             home_after: doc.home_after.map(duration_to_wire),
             home_soak: doc.home_soak.map(duration_to_wire),
             shrink_after: doc.shrink_after.map(duration_to_wire),
-            cluster: Some((&ClusterSpec::from(doc.cluster.clone())).into()),
+            cluster: Some((&doc.cluster).into()),
             template: if doc.template.is_null() { String::new() } else { doc.template.to_string() },
         }
     }
@@ -295,47 +353,8 @@ impl From<&v1::CloudSpec> for Cloud {
             home_after: span(wire.home_after),
             home_soak: span(wire.home_soak),
             shrink_after: span(wire.shrink_after),
-            cluster: wire.cluster.as_ref().map(ClusterSpec::from).unwrap_or_default().into(),
+            cluster: wire.cluster.as_ref().map(ClusterSpec::from).unwrap_or_default(),
             template: serde_json::from_str(&wire.template).unwrap_or_else(unreadable),
-        }
-    }
-}
-
-impl From<RentedCluster> for ClusterSpec {
-    fn from(doc: RentedCluster) -> Self {
-        Self {
-            provider: doc.provider,
-            region: doc.region,
-            zones: doc.zones,
-            residency: doc.residency,
-            labels: doc.labels,
-            taints: doc.taints,
-            dedicated_to: doc.dedicated_to,
-            tenant_cap: doc.tenant_cap,
-            high_water: doc.high_water,
-            shard_cap: doc.shard_cap,
-            max_shards: doc.max_shards,
-            overcommit_percent: doc.overcommit_percent,
-            ..Self::default()
-        }
-    }
-}
-
-impl From<ClusterSpec> for RentedCluster {
-    fn from(doc: ClusterSpec) -> Self {
-        Self {
-            provider: doc.provider,
-            region: doc.region,
-            zones: doc.zones,
-            residency: doc.residency,
-            labels: doc.labels,
-            taints: doc.taints,
-            dedicated_to: doc.dedicated_to,
-            tenant_cap: doc.tenant_cap,
-            high_water: doc.high_water,
-            shard_cap: doc.shard_cap,
-            max_shards: doc.max_shards,
-            overcommit_percent: doc.overcommit_percent,
         }
     }
 }

@@ -224,7 +224,7 @@ impl Price {
     /// # Errors
     /// The text is not valid. The message describes the correct form.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{}` is not a price: write a number with at most {PRICE_DECIMALS} decimals", shortened(text));
+        let wrong = || format!("`{}` is not a price: write a number with at most {PRICE_DECIMALS} decimals, as in 0.77", shortened(text));
         if text.starts_with('-') {
             return Err(format!("`{}` must not be negative", shortened(text)));
         }

@@ -52,7 +52,16 @@ impl Input {
             check_versions(&client, &loaded, &known).await?;
             check_changes(&client, &loaded, &known).await?;
         }
+        loaded.iter().for_each(warn_of_doubtful_pool);
         Ok((client, loaded))
+    }
+}
+
+/// Prints a warning for each cloud setting that is probably a mistake.
+fn warn_of_doubtful_pool(item: &Loaded) {
+    let Spec::Pool(pool) = &item.document.spec else { return };
+    for (field, doubt) in pool.cloud.iter().flat_map(|cloud| cloud.doubts()) {
+        print_note!("warning: {}", item.problem(&format!("spec.cloud.{field}"), doubt));
     }
 }
 

@@ -357,7 +357,8 @@ fn dependents(kind: Kind, name: &str) -> Option<String> {
         Kind::Pool => Some("`roadstead get clusters` lists the clusters with their pools".to_owned()),
         Kind::Class => Some(format!("`roadstead get tenants --class {name}` lists the tenants")),
         Kind::Cluster => Some(format!(
-            "`roadstead get tenants --cluster {name}` lists the tenants, and `roadstead get migrations` those with old or new volumes there"
+            "`roadstead get tenants --cluster {name}` lists the tenants, and `roadstead get migrations` those with old or new volumes there; \
+             `roadstead drain {name}` moves the tenants away"
         )),
         Kind::Policy | Kind::Window | Kind::Tenant => None,
     }

@@ -25,6 +25,9 @@ async fn a_pool_with_cloud_settings_is_applied_and_shows_what_it_would_rent() {
     let service = Service::start_with(0, |_| {}).await;
     service.with_input("apply", &POOL.replace("99.5", "100")).await.exits(2).says("spec.cloud.probability").says("from 50 to 99.9");
     service.with_input("apply", &POOL.replace("burst", "home")).await.exits(2).says("only a pool of kind `burst`");
+    service.with_input("apply", &POOL.replace("15000", "")).await.exits(2).says("spec.cloud.spendingLimit.month: is blank");
+    service.with_input("apply", &POOL.replace("north", "north, pool: home")).await.exits(2).says("unknown field `pool`");
+    service.with_input("apply --dry-run", &POOL.replace("60Gi", "60")).await.exits(0).says("spec.cloud.node.memory: is in bytes");
     service.with_input("apply", POOL).await.exits(0).says("pool/rented created");
     service.with_input("apply", POOL).await.exits(0).says("pool/rented unchanged");
     let printed = service.run(&["get", "pool", "rented", "-o", "yaml"]).await.exits(0).says("probability: 99.5").says("homeAfter: 30m");
@@ -36,6 +39,7 @@ async fn a_pool_with_cloud_settings_is_applied_and_shows_what_it_would_rent() {
     assert_eq!(spend["pools"][0]["shortage"]["cause"], "forecast_only", "{spend}");
     let would_rent = "pool rented would rent 1 node more, but only forecasts";
     service.run(&["get", "spend"]).await.exits(0).says("0.00/15000.00").says("amounts in EUR").says(would_rent);
+    service.run(&["explain", "shop"]).await.exits(0).says(would_rent);
     service.run(&["admin", "status"]).await.exits(0).says(would_rent);
     service.run(&["get", "orders", "-o", "json"]).await.exits(0).says("\"orders\": []");
     service.run(&["get", "forecast"]).await.exits(0).says("no forecast yet");
