@@ -17,7 +17,7 @@ struct Arguments {
     #[arg(long, default_value = "0..2000")]
     seeds: String,
     /// Plant a fault: report-sync-too-early, act-on-older-intents, recreate-lost-volumes, report-complete-too-early, never-repeat-reports,
-    /// report-gone-too-early, ignore-spending-limit,
+    /// report-gone-too-early, ignore-spending-limit, ignore-monthly-limit, ignore-egress,
     /// report-during-work, ignore-removal-limit, forget-removals-on-restart, delete-orphans, release-silent-tenants,
     /// forget-silent-clusters, accept-old-copies, switch-without-verification, forget-reservation, delete-source-early, accept-old-stopped,
     /// accept-old-readiness, ignore-failed-tenants, apply-undoes-rollout, forget-moves-of-old-leader, ignore-owner-limit, ignore-windows,
@@ -39,6 +39,8 @@ fn planted(name: &str) -> anyhow::Result<PlantedFault> {
         "report-complete-too-early" => PlantedFault::ReportCompleteTooEarly,
         "report-gone-too-early" => PlantedFault::ReportGoneTooEarly,
         "ignore-spending-limit" => PlantedFault::InCore(Fault::IgnoreSpendingLimit),
+        "ignore-monthly-limit" => PlantedFault::InCore(Fault::IgnoreMonthlyLimit),
+        "ignore-egress" => PlantedFault::InCore(Fault::IgnoreEgress),
         "never-repeat-reports" => PlantedFault::NeverRepeatReports,
         "report-during-work" => PlantedFault::ReportDuringWork,
         "ignore-removal-limit" => PlantedFault::IgnoreRemovalLimit,

@@ -50,7 +50,7 @@ impl PlantedFault {
         profile.weights = match self {
             Self::ReportSyncTooEarly => Weights { power_loss: 10, blackout: 10, ..none },
             Self::InReplica(Sabotage::ForgetFence) | Self::ReportCompleteTooEarly | Self::DeleteOrphans => Weights { backup: 20, ..none },
-            Self::ReportGoneTooEarly | Self::InCore(Fault::IgnoreSpendingLimit) => none,
+            Self::ReportGoneTooEarly | Self::InCore(Fault::IgnoreSpendingLimit | Fault::IgnoreMonthlyLimit | Fault::IgnoreEgress) => none,
             Self::InReplica(_) => Weights { power_loss: 10, partition: 5, leadership_transfer: 10, ..none },
             Self::ReleaseSilentTenants | Self::ForgetSilentClusters => {
                 profile.silent_after_ms = 1_000;

@@ -29,6 +29,8 @@ pub struct Stats {
     pub returned_clusters: u64,
     /// Reports that a provider has failed or is out of quota.
     pub failed_orders: u64,
+    /// Planned moves whose egress counted against a monthly limit.
+    pub limited_moves: u64,
     /// Actions in clusters.
     pub actions: u64,
     /// Removals that began because an operator had approved them.
@@ -71,6 +73,7 @@ impl Stats {
             rented_clusters,
             returned_clusters,
             failed_orders,
+            limited_moves,
             actions,
             approved_removals,
             silences,
@@ -96,6 +99,7 @@ impl Stats {
         self.rented_clusters += rented_clusters;
         self.returned_clusters += returned_clusters;
         self.failed_orders += failed_orders;
+        self.limited_moves += limited_moves;
         self.actions += actions;
         self.approved_removals += approved_removals;
         self.silences += silences;

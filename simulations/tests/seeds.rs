@@ -47,8 +47,8 @@ fn three_hundred_seeds_are_sound() {
     let Stats { restores_before_moves, restores_during_moves, restores_after_moves, .. } = summary.stats;
     assert!(restores_before_moves.min(restores_during_moves).min(restores_after_moves) > 0, "{:?}", summary.stats);
     // Clusters are rented and returned, and providers fail.
-    let Stats { rented_clusters, returned_clusters, failed_orders, .. } = summary.stats;
-    assert!(rented_clusters > SEEDS / 20 && returned_clusters > 0 && failed_orders > 0, "{:?}", summary.stats);
+    let Stats { rented_clusters, returned_clusters, failed_orders, limited_moves, .. } = summary.stats;
+    assert!(rented_clusters > SEEDS / 20 && returned_clusters.min(failed_orders).min(limited_moves) > 0, "{:?}", summary.stats);
     // Roll-outs and plans make progress, end in every way, and outlast leaders.
     let FocusStats {
         rolled_out, undone, done_rollouts, stopped_rollouts, planned_moves, skipped_moves, done_plans, inherited_plans, ..
@@ -123,6 +123,16 @@ fn a_rented_cluster_that_is_forgotten_while_it_costs_money_is_found() {
 #[test]
 fn a_purchase_beyond_the_spending_limit_is_found() {
     assert_found(PlantedFault::InCore(Fault::IgnoreSpendingLimit));
+}
+
+#[test]
+fn a_purchase_beyond_the_monthly_limit_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::IgnoreMonthlyLimit), "after a purchase");
+}
+
+#[test]
+fn a_planned_move_beyond_the_monthly_limit_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::IgnoreEgress), "with the egress of a planned move");
 }
 
 #[test]

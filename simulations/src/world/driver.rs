@@ -251,8 +251,11 @@ impl World {
             self.cluster_checks.applied(state, applied)?;
             check_last_copies(state, applied, &self.clusters, |id| self.cluster_checks.is_damaged(id))?;
         }
+        let entry = Entry { term, batch: self.history.batch(index, term), applied, state: is_current.then_some(state) };
+        if first && let Some(spill) = &mut self.spill {
+            spill.checks.check_entry(&entry, &mut self.stats).map_err(|rule| format!("entry {index}: {rule}"))?;
+        }
         if first && let Some(focus) = self.profile.focus {
-            let entry = Entry { term, batch: self.history.batch(index, term), applied, state: is_current.then_some(state) };
             self.focused.check(focus, &entry, &mut self.stats.focused).map_err(|rule| format!("entry {index}: {rule}"))?;
         }
         if is_current {

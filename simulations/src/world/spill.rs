@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, OrderReport, OrderStage, Prices, Progress};
+use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Order, OrderReport, OrderStage, Prices, Progress};
 use roadstead_core::id::{Name, Revision};
+use roadstead_core::plan::{self, PlanRequest, Purpose};
 use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::request::Ask;
+use roadstead_core::resources::Bytes;
 use roadstead_core::sabotage::Fault;
 use roadstead_core::spill::model::{ModelCloud, Provider};
 use roadstead_core::spill::{Action, Contents, Seen, Step, Wanted, next};
@@ -19,6 +21,7 @@ use super::World;
 use super::events::{CallerEvent, Event};
 use crate::caller::{Caller, Kind, Task};
 use crate::fleet;
+use crate::month_checks::{MONTH_HOURS, bill_without_egress_to_come};
 use crate::network::Micros;
 use crate::planted::PlantedFault;
 use crate::profile::Profile;
@@ -33,6 +36,14 @@ const ADDED_CLUSTERS: usize = 2;
 /// Prices per hour, in millionths.
 const NODE_HOUR: u64 = 3_600_000;
 const CLUSTER_HOUR: u64 = 1_800_000;
+/// The price of sending out one GB. A tenant has about one GB, so its return pays for itself within a month.
+const EGRESS_GB: u64 = 10 * NODE_HOUR;
+/// The volumes that tenants may have for each node, in GB.
+const NODE_GB: u64 = 16;
+/// Percentage of pools with a monthly limit.
+const MONTHLY_PERCENT: u64 = 50;
+/// Percentage of runs in which the operator lowers a monthly limit, and applies a plan that drains a rented cluster.
+const SAVING_PERCENT: u64 = 50;
 /// Shortest and longest time between two steps of a program.
 const PAUSE_US: (Micros, Micros) = (5_000, 150_000);
 /// Shortest and longest stall of a program, and the percentage of steps that stall.
@@ -63,6 +74,8 @@ pub(super) struct Spill {
     /// The caller that sends the reports of all programs.
     caller: usize,
     programs: usize,
+    /// Whether the operator is still going to lower a monthly limit.
+    wants_to_save: bool,
     /// The newest revision at which a program has read the orders.
     read_at: Revision,
     pub(super) checks: SpillChecks,
@@ -72,7 +85,11 @@ pub(super) struct Spill {
 /// Whether a run rents clusters.
 pub(super) fn rents(seed: u64, planted: Option<PlantedFault>) -> bool {
     match planted {
-        Some(planted) => matches!(planted, PlantedFault::ReportGoneTooEarly | PlantedFault::InCore(Fault::IgnoreSpendingLimit)),
+        Some(planted) => matches!(
+            planted,
+            PlantedFault::ReportGoneTooEarly
+                | PlantedFault::InCore(Fault::IgnoreSpendingLimit | Fault::IgnoreMonthlyLimit | Fault::IgnoreEgress)
+        ),
         None => seed % EVERY_SEED == EVERY_SEED - 1,
     }
 }
@@ -85,11 +102,15 @@ pub(super) fn favour(profile: &mut Profile) {
     profile.weights.leadership_transfer += 5;
 }
 
-/// A pool's settings, and the behaviour of its provider. Times are seconds, and the limit allows fewer nodes than the quota.
+/// A pool's settings, and the behaviour of its provider. Times are seconds, and the limits allow fewer nodes than the quota.
 fn draw_pool(rng: &mut Rng) -> (Cloud, Provider) {
     let prices = Prices { currency: "USD".to_owned(), node_hour: NODE_HOUR, cluster_hour: CLUSTER_HOUR, gb_month: 0 };
     let mut cloud = Cloud::new(fleet::cluster(0, 8), fleet::allocatable(400), prices, CloudQuota { clusters: 3, nodes: 8 });
     cloud.limit.hour = Some(2 * CLUSTER_HOUR + rng.between(1, 4) * NODE_HOUR);
+    let monthly_nodes = rng.between(1, 3);
+    let month = (CLUSTER_HOUR + monthly_nodes * NODE_HOUR) * MONTH_HOURS + monthly_nodes * NODE_GB * EGRESS_GB;
+    cloud.limit.month = rng.percent(MONTHLY_PERCENT).then_some(month);
+    (cloud.cluster.region, cloud.node.storage) = ("cloud".to_owned(), Bytes(NODE_GB * 1_000_000_000));
     cloud.max_nodes = rng.between(1, 3) as u32;
     (cloud.cluster_lead, cloud.node_lead) =
         (LeadTime { p50: Millis(1_000), p99: Millis(2_000) }, LeadTime { p50: Millis(500), p99: Millis(1_000) });
@@ -111,6 +132,11 @@ fn draw_pool(rng: &mut Rng) -> (Cloud, Provider) {
     (cloud, provider)
 }
 
+fn put_pool(pool: &Name, cloud: Cloud) -> Ask {
+    let spec = PoolSpec { name: pool.clone(), kind: PoolKind::Burst, order: 1, price_micros: 0, policy: PoolPolicy::Pack };
+    Ask::Capacity(CapacityAsk::PutPool { spec, egress: EgressPrice(EGRESS_GB), cloud: Some(Box::new(cloud)), expected: None })
+}
+
 impl World {
     /// Adds the cloud, and starts the programs. Must be called before agents are added, because agents are the last callers.
     pub(super) fn start_spill(&mut self) {
@@ -119,7 +145,8 @@ impl World {
         let (caller, programs) = (self.callers.len(), if rng.percent(30) { 2 } else { 1 });
         self.callers.push(Caller::new("operator:spill", Kind::Operator(VecDeque::new()), rng.fork()));
         let (cloud, checks) = (ModelCloud::default(), SpillChecks::default());
-        self.spill = Some(Spill { cloud, pools, caller, programs, read_at: Revision::default(), checks, rng });
+        let wants_to_save = rng.percent(SAVING_PERCENT) || self.planted == Some(PlantedFault::InCore(Fault::IgnoreEgress));
+        self.spill = Some(Spill { cloud, pools, caller, programs, wants_to_save, read_at: Revision::default(), checks, rng });
         (0..programs).for_each(|_| self.schedule(100_000, Event::Spill(SpillEvent::ReadOrders)));
     }
 
@@ -161,15 +188,13 @@ impl World {
         for (pool, (cloud, _)) in &spill.pools {
             check_bill(&state, &spill.cloud, pool, self.now)?;
             if state.cloud(pool).is_none() {
-                let spec = PoolSpec { name: pool.clone(), kind: PoolKind::Burst, order: 1, price_micros: 0, policy: PoolPolicy::Pack };
-                let cloud = Some(Box::new(cloud.clone()));
-                self.request(
-                    spill.caller,
-                    Ask::Capacity(CapacityAsk::PutPool { spec, egress: EgressPrice::default(), cloud, expected: None }),
-                );
+                self.request(spill.caller, put_pool(pool, cloud.clone()));
             }
         }
         self.add_own_clusters(spill.caller, &state);
+        if spill.wants_to_save && self.now >= MORE_MACHINES_US && !self.faults_ended {
+            self.save_money(spill, &state);
+        }
         // A second program may create a cluster by an outdated order. Such a cluster must have an order again when the run ends.
         if let Some(name) = forgotten(&state, &spill.cloud).filter(|_| spill.programs == 1) {
             return Err(format!("cluster {name} costs money, but the service has no order for it"));
@@ -219,6 +244,24 @@ impl World {
             } else if self.clusters.iter().all(|cluster| cluster.name != spec.name) {
                 self.start_cluster(&spec.name);
             }
+        }
+    }
+
+    /// As soon as several tenants can leave a rented cluster, applies a plan that drains it. Before that, lowers the pool's monthly limit,
+    /// so that it pays for the egress of only some of these tenants.
+    fn save_money(&mut self, spill: &mut Spill, state: &State) {
+        let drain = |order: &Order| {
+            let plan = plan::make(state, &plan::Order::new(Purpose::Drain { cluster: order.name.clone() }), self.seed).ok()?;
+            let egress: u64 = plan.moves.iter().map(|planned| planned.price_micros).sum();
+            let mut cloud = Cloud::clone(state.cloud(&order.pool)?);
+            cloud.limit.month = Some(bill_without_egress_to_come(state, &order.pool) + egress * 2 / 3);
+            (egress > 2 * EGRESS_GB)
+                .then(|| [put_pool(&order.pool, cloud), Ask::Plan(PlanRequest::Store { plan: Box::new(plan), apply: true })])
+        };
+        let Some(asks) = state.orders().filter(|order| order.stage == OrderStage::Ready).find_map(drain) else { return };
+        spill.wants_to_save = false;
+        for ask in asks {
+            self.request(spill.caller, ask);
         }
     }
 
