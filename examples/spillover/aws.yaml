@@ -1,5 +1,5 @@
-# Rents EKS clusters. The ClusterClass is the flavor eks-nodeadm-clusterclass of Cluster API Provider AWS, generated with
-# CLUSTER_CLASS_NAME=eks. Prices and sizes are examples: enter those of your machine type. See ../../docs/spillover-clouds.md.
+# Rents EKS clusters. The ClusterClass is the flavor eks-nodeadm-clusterclass of Cluster API Provider AWS 2.11, generated with
+# CLUSTER_CLASS_NAME=eks. Prices and sizes are examples: enter those of your machine type. See ../../docs/spillover-providers.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: eks}
@@ -14,6 +14,7 @@ spec:
     quota: {clusters: 2, nodes: 20}
     node: {cpu: 15, memory: 57Gi, pods: 110, storage: 2Ti, attachments: 25}
     cluster: {provider: aws, region: eu-west-1, residency: eu}
+    forecastOnly: true     # remove this line to buy
     template:
       clusterClass: eks
       version: v1.34.0

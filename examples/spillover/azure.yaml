@@ -1,5 +1,5 @@
 # Rents AKS clusters. The ClusterClass is the flavor aks-clusterclass of Cluster API Provider Azure, generated with CLUSTER_CLASS_NAME=aks.
-# Prices and sizes are examples: enter those of your machine type. See ../../docs/spillover-clouds.md.
+# Prices and sizes are examples: enter those of your machine type. See ../../docs/spillover-providers.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: aks}
@@ -13,8 +13,10 @@ spec:
     prices: {currency: USD, nodeHour: 0.92, clusterHour: 1.02, gbMonth: 0.08}
     spendingLimit: {hour: 20, month: 8000}
     quota: {clusters: 2, nodes: 20}
-    node: {cpu: 15, memory: 57Gi, pods: 100, storage: 2Ti, attachments: 32}
+    # AKS allows 30 pods on a node, unless the class sets maxPods.
+    node: {cpu: 15, memory: 57Gi, pods: 30, storage: 2Ti, attachments: 32}
     cluster: {provider: azure, region: westeurope, residency: eu}
+    forecastOnly: true     # remove this line to buy
     template:
       clusterClass: aks
       version: v1.34.1

@@ -1,5 +1,5 @@
 # Rents GKE clusters. The ClusterClass is the flavor gke-clusterclass of Cluster API Provider GCP, generated with CLUSTER_CLASS_NAME=gke.
-# Prices and sizes are examples: enter those of your machine type. See ../../docs/spillover-clouds.md.
+# Prices and sizes are examples: enter those of your machine type. See ../../docs/spillover-providers.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: gke}
@@ -15,6 +15,7 @@ spec:
     quota: {clusters: 2, nodes: 20}
     node: {cpu: 15, memory: 57Gi, pods: 100, storage: 2Ti, attachments: 100}
     cluster: {provider: gcp, region: europe-west4, residency: eu}
+    forecastOnly: true     # remove this line to buy
     template:
       clusterClass: gke
       version: v1.34.1

@@ -36,4 +36,5 @@ spec:
     cluster: {provider: model, region: eu-central}
     template:
       # Also: quotaNodes: 1, failEvery: 2 (every second cluster fails), hangEvery: 3 (every third one never becomes ready).
+      # A change affects only new clusters.
       model: {clusterLeadTime: 10s, nodeLeadTime: 3s}
