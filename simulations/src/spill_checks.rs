@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::capacity::{Order, OrderStage};
-use roadstead_core::id::Name;
+use roadstead_core::id::{Incarnation, Name};
 use roadstead_core::spill::model::ModelCloud;
 use roadstead_core::state::State;
 use roadstead_core::time::Timestamp;
@@ -46,6 +46,10 @@ impl SpillChecks {
             if *self.ordered.entry(order.name.clone()).or_insert(order.ordered_at) != order.ordered_at {
                 return Err(format!("cluster {} was ordered twice", order.name));
             }
+        }
+        // A restore brings back orders that have ended. `check_bill` still checks what the cloud charges.
+        if state.incarnation() > Incarnation::default() {
+            return Ok(());
         }
         let is_bought = |order: &&Order| matches!(order.stage, OrderStage::Ordered | OrderStage::Ready | OrderStage::Released);
         for pool in state.orders().map(|order| &order.pool).collect::<BTreeSet<_>>() {

@@ -31,6 +31,8 @@ pub struct Stats {
     pub failed_orders: u64,
     /// Planned moves whose egress counted against a monthly limit.
     pub limited_moves: u64,
+    /// Rounds in which a program reported rented clusters to a restored service.
+    pub restored_orders: u64,
     /// Actions in clusters.
     pub actions: u64,
     /// Removals that began because an operator had approved them.
@@ -74,6 +76,7 @@ impl Stats {
             returned_clusters,
             failed_orders,
             limited_moves,
+            restored_orders,
             actions,
             approved_removals,
             silences,
@@ -100,6 +103,7 @@ impl Stats {
         self.returned_clusters += returned_clusters;
         self.failed_orders += failed_orders;
         self.limited_moves += limited_moves;
+        self.restored_orders += restored_orders;
         self.actions += actions;
         self.approved_removals += approved_removals;
         self.silences += silences;

@@ -46,9 +46,13 @@ fn three_hundred_seeds_are_sound() {
     );
     let Stats { restores_before_moves, restores_during_moves, restores_after_moves, .. } = summary.stats;
     assert!(restores_before_moves.min(restores_during_moves).min(restores_after_moves) > 0, "{:?}", summary.stats);
-    // Clusters are rented and returned, and providers fail.
-    let Stats { rented_clusters, returned_clusters, failed_orders, limited_moves, .. } = summary.stats;
-    assert!(rented_clusters > SEEDS / 20 && returned_clusters.min(failed_orders).min(limited_moves) > 0, "{:?}", summary.stats);
+    // Clusters are rented and returned, providers fail, plans meet monthly limits, and backups are restored meanwhile.
+    let Stats { rented_clusters, returned_clusters, failed_orders, limited_moves, restored_orders, .. } = summary.stats;
+    assert!(
+        rented_clusters > SEEDS / 20 && returned_clusters.min(failed_orders).min(limited_moves).min(restored_orders) > 0,
+        "{:?}",
+        summary.stats
+    );
     // Roll-outs and plans make progress, end in every way, and outlast leaders.
     let FocusStats {
         rolled_out, undone, done_rollouts, stopped_rollouts, planned_moves, skipped_moves, done_plans, inherited_plans, ..

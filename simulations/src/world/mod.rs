@@ -41,6 +41,7 @@ mod faults;
 mod backups;
 mod operator;
 mod spill;
+mod spill_operator;
 mod focus;
 mod rollouts;
 mod plans;

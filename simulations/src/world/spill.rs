@@ -1,13 +1,12 @@
 //! Runs in which the fleet rents clusters: `roadstead spill` carries out the orders in the model cloud. The program stalls and is killed
 //! between any two of its steps, and in some runs two programs run at once. A rented cluster gets agents like any other cluster.
 //!
-//! These runs have no restores, because a restore does not wait for clusters that joined after the backup.
+//! Half of these runs restore backups. `spill_operator` has the operator's part.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Order, OrderReport, OrderStage, Prices, Progress};
-use roadstead_core::id::{Name, Revision};
-use roadstead_core::plan::{self, PlanRequest, Purpose};
+use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, OrderReport, OrderStage, Prices, Progress};
+use roadstead_core::id::{Incarnation, Name, Revision};
 use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::request::Ask;
 use roadstead_core::resources::Bytes;
@@ -21,7 +20,7 @@ use super::World;
 use super::events::{CallerEvent, Event};
 use crate::caller::{Caller, Kind, Task};
 use crate::fleet;
-use crate::month_checks::{MONTH_HOURS, bill_without_egress_to_come};
+use crate::month_checks::MONTH_HOURS;
 use crate::network::Micros;
 use crate::planted::PlantedFault;
 use crate::profile::Profile;
@@ -30,14 +29,11 @@ use crate::spill_checks::{SpillChecks, check_bill, check_empty, forgotten};
 
 /// Every n-th seed rents clusters. These seeds have no [`crate::focus::Focus`].
 const EVERY_SEED: u64 = 10;
-/// When the fleet gets more own clusters, and how many.
-const MORE_MACHINES_US: Micros = 10_000_000;
-const ADDED_CLUSTERS: usize = 2;
 /// Prices per hour, in millionths.
 const NODE_HOUR: u64 = 3_600_000;
 const CLUSTER_HOUR: u64 = 1_800_000;
 /// The price of sending out one GB. A tenant has about one GB, so its return pays for itself within a month.
-const EGRESS_GB: u64 = 10 * NODE_HOUR;
+pub(super) const EGRESS_GB: u64 = 10 * NODE_HOUR;
 /// The volumes that tenants may have for each node, in GB.
 const NODE_GB: u64 = 16;
 /// Percentage of pools with a monthly limit.
@@ -56,15 +52,20 @@ const PLAN_PERCENT: u64 = 30;
 /// Percentage of rounds in which a person deletes a cluster that has no agent yet.
 const DELETE_PERCENT: u64 = 3;
 
-/// The pool and the wish of each order, by name.
-type Orders = BTreeMap<Name, (Name, Wanted)>;
+/// What a program reads from the service.
+pub(super) struct Orders {
+    /// The pool and the wish of each order, by name.
+    wanted: BTreeMap<Name, (Name, Wanted)>,
+    /// The incarnation, if the service waits for the list of all clusters after a restore.
+    awaited: Option<Incarnation>,
+}
 
 /// The next step of a program. The steps of a round follow each other in this sequence.
 pub(super) enum SpillEvent {
     ReadOrders,
     LookAtCloud(Orders),
-    /// The name of each cluster, its pool, and its step.
-    TakeSteps(Vec<(Name, Name, Step)>),
+    /// The name of each cluster, its pool, and its step; and [`Orders::awaited`].
+    TakeSteps(Vec<(Name, Name, Step)>, Option<Incarnation>),
 }
 
 /// The cloud and the programs of a run.
@@ -96,7 +97,7 @@ pub(super) fn rents(seed: u64, planted: Option<PlantedFault>) -> bool {
 
 /// Adjusts a profile, so that own clusters fill up, and the run lasts long enough for tenants to come home.
 pub(super) fn favour(profile: &mut Profile) {
-    (profile.mixed_levels, profile.weights.backup, profile.backup_after_step_percent) = (false, 0, 0);
+    (profile.mixed_levels, profile.weights.backup) = (false, if profile.weights.backup > 0 { 40 } else { 0 });
     (profile.clusters, profile.clients, profile.move_percent) = (1, 2, profile.move_percent.min(4));
     (profile.faults_end_us, profile.fault_every_us) = (20_000_000, profile.fault_every_us.max(1_000_000));
     profile.weights.leadership_transfer += 5;
@@ -132,7 +133,7 @@ fn draw_pool(rng: &mut Rng) -> (Cloud, Provider) {
     (cloud, provider)
 }
 
-fn put_pool(pool: &Name, cloud: Cloud) -> Ask {
+pub(super) fn put_pool(pool: &Name, cloud: Cloud) -> Ask {
     let spec = PoolSpec { name: pool.clone(), kind: PoolKind::Burst, order: 1, price_micros: 0, policy: PoolPolicy::Pack };
     Ask::Capacity(CapacityAsk::PutPool { spec, egress: EgressPrice(EGRESS_GB), cloud: Some(Box::new(cloud)), expected: None })
 }
@@ -156,11 +157,20 @@ impl World {
         let has_faults = !self.faults_ended;
         let following = match event {
             SpillEvent::ReadOrders => self.read_orders(&mut spill)?.map_or(SpillEvent::ReadOrders, SpillEvent::LookAtCloud),
-            SpillEvent::LookAtCloud(orders) => SpillEvent::TakeSteps(steps(&spill.cloud, &orders)),
-            SpillEvent::TakeSteps(steps) => {
+            SpillEvent::LookAtCloud(orders) => SpillEvent::TakeSteps(steps(&spill.cloud, &orders), orders.awaited),
+            SpillEvent::TakeSteps(steps, awaited) => {
+                self.stats.restored_orders += u64::from(awaited.is_some() && !steps.is_empty());
                 for (name, pool, step) in steps {
                     let is_killed = has_faults && spill.rng.percent(KILL_PERCENT);
-                    self.take_step(&mut spill, &name, &pool, Step { action: step.action.filter(|_| !is_killed), ..step })?;
+                    self.take_step(
+                        &mut spill,
+                        &name,
+                        &pool,
+                        Step { action: step.action.filter(|_| !is_killed && awaited.is_none()), ..step },
+                    )?;
+                }
+                if let Some(incarnation) = awaited {
+                    self.request(spill.caller, Ask::Capacity(CapacityAsk::ConfirmOrders { incarnation }));
                 }
                 if has_faults && spill.rng.percent(PLAN_PERCENT) {
                     self.rebalance_automatically();
@@ -191,9 +201,11 @@ impl World {
                 self.request(spill.caller, put_pool(pool, cloud.clone()));
             }
         }
-        self.add_own_clusters(spill.caller, &state);
-        if spill.wants_to_save && self.now >= MORE_MACHINES_US && !self.faults_ended {
-            self.save_money(spill, &state);
+        let saving = if spill.wants_to_save { self.save_money(&state) } else { None };
+        spill.wants_to_save &= saving.is_none();
+        let asks = [self.add_own_clusters(&state), self.clean_up_after_restore(&state, &spill.cloud)];
+        for ask in asks.into_iter().flatten().chain(saving.into_iter().flatten()) {
+            self.request(spill.caller, ask);
         }
         // A second program may create a cluster by an outdated order. Such a cluster must have an order again when the run ends.
         if let Some(name) = forgotten(&state, &spill.cloud).filter(|_| spill.programs == 1) {
@@ -214,7 +226,8 @@ impl World {
         self.record("cloud", &[spill.cloud.rent(pool)], || format!("{action:?} for cluster {name}"));
         let (seen, number) = (spill.cloud.seen(name), self.clusters.iter().position(|cluster| cluster.name == *name));
         match (action, number) {
-            (Action::Create(_), _) if seen == Seen::Absent && spill.programs == 1 => spill.checks.check_creation(name)?,
+            // A backup may have an order that was not reported yet, and whose cluster has come and gone since.
+            (Action::Create(_), _) if seen == Seen::Absent && spill.programs == 1 && !self.restored => spill.checks.check_creation(name)?,
             (Action::Equip, None) if matches!(seen, Seen::Present(_)) => {
                 self.start_cluster(name);
                 self.stats.rented_clusters += 1;
@@ -233,39 +246,7 @@ impl World {
         self.schedule(1_000, Event::Caller(caller, CallerEvent::NextTask { serial: self.callers[caller].serial }));
     }
 
-    /// In the middle of the run, declares more own clusters, so that tenants can come home. Their agents start in a later round.
-    fn add_own_clusters(&mut self, caller: usize, state: &State) {
-        if self.now < MORE_MACHINES_US || self.faults_ended {
-            return;
-        }
-        for spec in (1..=ADDED_CLUSTERS).map(|number| fleet::cluster(number, 16)) {
-            if state.cluster(spec.name.as_str()).is_none() {
-                self.request(caller, Ask::PutCluster { spec: Box::new(spec), expected: None });
-            } else if self.clusters.iter().all(|cluster| cluster.name != spec.name) {
-                self.start_cluster(&spec.name);
-            }
-        }
-    }
-
-    /// As soon as several tenants can leave a rented cluster, applies a plan that drains it. Before that, lowers the pool's monthly limit,
-    /// so that it pays for the egress of only some of these tenants.
-    fn save_money(&mut self, spill: &mut Spill, state: &State) {
-        let drain = |order: &Order| {
-            let plan = plan::make(state, &plan::Order::new(Purpose::Drain { cluster: order.name.clone() }), self.seed).ok()?;
-            let egress: u64 = plan.moves.iter().map(|planned| planned.price_micros).sum();
-            let mut cloud = Cloud::clone(state.cloud(&order.pool)?);
-            cloud.limit.month = Some(bill_without_egress_to_come(state, &order.pool) + egress * 2 / 3);
-            (egress > 2 * EGRESS_GB)
-                .then(|| [put_pool(&order.pool, cloud), Ask::Plan(PlanRequest::Store { plan: Box::new(plan), apply: true })])
-        };
-        let Some(asks) = state.orders().filter(|order| order.stage == OrderStage::Ready).find_map(drain) else { return };
-        spill.wants_to_save = false;
-        for ask in asks {
-            self.request(spill.caller, ask);
-        }
-    }
-
-    fn start_cluster(&mut self, name: &Name) {
+    pub(super) fn start_cluster(&mut self, name: &Name) {
         let (number, agent) = (self.clusters.len(), self.callers.len());
         self.add_cluster(number, name.clone());
         self.start_agent(agent);
@@ -301,6 +282,9 @@ impl World {
     /// A difference between the cloud and the orders. Soon after the faults have ended, no difference may remain.
     pub(super) fn unsettled_cloud(&self, state: &State) -> Option<String> {
         let cloud = &self.spill.as_ref()?.cloud;
+        if state.fenced_count() > 0 {
+            return Some("the service still waits for reports after a restore".to_owned());
+        }
         let is_ending = |stage| matches!(stage, OrderStage::Released | OrderStage::Lost);
         let ending = state.orders().find(|order| is_ending(order.stage)).map(|order| format!("the order does not end: {order:?}"));
         ending.or_else(|| forgotten(state, cloud).map(|name| format!("cluster {name} costs money, but the service has no order for it")))
@@ -313,12 +297,12 @@ fn wanted(state: &State) -> Orders {
         let wanted = Wanted { stage: order.stage, nodes: order.nodes, report: order.report.clone(), has_agent };
         (order.name.clone(), (order.pool.clone(), wanted))
     });
-    wanted.collect()
+    Orders { wanted: wanted.collect(), awaited: state.awaits_rented_clusters().then(|| state.incarnation()) }
 }
 
 fn steps(cloud: &ModelCloud, orders: &Orders) -> Vec<(Name, Name, Step)> {
-    let ordered = orders.iter().map(|(name, (pool, _))| (name, pool));
+    let ordered = orders.wanted.iter().map(|(name, (pool, _))| (name, pool));
     let all: BTreeSet<(&Name, &Name)> = ordered.chain(cloud.clusters().map(|(name, pool, _)| (name, pool))).collect();
-    let step = |name: &Name| next(orders.get(name).map(|(_, wanted)| wanted), &cloud.seen(name));
+    let step = |name: &Name| next(orders.wanted.get(name).map(|(_, wanted)| wanted), &cloud.seen(name));
     all.into_iter().map(|(name, pool)| (name.clone(), pool.clone(), step(name))).collect()
 }
