@@ -266,6 +266,7 @@ mod tests {
             secrets: Vec::new(),
             volumes: BTreeMap::new(),
             certificates: Vec::new(),
+            moving_secrets: Default::default(),
             warnings: Vec::new(),
             ceded: Vec::new(),
             ready_conditions: Vec::new(),

@@ -9,7 +9,8 @@ use crate::kinds;
 use crate::manifests::{at, scalars};
 use crate::open_ports::{OpenPort, Sources};
 use crate::pods::selects;
-use crate::rendered::Rendered;
+use crate::render::certificates::secret_of;
+use crate::rendered::{Manifest, Rendered};
 use crate::services;
 
 const FIELD: &str = "spec.network";
@@ -85,5 +86,18 @@ pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findin
             let problem = "nodes replace the addresses of clients, so `cidrs` would not match: set externalTrafficPolicy: Local";
             findings.add("spec.network.open", format!("Service/{name}: {problem}"));
         }
+    }
+}
+
+/// Warns if the class orders the certificate of its hostnames itself. The quota and the network policies have room for solvers only if the
+/// hostnames get their certificates from the cluster's issuer.
+pub(crate) fn blocked_solvers(class: &Class, rendered: &Rendered, findings: &mut Findings) {
+    let Some(secret) = class.template.expose.as_ref().and_then(|expose| expose.certificate.as_deref()) else { return };
+    for Manifest { id, .. } in rendered.manifests().filter(|manifest| secret_of(&manifest.body) == Some(secret)) {
+        let way_out = "for such an issuer, remove the Certificate and write `https: true` instead";
+        findings.add(
+            "spec.network.expose.certificate",
+            format!("{id} is never issued with HTTP-01, because nothing can reach its solver: {way_out}"),
+        );
     }
 }

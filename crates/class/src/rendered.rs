@@ -1,7 +1,7 @@
 //! The result of rendering: all objects that a tenant should have in a cluster. Interpreters compare these objects with the existing
 //! objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roadstead_core::id::Name;
@@ -143,6 +143,9 @@ pub struct Rendered {
     pub secrets: Vec<SecretPlan>,
     /// Names of the Secrets with the certificates of the hostnames. Another controller writes these Secrets, unless they are in `secrets`.
     pub certificates: Vec<String>,
+    /// Names of further Secrets that controllers write, and that move with the tenant. They change no object, so they are not part of the
+    /// digest.
+    pub moving_secrets: BTreeSet<String>,
     /// Settings of the class that have no effect in this cluster.
     pub warnings: Vec<String>,
     /// Volume claims by the volume's name.

@@ -37,6 +37,8 @@ pub(crate) struct Secrets {
     pub(crate) written: Vec<Secret>,
     /// Secrets that controllers in the cluster write. Maps each secret's name to the object of the class that causes its creation.
     pub(crate) created_by: BTreeMap<String, String>,
+    /// The secrets of `created_by` that move with their tenant.
+    pub(crate) moving: BTreeSet<String>,
 }
 
 /// A secret that the agent writes.
@@ -84,6 +86,7 @@ struct SecretDoc {
     #[serde(rename = "type")]
     of_type: Option<String>,
     created_by: Option<String>,
+    moves: Option<bool>,
     on_change: Option<OnChange>,
 }
 
@@ -104,6 +107,7 @@ pub(crate) fn parse(field: &str, value: Value, findings: &mut Findings) -> Secre
             Some(object) => {
                 check_created(entry, &doc, &object, findings);
                 secrets.created_by.insert(name.clone(), object);
+                secrets.moving.extend((doc.moves == Some(true)).then(|| name.clone()));
             }
             None => secrets.written.push(secret(entry, doc, findings)?),
         }
@@ -137,7 +141,10 @@ fn check_created(field: &str, doc: &SecretDoc, object: &str, findings: &mut Find
     }
     let has_source = doc.copy.is_some() || doc.generate.is_some() || doc.data.is_some() || doc.given.is_some();
     if has_source || doc.optional.is_some() || doc.of_type.is_some() || doc.on_change.is_some() {
-        findings.add(field, "Roadstead neither writes nor watches a secret with `createdBy`: remove all other fields except `name`");
+        findings.add(
+            field,
+            "Roadstead neither writes nor watches a secret with `createdBy`: remove all other fields except `name` and `moves`",
+        );
     }
 }
 
@@ -145,6 +152,10 @@ fn secret(field: &str, doc: SecretDoc, findings: &mut Findings) -> Option<Secret
     let name = Name::new(&doc.name).map_err(|error| findings.add(format!("{field}.name"), error.to_string())).ok()?;
     if doc.optional.is_some() && doc.given.is_none() {
         findings.add(format!("{field}.optional"), "only a secret with `given` can be optional: remove the field");
+    }
+    if doc.moves.is_some() {
+        findings
+            .add(format!("{field}.moves"), "is only for a secret with `createdBy`, because Roadstead writes all others: remove the field");
     }
     let source = match (doc.copy, doc.generate, &doc.data, doc.given) {
         (None, None, None, Some(keys)) => {

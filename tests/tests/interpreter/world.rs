@@ -346,6 +346,7 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         secrets: vec![smtp, secret(namespace, id)],
         volumes: BTreeMap::from([(name("data"), of("v1", "PersistentVolumeClaim", "data", claim))]),
         certificates: Vec::new(),
+        moving_secrets: Default::default(),
         warnings: Vec::new(),
         ceded: Vec::new(),
         ready_conditions: Vec::new(),

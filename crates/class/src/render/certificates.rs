@@ -32,6 +32,11 @@ pub fn certificate_name(hostname: &str) -> String {
     format!("tls-{head}-{}", &blake3::hash(hostname.as_bytes()).to_hex()[..HASH_DIGITS])
 }
 
+/// The name of the Secret that cert-manager writes for an object; `None` if the object is no Certificate.
+pub(crate) fn secret_of(object: &Value) -> Option<&str> {
+    object["spec"]["secretName"].as_str().filter(|_| object["apiVersion"] == CERTIFICATE.0 && object["kind"] == CERTIFICATE.1)
+}
+
 impl Renderer<'_> {
     /// The hostnames that get certificates from the cluster's issuer: all or none.
     pub(super) fn issued_hostnames(&self) -> &[String] {

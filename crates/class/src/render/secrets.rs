@@ -1,9 +1,13 @@
 //! Plans a tenant's secrets. The plans contain no generated or copied values.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::{RenderError, Renderer, setting};
+use super::certificates::secret_of;
+use super::{RenderError, RenderedObject, Renderer, setting};
 use crate::expression::Engine;
+use crate::fields::list;
 use crate::rendered::{SecretPlan, SecretSource};
 use crate::secret_text::{SecretText, TextPart};
 use crate::secrets::Secret;
@@ -27,6 +31,16 @@ impl Renderer<'_> {
             })
         };
         self.class.template.secrets.written.iter().map(plan).collect()
+    }
+
+    /// See [`crate::Rendered::moving_secrets`]. A Certificate for one of the tenant's hostnames needs no `moves`: its clients are outside of
+    /// the cluster, and the target's issuer may be unable to issue it before traffic arrives.
+    pub(super) fn moving_secrets(&self, objects: &[RenderedObject]) -> BTreeSet<String> {
+        let is_hostname = |name: &Value| self.tenant.hostnames.iter().any(|hostname| name == hostname);
+        let for_hostnames = objects.iter().filter(|object| list(&object.body["spec"], "dnsNames").any(is_hostname));
+        let certificates = for_hostnames.filter_map(|object| secret_of(&object.body)).map(str::to_owned);
+        let moves_anyway = self.certificate_secrets();
+        certificates.chain(self.class.template.secrets.moving.iter().cloned()).filter(|name| !moves_anyway.contains(name)).collect()
     }
 }
 

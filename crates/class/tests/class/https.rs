@@ -1,6 +1,6 @@
 //! Tests of certificates from the cluster's issuer, and of the body size and time-out of routes.
 
-use roadstead_class::{Rendered, Site, TrafficEntry, render};
+use roadstead_class::{Class, Rendered, Site, TrafficEntry, render, warnings};
 use roadstead_core::migration::Stage;
 use serde_json::{Value, json};
 
@@ -99,6 +99,33 @@ fn a_class_may_refuse_the_issuer_or_bring_its_own_certificate() {
     for settings in [json!({"https": false}), json!({"certificate": "tls"})] {
         assert_eq!(rendered(settings.clone(), &ingress()), rendered(settings, &fixtures::site()));
     }
+}
+
+/// A class whose manifests order a certificate for each of these pairs of a Secret and a DNS name.
+fn class_with_certificates(settings: Value, certificates: &[(&str, &str)]) -> Class {
+    let certificate = |(secret, name): &(&str, &str)| {
+        let spec = json!({"secretName": secret, "dnsNames": [name]});
+        json!({"apiVersion": "cert-manager.io/v1", "kind": "Certificate", "metadata": {"name": secret}, "spec": spec}).to_string()
+    };
+    let objects: Vec<String> = certificates.iter().map(certificate).chain([SERVICE.to_owned()]).collect();
+    class_of(spec(settings), &objects.join("\n---\n")).unwrap()
+}
+
+#[test]
+fn a_certificate_of_the_class_moves_if_it_names_a_hostname() {
+    let certificates = [("web", HOSTNAMES[0]), ("broker", HOSTNAMES[1]), ("client", "client.cluster.local")];
+    let class = class_with_certificates(json!({"certificate": "web"}), &certificates);
+    let mut tenant = fixtures::tenant(&class, &json!({}));
+    tenant.hostnames = HOSTNAMES.map(str::to_owned).into();
+    let rendered = render(&class, &tenant, &ingress()).unwrap();
+    assert_eq!(json!([rendered.certificates, rendered.moving_secrets]), json!([["web"], ["broker"]]));
+}
+
+#[test]
+fn a_class_that_orders_the_certificate_of_its_routes_is_warned_of_solvers() {
+    let found = |settings: Value| warnings(&class_with_certificates(settings, &[("web", HOSTNAMES[0])]));
+    assert!(found(json!({"certificate": "web"}))[0].problem.starts_with("Certificate/web is never issued with HTTP-01"));
+    assert_eq!(found(json!({"https": true})), []);
 }
 
 #[test]

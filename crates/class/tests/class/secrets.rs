@@ -72,6 +72,7 @@ fn malformed_secrets_are_refused_with_the_way_out() {
         (json!({"createdBy": "books"}), "must name an object"),
         (json!({"createdBy": "Database/book"}), "Database/book does not exist in the manifests"),
         (json!({"createdBy": "Database/books", "onChange": "restart"}), "neither writes nor watches"),
+        (json!({"data": {"a": "b"}, "moves": true}), "is only for a secret with `createdBy`"),
     ] {
         secret["name"] = json!("app");
         let secrets = json!([secret, {"name": "db", "generate": {"password": 32}}, {"name": "smtp", "copy": "smtp"}]);
@@ -100,6 +101,14 @@ fn a_secret_that_an_object_creates_may_be_used_and_is_not_written() {
     let class = class_of(spec, &manifests).unwrap();
     assert_eq!(warnings(&class), []);
     assert_eq!(render(&class, &tenant(&class, &json!({})), &site()).unwrap().secrets, []);
+}
+
+#[test]
+fn a_created_secret_moves_only_on_request() {
+    let created = |name: &str, moves: Value| json!({"name": name, "createdBy": "Database/books", "moves": moves});
+    let secrets = json!([created("a", json!(true)), created("b", json!(false)), created("c", Value::Null)]);
+    let class = class_of(with("secrets", secrets), DATABASE).unwrap();
+    assert_eq!(json!(render(&class, &tenant(&class, &json!({})), &site()).unwrap().moving_secrets), json!(["a"]));
 }
 
 #[test]

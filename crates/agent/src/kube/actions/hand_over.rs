@@ -1,4 +1,4 @@
-//! Hands a tenant over to another cluster. The source collects the tenant's generated secrets, certificate and ceded fields, and the target
+//! Hands a tenant over to another cluster. The source collects the tenant's secrets, certificates and ceded fields, and the target
 //! creates them. The source also records that the tenant was handed over.
 
 use k8s_openapi::api::core::v1::Pod;
@@ -22,11 +22,11 @@ use crate::mover_pod::protocol::SecretData;
 
 /// The entry of [`SecretData`] with everything that is not a generated secret. No Secret can have this name.
 const OTHERS: &str = "_others";
-/// The key of [`OTHERS`] for the ceded fields. Every other key names a certificate. The values are JSON texts.
+/// The key of [`OTHERS`] for the ceded fields. Every other key names a Secret that a controller has created. The values are JSON texts.
 const CEDED: &str = "ceded";
 
 impl TenantWork<'_> {
-    /// The data of the tenant's generated secrets, together with its certificate and the values of its ceded fields.
+    /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
     ///
     /// # Errors
     /// A secret cannot be read, or was lost.
@@ -39,14 +39,14 @@ impl TenantWork<'_> {
                 all.insert(plan.manifest.id.name.clone(), data);
             }
         }
-        let mut others = self.certificates_to_send().await?;
+        let mut others = self.created_secrets_to_send().await?;
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
     }
 
     /// Creates the generated secrets with the data that another cluster has sent, and records them. The agent never generates these secrets
-    /// again. Also stores the certificate and the values of ceded fields.
+    /// again. Also stores the created secrets and the values of ceded fields.
     ///
     /// # Errors
     /// The data lacks a key of the class, or a secret cannot be written.
@@ -70,7 +70,7 @@ impl TenantWork<'_> {
         }
         self.put_kept_secrets(received).await?;
         let others = received.get(OTHERS).cloned().unwrap_or_default();
-        self.put_received_certificates(&others).await?;
+        self.put_created_secrets(&others).await?;
         if let Some(fields) = others.get(CEDED) {
             self.store_received_fields(fields).await?;
         }

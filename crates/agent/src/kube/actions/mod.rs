@@ -1,9 +1,10 @@
 //! Carries out the actions that [`roadstead_core::reconcile`] decides on, for one tenant at a time.
 //!
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
-//! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`, `prune` (deletes objects that are no longer rendered), `record` (what was created),
+//! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
+//! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered), `record` (what was created),
 //! `exec` (commands of the class), `put` (a part's objects), `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `stop`, `failed_steps`,
-//! `certificate` and `ceded` (what moves with a tenant), `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
+//! `created_secrets` and `ceded` (what moves with a tenant), `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
 //! module (which method carries out an action).
 
 mod stop_timers;
@@ -12,6 +13,7 @@ mod work;
 mod shared_disks;
 mod reattach;
 mod namespace;
+mod certificates;
 mod prune;
 mod record;
 mod exec;
@@ -22,7 +24,7 @@ mod volumes;
 mod receive;
 mod stop;
 mod failed_steps;
-mod certificate;
+mod created_secrets;
 mod ceded;
 mod kept_secrets;
 mod hand_over;

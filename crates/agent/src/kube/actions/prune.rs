@@ -21,6 +21,7 @@ impl TenantWork<'_> {
     /// Deletes the stale objects of a part.
     pub(super) async fn prune(&self, part: Part, rendered: &Rendered) -> Result<(), Failed> {
         for (id, live) in self.stale(part, rendered) {
+            self.keep_secret_of(&id).await?;
             self.writer.delete(&id, &self.namespace, &live).await?;
         }
         Ok(())

@@ -93,6 +93,7 @@ impl TenantWork<'_> {
         self.record_match(Part::Routes, None).await?;
         for (id, live) in self.existing(Part::Routes) {
             if may_delete(&id, &live) {
+                self.keep_secret_of(&id).await?;
                 self.writer.delete(&id, &self.namespace, &live).await?;
             }
         }

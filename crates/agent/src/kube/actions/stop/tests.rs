@@ -35,6 +35,7 @@ fn desired() -> DesiredTenant {
         secrets: Vec::new(),
         volumes: BTreeMap::new(),
         certificates: Vec::new(),
+        moving_secrets: Default::default(),
         warnings: Vec::new(),
         ceded: Vec::new(),
         ready_conditions: Vec::new(),

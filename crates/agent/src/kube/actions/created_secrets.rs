@@ -1,5 +1,6 @@
-//! Moves the certificates of a tenant's hostnames. An issuer in the target can often prove control of the hostnames only after their DNS
-//! records have changed, so the target starts with the source's certificates.
+//! Moves Secrets that controllers in the cluster create: the certificates of a tenant's hostnames, and the secrets that the class marks with
+//! `moves`. An issuer in the target can often prove control of the hostnames only after their DNS records have changed, so the target starts
+//! with the source's certificates.
 
 use std::collections::BTreeMap;
 
@@ -15,45 +16,49 @@ use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::record::renders_secret;
 use crate::kube::requests::{call, call_opt};
 
-/// Prefix of the annotations that move with the Secret. Without them, cert-manager orders a new certificate at once.
+/// Prefix of the annotations that move with a Secret. Without them, cert-manager orders a new certificate at once.
 const KEPT_ANNOTATIONS: &str = "cert-manager.io/";
 
 /// The key under which a class's own certificate is sent. For the certificate of one hostname, the name of its Secret is appended.
-const KEY: &str = "certificate";
+const CERTIFICATE_KEY: &str = "certificate";
+/// Prefix of the key of any other Secret. A key is also the name of a file, so the prefix must fit next to the longest name of a Secret.
+const OTHER_PREFIX: char = '_';
 
 impl TenantWork<'_> {
-    /// The existing Secrets with certificates as JSON, by the key under which they are sent.
-    pub(super) async fn certificates_to_send(&self) -> Result<BTreeMap<String, String>, Failed> {
+    /// The existing Secrets that move, as JSON, by the key under which they are sent.
+    pub(super) async fn created_secrets_to_send(&self) -> Result<BTreeMap<String, String>, Failed> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let mut found = BTreeMap::new();
-        for (key, name) in self.moving_certificates()? {
+        for (key, name) in self.moving_secrets()? {
             let secret = call_opt(&format!("Secret/{name}"), api.get(name)).await?;
             found.extend(secret.map(|secret| (key, json!(portable(name, secret)).to_string())));
         }
         Ok(found)
     }
 
-    /// Writes the Secrets that [`Self::certificates_to_send`] has returned in the other cluster. The issuer may change the Secrets
+    /// Writes the Secrets that [`Self::created_secrets_to_send`] has returned in the other cluster. Their controllers may change the Secrets
     /// afterwards.
-    pub(super) async fn put_received_certificates(&self, received: &BTreeMap<String, String>) -> Result<(), Failed> {
+    pub(super) async fn put_created_secrets(&self, received: &BTreeMap<String, String>) -> Result<(), Failed> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
-        for (key, name) in self.moving_certificates()? {
+        for (key, name) in self.moving_secrets()? {
             let Some(text) = received.get(&key) else { continue };
-            // Omit the parser's message, because it may quote the private key.
+            // Omit the parser's message, because it may quote the secret's data.
             let unreadable =
-                |_| Failed::Refused(format!("the certificate `{name}` has arrived unreadable: run the same version of both agents"));
+                |_| Failed::Refused(format!("the secret `{name}` has arrived unreadable: run the same version of both agents"));
             let secret = portable(name, serde_json::from_str(text).map_err(unreadable)?);
             call(&format!("Secret/{name}"), api.patch(name, &PatchParams::apply(MOVE_MANAGER).force(), &Patch::Apply(&secret))).await?;
         }
         Ok(())
     }
 
-    /// The key and name of each certificate Secret that moves. Secrets that each cluster's agent creates itself do not move.
-    fn moving_certificates(&self) -> Result<Vec<(String, &str)>, Failed> {
+    /// The key and name of each Secret that moves. Secrets that each cluster's agent creates itself do not move.
+    fn moving_secrets(&self) -> Result<Vec<(String, &str)>, Failed> {
         let rendered = self.rendered()?;
         let is_of_hostname = |name: &str| self.desired.intent.hostnames.iter().any(|hostname| certificate_name(hostname) == name);
-        let key = |name: &str| if is_of_hostname(name) { format!("{KEY}.{name}") } else { KEY.to_owned() };
-        Ok(rendered.certificates.iter().filter(|name| !renders_secret(rendered, name)).map(|name| (key(name), name.as_str())).collect())
+        let key = |name: &str| if is_of_hostname(name) { format!("{CERTIFICATE_KEY}.{name}") } else { CERTIFICATE_KEY.to_owned() };
+        let certificates = rendered.certificates.iter().map(|name| (key(name), name.as_str()));
+        let others = rendered.moving_secrets.iter().map(|name| (format!("{OTHER_PREFIX}{name}"), name.as_str()));
+        Ok(certificates.chain(others).filter(|(_, name)| !renders_secret(rendered, name)).collect())
     }
 }
 

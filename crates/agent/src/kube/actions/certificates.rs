@@ -1,0 +1,38 @@
+//! Keeps the Secret of a hostname when the agent deletes the hostname's Certificate to stop the tenant.
+//!
+//! With `--enable-certificate-owner-ref`, cert-manager makes a Certificate the owner of its Secret, so Kubernetes would delete both. The
+//! source of a move could then serve no HTTPS while it forwards, and each start would order a new certificate.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use roadstead_class::ObjectId;
+use serde_json::json;
+
+use super::work::TenantWork;
+use crate::interpreter::Failed;
+use crate::kube::errors;
+use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::requests::call_opt;
+
+impl TenantWork<'_> {
+    /// Call this method before deleting an object. If the object is the Certificate of one of the tenant's hostnames and owns its Secret,
+    /// the method adds the namespace as a second owner. Kubernetes deletes an object only when all of its owners are gone.
+    pub(super) async fn keep_secret_of(&self, id: &ObjectId) -> Result<(), Failed> {
+        if id.kind != "Certificate" || !self.rendered().is_ok_and(|rendered| rendered.certificates.contains(&id.name)) {
+            return Ok(());
+        }
+        let (api, what) = (Api::<Secret>::namespaced(self.writer.client.clone(), &self.namespace), format!("Secret/{}", id.name));
+        let secret = call_opt(&what, api.get_metadata(&id.name)).await?;
+        if secret.is_none_or(|secret| secret.owner_references().is_empty()) {
+            return Ok(());
+        }
+        let uid = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.object.as_ref()?.live.uid.to_string()));
+        let uid = uid.ok_or_else(|| errors::retry("the tenant's namespace no longer exists"))?;
+        let owner = json!({"apiVersion": "v1", "kind": "Namespace", "name": self.namespace, "uid": uid});
+        // A strategic merge keeps the other owner. Unlike an apply, it does not create a Secret that was deleted in the meantime.
+        let patch = Patch::Strategic(json!({"metadata": {"ownerReferences": [owner]}}));
+        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        call_opt(&what, api.patch_metadata(&id.name, &params, &patch)).await.map(drop)
+    }
+}
