@@ -14,6 +14,8 @@ mod traffic;
 mod wordpress;
 #[path = "real_clusters/upgrade.rs"]
 mod upgrade;
+#[path = "real_clusters/certificates.rs"]
+mod certificates;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -98,12 +100,20 @@ async fn tenants_run_in_the_chosen_clusters_from_placement_to_purge() -> Result<
     notes::declare(&group)?;
     let (_relay, address) = start_relay(&group, &red)?;
     let entries = traffic::Entries::start(&group, &red, &blue).await?;
-    red.join(&group, &address, entries.red.join_flag()).await?;
-    blue.join(&group, &address, entries.blue.join_flag()).await?;
+    if only_part().as_deref() == Some("certificates") {
+        return certificates::issue_and_keep(&group, &mut red, &mut blue, &entries, &address).await;
+    }
+    red.join(&group, &address, &[entries.red.join_flag()]).await?;
+    blue.join(&group, &address, &[entries.blue.join_flag()]).await?;
     red.start_agent(&group, "one")?;
     red.start_agent(&group, "two")?;
     blue.start_agent_of(&upgrade::program_before()?, &group, "alone")?;
     live(&group, &mut red, &mut blue, entries).await.with_context(|| format!("{}{}", red.agent_logs(), blue.agent_logs()))
+}
+
+/// The only part of the test that should run, if the caller has chosen one.
+fn only_part() -> Option<String> {
+    std::env::var("REAL_CLUSTERS_ONLY").ok()
 }
 
 /// Starts a relay that the pods of both clusters reach.
@@ -117,7 +127,7 @@ fn start_relay(group: &Group, red: &Site) -> Result<(Process, String)> {
 async fn live(group: &Group, red: &mut Site, blue: &mut Site, entries: traffic::Entries) -> Result<()> {
     until_reported(group, "red").await?;
     until_reported(group, "blue").await?;
-    let only = std::env::var("REAL_CLUSTERS_ONLY").ok();
+    let only = only_part();
     let runs = |part: &str| only.as_deref().is_none_or(|only| only == part);
     if runs("wordpress") {
         wordpress::serve_a_blog(group, red, &entries.red, blue).await?;

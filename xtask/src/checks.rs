@@ -27,6 +27,8 @@ const NODE_TESTS: [&str; 8] =
 const BUILD: &str = "build";
 /// The step with the unit tests. Some of them start processes and have time limits, so they must not wait behind all other steps.
 const UNIT: &str = "unit";
+/// The step that runs only if it is named, because the first build of its tools takes minutes.
+const CERTIFICATES: &str = "certificates";
 
 struct Check {
     name: &'static str,
@@ -53,7 +55,7 @@ enum Lane {
 const LANES: [Lane; 3] = [Lane::Computes, Lane::Kubernetes, Lane::Processes];
 
 #[rustfmt::skip]
-const CHECKS: [Check; 21] = [
+const CHECKS: [Check; 22] = [
     Check { name: "rustfmt", what: "formatting", slow: false, lane: Lane::Processes, body: rustfmt },
     Check { name: "purity", what: "allowed dependencies between crates; no I/O, clock or randomness in pure crates", slow: false, lane: Lane::Processes, body: |step, _| purity::check(step) },
     Check { name: "api-docs", what: "docs/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
@@ -69,6 +71,7 @@ const CHECKS: [Check; 21] = [
     Check { name: "simulations", what: "some hundred seeds of the simulator, and its planted faults; `cargo xtask simulate` runs thousands", slow: true, lane: Lane::Computes, body: simulations },
     Check { name: "tools", what: "the programs of Kubernetes, built once from their sources", slow: true, lane: Lane::Kubernetes, body: kubernetes_tools },
     Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
+    Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
@@ -92,7 +95,9 @@ pub(crate) fn test(only: &[String], quick: bool, list: bool, verbose: bool) -> R
     let run = |lane: Lane| -> Result<()> {
         for check in CHECKS.iter().filter(|check| check.lane == lane) {
             let named = only.iter().any(|name| name == check.name);
-            if named || (only.is_empty() && !(quick && check.slow)) {
+            if only.is_empty() && check.name == CERTIFICATES {
+                summary.step(check.name, verbose, |_| Ok(Outcome::ByDesign(format!("run `cargo xtask test {CERTIFICATES}`"))))?;
+            } else if named || (only.is_empty() && !(quick && check.slow)) {
                 summary.step(check.name, verbose, |step| {
                     // Tests with processes take longest, so steps that only compute run at the lowest priority.
                     if check.lane == Lane::Computes && ![BUILD, UNIT].contains(&check.name) {
@@ -232,6 +237,16 @@ fn kubernetes(step: &Step, built: &Built) -> Result<Outcome> {
         Err(why) => step.part_missing(format!("tests with nodes: {why}")),
     }
     rust_tests::run(step, binaries, KUBERNETES_BINARIES, with_processes)
+}
+
+fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
+    if let Err(why) = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::certificates(step)?) {
+        return Ok(Outcome::Missing(why));
+    }
+    rust_tests::run(step, built.named(step, &["real_clusters"])?, 1, |test| {
+        with_processes(test);
+        test.arg("from_placement_to_purge").env("REAL_CLUSTERS_ONLY", CERTIFICATES);
+    })
 }
 
 /// Prepares a test binary whose tests start processes.

@@ -3,6 +3,7 @@
 //!
 //! A function returns `Ok(Err(why))` for a tool that cannot be installed here. The step that needs the tool is then not run.
 
+mod certificates;
 mod cluster_api;
 mod entry;
 mod helm;
@@ -17,6 +18,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
 
+pub(crate) use self::certificates::certificates;
 pub(crate) use self::cluster_api::cluster_api;
 pub(crate) use self::entry::entry;
 pub(crate) use self::generators::{go_command, go_generators};
@@ -342,7 +344,7 @@ type Named = (&'static str, fn(&Step) -> Result<Tool>);
 /// The tools that real clusters need.
 pub(crate) const FOR_CLUSTERS: [Named; 2] = [("kubernetes", kubernetes), ("node", node)];
 
-/// `cargo xtask setup`: installs all tools.
+/// `cargo xtask setup`: installs the tools of all steps that run by default.
 pub(crate) fn set_up_all() -> Result<bool> {
     let summary = Summary::new();
     let all: &[Named] = &[

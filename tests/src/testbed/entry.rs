@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -17,7 +17,7 @@ use super::whole::WholeCluster;
 use crate::process::{Process, until};
 
 /// Name of the IngressClass, the GatewayClass, the Gateway, its Secret and their namespace.
-const NAME: &str = "contour";
+pub(super) const NAME: &str = "contour";
 /// Ports of the load balancer, each with the port that Contour gives Envoy's listener.
 const PORTS: [(u16, u16); 2] = [(80, 8080), (443, 8443)];
 /// The port on which Envoy reports that it is ready.
@@ -86,6 +86,23 @@ impl Entry {
         &self.join_flag
     }
 
+    pub(super) fn is_gateway(&self) -> bool {
+        self.join_flag.starts_with("--gateway")
+    }
+
+    /// Sends a request with curl, as a client that trusts `authority` and whose DNS answer is this entry's address. Returns the answer's body.
+    ///
+    /// # Errors
+    /// If the entry's certificate is not trusted, or the answer is an error.
+    pub async fn request(&self, url: &str, authority: &Path, arguments: &[&str]) -> Result<String> {
+        let mut curl = tokio::process::Command::new("curl");
+        curl.args(["--silent", "--show-error", "--fail", "--max-time", "30", "--noproxy", "*", "--cacert"]).arg(authority);
+        curl.args(["--connect-to", &format!("::{}:", self.address), url]).args(arguments);
+        let output = curl.kill_on_drop(true).output().await.context("failed to start curl")?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
     /// The last lines of the programs' logs.
     #[must_use]
     pub fn logs(&self) -> String {
@@ -102,12 +119,7 @@ async fn pass_on(listener: TcpListener, envoy: SocketAddr) {
 }
 
 fn create_objects(cluster: &WholeCluster, kind: &EntryKind) -> Result<()> {
-    let (program, kubeconfig) =
-        (part("kubectl")?.display().to_string(), format!("--kubeconfig={}", cluster.plane().kubeconfig().display()));
-    let cache = format!("--cache-dir={}", cluster.folder().join("kubectl").display());
-    let kubectl = |arguments: &[&str]| run(&program, &[&[kubeconfig.as_str(), cache.as_str()], arguments].concat());
-    let create = |file: &Path| kubectl(&["create", "--validate=false", "-f", &file.display().to_string()]);
-    create(&part("contour-crds.yaml")?)?;
+    cluster.create_definitions(&["contour-crds.yaml"])?;
     let (named, namespaced) = (json!({"name": NAME}), json!({"name": NAME, "namespace": NAME}));
     let mut objects = vec![json!({"apiVersion": "v1", "kind": "Namespace", "metadata": named})];
     match kind {
@@ -116,7 +128,7 @@ fn create_objects(cluster: &WholeCluster, kind: &EntryKind) -> Result<()> {
             objects.push(json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": named, "spec": spec}));
         }
         EntryKind::Gateway { certificate, key } => {
-            create(&part("gateway-crds.yaml")?)?;
+            cluster.create_definitions(&["gateway-crds.yaml"])?;
             let (version, routes) = ("gateway.networking.k8s.io/v1", json!({"namespaces": {"from": "All"}}));
             let class = json!({"controllerName": "projectcontour.io/gateway-controller"});
             let gateway = json!({"gatewayClassName": NAME, "listeners": [
@@ -131,10 +143,7 @@ fn create_objects(cluster: &WholeCluster, kind: &EntryKind) -> Result<()> {
             ]);
         }
     }
-    kubectl(&["wait", "--for=condition=Established", "--timeout=300s", "--all", "customresourcedefinitions"])?;
-    let file = cluster.folder().join("entry.json");
-    write(&file, &json!({"apiVersion": "v1", "kind": "List", "items": objects}))?;
-    create(&file)
+    cluster.create_objects(&objects)
 }
 
 fn start_contour(cluster: &WholeCluster, kind: &EntryKind, address: Ipv4Addr, loopback: Ipv4Addr) -> Result<Process> {

@@ -3,7 +3,8 @@
 //!
 //! In reading order: [`parts`] (the programs, which end together with the test), [`identity`] (certificates and kubeconfig files), [`control_plane`]
 //! (etcd, an API server, the controllers, a scheduler), [`simulated_nodes`] (nodes and pods without processes), [`machine`] (folders, networks and control groups of a
-//! cluster), [`dns`] (names of Services), [`whole`] (a cluster with a node and real pods), [`csi`] (volumes that attach as in a cloud), [`entry`] (an Ingress controller or Gateway).
+//! cluster), [`dns`] (names of Services), [`whole`] (a cluster with a node and real pods), [`kubectl`], [`csi`] (volumes that attach as in a cloud),
+//! [`entry`] (an Ingress controller or Gateway), [`acme`] (a public authority for certificates), [`cert_manager`].
 
 mod parts;
 mod identity;
@@ -12,11 +13,16 @@ mod simulated_nodes;
 mod machine;
 mod dns;
 mod whole;
+mod kubectl;
 mod csi;
 mod postgres;
 mod wordpress;
 mod entry;
+mod acme;
+mod cert_manager;
 
+pub use acme::AcmeServer;
+pub use cert_manager::{ACME_ISSUER, CertManager};
 pub use control_plane::{ControlPlane, Options};
 pub use csi::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver};
 pub use dns::serve_dns;

@@ -226,6 +226,12 @@ impl WholeCluster {
         import(&self.folder(), &arguments)
     }
 
+    /// Creates an image that runs a static program of this machine as an unprivileged user, and imports the image into the first node. Pods
+    /// need to name neither a command nor a user.
+    pub(super) fn import_entry_point(&self, image: &str, program: &Path) -> Result<()> {
+        import(&self.folder(), &["image-running", image, &program.display().to_string()])
+    }
+
     /// Imports an archive of images into the first node.
     ///
     /// # Errors

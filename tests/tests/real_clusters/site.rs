@@ -58,13 +58,14 @@ impl Site {
 
     /// Joins the cluster with `roadstead join`, and waits until the agent's permissions and admission policies are in force. Tenants can move
     /// from and to the cluster through the relay at `relay`.
-    pub(crate) async fn join(&mut self, group: &Group, relay: &str, entry_flag: &str) -> Result<()> {
+    pub(crate) async fn join(&mut self, group: &Group, relay: &str, flags: &[&str]) -> Result<()> {
         self.cluster.import_program(IMAGE, &binary()?)?;
         let (admin, storage) = (self.cluster.plane().kubeconfig().display().to_string(), format!("fast={STORAGE_CLASS}"));
         let kubelet = self.cluster.kubelet_folder().display().to_string();
         let arguments = [
             ["join", self.name, "--from-service", "--apply", "--kubeconfig", &admin, "--storage", &storage].as_slice(),
-            &[entry_flag, "--other-storage", STORAGE_CLASS, "--image", IMAGE, "--copy-relay", relay, "--kubelet-folder", &kubelet],
+            &["--other-storage", STORAGE_CLASS, "--image", IMAGE, "--copy-relay", relay, "--kubelet-folder", &kubelet],
+            flags,
         ]
         .concat();
         self.join_with(group, &arguments).await

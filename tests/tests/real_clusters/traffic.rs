@@ -14,7 +14,6 @@ use roadstead_tests::group::Group;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::{Entry, EntryKind};
 use serde_json::json;
-use tokio::process::Command;
 
 use super::{document, site::Site, status};
 
@@ -139,12 +138,7 @@ impl Entries {
 
     /// Sends a request as a client whose DNS answer is the address of `entry`.
     async fn request(&self, entry: &Entry, scheme: &str, arguments: &[&str]) -> Result<String> {
-        let mut curl = Command::new("curl");
-        curl.args(["--silent", "--show-error", "--fail", "--max-time", "30", "--noproxy", "*", "--cacert"]).arg(&self.authority_file);
-        curl.args(["--connect-to", &format!("::{}:", entry.address()), &format!("{scheme}://{HOSTNAME}/")]).args(arguments);
-        let output = curl.kill_on_drop(true).output().await.context("failed to start curl")?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-        Ok(String::from_utf8(output.stdout)?)
+        entry.request(&format!("{scheme}://{HOSTNAME}/"), &self.authority_file, arguments).await
     }
 }
 

@@ -29,7 +29,7 @@ func writeImages(output io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return writeArchive(output, map[string]string{"guest": self}, images, nil)
+	return writeArchive(output, map[string]string{"guest": self}, images, nil, "")
 }
 
 // Writes an image that contains files of this machine. Each file is given as PATH=FILE: its path in the image, and its path on this
@@ -43,10 +43,15 @@ func writeImageOf(output io.Writer, name, environment string, files []string) er
 		}
 		inside[strings.TrimPrefix(path, "/")] = source
 	}
-	return writeArchive(output, inside, map[string][]string{name: nil}, []string{environment})
+	return writeArchive(output, inside, map[string][]string{name: nil}, []string{environment}, "")
 }
 
-func writeArchive(output io.Writer, files map[string]string, images map[string][]string, environment []string) error {
+// Writes an image that runs one static program of this machine as an unprivileged user.
+func writeImageRunning(output io.Writer, name, program string) error {
+	return writeArchive(output, map[string]string{"program": program}, map[string][]string{name: {"/program"}}, nil, "1000")
+}
+
+func writeArchive(output io.Writer, files map[string]string, images map[string][]string, environment []string, user string) error {
 	layer := new(bytes.Buffer)
 	inLayer := tar.NewWriter(layer)
 	for path, source := range files {
@@ -70,7 +75,7 @@ func writeArchive(output io.Writer, files map[string]string, images map[string][
 		config, err := json.Marshal(map[string]any{
 			"architecture": runtime.GOARCH,
 			"os":           "linux",
-			"config":       map[string]any{"Entrypoint": entry, "Env": environment},
+			"config":       map[string]any{"Entrypoint": entry, "Env": environment, "User": user},
 			"rootfs":       map[string]any{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(layer.Bytes()))}},
 		})
 		if err != nil {

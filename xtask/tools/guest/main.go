@@ -6,6 +6,7 @@
 //	guest append FILE TEXT    appends a line to a file
 //	guest image               writes an archive with this program's images to standard output
 //	guest image-of NAME VARIABLE PATH=FILE...  writes an archive with an image that contains these files of this machine
+//	guest image-running NAME FILE  writes an archive with an image that runs this static program as an unprivileged user
 package main
 
 import (
@@ -37,6 +38,8 @@ func run(arguments []string) error {
 		return writeImages(os.Stdout)
 	case len(arguments) >= 4 && arguments[0] == "image-of":
 		return writeImageOf(os.Stdout, arguments[1], arguments[2], arguments[3:])
+	case len(arguments) == 3 && arguments[0] == "image-running":
+		return writeImageRunning(os.Stdout, arguments[1], arguments[2])
 	case len(arguments) >= 2 && arguments[0] == "keep":
 		return keep(arguments[1], ended)
 	case len(arguments) == 3 && arguments[0] == "append":
@@ -44,7 +47,7 @@ func run(arguments []string) error {
 	case len(arguments) == 3 && arguments[0] == "serve":
 		return serve(arguments[1], arguments[2], ended)
 	}
-	return errors.New("unknown command; the commands are pause, keep, serve, append, image and image-of")
+	return errors.New("unknown command; the commands are pause, keep, serve, append, image, image-of and image-running")
 }
 
 // Appends a line to an existing file.
