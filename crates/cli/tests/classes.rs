@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use roadstead_cli::document::Spec;
 use roadstead_cli::document::files::load_text;
+use roadstead_cli::join::needs::ClassNeeds;
 
 fn class(requests: &str, manifests: &str) -> String {
     let content = serde_json::to_string(manifests).expect("JSON");
@@ -95,6 +97,16 @@ fn the_class_for_each_kind_of_application_is_valid_and_its_page_shows_it() {
         let read = |file: String| std::fs::read_to_string(root.join(file)).expect("the file");
         assert!(read(format!("docs/{name}.md")).contains(read(file).split_once('\n').expect("a comment").1), "{name}");
     }
+}
+
+#[test]
+fn join_reads_a_class_whose_volumes_have_settings() {
+    let class = import(&[&BLOG.replace("blog.yaml", "forge.yaml")]).output().expect("run").stdout;
+    assert!(text(&class).contains("perReplica"));
+    let Spec::Class(spec) = load_text("class", Path::new("."), &class).expect("a valid class").remove(0).document.spec else {
+        panic!("no class was imported")
+    };
+    ClassNeeds::default().add(&spec.to_wire("app"), false).expect("a readable class");
 }
 
 #[test]

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_class::Class;
-use roadstead_core::class::ClassVersion;
+use roadstead_core::class::{ClassVersion, VolumeSpec};
 use roadstead_core::id::{Name, Revision};
-use roadstead_core::resources::Requests;
+use roadstead_core::resources::{Bytes, Requests};
 use roadstead_core::time::Millis;
 
 use super::Kind;
@@ -88,12 +88,16 @@ impl ClassNeeds {
 /// Parses a class in the same way as agents.
 fn parsed(class: &v1::Class) -> Result<Class, Failure> {
     let failed = |why: String| Failure::usage(format!("class {}@{}: {why}", class.name, class.version));
-    // Requests and volumes stay empty, because rights do not depend on them.
+    let name = |text: &str| Name::new(text).map_err(|error| failed(error.to_string()));
+    let volume = |wire: &v1::VolumeSpec| {
+        name(&wire.name).map(|name| VolumeSpec { name, size: Bytes(wire.size_bytes), storage: wire.storage.clone(), grow: wire.grow })
+    };
+    // Requests stay empty, because rights do not depend on them.
     let version = ClassVersion {
-        name: Name::new(&class.name).map_err(|error| failed(error.to_string()))?,
+        name: name(&class.name)?,
         version: class.version.clone(),
         requests: Requests::default(),
-        volumes: Vec::new(),
+        volumes: class.volumes.iter().map(volume).collect::<Result<_, _>>()?,
         retain: Millis::default(),
         values_schema: class.values_schema_json.clone(),
         template: class.template_json.clone(),
