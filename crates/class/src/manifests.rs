@@ -26,6 +26,9 @@ pub const MAX_NODES: usize = 100_000;
 pub(crate) const FILE_LIMITS: Limits = Limits { documents: MAX_OBJECTS * 2, nodes: MAX_NODES, depth: MAX_DEPTH };
 /// Annotation of an object in which `{{ }}` is plain text. Rendered objects do not have the annotation.
 pub(crate) const VERBATIM: &str = "roadstead.dev/verbatim";
+/// Annotation of a ConfigMap, with its only value: a change of the data restarts the pods that use the ConfigMap. Rendered objects do not have
+/// the annotation.
+pub(crate) const ON_CHANGE: (&str, &str) = ("roadstead.dev/on-change", "restart");
 /// Maximum number of problems that are reported for one Role.
 const MAX_PROBLEMS: usize = 64;
 /// Metadata fields that a class may set. All other metadata fields are set by the API server or by Roadstead.
@@ -45,6 +48,8 @@ pub(crate) struct Object {
     pub(crate) body: Value,
     /// Whether the object has the annotation [`VERBATIM`].
     pub(crate) is_verbatim: bool,
+    /// Whether the object has the annotation [`ON_CHANGE`].
+    pub(crate) restarts_pods: bool,
     /// Fields of the file that are not in `body`, because they have no meaning in a class.
     pub(crate) dropped: Vec<&'static str>,
 }
@@ -157,26 +162,40 @@ fn object(file: &File, mut body: Value) -> Result<Object, String> {
         }
     };
     let (api_version, kind) = (api_version.to_owned(), kind.to_owned());
-    let annotations = body.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
-    let is_verbatim = match annotations.and_then(|annotations| annotations.remove(VERBATIM)) {
+    let is_verbatim = match take_annotation(&mut body, VERBATIM) {
         None => false,
         Some(value) if value == "true" || value == true => true,
         Some(value) => return Err(format!("{kind}: annotation {VERBATIM} is {value}: write \"true\", or remove the annotation")),
     };
-    let dropped = drop_meaningless(&mut body, is_verbatim);
-    Ok(Object { file: file.file.clone(), api_version, kind, order, body, is_verbatim, dropped })
+    let (on_change, restart) = ON_CHANGE;
+    let restarts_pods = match take_annotation(&mut body, on_change) {
+        None => false,
+        Some(_) if kind != "ConfigMap" => return Err(format!("{kind}: annotation {on_change} is only for ConfigMaps: remove it")),
+        Some(value) if value == restart => true,
+        Some(value) => return Err(format!("{kind}: annotation {on_change} is {value}: write `{restart}`, or remove the annotation")),
+    };
+    let dropped = drop_meaningless(&mut body);
+    Ok(Object { file: file.file.clone(), api_version, kind, order, body, is_verbatim, restarts_pods, dropped })
+}
+
+/// Removes an annotation and returns its value. If it was the only annotation, also removes the empty map.
+fn take_annotation(body: &mut Value, name: &str) -> Option<Value> {
+    let metadata = body.get_mut("metadata")?.as_object_mut()?;
+    let annotations = metadata.get_mut("annotations")?.as_object_mut()?;
+    let value = annotations.remove(name)?;
+    if annotations.is_empty() {
+        metadata.remove("annotations");
+    }
+    Some(value)
 }
 
 /// Removes the fields that tools such as `kubectl create --dry-run` add to every object. Returns their names.
-fn drop_meaningless(body: &mut Value, is_verbatim: bool) -> Vec<&'static str> {
+fn drop_meaningless(body: &mut Value) -> Vec<&'static str> {
     let mut dropped = Vec::new();
     if let Some(metadata) = body.get_mut("metadata").and_then(Value::as_object_mut) {
         dropped.extend(metadata.remove("namespace").map(|_| "metadata.namespace"));
         if metadata.get("creationTimestamp").is_some_and(Value::is_null) {
             dropped.extend(metadata.remove("creationTimestamp").map(|_| "metadata.creationTimestamp"));
-        }
-        if is_verbatim && metadata.get("annotations").and_then(Value::as_object).is_some_and(Map::is_empty) {
-            metadata.remove("annotations");
         }
     }
     if let Some(fields) = body.as_object_mut().filter(|fields| fields.get("status").is_some_and(is_blank)) {

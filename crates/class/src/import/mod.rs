@@ -71,6 +71,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let secrets = secrets::convert(secrets, &name, &network.hostnames, &mut draft);
     let volumes = volumes::convert(&claims, &mut draft)?;
     workloads::adapt(&mut draft);
+    workloads::restart_on_change(&mut draft);
     let pod_security = workloads::pod_security(options.allow_privileged, &mut draft)?;
     let values = expressions::insert(&network, &namespaces, options.max_replicas, &mut draft);
     let version = options.version.clone();

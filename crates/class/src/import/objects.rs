@@ -11,6 +11,8 @@ use crate::kinds::{self, Verdict};
 use crate::manifests::{ACCOUNT, MAX_OBJECTS, METADATA, OURS, problems};
 use crate::references::{self, PROVIDED};
 
+/// Prefix of the annotations with which charts restart pods after a change.
+const CHECKSUM: &str = "checksum/";
 /// Prefixes of labels and annotations that describe one installation. Some of them contain copies or hashes of secrets.
 const OF_INSTALLATION: [&str; 9] = [
     OURS,
@@ -19,7 +21,7 @@ const OF_INSTALLATION: [&str; 9] = [
     "deployment.kubernetes.io/",
     "meta.helm.sh/",
     "helm.sh/hook",
-    "checksum/",
+    CHECKSUM,
     "batch.kubernetes.io/",
     "controller-uid",
 ];
@@ -99,6 +101,11 @@ fn why_not_allowed(object: &Object) -> Option<String> {
 fn clean(object: &mut Object, notes: &mut Notes) {
     if object.is("Job") && !hooks(object).is_empty() {
         notes.add(Topic::Changed, &object, "is no Helm hook any more: it runs once, at the same time as the other workloads start");
+    }
+    let annotations = object.body["spec"]["template"]["metadata"]["annotations"].as_object().into_iter().flatten();
+    for (name, _) in annotations.filter(|(name, _)| name.starts_with(CHECKSUM)) {
+        let text = format!("{name}: a changed ConfigMap restarts the pods anyway; a secret needs `onChange: restart`");
+        notes.add(Topic::LeftOut, &object, text);
     }
     remove(&mut object.body, "/status");
     clean_metadata(&mut object.body);

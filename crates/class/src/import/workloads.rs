@@ -1,10 +1,15 @@
 //! Adapts workloads to a cluster that many tenants share, and chooses their Pod Security level.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::draft::{Draft, Topic, containers_mut, items_mut, remove, set};
+use super::draft::{Draft, Object, Topic, containers_mut, items_mut, remove, set};
 use crate::fields::{list, text};
+use crate::kinds;
+use crate::manifests::ON_CHANGE;
 use crate::pod_security::refusals;
+use crate::references::of_pod;
 use crate::template::PodSecurity;
 
 /// Requests for a container that sets none. The memory must be enough for a small database, because the memory of the largest pod also
@@ -35,6 +40,17 @@ pub(super) fn adapt(draft: &mut Draft) {
         adapt_pod(pod, &mut note);
         let of_pod = pod["resources"].clone();
         containers_mut(pod).for_each(|container| adapt_container(container, &of_pod, &mut note));
+    }
+}
+
+/// Lets a change of a ConfigMap restart the pods that use it. Charts do this with checksums, but a checksum would not follow the tenant's values.
+pub(super) fn restart_on_change(draft: &mut Draft) {
+    let pods = draft.objects.iter().filter(|object| kinds::scales(&object.kind)).filter_map(Object::pod);
+    let used: BTreeSet<String> = pods.flat_map(of_pod).filter(|used| used.kind == "ConfigMap").map(|used| used.name.to_owned()).collect();
+    let (annotation, restart) = ON_CHANGE;
+    for map in draft.objects.iter_mut().filter(|object| object.is("ConfigMap") && used.contains(&object.name)) {
+        set(&mut map.body, &["metadata", "annotations", annotation], json!(restart));
+        draft.notes.add(Topic::Changed, &map, format!("a change restarts its pods, because of the annotation {annotation}"));
     }
 }
 

@@ -1,11 +1,12 @@
 //! Renders all objects of one tenant in one cluster.
 //!
 //! Modules in reading order: this module (expressions, volumes), `secrets`, `workloads` (settings that Roadstead adds to a class's objects),
-//! `bounds` (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved),
+//! `restarts` (after a change of a ConfigMap), `bounds` (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved),
 //! `certificates`, `route_settings`, `routes` (hostnames).
 
 mod secrets;
 mod workloads;
+mod restarts;
 mod bounds;
 mod open_ports;
 pub(crate) mod forwarder;
@@ -250,6 +251,8 @@ fn values_of(class: &Class, tenant: &TenantIntent) -> Result<Value, RenderError>
 struct RenderedObject {
     id: ObjectId,
     body: Value,
+    /// See [`Object::restarts_pods`].
+    restarts_pods: bool,
 }
 
 /// The input for rendering one tenant.
@@ -307,8 +310,9 @@ impl Renderer<'_> {
             if !seen.insert(id.clone()) {
                 return Err(wrong(&id.name, "exists twice"));
             }
-            made.push(RenderedObject { id, body });
+            made.push(RenderedObject { id, body, restarts_pods: object.restarts_pods });
         }
+        restarts::add_hashes(&mut made);
         Ok(made)
     }
 

@@ -150,7 +150,7 @@ fn names(list: Option<&Value>) -> impl Iterator<Item = &str> {
 }
 
 /// The map under a key, created if it is missing.
-fn entry<'m>(map: &'m mut Map<String, Value>, key: &str) -> &'m mut Map<String, Value> {
+pub(super) fn entry<'m>(map: &'m mut Map<String, Value>, key: &str) -> &'m mut Map<String, Value> {
     let value = map.entry(key).or_insert_with(|| json!({}));
     if !value.is_object() {
         *value = json!({});

@@ -9,6 +9,7 @@ mod max_stop;
 mod secrets;
 mod open_ports;
 mod operator_volumes;
+mod restarts;
 mod routes;
 mod given_secrets;
 mod https;

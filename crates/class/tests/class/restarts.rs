@@ -1,0 +1,56 @@
+//! Tests of ConfigMaps whose changes restart pods.
+
+use roadstead_class::render;
+use serde_json::{Value, json};
+
+use crate::fixtures::{class_of, site, tenant, workload};
+use crate::import::{imported, objects};
+use crate::refusals::{problems, roomy, with};
+
+const RESTART: &str = "{roadstead.dev/on-change: restart}";
+
+fn config_map(name: &str, annotations: &str, theme: &str) -> String {
+    format!(
+        "---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}, annotations: {annotations}}}, data: {{theme: '{theme}'}}}}\n"
+    )
+}
+
+/// A workload that uses the ConfigMap `settings`.
+fn reader(kind: &str) -> String {
+    workload(kind, "") + "        envFrom: [{configMapRef: {name: settings}}]\n"
+}
+
+/// Whether the pod template differs between tenants with two themes.
+fn restarts(kind: &str, map: &str, annotations: &str) -> bool {
+    let spec = with("values", json!({"properties": {"theme": {"type": "string", "default": "plain"}}}));
+    let class = class_of(spec, &(reader(kind) + &config_map(map, annotations, "{{ values.theme }}"))).unwrap();
+    let template = |theme: &str| -> Value {
+        let rendered = render(&class, &tenant(&class, &json!({"theme": theme})), &site()).unwrap();
+        rendered.manifests().find(|manifest| manifest.id.kind == kind).unwrap().body["spec"]["template"].clone()
+    };
+    template("plain") != template("dark")
+}
+
+#[test]
+fn only_a_used_config_map_with_the_annotation_restarts_pods() {
+    assert!(restarts("Deployment", "settings", RESTART) && restarts("StatefulSet", "settings", RESTART));
+    assert!(!restarts("Deployment", "settings", "{}") && !restarts("Deployment", "other", RESTART));
+    assert!(!restarts("Job", "settings", RESTART), "the pods of a Job cannot change");
+}
+
+#[test]
+fn a_misplaced_annotation_is_refused() {
+    let misspelt = config_map("settings", "{roadstead.dev/on-change: reload}", "plain");
+    assert!(problems(roomy(), &misspelt).concat().contains("write `restart`"));
+    let service = format!("{{apiVersion: v1, kind: Service, metadata: {{name: web, annotations: {RESTART}}}}}");
+    assert!(problems(roomy(), &service).concat().contains("only for ConfigMaps"));
+}
+
+#[test]
+fn an_imported_class_restarts_its_pods_when_a_config_map_changes() {
+    let template = |theme: &str| {
+        let class = imported(reader("Deployment") + &config_map("settings", "{}", theme)).unwrap();
+        objects(&class).remove("Deployment/web").unwrap()["spec"]["template"].take()
+    };
+    assert_ne!(template("plain"), template("dark"));
+}
