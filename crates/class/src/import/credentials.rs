@@ -157,7 +157,32 @@ pub(super) fn extract(secrets: &mut Secrets, draft: &mut Draft) -> Result<(), Ve
             }
         });
     }
+    note_configuration_files(draft);
     if problems.is_empty() { Ok(()) } else { Err(problems) }
+}
+
+/// Adds a note for each line of a ConfigMap's file that seems to set a credential. This is no refusal, because the format of the file is
+/// unknown and the author could not overrule a wrong guess.
+fn note_configuration_files(draft: &mut Draft) {
+    for map in draft.objects.iter().filter(|object| object.is("ConfigMap")) {
+        for (file, content) in map.body["data"].as_object().into_iter().flatten() {
+            for name in text(content, "").lines().filter_map(credential_set_by) {
+                let text = format!("{file} seems to contain a credential in {name}, but a class is not secret: move the value to a secret");
+                draft.notes.add(Topic::ToDo, map, text);
+            }
+        }
+    }
+}
+
+/// The name in a line such as `password: VALUE` or `"password" = "VALUE"`, if the line sets a credential.
+fn credential_set_by(line: &str) -> Option<&str> {
+    let is_padding = |c: char| c.is_whitespace() || "\"',;>".contains(c);
+    let (name, value) = line.split_once([':', '='])?;
+    let (name, value) = (name.trim_start_matches([' ', '-']).trim_matches(is_padding), value.trim_matches(is_padding));
+    let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    // The application or a template replaces placeholders with the real value.
+    let is_placeholder = value.starts_with(['$', '{', '%', '<', '[', '|']) || value.contains('(');
+    (is_name && !is_placeholder && is_plain_credential(name, value)).then_some(name)
 }
 
 /// Moves the keys with passwords from ConfigMaps to the variables of the containers that read them.

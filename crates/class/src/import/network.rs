@@ -54,11 +54,7 @@ struct Rule<'a> {
 /// Converts the routes. `chosen` is the author's choice.
 pub(super) fn convert(routes: &[Object], chosen: Option<&Backend>, draft: &mut Draft) -> Result<Network, Vec<String>> {
     if let Some((service, port)) = chosen.filter(|(service, port)| backend(draft, service, &Value::from(*port)).is_none()) {
-        let known: Vec<String> = ports(draft).map(|(service, _, port)| format!("{}:{port}", service.name)).collect();
-        return Err(vec![format!(
-            "--expose {service}:{port}: the input has no such Service and port; choose one of [{}]",
-            known.join(", ")
-        )]);
+        return Err(vec![format!("--expose {service}:{port}: the input has no such Service and port; choose one of [{}]", choices(draft))]);
     }
     let mut rules: Vec<Rule<'_>> = routes.iter().flat_map(rules_of).collect();
     rules.sort_by_key(|rule| rule.path.len());
@@ -82,8 +78,13 @@ pub(super) fn convert(routes: &[Object], chosen: Option<&Backend>, draft: &mut D
             }
             draft.notes.add(Topic::Changed, route, "became spec.network.expose; each tenant has its own hostnames");
         } else {
-            let why = if found.is_some() { "a class exposes one port of one Service" } else { "the input has no such Service and port" };
-            draft.notes.add(Topic::LeftOut, route, format!("{}{path} to {service}:{port}: {why}", names.join(",")));
+            let (topic, why) = match found {
+                Some(_) => {
+                    (Topic::ToDo, "is left out, because a class exposes one port of one Service: add a reverse proxy if clients need it")
+                }
+                None => (Topic::LeftOut, "the input has no such Service and port"),
+            };
+            draft.notes.add(topic, route, format!("{}{path} to {service}:{port}: {why}", names.join(",")));
         }
     }
     let open = super::services::convert(&routed, expose.as_ref(), draft);
@@ -124,6 +125,11 @@ fn ports(draft: &Draft) -> impl Iterator<Item = (&Object, &str, u16)> {
     })
 }
 
+/// The values that `--expose` accepts.
+fn choices(draft: &Draft) -> String {
+    ports(draft).map(|(service, _, port)| format!("{}:{port}", service.name)).collect::<Vec<_>>().join(", ")
+}
+
 fn backend(draft: &Draft, service: &str, port: &Value) -> Option<Backend> {
     let found = ports(draft).find(|(other, name, number)| other.name == service && (*port == *name || *port == *number));
     found.map(|(_, _, number)| (service.to_owned(), number))
@@ -135,7 +141,10 @@ fn guess(draft: &mut Draft) -> Option<Backend> {
         .find(|(service, name, port)| is_public(&service.body) && (matches!(*name, "http" | "web") || HTTP_PORTS.contains(port)));
     let found = found.map(|(service, _, port)| (service.name.clone(), port));
     if found.is_none() {
-        let text = "the input has no route and no public HTTP port, so hostnames get no route: import again with --expose SERVICE:PORT";
+        let known = choices(draft);
+        let text = format!(
+            "the input has no route and no public HTTP port, so hostnames get no route: import again with --expose and one of [{known}]"
+        );
         draft.notes.add(Topic::ToDo, "spec.network.expose", text);
     }
     found

@@ -45,6 +45,8 @@ impl RouteSettings {
                     route,
                     format!("{setting} restricted access and is left out: protect the application in another way"),
                 );
+            } else if let Some(change) = changes_requests(&setting, value) {
+                notes.add(Topic::ToDo, route, format!("{setting} is left out, so {change}: adapt the application, or add a reverse proxy"));
             } else {
                 notes.add(Topic::LeftOut, route, format!("{setting}: a class has no such setting, or does not allow its value"));
             }
@@ -79,5 +81,20 @@ impl RouteSettings {
             ("timeout", self.timeout_s.map(|seconds| json!(format!("{seconds}s")))),
         ];
         fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    }
+}
+
+/// What the application receives without this setting; `None` if the requests stay the same.
+fn changes_requests(setting: &str, value: &Value) -> Option<&'static str> {
+    let value = value.to_string().to_ascii_lowercase();
+    match setting.rsplit('/').next()? {
+        "backend-protocol" | "ssl-passthrough" | "ssl-services" | "grpc-services"
+            if !["\"http\"", "\"false\""].contains(&value.as_str()) =>
+        {
+            Some("requests arrive as plain HTTP")
+        }
+        "rewrite-target" | "rewrites" | "app-root" if value != "\"/\"" => Some("requests keep their path"),
+        "filters" if value.contains("urlrewrite") => Some("requests keep their path"),
+        _ => None,
     }
 }

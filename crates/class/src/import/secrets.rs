@@ -191,7 +191,14 @@ fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Value> {
     });
     let mut created = Vec::new();
     for (name, references) in used {
-        if secrets.contains_key(name) || references.iter().all(|reference| reference.is_optional) {
+        if secrets.contains_key(name) {
+            continue;
+        }
+        if references.iter().all(|reference| reference.is_optional) {
+            let text = format!(
+                "is optional and not in the input. If tenants need it, add {{name: {name}, given: [KEY], optional: true}} to spec.secrets"
+            );
+            draft.notes.add(Topic::ToDo, format!("Secret/{name}"), text);
             continue;
         }
         let mut operated =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Source, import};
+use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Source, Topic, import};
 use roadstead_class::{Class, check, render};
 use serde_json::{Value, json};
 
@@ -249,4 +249,41 @@ fn a_service_that_nothing_could_reach_is_left_out_with_a_note() {
     let service = "---\n{apiVersion: v1, kind: Service, metadata: {name: metrics}, spec: {selector: {app: web}, ports: [{port: 9090}]}}";
     let class = imported(workload("Deployment", "") + service).unwrap();
     assert!(!objects(&class).contains_key("Service/metrics") && class.document.contains("Service/metrics: is left out"));
+}
+
+/// The tasks that the import leaves to the author.
+fn to_do(input: String) -> String {
+    imported(input).unwrap().notes.into_iter().filter(|note| note.topic == Topic::ToDo).map(|note| note.text + "\n").collect()
+}
+
+#[test]
+fn a_credential_in_a_configuration_file_is_named_but_not_shown() {
+    let found = |line: &str| {
+        let map =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "app"}, "data": {"app.conf": format!("a: b\n{line}\n")}});
+        to_do(format!("{}---\n{map}", workload("Deployment", "")))
+    };
+    for line in ["  - smtp_password: hidden", "smtp_password = 'hidden';", "\"smtp_password\": \"hidden\","] {
+        assert!(
+            found(line).contains("app.conf seems to contain a credential in smtp_password") && !found(line).contains("hidden"),
+            "{line}"
+        );
+    }
+    for line in ["password: ${PASSWORD}", "password_file: hidden", "password:", "sort_key: name", "# password: example"] {
+        assert!(!found(line).contains("credential"), "{line}");
+    }
+}
+
+#[test]
+fn an_optional_secret_that_the_input_lacks_is_a_task() {
+    let input = workload("Deployment", "") + "        envFrom: [{secretRef: {name: hook, optional: true}}]\n";
+    assert!(to_do(input).contains("add {name: hook, given: [KEY], optional: true}"));
+}
+
+#[test]
+fn a_route_that_changed_requests_is_a_task() {
+    let found = |annotation: &str| to_do(application("files").replace("proxy-body-size: 4G", annotation));
+    assert!(found("backend-protocol: HTTPS").contains("so requests arrive as plain HTTP"));
+    assert!(found("rewrite-target: /app").contains("so requests keep their path"));
+    assert!(["backend-protocol: HTTP", "rewrite-target: /"].iter().all(|harmless| !found(harmless).contains("so requests")));
 }
