@@ -102,6 +102,7 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     secrets::warnings(&class.template.secrets, &mut findings);
     operator_volumes::warnings(class, &rendered, &mut findings);
     reachability::warnings(class, &rendered, &mut findings);
+    reachability::services_without_pods(&rendered, &mut findings);
     reachability::blocked_solvers(class, &rendered, &mut findings);
     findings.0
 }

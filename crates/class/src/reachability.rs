@@ -1,9 +1,9 @@
-//! Finds Services that the tenant's network policies would cut off from all of their clients.
+//! Finds Services that would never answer: the tenant's network policies cut them off from all of their clients, or they lead to no pod.
 
 use serde_json::{Value, json};
 
 use crate::class::Class;
-use crate::fields::list;
+use crate::fields::{containers, list};
 use crate::finding::Findings;
 use crate::kinds;
 use crate::manifests::{at, scalars};
@@ -14,6 +14,8 @@ use crate::rendered::{Manifest, Rendered};
 use crate::services;
 
 const FIELD: &str = "spec.network";
+/// Prefixes of labels that pods have although their template lacks them.
+const ADDED_LABELS: [&str; 4] = ["statefulset.kubernetes.io/", "apps.kubernetes.io/", "batch.kubernetes.io/", "job-name"];
 
 fn services_of(rendered: &Rendered) -> impl Iterator<Item = (&str, &Value)> {
     rendered.manifests().filter(|manifest| services::is_service(&manifest.id)).map(|manifest| (manifest.id.name.as_str(), &manifest.body))
@@ -21,6 +23,14 @@ fn services_of(rendered: &Rendered) -> impl Iterator<Item = (&str, &Value)> {
 
 fn exposed_port(class: &Class, service: &str) -> Option<u16> {
     class.template.expose.as_ref().filter(|expose| expose.service == service).map(|expose| expose.port)
+}
+
+fn pod_templates<'v>(objects: &[&'v Value]) -> Vec<&'v Value> {
+    objects.iter().filter_map(|object| at(object, kinds::pod_template(object["kind"].as_str()?)?)).collect()
+}
+
+fn has_operator(objects: &[&Value]) -> bool {
+    objects.iter().any(|object| object["apiVersion"].as_str().is_some_and(kinds::is_custom_resource))
 }
 
 /// Refuses blocked ports of load balancers and node ports, and Services without a possible client.
@@ -56,10 +66,9 @@ pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings)
 pub(crate) fn has_no_client(name: &str, service: &Value, objects: &[&Value]) -> bool {
     let spec = &service["spec"];
     let selector = json!({"matchLabels": spec["selector"]});
-    let templates: Vec<&Value> = objects.iter().filter_map(|object| at(object, kinds::pod_template(object["kind"].as_str()?)?)).collect();
-    let has_operator = objects.iter().any(|object| object["apiVersion"].as_str().is_some_and(kinds::is_custom_resource));
+    let templates = pod_templates(objects);
     let is_only_workload = matches!(templates[..], [only] if selects(&selector, &only["metadata"]["labels"]));
-    if spec["clusterIP"] == "None" || !spec["selector"].is_object() || has_operator || !is_only_workload {
+    if spec["clusterIP"] == "None" || !spec["selector"].is_object() || has_operator(objects) || !is_only_workload {
         return false;
     }
     let addresses: Vec<String> = list(spec, "ports").map(|port| format!("{name}:{}", port["port"])).chain([format!("//{name}")]).collect();
@@ -99,5 +108,36 @@ pub(crate) fn blocked_solvers(class: &Class, rendered: &Rendered, findings: &mut
             "spec.network.expose.certificate",
             format!("{id} is never issued with HTTP-01, because nothing can reach its solver: {way_out}"),
         );
+    }
+}
+
+/// Warns of Services that lead to no pod, because of their selector or the name of a port. The tenant would be ready, but would not answer.
+/// Skips classes whose pods are unknown.
+pub(crate) fn services_without_pods(rendered: &Rendered, findings: &mut Findings) {
+    let objects: Vec<&Value> = rendered.manifests().map(|manifest| &manifest.body).collect();
+    let templates = pod_templates(&objects);
+    if templates.is_empty() || has_operator(&objects) {
+        return;
+    }
+    for (name, service) in services_of(rendered) {
+        let Some(mut labels) = service["spec"]["selector"].as_object().cloned() else { continue };
+        // Kubernetes adds such labels to the pods of a StatefulSet or Job.
+        labels.retain(|label, _| !ADDED_LABELS.iter().any(|prefix| label.starts_with(prefix)));
+        let selector = json!({"matchLabels": labels});
+        let selected: Vec<&&Value> = templates.iter().filter(|template| selects(&selector, &template["metadata"]["labels"])).collect();
+        let mut report = |problem: String| findings.add("spec.manifests", format!("Service/{name}: {problem}"));
+        if selected.is_empty() {
+            report("its selector matches no pod of the class: use the labels of a pod template".to_owned());
+            continue;
+        }
+        let ports =
+            || selected.iter().flat_map(|template| containers(&template["spec"])).flat_map(|(_, container)| list(container, "ports"));
+        for target in list(&service["spec"], "ports").filter_map(|port| port["targetPort"].as_str()) {
+            if !target.is_empty() && ports().all(|port| port["name"] != target) {
+                report(format!(
+                    "its pods have no port with the name {target}: name the container's port, or write its number in targetPort"
+                ));
+            }
+        }
     }
 }

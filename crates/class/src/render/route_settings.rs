@@ -33,6 +33,12 @@ impl Renderer<'_> {
     pub(super) fn ignored_settings(&self) -> Vec<String> {
         let Some(expose) = self.class.template.expose.as_ref().filter(|_| !self.tenant.hostnames.is_empty()) else { return Vec::new() };
         let (entry, has_body_size, has_timeout) = match &self.site.entry {
+            TrafficEntry::None if expose.https == Some(true) => {
+                let cluster = &self.site.cluster;
+                return vec![format!(
+                    "hostnames get no route and no certificates, because cluster {cluster} has no entry: add --ingress or --gateway"
+                )];
+            }
             TrafficEntry::None => return Vec::new(),
             TrafficEntry::Gateway { .. } => ("the Gateway API".to_owned(), false, true),
             TrafficEntry::Ingress { class, .. } => {

@@ -118,6 +118,19 @@ fn objects_that_do_not_exist_are_refused_unless_an_operator_may_create_them() {
 }
 
 #[test]
+fn a_service_that_leads_to_no_pod_gives_a_warning() {
+    let found = |selector: &str, target: &str| {
+        let service = service(&format!("{{selector: {selector}, ports: [{{port: 80, targetPort: {target}}}]}}"));
+        let class = class_of(spec(), &format!("{}---\n{service}", container_with("ports: [{name: http, containerPort: 80}]"))).unwrap();
+        warnings(&class).into_iter().filter(|warning| warning.field == "spec.manifests").map(|warning| warning.problem).collect::<String>()
+    };
+    assert!(found("{app: wep}", "http").starts_with("Service/web: its selector matches no pod"));
+    assert!(found("{app: web}", "web").starts_with("Service/web: its pods have no port with the name web"));
+    let one_replica = "{app: web, statefulset.kubernetes.io/pod-name: web-0}";
+    assert_eq!([found("{app: web}", "http"), found("{app: web}", "8080"), found(one_replica, "http")], ["", "", ""]);
+}
+
+#[test]
 fn a_job_that_deletes_itself_is_refused() {
     let job = workload("Job", "ttlSecondsAfterFinished: 0") + "      restartPolicy: Never\n";
     refused_if_new(&job, "spec.ttlSecondsAfterFinished deletes the finished Job");

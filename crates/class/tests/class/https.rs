@@ -156,6 +156,7 @@ fn settings_without_effect_in_a_cluster_give_warnings() {
         ),
         (gateway(), &["maxBodySize has no effect"]),
         (Site { entry: nginx, ..fixtures::site() }, &["cluster eu-1 has no issuer"]),
+        (Site { entry: TrafficEntry::None, ..ingress() }, &["cluster eu-1 has no entry"]),
     ] {
         let found = rendered(json!({"https": true, "maxBodySize": "1Gi", "timeout": "90s"}), &site).warnings;
         assert!(found.len() == expected.len() && found.iter().zip(expected).all(|(found, text)| found.contains(text)), "{found:?}");

@@ -119,7 +119,7 @@ impl Render {
             })?;
             if let Some(problem) = crate::apply::hostnames::unreachable(item, class).filter(|_| !spec.hostnames.is_empty()) {
                 print_note!("warning: {problem}");
-            } else if !spec.hostnames.is_empty() && self.ingress.is_none() && self.gateway.is_none() {
+            } else if !spec.hostnames.is_empty() && self.ingress.is_none() && self.gateway.is_none() && rendered.warnings.is_empty() {
                 let name = &item.document.name;
                 print_note!("note: no route is created for the hostnames of {name}: add --ingress CLASS or --gateway NAMESPACE/NAME");
             }
