@@ -2,32 +2,44 @@
 
 use std::time::Duration;
 
-use roadstead_core::capacity::CapacityAsk;
+use roadstead_core::capacity::{CapacityAsk, Forecast};
 use roadstead_core::command::Outcome;
 use roadstead_core::decide::leader_principal;
 use roadstead_core::request::{Ask, Request};
+use roadstead_core::state::State;
+use roadstead_core::time::Timestamp;
 use tracing::warn;
 
 use crate::handle::Handle;
 
 /// The time between two checks whether a forecast is due.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Stores a new forecast whenever one is due, until the future is dropped.
-pub(crate) async fn run(handle: Handle) {
+/// Calls [`update`] at an interval, until the future is dropped. After a failure, the last forecast stays in use.
+pub async fn run<F>(handle: Handle, interval: Duration, next: F)
+where
+    F: FnOnce(&State, Timestamp) -> Option<Forecast> + Clone + Send + 'static,
+{
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        if let Err(error) = update(&handle).await {
+        tokio::time::sleep(interval).await;
+        if let Err(error) = update(&handle, next.clone()).await {
             warn!(%error, "failed to update the forecast; the last forecast stays in use");
         }
     }
 }
 
-async fn update(handle: &Handle) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// If this replica leads, stores the forecast that `next` returns for the present state and time. `next` may block.
+///
+/// # Errors
+/// If `next` panics, or the forecast cannot be stored.
+pub async fn update<F>(handle: &Handle, next: F) -> anyhow::Result<()>
+where
+    F: FnOnce(&State, Timestamp) -> Option<Forecast> + Send + 'static,
+{
     // Without asking another replica, only the leader knows the present time.
     let Some(contacts) = handle.last_contacts(false).await else { return Ok(()) };
     let state = handle.read(false).await?;
-    let Some(forecast) = tokio::task::spawn_blocking(move || roadstead_forecast::next(&state, contacts.now)).await? else { return Ok(()) };
+    let Some(forecast) = tokio::task::spawn_blocking(move || next(&state, contacts.now)).await? else { return Ok(()) };
     let ask = Ask::Capacity(CapacityAsk::PutForecast(Box::new(forecast)));
     match handle.submit(Request { principal: leader_principal(), retry: None, ask }).await? {
         (Outcome::Done(_), _) => Ok(()),

@@ -2,7 +2,7 @@
 //!
 //! Modules in reading order:
 //! - the replica: [`server`] (starts and stops a replica), [`config`], [`lifecycle`] (the data folder), [`handle`] (the interface for services),
-//!   [`driver`] (the thread that owns the replica), `peers` (the other replicas), `agent_questions`, `group_id`, `forecaster`,
+//!   [`driver`] (the thread that owns the replica), `peers` (the other replicas), `agent_questions`, `group_id`, [`forecaster`],
 //! - connections: [`identity`] (the caller that a certificate names), [`tls`], [`issuer`] (agents' certificates), [`listener`],
 //! - observability: [`metrics`] and `capacity_metrics`, `probes`, [`expiry`] (of certificates),
 //! - storage: [`log`] (entries and hard state), [`snapshots`], [`backup`],
@@ -24,7 +24,7 @@ pub mod expiry;
 pub mod listener;
 pub mod metrics;
 mod capacity_metrics;
-mod forecaster;
+pub mod forecaster;
 mod probes;
 pub mod log;
 pub mod snapshots;

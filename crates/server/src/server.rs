@@ -22,6 +22,7 @@ use crate::config::{ELECTION_TICKS, HEARTBEAT_TICKS, Listen, ServerConfig, TICK_
 use crate::driver::message::ToDriver;
 use crate::driver::{self, DiskParts, Parts, ReplicaExit};
 use crate::expiry::Certificates;
+use crate::forecaster;
 use crate::group_id;
 use crate::handle::{Handle, Inner};
 use crate::issuer::{IssueError, Issuer};
@@ -216,7 +217,7 @@ fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Socke
     let client_certificate = if issuer.is_some() { ClientCertificate::Optional } else { ClientCertificate::Required };
     let certificates = Certificates { tls: tls.clone(), issuer };
     others.push(tokio::spawn(certificates.clone().remind()));
-    others.push(tokio::spawn(crate::forecaster::run(handle.clone())));
+    others.push(tokio::spawn(forecaster::run(handle.clone(), forecaster::CHECK_INTERVAL, roadstead_forecast::next)));
     let Services { routes, history, tasks } = services::router(&handle, &certificates);
     others.extend(tasks);
     let (client, accepting_clients) =
