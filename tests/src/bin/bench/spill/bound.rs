@@ -1,16 +1,16 @@
 //! A lower bound for the bill of a planner that knows the future and lets no tenant wait.
 //!
-//! That planner may split tenants over clusters, moves them at once and for free, always gets the shortest lead time, and gives nodes back
-//! in the second in which they are not needed. Like the service, it rents whole nodes and pays for them from the order on.
+//! That planner may split tenants over clusters, moves them at once and for free, and gives nodes back in the second in which they are not
+//! needed. Like the service, it rents whole nodes and pays for them from the order on. It knows how long each order takes, but cannot choose.
 
 use roadstead_core::resources::PodSize;
 
-use super::provider::{LEAD_S, NODE, hourly_rent};
+use super::provider::{NODE, hourly_rent};
 use super::{HOUR_S, LENGTH_S};
 use crate::trace::data::Load;
 
-/// The bound, in units of the currency.
-pub(super) fn lowest_bill(load: &Load, own: PodSize) -> f64 {
+/// The bound if each order takes `lead_s` seconds, in units of the currency.
+pub(super) fn lowest_bill(load: &Load, own: PodSize, lead_s: u64) -> f64 {
     // For each number of nodes: the second until which that node has been paid.
     let mut paid_until: Vec<i64> = Vec::new();
     let (mut cpu, mut memory, mut bill) = (0, 0, 0.0);
@@ -25,7 +25,7 @@ pub(super) fn lowest_bill(load: &Load, own: PodSize) -> f64 {
         paid_until.resize(paid_until.len().max(nodes as usize), 0);
         for (node, paid) in (0..nodes as u32).zip(&mut paid_until) {
             let price = hourly_rent(1, node + 1) - hourly_rent(node.min(1), node);
-            let seconds = (until - (event.second - LEAD_S.start as i64).max(*paid)).max(0);
+            let seconds = (until - (event.second - lead_s as i64).max(*paid)).max(0);
             bill += price * seconds as f64 / HOUR_S as f64;
             *paid = until.max(*paid);
         }
@@ -42,7 +42,7 @@ mod tests {
     fn a_node_is_paid_from_its_order_on_and_kept_through_a_short_gap() {
         let pod = |start, end| Pod { size: NODE, start, end };
         let pods = vec![pod(0, LENGTH_S), pod(10_000, 11_000), pod(11_100, 13_000)];
-        let bill = lowest_bill(&Trace { pods, nodes: Vec::new() }.shifted([0]), NODE);
+        let bill = lowest_bill(&Trace { pods, nodes: Vec::new() }.shifted([0]), NODE, 600);
         assert!((bill - hourly_rent(1, 1)).abs() < 1e-9, "{bill}");
     }
 }

@@ -18,7 +18,8 @@ use roadstead_core::state::State;
 use roadstead_core::tenant::{Desired, Phase, TenantSpec};
 use roadstead_core::time::{Millis, Timestamp};
 
-use super::provider::{CLUSTER_HOUR, LEAD_S, NODE, NODE_HOUR, Provider};
+use super::parts::Parts;
+use super::provider::{CLUSTER_HOUR, LEAD_S, MEAN_LEAD_S, NODE, NODE_HOUR, Provider};
 use super::{DAY_S, HOUR_S, LENGTH_S, agents};
 use crate::trace::data::{Event, Load};
 
@@ -42,6 +43,7 @@ pub(super) struct Outcome {
     pub(super) clusters: u32,
     /// The provider's bill.
     pub(super) bill: f64,
+    pub(super) parts: Parts,
     /// The bill that the service has recorded.
     pub(super) recorded_bill: f64,
     /// The highest share of the limit per hour or per month that the provider has billed.
@@ -57,6 +59,7 @@ pub(super) struct Fleet {
     plans: Automatic,
     now: Timestamp,
     provider: Provider,
+    own: PodSize,
     cloud: Cloud,
     /// The ready nodes that each cluster's agent has reported.
     reported_nodes: BTreeMap<Name, u32>,
@@ -73,6 +76,7 @@ impl Fleet {
             plans: Automatic::default(),
             now: START,
             provider: Provider::new(seed, START),
+            own,
             cloud: cloud.clone(),
             reported_nodes: BTreeMap::new(),
             outcome: Outcome::default(),
@@ -106,6 +110,7 @@ impl Fleet {
             }
             self.now = time(second as i64);
             self.tick()?;
+            self.outcome.parts.add(&self.state, self.own, TICK_S as f64 / HOUR_S as f64);
             if home_again.is_none() && self.now >= peak && self.is_everyone_home() {
                 home_again = Some(self.now);
             }
@@ -242,7 +247,7 @@ fn resources(size: PodSize, pods: u64) -> Resources {
 fn cloud(peak: PodSize, probability_permille: u32) -> Result<Cloud> {
     let prices = Prices { currency: "USD".to_owned(), node_hour: NODE_HOUR, cluster_hour: CLUSTER_HOUR, gb_month: 0 };
     let hour = CLUSTER_HOUR + NODE_HOUR * (peak.cpu.0 * LIMIT_PERCENT / 100).div_ceil(NODE.cpu.0);
-    let lead = LeadTime { p50: Millis::from_secs(LEAD_S.start.midpoint(LEAD_S.end)), p99: Millis::from_secs(LEAD_S.end) };
+    let lead = LeadTime { p50: Millis::from_secs(MEAN_LEAD_S), p99: Millis::from_secs(LEAD_S.end) };
     Ok(Cloud {
         limit: SpendingLimit { hour: Some(hour), month: Some(LIMIT_HOURS * hour), horizon: Some(Millis::from_secs(DAY_S)) },
         cluster_lead: lead,

@@ -2,11 +2,13 @@
 //!
 //! The real core and the real forecast decide in virtual time ([`fleet`]). Only the world is a model: the provider with its lead times and
 //! its bill ([`provider`]), and the agents ([`agents`]). The bill is compared with a lower bound for a planner that knows the future
-//! ([`bound`]). The load is the busy last five weeks of the trace, once and twice; further copies are shifted by whole weeks and days.
+//! ([`bound`]), and divided into [`parts`]. The load is the busy last five weeks of the trace, once and twice; further copies are shifted by
+//! whole weeks and days.
 
 mod agents;
 mod bound;
 mod fleet;
+mod parts;
 mod provider;
 
 use std::path::PathBuf;
@@ -16,6 +18,7 @@ use roadstead_core::resources::{Bytes, Millicores, PodSize};
 use serde_json::{Value, json};
 
 use self::fleet::Fleet;
+use self::provider::{LEAD_S, MEAN_LEAD_S};
 use crate::report::{Check, Report};
 use crate::trace::data::{Load, Pod, Trace};
 
@@ -73,7 +76,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<Report> {
         replays.push(details);
     }
     let details = json!({
-        "peer": "lower bound for a planner that knows the future and lets no tenant wait",
+        "peer": "lower bound for a planner that knows the future, has the same lead times and lets no tenant wait",
         "seed": options.seed, "probability_permille": options.probability, "replays": replays,
     });
     Ok(Report { bench: "spill", unit: "times the lower bound", value: worst, ratio: worst / MAX_BILL_RATIO, checks, details })
@@ -89,7 +92,7 @@ fn busy_weeks(trace: Trace) -> Trace {
 /// Replays one load, and adds its checks. Returns the bill divided by the lower bound, and the details.
 fn replay(load: &Load, copies: u64, options: &Options, checks: &mut Vec<Check>) -> Result<(f64, Value)> {
     let own = PodSize { cpu: Millicores(load.peak.cpu.0 * OWN_PERCENT / 100), memory: Bytes(load.peak.memory.0 * OWN_PERCENT / 100) };
-    let bound = bound::lowest_bill(load, own);
+    let bound = bound::lowest_bill(load, own, MEAN_LEAD_S);
     let outcome = Fleet::new(load, own, options.probability, options.seed)?.replay(load)?;
     let waiting_percent = 100.0 * outcome.waited as f64 / load.arrivals() as f64;
     let ratio = outcome.bill / bound;
@@ -102,7 +105,8 @@ fn replay(load: &Load, copies: u64, options: &Options, checks: &mut Vec<Check>) 
     let details = json!({
         "copies": copies, "arrivals": load.arrivals(), "peak_cores": load.peak.cpu.0 / 1000, "waited": outcome.waited,
         "bill": outcome.bill, "bill_by_the_service": outcome.recorded_bill, "lower_bound": bound, "clusters": outcome.clusters,
-        "moves_home": outcome.moves, "forecast_error_percent": outcome.forecast_error_percent,
+        "moves_home": outcome.moves, "forecast_error_percent": outcome.forecast_error_percent, "parts_of_the_bill": outcome.parts,
+        "lower_bound_with_shortest_lead_time": bound::lowest_bill(load, own, LEAD_S.start),
     });
     Ok((ratio, details))
 }

@@ -18,6 +18,7 @@ pub(super) const NODE_HOUR: u64 = 770_000;
 pub(super) const CLUSTER_HOUR: u64 = 100_000;
 /// Lead times in seconds, of clusters and of nodes alike.
 pub(super) const LEAD_S: Range<u64> = 10 * 60..33 * 60;
+pub(super) const MEAN_LEAD_S: u64 = LEAD_S.start.midpoint(LEAD_S.end);
 
 /// The rent per hour, in units of the currency.
 pub(super) fn hourly_rent(clusters: u32, nodes: u32) -> f64 {
@@ -69,8 +70,9 @@ impl Provider {
             // No node is ready before its cluster.
             let ready = now.after(lead).max(nodes.first().copied().unwrap_or(now));
             nodes.resize(order.nodes as usize, ready);
-            nodes.sort_unstable();
         }
+        // The newest of the nodes that are not ready go first, because their lead times are not known in advance.
+        nodes.sort_by_key(|ready| *ready > now);
         nodes.truncate(order.nodes as usize);
         let ready = nodes.iter().filter(|ready| **ready <= now).count() as u32;
         report(if ready > 0 { Progress::Ready } else { Progress::Creating }, order.nodes, ready)
