@@ -38,8 +38,8 @@ pub fn next(state: &State, now: Timestamp) -> Option<Forecast> {
         let fitted = fit(segment, history.first, series).or_else(|| earlier.map(|(earlier, _)| earlier.clone()))?;
         Some(SegmentForecast { error, ..fitted })
     };
-    let segments: Vec<SegmentForecast> = history.segments.iter().filter_map(forecast).collect();
-    Some(Forecast { made_at: now, margins: margins::all(&history, &segments), segments })
+    let models = Forecast { made_at: now, segments: history.segments.iter().filter_map(forecast).collect(), margins: Vec::new() };
+    Some(Forecast { margins: margins::all(state, &models, history.first), ..models })
 }
 
 /// The model of a segment; `None` if the history gives no usable model.

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Growth, HOUR, Hour, MAX_SEGMENTS, STEP, Segment};
+use super::{Growth, HOUR, Hour, MAX_SEGMENTS, Outlook, STEP, Segment};
 use crate::command::Rejection;
 use crate::resources::{RESOURCE_COUNT, Resources};
 use crate::time::{Millis, Timestamp};
@@ -88,7 +88,7 @@ impl SegmentForecast {
     }
 }
 
-/// How far growth has exceeded the model in the past.
+/// How far growth has exceeded the model in the past, at an average moment. An [`Outlook`] adapts it to the present.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Margins {
     /// The region that the tenants require; empty for all tenants of the fleet.
@@ -112,23 +112,30 @@ impl Forecast {
     /// The growth that the tenants of `margins` do not exceed within `lead` with this probability. Never negative: an expected decline
     /// frees no capacity.
     #[must_use]
-    pub fn rise(&self, margins: &Margins, now: Timestamp, lead: Millis, permille: u32) -> Resources {
+    pub fn rise(&self, margins: &Margins, outlook: &Outlook, now: Timestamp, lead: Millis, permille: u32) -> Resources {
         let steps = MARGIN_STEPS.map(|steps| steps * STEP.0);
-        let excess = |resource: usize| {
+        let margin = |resource: usize| {
             let by_length = margins.excess.map(|row| between(&MARGIN_PERMILLES, &row.map(|sum| sum.to_array()[resource]), permille.into()));
-            between(&steps, &by_length, lead.0)
+            let margin = i128::from(between(&steps, &by_length, lead.0)) * i128::from(outlook.activity_permille) / 1000;
+            // Half of the margin always stays, because a burst may be the beginning of a lasting rise.
+            margin - i128::from(outlook.leaving[resource]).clamp(-margin / 2, margin / 2)
         };
         let expected = self.expected_growth(&margins.region, now, lead.min(Millis(HOUR.0 * WEEK_HOURS as u64)));
         Resources::from_array(std::array::from_fn(|resource| {
-            u64::try_from(expected[resource].max(0)).unwrap_or(u64::MAX).saturating_add(excess(resource))
+            u64::try_from(expected[resource].max(0) + margin(resource)).unwrap_or(u64::MAX)
         }))
     }
 
-    fn expected_growth(&self, region: &str, now: Timestamp, length: Millis) -> [i128; RESOURCE_COUNT] {
+    /// The segments that require a region; all segments if `region` is empty.
+    pub(super) fn segments_of(&self, region: &str) -> impl Iterator<Item = &SegmentForecast> {
+        self.segments.iter().filter(move |found| region.is_empty() || found.segment.region == region)
+    }
+
+    pub(super) fn expected_growth(&self, region: &str, now: Timestamp, length: Millis) -> [i128; RESOURCE_COUNT] {
         let (end, mut sum) = (now.after(length), [0; RESOURCE_COUNT]);
         for hour in (Hour::of(now).0..=Hour::of(end).0).map(Hour) {
             let overlap = end.min(hour.start().after(HOUR)).since(now.max(hour.start()));
-            for segment in self.segments.iter().filter(|found| region.is_empty() || found.segment.region == region) {
+            for segment in self.segments_of(region) {
                 for (sum, growth) in sum.iter_mut().zip(segment.at(hour).growth) {
                     *sum += i128::from(growth) * i128::from(overlap.0) / i128::from(HOUR.0);
                 }

@@ -121,11 +121,14 @@ pub fn present_rent<'a>(state: &State, cloud: &Cloud, orders: impl Iterator<Item
 
 /// Why a pool may not buy `more` in addition to its orders; `None` if it may.
 pub(crate) fn obstacle(state: &State, pool: &Name, cloud: &Cloud, more: Size, now: Timestamp) -> Option<Obstacle> {
+    if cloud.is_forecast_only { Some(Obstacle::ForecastOnly) } else { obstacle_to_buying(state, pool, cloud, more, now) }
+}
+
+/// Like [`obstacle`], as if the pool were not one that only forecasts.
+pub(crate) fn obstacle_to_buying(state: &State, pool: &Name, cloud: &Cloud, more: Size, now: Timestamp) -> Option<Obstacle> {
     let size = committed_size(state, pool).plus(more);
     let has_just_failed = state.account(pool).failure.as_ref().is_some_and(|failure| now.since(failure.at) < cloud.retry_after);
-    if cloud.is_forecast_only {
-        Some(Obstacle::ForecastOnly)
-    } else if has_just_failed {
+    if has_just_failed {
         Some(Obstacle::Failure)
     } else {
         let exceeds_quota = size.clusters > cloud.quota.clusters || size.nodes > cloud.quota.nodes;

@@ -5,7 +5,8 @@
 //!
 //! Modules in reading order: `cloud` (a pool's settings), `order` (one rented cluster), `month` and `account` (the bill, lead times and
 //! failures of a pool), `limits` (what may be bought), `egress` (which moves the limits allow), `overrun` (pools beyond a limit),
-//! `history` (past demand and fill), `forecast` (expected demand), `home` (the plan that returns tenants).
+//! `history` (past demand and fill), `forecast` (expected demand), `outlook` (margins for the present),
+//! `home` (the plan that returns tenants).
 
 mod cloud;
 mod order;
@@ -16,6 +17,7 @@ mod egress;
 mod overrun;
 mod history;
 mod forecast;
+mod outlook;
 mod home;
 
 use serde::{Deserialize, Serialize};
@@ -31,12 +33,13 @@ pub use history::{DemandHour, FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MA
 pub use limits::{Obstacle, Size, committed_rent, committed_size, present_rent};
 pub use month::Month;
 pub use order::{MAX_ORDER_MESSAGE_BYTES, Order, OrderReport, OrderStage, Progress};
+pub use outlook::{Outlook, Pattern, surprises, transient_permille};
 pub use overrun::month_overrun;
 
 pub(crate) use account::gb_price;
 pub(crate) use egress::{Egress, Overdraft, check_planned_egress};
 pub(crate) use home::home_wish;
-pub(crate) use limits::{is_over_limit, obstacle};
+pub(crate) use limits::{is_over_limit, obstacle, obstacle_to_buying};
 pub(crate) use order::{Arrival, OrderNumber, RoomAtHome};
 pub(crate) use overrun::{overrun_clusters, overrun_refusal};
 

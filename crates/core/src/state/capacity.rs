@@ -57,7 +57,13 @@ impl State {
 
     /// Arrivals and growth, the oldest hour first. Hours in which a segment did not change are left out.
     pub fn demand_history(&self) -> impl Iterator<Item = (Hour, &Segment, &DemandHour)> {
-        self.records.demand.iter().map(|((hour, segment), demand)| (*hour, segment, &**demand))
+        self.demand_since(Hour(0))
+    }
+
+    /// The part of [`Self::demand_history`] from an hour on.
+    pub(crate) fn demand_since(&self, first: Hour) -> impl Iterator<Item = (Hour, &Segment, &DemandHour)> {
+        let hours = self.records.demand.between((first, Segment::default())..=(Hour(u64::MAX), Segment::default()));
+        hours.map(|((hour, segment), demand)| (*hour, segment, &**demand))
     }
 
     /// How full a cluster was; `None` until the cluster or one of its tenants changes.

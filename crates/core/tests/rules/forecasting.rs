@@ -4,11 +4,15 @@ use std::collections::VecDeque;
 
 use super::common::*;
 use super::renting_fleet::*;
-use roadstead_core::capacity::{CapacityAsk, Forecast, HISTORY_HOURS, Hour, MAX_SEGMENTS, Model, OrderStage, Segment};
+use roadstead_core::capacity::{
+    CapacityAsk, Cloud, CloudQuota, ExpectedHour, Forecast, ForecastError, HISTORY_HOURS, Hour, LeadTime, MARGIN_PERMILLES, MARGIN_STEPS,
+    MAX_SEGMENTS, Margins, Model, OrderStage, Pattern, Prices, Segment, SegmentForecast, transient_permille,
+};
 use roadstead_core::class::ClassVersion;
 use roadstead_core::command::{Command, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;
 use roadstead_core::request::Ask;
+use roadstead_core::resources::{Millicores, Resources};
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::{Millis, Timestamp};
 
@@ -127,8 +131,109 @@ fn one_import_of_many_tenants_is_not_expected_again() {
     let mut fleet = fleet_for(100);
     live(&mut fleet, 0..DAY, |hour| if hour < 20 { 1 } else { 90 });
     let forecast = update_forecast(&mut fleet);
-    let rise = forecast.rise(&forecast.margins[0], fleet.time, Millis::from_secs(HOUR_S), 990);
-    assert!(rise.cpu.0 < 200, "more than one tenant is expected: {rise:?}");
+    assert!(cpu_rise(&fleet, &forecast) < 200, "more than one tenant is expected");
+}
+
+/// The millicores by which the fleet may grow within the next half hour.
+fn cpu_rise(fleet: &Fleet, forecast: &Forecast) -> u64 {
+    let outlook = Pattern::new(forecast, "", transient_permille(&fleet.state, forecast)).present(&fleet.state, fleet.time);
+    forecast.rise(&forecast.margins[0], &outlook, fleet.time, Millis::from_secs(1800), 990).cpu.0
+}
+
+/// For two days, four tenants arrive every five hours. They leave after 20 minutes, or stay.
+fn fleet_with_bursts(stay: bool) -> Fleet {
+    let mut fleet = fleet_for(100);
+    for hour in (0..2 * DAY).step_by(5) {
+        fleet.time = Hour(hour).start().after(Millis::from_secs(1800));
+        arrive(&mut fleet, &format!("h{hour}"), 4);
+        pass(&mut fleet, 1200);
+        (0..4).filter(|_| !stay).for_each(|number| leave(&mut fleet, &format!("h{hour}-{number}")));
+    }
+    fleet.time = Hour(2 * DAY).start();
+    fleet
+}
+
+#[test]
+fn a_burst_uses_up_half_of_the_margin_only_if_earlier_bursts_have_left_again() {
+    for (stay, percent) in [(false, 50..=50), (true, 80..=100)] {
+        let mut fleet = fleet_with_bursts(stay);
+        let forecast = update_forecast(&mut fleet);
+        let before = cpu_rise(&fleet, &forecast);
+        arrive(&mut fleet, "burst", 4);
+        let during = cpu_rise(&fleet, &forecast);
+        assert!(before >= 300 && percent.contains(&(100 * during / before)), "stay: {stay}; {before}, then {during}");
+        pass(&mut fleet, HOUR_S);
+        assert_eq!(cpu_rise(&fleet, &forecast), before, "the burst has stayed, so the whole margin is needed again");
+    }
+}
+
+#[test]
+fn the_margin_follows_the_expected_arrivals_within_bounds() {
+    let mut fleet = fleet_for(1);
+    let arrivals = |hour: u64| ExpectedHour { arrivals_milli: [0, 1000, 2000, 9000][(hour % DAY / 6) as usize], ..ExpectedHour::default() };
+    let week = (0..WEEK).map(arrivals).collect();
+    let segment = SegmentForecast { segment: Segment::default(), model: Model::Day, week, error: ForecastError::default() };
+    let forecast = Forecast { segments: vec![segment], ..growing_by(|_| resources(1000)) };
+    let margins = [0, 12, 18].map(|hour| {
+        fleet.time = Hour(hour).start();
+        cpu_rise(&fleet, &forecast)
+    });
+    assert_eq!(margins, [577, 816, 1414]);
+}
+
+/// A forecast that only has margins: `growth(minutes)` at every probability.
+fn growing_by(growth: impl Fn(u64) -> Resources) -> Forecast {
+    let excess = MARGIN_STEPS.map(|steps| [growth(10 * steps); MARGIN_PERMILLES.len()]);
+    Forecast { made_at: Timestamp(0), segments: Vec::new(), margins: vec![Margins { region: String::new(), excess }] }
+}
+
+fn expect(fleet: &mut Fleet, growth: impl Fn(u64) -> Resources) {
+    fleet.must(Ask::Capacity(CapacityAsk::PutForecast(Box::new(growing_by(growth)))));
+    pass(fleet, 1);
+}
+
+/// The growth of one tenant, or half a node, every ten minutes.
+fn steadily(minutes: u64) -> Resources {
+    Resources { cpu: Millicores(10 * minutes), ..Resources::default() }
+}
+
+#[test]
+fn many_small_tenants_are_not_expected_to_be_of_average_size() {
+    let mut fleet = full_fleet(cloud());
+    expect(&mut fleet, |_| Resources { cpu: Millicores(200), pods: 40, ..Resources::default() });
+    assert_eq!(orders(&fleet), [("aws-1", OrderStage::Ordered, 1)]);
+}
+
+#[test]
+fn capacity_is_bought_ahead_for_a_fleet_that_has_no_tenant_at_present() {
+    let mut fleet = full_fleet(cloud());
+    ["own-0", "own-1"].into_iter().for_each(|tenant| leave(&mut fleet, tenant));
+    expect(&mut fleet, |_| Resources { cpu: Millicores(400), pods: 4, ..Resources::default() });
+    assert_eq!(orders(&fleet), [("aws-1", OrderStage::Ordered, 1)]);
+}
+
+#[test]
+fn the_lead_time_of_a_cluster_applies_if_the_present_clusters_cannot_grow_enough() {
+    // Nodes take 10 minutes and clusters 35, in which two more nodes are needed.
+    let expected =
+        [(3, vec![("aws-1", OrderStage::Ready, 2)]), (2, vec![("aws-1", OrderStage::Ready, 2), ("aws-2", OrderStage::Ordered, 1)])];
+    for (max_nodes, expected) in expected {
+        let mut fleet = spilled_fleet(Cloud { max_nodes, ..cloud() }, 2);
+        expect(&mut fleet, steadily);
+        assert_eq!(orders(&fleet), expected);
+    }
+}
+
+#[test]
+fn the_lead_time_of_the_next_pool_applies_if_the_cheapest_pool_cannot_buy() {
+    let no_quota = Cloud { quota: CloudQuota { clusters: 0, nodes: 0 }, ..cloud() };
+    for cheapest in [no_quota, Cloud { is_forecast_only: true, ..cloud() }] {
+        let mut fleet = full_fleet(cheapest);
+        let (prices, two_hours) = (Prices { node_hour: 2 * EURO, ..cloud().prices }, Millis::from_secs(2 * HOUR_S));
+        fleet.must(put_cloud("gcp", Some(Cloud { prices, cluster_lead: LeadTime { p50: two_hours, p99: two_hours }, ..cloud() })));
+        expect(&mut fleet, steadily);
+        assert_eq!(orders(&fleet), [("gcp-1", OrderStage::Ordered, 6)]);
+    }
 }
 
 #[test]

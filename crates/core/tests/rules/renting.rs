@@ -161,6 +161,16 @@ fn a_pool_that_only_forecasts_records_what_it_would_buy() {
 }
 
 #[test]
+fn pools_that_only_forecast_divide_the_tenants_within_their_limits() {
+    let mut fleet = full_fleet(Cloud { is_forecast_only: true, quota: CloudQuota { clusters: 1, nodes: 1 }, ..cloud() });
+    fleet.must(put_cloud("gcp", Some(Cloud { is_forecast_only: true, ..priced(2 * EURO, 0) })));
+    fleet.must(put_cloud("azure", Some(Cloud { is_forecast_only: true, ..priced(3 * EURO, 0) })));
+    arrive(&mut fleet, "t", 5);
+    let shortages = ["aws", "gcp", "azure"].map(|pool| shortage(&fleet, pool));
+    assert_eq!(shortages, [Some((Obstacle::ForecastOnly, 1)), Some((Obstacle::ForecastOnly, 2)), None]);
+}
+
+#[test]
 fn lead_times_are_learnt_from_orders() {
     let mut fleet = spilled_fleet(Cloud { quota: CloudQuota { clusters: 1, nodes: 30 }, max_nodes: 30, ..cloud() }, 2);
     for round in 0..20 {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::draft::{Draft, Limits};
 use crate::capacity::{Cloud, Obstacle, Size};
 use crate::id::Name;
+use crate::state::State;
 use crate::tenant::TenantSpec;
 
 /// What one pool would do for some tenants.
@@ -19,26 +20,51 @@ struct Offer<'a, 't> {
     obstacle: Option<Obstacle>,
 }
 
-/// Adds capacity to the draft until it holds the tenants, which come in the order of their priority. If tenants remain, returns the pools
-/// that could serve them, each with its obstacle and the nodes that it would rent otherwise.
-pub(super) fn serve(draft: &mut Draft<'_>, mut wanted: Vec<&TenantSpec>) -> BTreeMap<Name, (Obstacle, u32)> {
+/// Adds capacity to the draft until it holds the tenants, which come in the order of their priority. Returns the tenants that remain.
+pub(super) fn serve<'t>(draft: &mut Draft<'_>, mut wanted: Vec<&'t TenantSpec>, limits: Limits) -> Vec<&'t TenantSpec> {
     wanted.retain(|spec| !draft.take(spec));
     let state = draft.state;
-    let pools: Vec<(&Name, &Cloud)> = state.pools().filter_map(|pool| Some((&pool.spec.name, &**state.cloud(&pool.spec.name)?))).collect();
     while !wanted.is_empty() {
-        let priced = pools.iter().filter_map(|&(pool, cloud)| {
-            let offer = offer(draft, pool, cloud, &wanted, Limits::Apply);
+        let priced = pools(state).filter_map(|(pool, cloud)| {
+            let offer = offer(draft, pool, cloud, &wanted, limits);
             let served = (wanted.len() - offer.unserved.len()) as u128;
             Some(((u128::from(offer.added.highest_rent(cloud)) << 32).checked_div(served)?, offer))
         });
         let Some((_, best)) = priced.min_by_key(|(price, _)| *price) else { break };
         (*draft, wanted) = (best.draft, best.unserved);
     }
-    let missing = |(pool, cloud)| {
-        let obstacle = offer(draft, pool, cloud, &wanted, Limits::Apply).obstacle?;
-        Some((Name::clone(pool), (obstacle, offer(draft, pool, cloud, &wanted, Limits::Ignore).added.nodes)))
+    wanted
+}
+
+/// The pools that could serve tenants for which nothing was bought, each with its obstacle and the nodes that it would rent otherwise.
+/// Pools that only forecast divide the tenants as they would if they bought.
+pub(super) fn shortages(draft: &Draft<'_>, unserved: &[&TenantSpec]) -> BTreeMap<Name, (Obstacle, u32)> {
+    if unserved.is_empty() {
+        return BTreeMap::new();
+    }
+    let mut trial = draft.clone();
+    let beyond_trial = serve(&mut trial, unserved.to_vec(), Limits::AsIfBuying);
+    let shortage = |(pool, cloud): (&Name, &Cloud)| {
+        let in_trial = trial.added(pool).nodes - draft.added(pool).nodes;
+        let found = match cloud.is_forecast_only {
+            true if in_trial > 0 => Some((Obstacle::ForecastOnly, in_trial)),
+            true => lacking(&trial, pool, cloud, &beyond_trial),
+            false => lacking(draft, pool, cloud, unserved),
+        };
+        Some((pool.clone(), found?))
     };
-    pools.into_iter().filter_map(missing).collect()
+    pools(draft.state).filter_map(shortage).collect()
+}
+
+/// Why a pool does not serve some tenants, and the nodes that it would rent for them.
+fn lacking<'a>(draft: &Draft<'a>, pool: &'a Name, cloud: &'a Cloud, wanted: &[&TenantSpec]) -> Option<(Obstacle, u32)> {
+    let obstacle = offer(draft, pool, cloud, wanted, Limits::AsIfBuying).obstacle?;
+    Some((obstacle, offer(draft, pool, cloud, wanted, Limits::Ignore).added.nodes))
+}
+
+/// The pools that rent clusters.
+fn pools(state: &State) -> impl Iterator<Item = (&Name, &Cloud)> {
+    state.pools().filter_map(|pool| Some((&pool.spec.name, &**state.cloud(&pool.spec.name)?)))
 }
 
 fn offer<'a, 't>(before: &Draft<'a>, pool: &'a Name, cloud: &'a Cloud, wanted: &[&'t TenantSpec], limits: Limits) -> Offer<'a, 't> {

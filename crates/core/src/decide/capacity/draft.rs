@@ -3,7 +3,7 @@
 //! Tenants are tried in the draft with the checks of a real placement. So nothing is bought for a tenant that would be refused anyway, and
 //! nothing is bought again while the provider still works on an order.
 
-use crate::capacity::{CapacityCommand, Cloud, Obstacle, Order, OrderStage, Size, obstacle};
+use crate::capacity::{CapacityCommand, Cloud, Obstacle, Order, OrderStage, Size, obstacle, obstacle_to_buying};
 use crate::cluster::{Capacity, Cluster, GrowthRoom, NodeSize};
 use crate::decide::waiting::has_room;
 use crate::id::{ClusterId, Name, Revision, ShardId};
@@ -86,6 +86,8 @@ pub(super) fn accepts(site: &Site, spec: &TenantSpec) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limits {
     Apply,
+    /// To find out what pools that only forecast would rent. Their quotas and limits apply.
+    AsIfBuying,
     /// To find out what a pool would rent without its obstacles.
     Ignore,
 }
@@ -170,12 +172,11 @@ impl<'a> Draft<'a> {
         }
         let nodes = (cloud.min_nodes.max(before + 1)..=cloud.max_nodes).find(|nodes| rented.holds(*nodes, used)).ok_or(None)?;
         self.resize(index, nodes);
-        let refusal = if !has_room(&self.ledger, self.residents, spec, id) {
-            Some(None)
-        } else if limits == Limits::Apply {
-            obstacle(self.state, pool, cloud, self.added(pool), self.now).map(Some)
-        } else {
-            None
+        let refusal = match limits {
+            _ if !has_room(&self.ledger, self.residents, spec, id) => Some(None),
+            Limits::Apply => obstacle(self.state, pool, cloud, self.added(pool), self.now).map(Some),
+            Limits::AsIfBuying => obstacle_to_buying(self.state, pool, cloud, self.added(pool), self.now).map(Some),
+            Limits::Ignore => None,
         };
         let Some(refusal) = refusal else { return Ok(()) };
         self.resize(index, before);

@@ -1,4 +1,4 @@
-//! Turns the forecast into tenants of average size that may arrive before more capacity could be ready.
+//! Turns the forecast into tenants that may arrive before more capacity could be ready.
 //!
 //! Room is counted in whole tenants and cluster by cluster, so gaps that no tenant fits into do not count.
 
@@ -6,7 +6,7 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use super::draft::{accepts, pattern};
-use crate::capacity::{Cloud, OrderStage};
+use crate::capacity::{Cloud, Forecast, LeadTime, OrderStage, Pattern, Size, obstacle_to_buying, transient_permille};
 use crate::cluster::{Cluster, ClusterState};
 use crate::constraint::Constraints;
 use crate::id::{Name, Owner};
@@ -14,16 +14,58 @@ use crate::ledger::Ledger;
 use crate::resources::{PodSize, Requests, Resources};
 use crate::state::State;
 use crate::tenant::{Desired, TenantSpec};
-use crate::time::{Millis, Timestamp};
+use crate::time::Timestamp;
 
 /// The maximum number of expected tenants for which one pass rents capacity: some milliseconds of work.
 const MAX_EXPECTED: usize = 2000;
 
+/// The transient share of bursts, and the time of the forecast that it belongs to.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Transient(Option<(Timestamp, u32)>);
+
+impl Transient {
+    fn permille(&mut self, state: &State, forecast: &Forecast) -> u32 {
+        self.0.take_if(|(made_at, _)| *made_at != forecast.made_at);
+        self.0.get_or_insert_with(|| (forecast.made_at, transient_permille(state, forecast))).1
+    }
+}
+
+/// Expected tenants of one size that need rented room.
+#[derive(Debug)]
+struct Group {
+    spec: TenantSpec,
+    count: u64,
+}
+
+impl Group {
+    /// Divides growth into tenants of at most the average size, and leaves out those that fit into the clusters that are not rented.
+    fn new(state: &State, ledger: &Ledger, average: &TenantSpec, rise: Resources) -> Self {
+        let count = tenants_in(rise, average.requests.total);
+        let total = Resources::from_array(rise.to_array().map(|amount| amount.div_ceil(count.max(1))));
+        let spec = TenantSpec { requests: Requests { total, ..average.requests }, ..average.clone() };
+        let not_rented = state.clusters().filter(|cluster| cluster.rented.is_none());
+        let accepting = not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| accepts(site, &spec)));
+        Self { count: count.saturating_sub(room_for(ledger, accepting, total)), spec }
+    }
+
+    fn requests(&self) -> Resources {
+        Resources::from_array(self.spec.requests.total.to_array().map(|amount| amount.saturating_mul(self.count)))
+    }
+
+    /// Whether a pool has ready clusters that could grow enough for the group.
+    fn fits_by_growth(&self, state: &State, ledger: &Ledger, pool: &Name, cloud: &Cloud) -> bool {
+        let ready = state.orders_of(pool).filter(|order| order.stage == OrderStage::Ready);
+        let clusters = ready.filter_map(|order| state.cluster(order.name.as_str()));
+        let rooms = clusters.map(|cluster| room_within(ledger, cluster, cloud.resources_of(cloud.max_nodes), self.spec.requests.total));
+        rooms.reduce(u64::saturating_add).is_some_and(|room| room >= self.count)
+    }
+}
+
 /// The tenants that may arrive.
 #[derive(Debug, Default)]
 pub(super) struct Expected {
-    /// For each required region, and then for the whole fleet: a tenant, and how many such tenants need rented room.
-    groups: Vec<(TenantSpec, u64)>,
+    /// One group for each required region, and then one for the whole fleet.
+    groups: Vec<Group>,
     /// Whether rented room may be needed before a new cluster could be ready.
     needs_cluster: bool,
     /// The growth of the whole fleet within the lead time.
@@ -31,24 +73,29 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    pub(super) fn new(state: &State, ledger: &Ledger, now: Timestamp) -> Self {
+    pub(super) fn new(state: &State, ledger: &Ledger, transient: &mut Transient, now: Timestamp) -> Self {
         let mut expected = Self::default();
-        let Some((forecast, average)) = state.forecast().zip(average_tenant(ledger, state.clusters())) else { return expected };
+        let Some(forecast) = state.forecast() else { return expected };
+        let size = average_tenant(ledger, state.clusters()).unwrap_or(Resources { pods: 1, ..Resources::default() });
         for margins in &forecast.margins {
-            let spec = stand_in(average, &margins.region);
-            let Some((pool, cloud)) = cheapest_pool(state, &spec) else { continue };
-            let not_rented = state.clusters().filter(|cluster| cluster.rented.is_none());
-            let accepting = not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| accepts(site, &spec)));
+            let (average, is_whole_fleet) = (stand_in(size, &margins.region), margins.region.is_empty());
+            let outlook = Pattern::new(forecast, &margins.region, transient.permille(state, forecast)).present(state, now);
             // The whole fleet includes the tenants of the regions, which have their groups already.
-            let in_regions = expected.groups.iter().map(|(_, count)| *count).fold(0, u64::saturating_add);
-            let counted = if margins.region.is_empty() { in_regions } else { 0 };
-            let room = room_for(ledger, accepting, average).saturating_add(counted);
-            let rise = |lead| forecast.rise(margins, now, lead, cloud.probability_permille);
-            let cluster_lead = state.account(pool).cluster_lead(cloud.cluster_lead).p99;
-            expected.needs_cluster |= tenants_in(rise(cluster_lead), average) > room;
-            let rise = rise(growth_lead(state, pool, cloud).unwrap_or(cluster_lead));
-            expected.groups.push((spec, tenants_in(rise, average).saturating_sub(room)));
-            if margins.region.is_empty() {
+            let counted = expected.groups.iter().filter(|_| is_whole_fleet).map(Group::requests);
+            let counted = counted.fold(Resources::default(), Resources::saturating_add);
+            let group = |rise: Resources| Group::new(state, ledger, &average, rise.saturating_sub(counted));
+            let mut rises = Vec::new();
+            for (pool, cloud) in likely_pools(state, &average, now) {
+                let rise = |lead: LeadTime| forecast.rise(margins, &outlook, now, lead.p99, cloud.probability_permille);
+                let until_cluster = rise(state.account(pool).cluster_lead(cloud.cluster_lead));
+                let without_room = group(until_cluster);
+                expected.needs_cluster |= without_room.count > 0;
+                let can_grow = without_room.fits_by_growth(state, ledger, pool, cloud);
+                rises.push(if can_grow { rise(state.account(pool).node_lead(cloud.node_lead)) } else { until_cluster });
+            }
+            let Some(rise) = rises.into_iter().max_by_key(|rise| rise.to_array()) else { continue };
+            expected.groups.push(group(rise));
+            if is_whole_fleet {
                 expected.rise = rise;
             }
         }
@@ -57,7 +104,8 @@ impl Expected {
 
     /// The expected tenants for which only rented clusters can have room.
     pub(super) fn without_room(&self) -> Vec<&TenantSpec> {
-        self.groups.iter().flat_map(|(spec, count)| repeat_n(spec, (*count).min(MAX_EXPECTED as u64) as usize)).take(MAX_EXPECTED).collect()
+        let tenants = self.groups.iter().flat_map(|group| repeat_n(&group.spec, group.count.min(MAX_EXPECTED as u64) as usize));
+        tenants.take(MAX_EXPECTED).collect()
     }
 
     /// Whether one rented cluster should stay even if it is empty, because it would be ordered again at once.
@@ -78,12 +126,15 @@ pub(super) fn average_tenant<'a>(ledger: &Ledger, clusters: impl Iterator<Item =
 
 /// How many tenants of one size the active ones among some clusters have room for.
 pub(super) fn room_for<'a>(ledger: &Ledger, clusters: impl Iterator<Item = &'a Arc<Cluster>>, size: Resources) -> u64 {
-    let room = |cluster: &Arc<Cluster>| {
-        let free = ledger.limit(cluster.id).saturating_sub(ledger.used(cluster.id)).to_array();
-        let by_resource = free.into_iter().zip(size.to_array()).filter_map(|(free, wanted)| free.checked_div(wanted));
-        by_resource.fold(cluster.spec.tenant_cap.saturating_sub(ledger.tenants(cluster.id)).into(), u64::min)
-    };
-    clusters.filter(|cluster| ledger.cluster_state(cluster.id) == Some(ClusterState::Active)).map(room).sum()
+    let active = clusters.filter(|cluster| ledger.cluster_state(cluster.id) == Some(ClusterState::Active));
+    active.map(|cluster| room_within(ledger, cluster, ledger.limit(cluster.id), size)).sum()
+}
+
+/// How many more tenants of one size a cluster could take if it had these limits.
+fn room_within(ledger: &Ledger, cluster: &Cluster, limit: Resources, size: Resources) -> u64 {
+    let free = limit.saturating_sub(ledger.used(cluster.id)).to_array();
+    let by_resource = free.into_iter().zip(size.to_array()).filter_map(|(free, wanted)| free.checked_div(wanted));
+    by_resource.fold(cluster.spec.tenant_cap.saturating_sub(ledger.tenants(cluster.id)).into(), u64::min)
 }
 
 /// How many tenants of one size request at least `amount` together.
@@ -92,16 +143,22 @@ pub(super) fn tenants_in(amount: Resources, size: Resources) -> u64 {
     counted.map(|(amount, size)| amount.div_ceil(size)).max().unwrap_or(0)
 }
 
-/// The pool with the cheapest processors among those that would take a tenant. Its lead time and probability apply.
-fn cheapest_pool<'a>(state: &'a State, spec: &TenantSpec) -> Option<(&'a Name, &'a Arc<Cloud>)> {
-    let price = |cloud: &Cloud| (u128::from(cloud.prices.node_hour) << 32) / u128::from(cloud.node.cpu.0.max(1));
-    state.clouds().filter(|(pool, cloud)| accepts(&pattern(pool, cloud), spec)).min_by_key(|(_, cloud)| price(cloud))
-}
-
-/// The time until a ready cluster of a pool could have more nodes; `None` if the pool needs a new cluster.
-fn growth_lead(state: &State, pool: &Name, cloud: &Cloud) -> Option<Millis> {
-    let can_grow = state.orders_of(pool).any(|order| order.stage == OrderStage::Ready && order.nodes < cloud.max_nodes);
-    can_grow.then(|| state.account(pool).node_lead(cloud.node_lead).p99)
+/// The pools whose lead times and probabilities apply to a tenant: in the order of the price of their processors, up to the first one that
+/// may buy more. Pools that only forecast count only if no other pool would take the tenant.
+fn likely_pools<'a>(state: &'a State, spec: &TenantSpec, now: Timestamp) -> Vec<(&'a Name, &'a Arc<Cloud>)> {
+    let mut pools: Vec<_> = state.clouds().filter(|(pool, cloud)| accepts(&pattern(pool, cloud), spec)).collect();
+    let any_buys = pools.iter().any(|(_, cloud)| !cloud.is_forecast_only);
+    pools.retain(|(_, cloud)| !(any_buys && cloud.is_forecast_only));
+    pools.sort_by_key(|(_, cloud)| (u128::from(cloud.prices.node_hour) << 32) / u128::from(cloud.node.cpu.0.max(1)));
+    let may_buy = |&(pool, cloud): &(&Name, &Arc<Cloud>)| {
+        let can_grow = state.orders_of(pool).any(|order| order.is_active() && order.nodes < cloud.max_nodes);
+        let least = if can_grow { Size { clusters: 0, nodes: 1 } } else { Size { clusters: 1, nodes: cloud.min_nodes } };
+        obstacle_to_buying(state, pool, cloud, least, now).is_none()
+    };
+    if let Some(first) = pools.iter().position(may_buy) {
+        pools.truncate(first + 1);
+    }
+    pools
 }
 
 /// A tenant that stands for the expected tenants of a region, or of the whole fleet.

@@ -24,8 +24,8 @@ use crate::state::State;
 use crate::tenant::{Tenant, TenantSpec};
 use crate::time::{Millis, Timestamp};
 
-use self::draft::Draft;
-use self::expected::Expected;
+use self::draft::{Draft, Limits};
+use self::expected::{Expected, Transient};
 use self::give_back::Surpluses;
 
 /// The time between two passes.
@@ -43,6 +43,7 @@ pub(super) struct Renting {
     next_pass: Timestamp,
     next_shortage_update: Timestamp,
     surpluses: Surpluses,
+    transient: Transient,
 }
 
 /// Decides a request about rented capacity. A report that changes nothing is answered without a log entry.
@@ -75,15 +76,14 @@ impl WorkingCopy {
 
     fn follow_demand(&mut self, state: &State, now: Timestamp) -> Vec<CapacityCommand> {
         let waiting = self.waiting_for_capacity(state);
-        let expected = Expected::new(state, &self.ledger, now);
+        let expected = Expected::new(state, &self.ledger, &mut self.renting.transient, now);
         let residents = self.proposed.combined_with(state);
         let mut draft = Draft::new(state, &self.ledger, &residents, now);
         draft.grow_overfull_clusters();
-        let mut missing = buy::serve(&mut draft, waiting);
+        let still_waiting = buy::serve(&mut draft, waiting, Limits::Apply);
         let without_forecast = draft.clone();
-        for (pool, more) in buy::serve(&mut draft, expected.without_room()) {
-            missing.entry(pool).or_insert(more);
-        }
+        let still_expected = buy::serve(&mut draft, expected.without_room(), Limits::Apply);
+        let missing = buy::shortages(&draft, &[still_waiting, still_expected].concat());
         let mut commands = draft.purchases();
         commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, expected.needs_cluster(), now));
         commands.extend(self.renting.surpluses.open_way_home(state, &self.ledger, &expected, now));
