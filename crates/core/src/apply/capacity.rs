@@ -87,7 +87,10 @@ impl Applier<'_> {
         if !is_allowed {
             return Err(Rejection::Stale);
         }
-        self.keep_order(order.resized(nodes, self.time()));
+        let is_cancelled = order.stage == OrderStage::Ready && nodes < order.nodes && nodes <= order.ready_nodes();
+        let ends_wait = is_cancelled && self.state.level() >= FeatureLevel::CANCELLED_ORDERS;
+        let after = order.resized(nodes, self.time());
+        self.keep_order(if ends_wait { after.ended_in(OrderStage::Ready) } else { after });
         Ok(())
     }
 

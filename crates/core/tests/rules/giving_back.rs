@@ -6,7 +6,7 @@ use super::plan_fleet::act;
 use super::renting_fleet::*;
 use roadstead_core::capacity::OrderStage::{Found, Lost, Ordered, Ready, Released};
 use roadstead_core::capacity::{
-    CapacityAsk, CapacityCommand, Cloud, Forecast, Margins, Month, Prices, Progress, SpendingLimit, bills, month_overrun,
+    CapacityAsk, CapacityCommand, Cloud, Forecast, Margins, Month, OrderReport, Prices, Progress, SpendingLimit, bills, month_overrun,
 };
 use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::decide::WorkingCopy;
@@ -57,6 +57,39 @@ fn unneeded_nodes_go_after_a_while_and_then_the_cluster_with_its_bill() {
     assert_eq!(orders(&fleet), []);
     let bill = bills(&fleet.state, &name("aws"), fleet.time)[0];
     assert_eq!([bill.nodes, bill.clusters, bill.saved()], [3 * EURO, EURO, EURO + 5 * EURO / 2]);
+}
+
+/// The provider reports machines for `aws-1` that are not all ready. Then the tenant that they were ordered for leaves.
+fn lose_need_for(fleet: &mut Fleet, report: OrderReport) {
+    fleet.must(Ask::Capacity(CapacityAsk::Report { order: name("aws-1"), pool: name("aws"), report }));
+    leave(fleet, "brief-0");
+    pass(fleet, 1);
+    pass(fleet, 600);
+}
+
+#[test]
+fn unneeded_nodes_go_before_they_are_ready_and_their_wait_is_no_lead_time() {
+    let mut fleet = spilled_fleet(cloud(), 2);
+    fleet.must(Ask::Report(Box::new(report("aws-1", Some(capacity(200)), Vec::new()))));
+    arrive(&mut fleet, "brief", 1);
+    assert_eq!(orders(&fleet), [("aws-1", Ready, 2)]);
+    lose_need_for(&mut fleet, OrderReport { progress: Progress::Ready, nodes: 2, ready_nodes: 1, message: String::new() });
+    fleet.must(provider_report("aws-1", Progress::Ready, 1));
+    assert_eq!(orders(&fleet), [("aws-1", Ready, 1)]);
+    assert_eq!(fleet.state.account(&name("aws")).node_lead(cloud().node_lead), cloud().node_lead);
+}
+
+#[test]
+fn an_unneeded_cluster_goes_before_it_is_ready_unless_its_machines_are_unreported_or_it_is_from_a_backup() {
+    for (nodes, is_restored, stage) in [(1, false, Released), (0, false, Ordered), (1, true, Ordered)] {
+        let mut fleet = full_fleet(cloud());
+        arrive(&mut fleet, "brief", 1);
+        if is_restored {
+            finish_restore(&mut fleet);
+        }
+        lose_need_for(&mut fleet, OrderReport { progress: Progress::Creating, nodes, ready_nodes: 0, message: String::new() });
+        assert_eq!(orders(&fleet), [("aws-1", stage, 1)]);
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 use crate::capacity::{CapacityCommand, Cloud, Obstacle, Order, OrderStage, Size, obstacle, obstacle_to_buying};
 use crate::cluster::{Capacity, Cluster, GrowthRoom, NodeSize};
+use crate::command::FeatureLevel;
 use crate::decide::waiting::has_room;
 use crate::id::{ClusterId, Name, Revision, ShardId};
 use crate::ledger::{Ledger, Residents, Site};
@@ -210,16 +211,25 @@ impl<'a> Draft<'a> {
         commands
     }
 
-    /// The fewest nodes that hold the tenants of a ready cluster in the draft; 0 if the cluster could be given back. `None` while the cluster
-    /// changes its size, or its agent is silent.
+    /// The fewest nodes that hold the tenants of a cluster in the draft; 0 if the cluster could be given back. `None` if the draft grows the
+    /// cluster, its agent is silent, or it waits for capacity that cannot be cancelled.
     pub(super) fn needed_nodes(&self, rented: &Rented<'_>) -> Option<u32> {
-        let is_steady = |order: &&Order| order.stage == OrderStage::Ready && order.waits_since.is_none() && order.nodes == rented.nodes;
-        let order = rented.order.filter(is_steady).filter(|_| !rented.cluster.silent)?;
+        let order = rented.order.filter(|order| order.nodes == rented.nodes && !rented.cluster.silent)?;
+        if (order.stage != OrderStage::Ready || order.waits_since.is_some()) && !self.can_cancel(order, &rented.cluster) {
+            return None;
+        }
         if self.ledger.tenants(rented.cluster.id) == 0 && self.state.is_vacant(order) {
             return Some(0);
         }
         let used = self.ledger.used(rented.cluster.id);
         let smaller = (rented.cloud.min_nodes..order.nodes).rev().take_while(|nodes| rented.holds(*nodes, used));
         Some(smaller.last().unwrap_or(order.nodes))
+    }
+
+    /// Whether capacity that is not ready yet may be given back. Its machines must have been reported, so that they count against limits until
+    /// they are gone. After a restore, a cluster that seems to be on its way may be ready and hold volumes.
+    fn can_cancel(&self, order: &Order, cluster: &Cluster) -> bool {
+        let may_hold_volumes = order.stage == OrderStage::Ordered && cluster.created.incarnation < self.state.incarnation();
+        self.state.level() >= FeatureLevel::CANCELLED_ORDERS && order.billed_nodes() >= Some(order.nodes) && !may_hold_volumes
     }
 }
