@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 
+use crate::faults::Fault;
 use crate::world::{World, manifest, name, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -176,7 +177,12 @@ async fn an_agent_with_an_older_intent_than_another_agent_changes_nothing() -> R
         world.step(&job).await?;
         assert_eq!(world.requests(), before);
     }
+
+    // An agent's own write is no sign of another agent, even if the answer to that write has not arrived.
+    old.faults.add(|request| request.method == "PATCH" && request.uri.path().ends_with("/roadstead-agent"), Fault::LostResponse);
+    assert!(old.kube.store_generation(generation(6)).await.is_err());
     job.intent.role = Role::Stopped;
+    old.kube.execute(&job, &Action::Stop).await?;
     old.until_reason(&job, "it is being stopped").await?;
     assert_eq!(deployments.get("web").await?.spec.context("the object has no spec")?.replicas, Some(0));
     Ok(())

@@ -51,7 +51,7 @@ pub(crate) struct Fence {
 
 #[derive(Clone, Default)]
 struct Known {
-    /// The generation that this agent read when it started, or has stored since. The agent ignores intents with an older generation.
+    /// The generation that this agent read when it started, or has received since. The agent ignores intents with an older generation.
     mine: Revision,
     /// The newest generation in the ConfigMap, as far as this agent knows.
     newest: Revision,
@@ -94,6 +94,8 @@ impl Fence {
     pub(crate) async fn store_generation(&self, generation: Revision) -> Result<(), Failed> {
         let (name, key) = STATE;
         let data = json!({ key: generation.to_string() });
+        // Workers may read the new generation before the write is answered, and must not mistake it for that of another agent.
+        self.with_known(|known| known.mine = known.mine.max(generation));
         match self.read().await? {
             None => {
                 let body = json!({ "metadata": { "name": name }, "data": data });
@@ -111,7 +113,7 @@ impl Fence {
                 call(WHAT, self.api.patch(name, &PatchParams::default(), &Patch::Merge(patch))).await?;
             }
         }
-        self.with_known(|known| (known.mine, known.newest) = (generation, known.newest.max(generation)));
+        self.with_known(|known| known.newest = known.newest.max(generation));
         Ok(())
     }
 
