@@ -15,6 +15,7 @@ use roadstead_core::id::{ClusterId, Name, Revision, TenantId};
 use roadstead_core::intent::{self, TenantIntent};
 use roadstead_core::state::State;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::context::Context;
@@ -24,7 +25,7 @@ use crate::handle::Handle;
 use crate::watch::history::{Cursor, FollowError, Read};
 use crate::watch::scope::{Kinds, Scope};
 
-/// After this time without a change, a message without changes is sent. The stream also checks whether all clusters have reported since a restore,
+/// After this time without a message, a message without changes is sent. The stream also checks whether all clusters have reported since a restore,
 /// because the last report changes the intents of all clusters.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The size in bytes at which a message ends. The template of a class may make a message larger, up to [`super::MAX_ANSWER_BYTES`].
@@ -83,6 +84,8 @@ impl Intents {
     }
 
     async fn next(&mut self) -> Result<v1::WatchIntentResponse, ApiError> {
+        // Changes that leave the intent as it is must not postpone the message, or the agent would regard the stream as broken.
+        let keepalive_at = Instant::now() + KEEPALIVE_INTERVAL;
         loop {
             if let Some(message) = self.ready.pop_front() {
                 return Ok(message);
@@ -95,7 +98,7 @@ impl Intents {
                 }
                 Read::UpToDate(_) => {
                     let changed = tokio::select! {
-                        changed = tokio::time::timeout(KEEPALIVE_INTERVAL, self.cursor.changed()) => changed,
+                        changed = tokio::time::timeout_at(keepalive_at, self.cursor.changed()) => changed,
                         Some(question) = self.questions.recv() => {
                             return Ok(v1::WatchIntentResponse { questions: vec![question], ..v1::WatchIntentResponse::default() });
                         }

@@ -51,6 +51,26 @@ fn roles(intent: &v1::WatchIntentResponse) -> Vec<(&str, Role)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reports_that_leave_the_intent_unchanged_do_not_hold_up_keep_alive_messages() {
+    let mut world = World::with_clusters(1, 1).await;
+    world.place("anvils", "acme").await;
+    let mut agent = agent(&world, "c0").await;
+    let mut stream = intents(&mut agent, "c0").await;
+    let v1::TenantIntent { uid, epoch, .. } = complete_intent(&mut stream).await.tenants.remove(0);
+    let reports = async {
+        for observed in [Observed::Running, Observed::Stopped].into_iter().cycle() {
+            let seen = v1::SeenTenant { uid: uid.clone(), epoch, observed: observed.into(), ..Default::default() };
+            agent.observe(observation("c0", seen)).await.unwrap();
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        }
+    };
+    tokio::select! {
+        message = next(&mut stream) => assert!(message.generation.is_some() && message.tenants.is_empty(), "{message:?}"),
+        () = reports => unreachable!("the reports never end"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agent_receives_the_full_intent_and_then_changes() {
     let mut world = World::with_clusters(1, 1).await;
     world.place("anvils", "acme").await;
