@@ -112,6 +112,21 @@ pub enum Waits {
     Evidence(#[from] Missing),
 }
 
+impl Waits {
+    /// The message for a migration whose volumes take these ways. If all volumes are reattached, no data is copied or deleted.
+    #[must_use]
+    pub fn message(&self, volumes: VolumePlan) -> String {
+        let without_copy = match self {
+            Self::Evidence(Missing::FirstRound) => Some("the target receives the secrets and the description of the disks"),
+            Self::Evidence(Missing::FinalRound) => Some("the source detaches the disks, and the target binds its claims to them"),
+            Self::Evidence(Missing::SoakEnd) => Some("the tenant can return with its disks until the soak time has passed"),
+            Self::Evidence(Missing::Removal) => Some("the other cluster deletes the tenant's namespace, and leaves the disks alone"),
+            _ => None,
+        };
+        without_copy.filter(|_| volumes == VolumePlan::AllReattached).map_or_else(|| self.to_string(), str::to_owned)
+    }
+}
+
 /// The next step of a migration.
 ///
 /// # Errors

@@ -4,7 +4,7 @@ mod world;
 mod safety;
 
 use roadstead_core::command::{Command, FeatureLevel, SUPPORTED_LEVEL};
-use roadstead_core::decide::forecast_drain_by;
+use roadstead_core::decide::{forecast_drain_by, next_step};
 use roadstead_core::id::ClusterId;
 use roadstead_core::migration::{MoveOptions, Side, Stage};
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};
@@ -120,6 +120,8 @@ fn a_move_without_a_copy_needs_no_further_rounds() {
     fleet.must(move_by("a", None, Way::Auto));
     report_volumes_of(&mut fleet, Side::Source, vec![disk("data")]);
     advance_to(&mut fleet, Stage::PreCopy);
+    let waits = next_step(&fleet.state, &fleet.tenant("a"), fleet.time).expect("it moves").expect_err("no round is verified");
+    assert!(!waits.message(VolumePlan::AllReattached).contains("copying") && waits.message(VolumePlan::Mixed).contains("copying"));
     for side in [Side::Source, Side::Target] {
         report_mover(&mut fleet, side, round(1, false, 7, 100_000));
     }

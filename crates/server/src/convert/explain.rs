@@ -190,7 +190,7 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         }
         EventKind::MoveStarted { from, to } => ("moving", format!("moves from {} to {}", name(*from), name(*to))),
         EventKind::Switched { from, to } => {
-            ("switched", format!("its volumes were copied and verified; it belongs to {} instead of {}", name(*to), name(*from)))
+            ("switched", format!("its volumes have arrived; it belongs to {} instead of {}", name(*to), name(*from)))
         }
         EventKind::RolledBack { from, to, cause } => {
             ("rolled-back", format!("its migration to {} was aborted, and it stays in {}: {cause}", name(*to), name(*from)))

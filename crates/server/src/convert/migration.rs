@@ -12,7 +12,7 @@ use roadstead_core::migration::{
     MoverSupport, Moving, ObservedMover, ObservedProgress, ProgressReport, Round, Side, Stage, predicted_stop,
 };
 use roadstead_core::observed::{MAX_WHY_BYTES, TroubleKind, one_line};
-use roadstead_core::shared_storage::{Way, choices_of, queued_way, way_of_migration};
+use roadstead_core::shared_storage::{Way, choices_of, queued_way, volume_plan, way_of_migration};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
 use roadstead_core::time::{Millis, Timestamp};
@@ -187,7 +187,7 @@ pub fn wire(state: &State, tenant: &Tenant, cluster_name: &dyn Fn(ClusterId) -> 
     let Phase::Moving(moving) = tenant.phase else { return None };
     let record = state.migration_of(tenant.id)?;
     let waits_for = match decide::next_step(state, tenant, state.time()) {
-        Some(Err(waits)) => waits.to_string(),
+        Some(Err(waits)) => waits.message(volume_plan(state, tenant.id)),
         Some(Ok(_)) | None => String::new(),
     };
     let is_copied = matches!(moving.stage, Stage::PreCopy | Stage::FinalCopy);
