@@ -6,6 +6,7 @@
 pub mod change;
 pub mod outdated;
 pub mod volumes;
+pub mod windows;
 pub mod put;
 pub(crate) mod hostnames;
 mod together;

@@ -49,6 +49,7 @@ impl Input {
         if let Some(known) = known {
             check_references(&loaded, &known).map_err(|bad| unknown(bad, &loaded, &known))?;
             crate::apply::hostnames::check(&client, &loaded, &known).await?;
+            crate::apply::windows::warn_of_unknown_names(&client, &loaded, &known).await?;
             check_versions(&client, &loaded, &known).await?;
             check_changes(&client, &loaded, &known).await?;
         }

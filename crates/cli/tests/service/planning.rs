@@ -97,6 +97,11 @@ async fn settings_are_applied_and_a_lost_cluster_fails_over_only_with_confirmati
         .exits(2)
         .says("spec.times[0]")
         .says("is no day");
+    let mistyped = window("typo", "times: ['Sat, Sun 22:00-04:00 UTC'], clusters: [a, own-9], classes: [jop], tenants: [shop, nobody]");
+    let warned = service.with_input("apply --dry-run", &mistyped).await.exits(0).says("`own-9` does not exist");
+    let warned = warned.says("`jop` does not exist").says("`nobody` does not exist");
+    assert_eq!(warned.err.matches("warning").count(), 3, "{}", warned.err);
+    service.with_input("apply", &window("odd", "times: ['22:00-24:00 UTC'], tenants: [a]")).await.exits(2).says("is no time from 00:00");
     run(&service, "get headroom").await.exits(0).says("The fleet survives the loss of any one cluster");
     assert_eq!(json(&service, "get headroom region").await["losses"][0]["survives"], false);
 

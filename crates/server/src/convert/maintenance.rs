@@ -42,11 +42,8 @@ pub fn spec(check: &mut Check, wire: Option<&v1::MaintenanceWindow>) -> Option<W
 /// # Errors
 /// What is wrong with the text, and how to write it.
 pub fn weekly_time(text: &str) -> Result<WeeklyTime, String> {
-    let with_days = text.trim().split_once(' ').filter(|(first, _)| first.starts_with(char::is_alphabetic));
-    let (days, hours) = match with_days {
-        Some((names, hours)) => (days(names)?, hours),
-        None => (EVERY_DAY, text),
-    };
+    let (names, hours) = text.split_at(text.find(|letter: char| letter.is_ascii_digit()).unwrap_or(0));
+    let days = if names.trim().is_empty() { EVERY_DAY } else { days(names)? };
     Ok(WeeklyTime { text: text.to_owned(), days, hours: window::hours(hours, jiff::Timestamp::now())? })
 }
 
@@ -59,7 +56,7 @@ fn days(text: &str) -> Result<u8, String> {
     let mut days = 0;
     for range in text.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last) = (number(first)?, number(last)?);
+        let (first, last) = (number(first.trim())?, number(last.trim())?);
         (0..=(last + DAYS.len() - first) % DAYS.len()).for_each(|offset| days |= 1 << ((first + offset) % DAYS.len()));
     }
     Ok(days)

@@ -33,8 +33,9 @@ fn parse(text: &str, now: jiff::Timestamp) -> Result<Window, String> {
 pub(super) fn hours(text: &str, now: jiff::Timestamp) -> Result<Window, String> {
     let form = || "must be two times and a time zone, as in \"22:00-04:00 Europe/Berlin\"".to_owned();
     let (times, zone) = text.trim().split_once(' ').ok_or_else(form)?;
-    let (from, until) = times.split_once('-').ok_or_else(form)?;
-    let (from, until) = (minute(from).ok_or_else(form)?, minute(until).ok_or_else(form)?);
+    let (from, until) = times.split_once('-').ok_or_else(|| format!("{}, without spaces around the dash", form()))?;
+    let time = |text| minute(text).ok_or_else(|| format!("{}; {:?} is no time from 00:00 to 23:59", form(), super::excerpt(text)));
+    let (from, until) = (time(from)?, time(until)?);
     let zone = zone.trim();
     let (name, data) = Some(zone)
         .filter(|zone| zone.len() <= MAX_ZONE_BYTES)
