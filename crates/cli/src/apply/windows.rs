@@ -42,5 +42,8 @@ pub async fn warn_of_unknown_names(client: &Client, loaded: &[Loaded], known: &K
 
 fn warn(item: &Loaded, field: &str, name: &str, existing: &BTreeSet<&str>) {
     let hint = closest_name(name, existing.iter().copied()).map(|meant| format!("; did you mean `{meant}`?")).unwrap_or_default();
-    print_note!("warning: {}", item.problem(field, format!("`{name}` does not exist: it is neither in this input nor on the server{hint}")));
+    print_note!(
+        "warning: {}",
+        item.problem(field, format!("`{name}` does not exist: it is neither in this input nor on the server{hint}"))
+    );
 }

@@ -49,7 +49,11 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
 
     let (small, drain) = (make(&service, "drain old --max-moves 1").await, make(&service, "drain old").await);
     let shown = run(&service, &format!("plan show {drain}")).await.exits(0).says("old -> new: 3 tenants, 3Mi").says("4 -> 1");
-    shown.says("the source is drained").says("it is pinned to its cluster").says("Next: roadstead plan apply drain-");
+    shown
+        .says("the source is drained")
+        .says("it is pinned to its cluster")
+        .says("Next: roadstead plan apply drain-")
+        .says("leaves 1 tenant in old");
     run(&service, &format!("plan diff {small} {drain}")).await.exits(0).says("moves: 1 equal, 2 different").says("stays");
     assert_eq!(json(&service, "plan list").await["items"].as_array().map(Vec::len), Some(2));
 
@@ -73,6 +77,9 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     let watched = run(&service, &format!("plan apply {drain} --watch")).await.exits(1);
     watched.says("tenant/one is in new").says("tenant/gone is skipped: the tenant was deleted").says("1 of the 3 moves");
     run(&service, &format!("plan apply {drain} --watch")).await.exits(1).says("tenant/one is in new").says("1 of the 3 moves");
+    let leftovers = "Done: it leaves 1 tenant in old; the sources keep the room and the old volumes of 2 tenants";
+    run(&service, &format!("plan show {drain}")).await.exits(0).says(leftovers);
+    run(&service, "migration finish one two").await.exits(0).says("tenant/one: the soak time has ended").says("tenant/two: the soak");
     run(&service, "get tenants --cluster new -o name").await.exits(0).says("tenant/one\ntenant/two\n");
     run(&service, "events two").await.exits(0).says("moves as part of plan drain-");
     assert_eq!(json(&service, &format!("plan abort {small}")).await["status"]["state"], "Aborted");

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, upgrade};
+use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, is_unreachable, upgrade};
 use crate::apply::check_plans_supported;
 use crate::capacity::egress_warnings;
 use crate::command::{Kind, Rejection};
@@ -206,11 +206,21 @@ fn add_moves(state: &State, plan: &mut Plan, proposal: &Proposal) {
     plan.staying = staying.collect();
     plan.staying_count = (proposal.stays.len() as u32).saturating_add(proposal.unlisted_stays);
     (plan.gain, plan.duration) = (proposal.gain().rounded(), proposal.time);
+    add_notes(state, plan, proposal);
+}
+
+/// Adds what an operator should know beyond the moves.
+fn add_notes(state: &State, plan: &mut Plan, proposal: &Proposal) {
     if proposal.done_after() > proposal.time {
         let end = Millis(proposal.done_after().0.div_ceil(MINUTE.0).saturating_mul(MINUTE.0));
         plan.notes.push(format!("moves wait for maintenance windows; if the plan is applied at once, it ends after about {end}"));
     }
-    plan.notes.extend(proposal.limited_by.map(|limit| format!("the budget for {limit} is used up; a later plan can go on")));
+    let consequence = if plan.moves.is_empty() { "allows no move" } else { "is used up; a later plan can go on" };
+    plan.notes.extend(proposal.limited_by.map(|limit| format!("the budget for {limit} {consequence}")));
+    if proposal.resting > 0 && matches!(plan.purpose, Purpose::Rebalance | Purpose::Fill { .. }) {
+        let (resting, rest) = (proposal.resting, state.plan_policy().budget.rest);
+        plan.notes.push(format!("tenants that move, are in their soak time, or rest after a move (plans.rest: {rest}) stay: {resting}"));
+    }
     if plan.purpose.cordons() && plan.purpose.version_in_place().is_none() {
         plan.notes.push("the cluster is cordoned when the plan starts, and stays cordoned when the plan is done".to_owned());
     }
@@ -230,7 +240,10 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 "it runs elsewhere; only a copy of its data is there".to_owned()
             }
             (_, Some(Data::OlderCopy(other))) => {
-                format!("its latest writes are only there; {} has an older copy", cluster_name(state, other))
+                format!(
+                    "its latest writes are only there; if their loss is accepted, it starts in {} with an older copy",
+                    cluster_name(state, other)
+                )
             }
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()
@@ -246,6 +259,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         plan.staying.push(Staying { id: tenant.id, tenant: tenant.spec.name, why, bytes });
     }
     plan.staying_count = plan.staying.len() as u32;
+    if let Some(cluster) = state.cluster_by_id(lost).filter(|cluster| !is_unreachable(cluster)) {
+        plan.notes.push(format!("the agent of {} reports, so this plan cannot be applied at present", cluster.spec.name));
+    }
     match plan.purpose.cluster().filter(|_| plan.moves.len() > MAX_MOVES || plan.staying.len() > MAX_STAYING) {
         Some(name) => Err(refused(name, format!("a plan lists at most {MAX_MOVES} tenants; `roadstead forget` gives up a larger cluster"))),
         None => Ok(()),

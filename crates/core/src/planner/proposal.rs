@@ -25,6 +25,8 @@ pub struct Proposal {
     pub stays: Vec<Stay>,
     /// The number of further tenants that stay and are not listed.
     pub unlisted_stays: u32,
+    /// The number of tenants that the search has left out because they move, or rest after a move. Only clusters that were read count.
+    pub resting: u32,
     /// The cost of the fleet before the plan. The gains of the moves lower it.
     pub cost_before: Points,
     /// The expected time that counts against the budget: until the last tenant runs in its target, without the periods in which the plan

@@ -34,6 +34,7 @@ pub(super) fn report(layout: &mut Layout<'_>, start: &Sequence, end: &Sequence) 
         clusters: clusters.into_iter().map(change).collect(),
         limited_by: stays.iter().find_map(|stay| limit_in(&stay.why)).or_else(|| reporter.limit()),
         time: end.time(),
+        resting: reporter.layout.problem.task.resting(),
         stays,
         unlisted_stays,
         ..Proposal::default()

@@ -7,13 +7,14 @@ use std::rc::Rc;
 use super::calendar::Calendar;
 use super::goals::{Budget, Goals, MAX_WEIGHT};
 use super::movable::{Examined, examine};
-use super::proposal::{Error, Reason};
+use super::proposal::{Error, Reason, StayReason};
 use super::snapshot::{Homecoming, Kind, Snapshot};
 use crate::cluster::Cluster;
 use crate::id::{ClusterId, ShardId};
 use crate::ledger::Site;
 use crate::pool::PoolKind;
 use crate::state::State;
+use crate::tenant::Phase;
 
 /// Which moves a plan may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +134,14 @@ impl<'a> Task<'a> {
     pub(super) fn tenants_of(&self, cluster: ClusterId) -> Rc<[Rc<Examined>]> {
         let read = || self.state.tenants_of_cluster(cluster).filter_map(|tenant| examine(self, cluster, tenant)).map(Rc::new).collect();
         Rc::clone(self.examined.borrow_mut().entry(cluster).or_insert_with(read))
+    }
+
+    /// How many of the tenants that were read so far move, or rest after a move.
+    pub(super) fn resting(&self) -> u32 {
+        let rests = |examined: &&Rc<Examined>| {
+            matches!(examined.stays, Some(StayReason::Rests(_))) || matches!(examined.tenant.phase, Phase::Moving(_))
+        };
+        self.examined.borrow().values().map(|tenants| tenants.iter().filter(rests).count() as u32).sum()
     }
 
     /// Why the cluster that the kind of plan names cannot take part, as the rest of a sentence about the cluster.

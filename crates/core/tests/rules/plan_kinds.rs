@@ -40,6 +40,18 @@ fn a_drain_cordons_its_cluster_and_empties_it() {
 }
 
 #[test]
+fn a_fill_right_after_a_drain_says_that_the_tenants_rest() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+    let plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1")]);
+    apply(&mut fleet, plan);
+    for tenant in ["a", "b"] {
+        carry(&mut fleet, tenant, Stage::Soak);
+    }
+    let fill = made(&fleet, Purpose::Fill { cluster: name("c0") });
+    assert_eq!(fill.notes, ["tenants that move, are in their soak time, or rest after a move (plans.rest: 24h) stay: 2"]);
+}
+
+#[test]
 fn a_plan_stays_within_the_limits_of_its_request_and_of_the_policy() {
     let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
     let mut policy = PlanPolicy::DEFAULT;
@@ -214,6 +226,7 @@ fn lose_c0(fleet: &mut Fleet) {
 #[test]
 fn a_failover_needs_a_silent_cluster_and_a_confirmation() {
     let mut fleet = before_a_failover();
+    assert!(fleet.state.plan("p").expect("stored").plan.notes[0].starts_with("the agent of c0 reports"));
     assert!(fleet.refused(fail_over(true)).to_string().contains("the agent of cluster c0 reports"));
     lose_c0(&mut fleet);
     assert!(fleet.refused(control("p", PlanControl::Apply)).to_string().contains("--confirm-stopped"));

@@ -13,9 +13,11 @@ use roadstead_core::plan::{
     MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Run, RunState, StoredPlan, explain_upgrade,
 };
 use roadstead_core::state::State;
+use roadstead_core::tenant::Phase;
 use roadstead_core::time::Timestamp;
 
 use super::check::{At, Check};
+use super::rollout::tenants;
 use super::{cluster_names, migration, plan_policy, wire_duration, wire_revision, wire_timestamp};
 
 /// The longest version of Kubernetes, in bytes.
@@ -206,11 +208,12 @@ fn wire_status(state: &State, stored: &StoredPlan, run: &Run) -> v1::PlanStatus 
         RunState::Proposed => (v1::PlanState::Proposed, None),
         RunState::Queued => {
             let before = state.plan_before(plan.name.as_str());
-            (v1::PlanState::Queued, before.map(|(other, cluster)| format!("it waits for plan {other}, which also uses cluster {cluster}")))
+            let wait = before.map(|(other, cluster)| format!("it waits for plan {other}, which also uses cluster {cluster}"));
+            (v1::PlanState::Queued, wait.or_else(|| Some("it starts within seconds".to_owned())))
         }
         RunState::Running => (v1::PlanState::Running, explain_upgrade(state, plan, run)),
         RunState::Paused => (v1::PlanState::Paused, halt()),
-        RunState::Done => (v1::PlanState::Done, None),
+        RunState::Done => (v1::PlanState::Done, leftovers(state, plan, run)),
         RunState::Aborted => (v1::PlanState::Aborted, halt()),
     };
     let mut status = v1::PlanStatus {
@@ -232,6 +235,27 @@ fn wire_status(state: &State, stored: &StoredPlan, run: &Run) -> v1::PlanStatus 
         } += 1;
     }
     status
+}
+
+/// What is still in the sources of a plan that is done, as a message for people.
+fn leftovers(state: &State, plan: &Plan, run: &Run) -> Option<String> {
+    if plan.purpose.is_failover() {
+        return None;
+    }
+    let emptied = plan.purpose.cluster().filter(|_| !plan.purpose.is_optional() && plan.staying_count > 0);
+    let staying = emptied.map(|cluster| format!("it leaves {} in {cluster}", tenants(plan.staying_count)));
+    let is_in_source = |planned: &Move| {
+        let tenant = state.migration_of(planned.id).and_then(|_| state.tenant_by_id(planned.id));
+        tenant.is_some_and(|tenant| matches!(tenant.phase, Phase::Moving(moving) if moving.source.cluster == planned.source))
+    };
+    let soaking = plan.moves.iter().zip(&run.moves).filter(|(planned, state)| **state == MoveState::Done && is_in_source(planned)).count();
+    let soaking = (soaking > 0).then(|| {
+        format!(
+            "the sources keep the room and the old volumes of {} until the soak time ends",
+            tenants(u32::try_from(soaking).unwrap_or(u32::MAX))
+        )
+    });
+    staying.into_iter().chain(soaking).reduce(|first, second| format!("{first}; {second}"))
 }
 
 /// The room that is left after one failure.

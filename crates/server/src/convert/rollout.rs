@@ -205,6 +205,7 @@ fn first_delay(state: &State, rollout: &Rollout) -> Option<String> {
     })
 }
 
-fn tenants(count: u32) -> String {
+/// A number of tenants, for people.
+pub(super) fn tenants(count: u32) -> String {
     if count == 1 { "1 tenant".to_owned() } else { format!("{count} tenants") }
 }

@@ -9,12 +9,12 @@ use super::document::sentence;
 use super::read;
 use super::ways::{are_all_handed_over, is_any_handed_over};
 use crate::apply::put::send;
-use crate::client::{Connection, Services, request_id};
+use crate::client::{Client, Connection, Services, request_id};
 use crate::document::Kind;
 use crate::document::tenant::timestamp_from_wire;
-use crate::failure::Failure;
+use crate::failure::{BatchResult, Failure};
 use crate::output::{Format, out};
-use crate::verbs::kinds::one_of_kind;
+use crate::verbs::kinds::{of_kind, one_of_kind};
 
 /// Commands for tenants that move.
 #[derive(Debug, Subcommand)]
@@ -44,8 +44,8 @@ pub enum MigrationVerb {
     #[command(after_help = "Examples:\n  roadstead migration revert acme --i-know")]
     Revert(Revert),
     /// End the soak time now and delete the old volumes. The tenant can then change and move again, but not return.
-    #[command(after_help = "Examples:\n  roadstead migration finish acme")]
-    Finish(Target),
+    #[command(after_help = "Examples:\n  roadstead migration finish acme\n  roadstead migration finish acme globex")]
+    Finish(Finish),
     /// Confirm that a tenant does not run in its old cluster, whose agent does not report.
     #[command(after_help = "Examples:\n  roadstead migration confirm-stopped acme --i-know")]
     ConfirmStopped(ConfirmStopped),
@@ -57,6 +57,16 @@ pub struct Target {
     /// Tenant: NAME, tenant NAME or tenant/NAME.
     #[arg(required = true, num_args = 1..=2, value_name = "NAME")]
     name: Vec<String>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Arguments of `roadstead migration finish`.
+#[derive(Debug, Args)]
+pub struct Finish {
+    /// Tenants: NAME..., tenant NAME... or tenant/NAME...
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -120,7 +130,7 @@ impl MigrationVerb {
             Self::Abort(target) => target.control(Action::Abort, false).await,
             Self::Back(verb) => verb.target.control(Action::Back, verb.i_know).await,
             Self::Revert(verb) => verb.target.control(Action::Revert, verb.i_know).await,
-            Self::Finish(target) => target.control(Action::Finish, false).await,
+            Self::Finish(verb) => verb.run().await,
             Self::ConfirmStopped(verb) => verb.run().await,
         }
     }
@@ -163,27 +173,41 @@ fn possible_loss(migration: &v1::Migration) -> String {
     format!("{loss}detach the handed-over disks from the nodes of {source}; a disk that both clusters write to is destroyed\n")
 }
 
+impl Finish {
+    async fn run(&self) -> Result<(), Failure> {
+        let (names, client) = (of_kind(Kind::Tenant, &self.names)?, self.connection.connect()?);
+        let mut all = BatchResult::default();
+        for name in names {
+            all.add(control(&client, name, Action::Finish, false).await)?;
+        }
+        all.finish()
+    }
+}
+
 impl Target {
     async fn control(&self, action: Action, i_know: bool) -> Result<(), Failure> {
         let name = one_of_kind(Kind::Tenant, &self.name)?;
-        let client = self.connection.connect()?;
-        let request = v1::ControlMigrationRequest { request_id: request_id(), name: name.clone(), action: action.into(), i_know };
-        let answer = send!(client, &format!("change the migration of tenant/{name}"), migration, control_migration, request)?;
-        out(&match answer.migration {
-            Some(migration) if action == Action::Finish && are_all_handed_over(&migration.volumes) => {
-                format!("tenant/{name}: the soak time has ended; {} deletes its namespace, and leaves the disks alone\n", migration.source)
-            }
-            Some(migration) if action == Action::Finish => {
-                format!("tenant/{name}: the soak time has ended; {} deletes the old volumes\n", migration.source)
-            }
-            Some(migration) if action == Action::Switch => {
-                format!("tenant/{name} switches to {} as soon as a round is verified\n", migration.target)
-            }
-            Some(migration) => format!("tenant/{name} {}\n", sentence(&migration)),
-            None => format!("tenant/{name} does not move\n"),
-        });
-        Ok(())
+        control(&self.connection.connect()?, name, action, i_know).await
     }
+}
+
+async fn control(client: &Client, name: String, action: Action, i_know: bool) -> Result<(), Failure> {
+    let request = v1::ControlMigrationRequest { request_id: request_id(), name: name.clone(), action: action.into(), i_know };
+    let answer = send!(client, &format!("change the migration of tenant/{name}"), migration, control_migration, request)?;
+    out(&match answer.migration {
+        Some(migration) if action == Action::Finish && are_all_handed_over(&migration.volumes) => {
+            format!("tenant/{name}: the soak time has ended; {} deletes its namespace, and leaves the disks alone\n", migration.source)
+        }
+        Some(migration) if action == Action::Finish => {
+            format!("tenant/{name}: the soak time has ended; {} deletes the old volumes\n", migration.source)
+        }
+        Some(migration) if action == Action::Switch => {
+            format!("tenant/{name} switches to {} as soon as a round is verified\n", migration.target)
+        }
+        Some(migration) => format!("tenant/{name} {}\n", sentence(&migration)),
+        None => format!("tenant/{name} does not move\n"),
+    });
+    Ok(())
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ impl Control {
   roadstead plan apply failover-3f9a1c --confirm-stopped --accept-loss
 
 If you interrupt --watch, the plan goes on; run the command again to go on watching. --watch fails if the plan is
-aborted, or if a move is skipped or fails.")]
+aborted, or if a move is skipped or fails. Tenants that the plan lists as staying are no failure.")]
 pub struct Apply {
     #[command(flatten)]
     control: Control,

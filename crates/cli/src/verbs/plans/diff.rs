@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::document::Totals;
 use super::plan_name;
+use super::text::about;
 use crate::client::Connection;
 use crate::failure::Failure;
 use crate::output::objects::rounded;
@@ -101,7 +102,8 @@ impl Difference {
         let mut totals = Table::new(&["", "PLAN", "MOVES", "BYTES", "PRICE", "TIME", "GAIN", "STAYING"]);
         for (letter, Side { name, totals: sums }) in [("A", &self.a), ("B", &self.b)] {
             let Totals { moves, bytes, price, time, gain, staying } = sums;
-            let numbers = [moves.to_string(), rounded(*bytes), price.to_string(), time.to_string(), gain.to_string(), staying.to_string()];
+            let numbers =
+                [moves.to_string(), rounded(*bytes), price.to_string(), about(*time).to_string(), gain.to_string(), staying.to_string()];
             totals.row([letter.to_owned(), name.clone()].into_iter().chain(numbers).collect());
         }
         let route = |route: &Option<Route>| {

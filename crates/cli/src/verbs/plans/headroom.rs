@@ -102,7 +102,7 @@ fn conclusion(document: &HeadroomDocument<'_>, average: v1::Resources) -> String
         Some(_) => format!("The fleet survives the loss of any one {failure}, with room for {spare} more tenants."),
     };
     let policy = if document.enforced {
-        "New tenants do not get this room.".to_owned()
+        "The room that a failure needs is kept free of new tenants.".to_owned()
     } else {
         format!("New tenants may use up this room; `plans.survive: {failure}` in the policy keeps it.")
     };

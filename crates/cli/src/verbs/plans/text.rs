@@ -106,8 +106,7 @@ fn counts(status: &v1::PlanStatus) -> String {
 }
 
 /// A predicted length of time, rounded up to seconds, and to minutes from an hour on.
-fn about(length: &prost_types::Duration) -> Span {
-    let millis = duration_from_wire(length).0;
+pub(super) fn about(Span(millis): Span) -> Span {
     Span(millis.next_multiple_of(if millis < 3_600_000 { 1000 } else { 60_000 }))
 }
 
@@ -129,10 +128,17 @@ fn summary(plan: &v1::Plan) -> String {
         let price =
             if totals.price_micros == 0 { "traffic is free".to_owned() } else { format!("traffic costs {}", Price(totals.price_micros)) };
         lines.push(("Data", format!("at most {}; {price}", rounded(totals.bytes))));
-        lines.push(("Time", format!("about {}, without waiting for windows", about(&totals.duration.unwrap_or_default()))));
+        lines.push((
+            "Time",
+            format!("about {}, without waiting for windows", about(duration_from_wire(&totals.duration.unwrap_or_default()))),
+        ));
         lines.push(("Gain", if spec.cluster.is_empty() { format!("{} points", totals.gain) } else { String::new() }));
-        lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
         lines.push(("Soak time", duration_from_wire(&spec.soak.unwrap_or_default()).to_string()));
+    }
+    lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
+    if spec.kind() == v1::PlanKind::Failover && !plan.staying.is_empty() {
+        let note = "moves of the tenants below `Staying` happen only with --accept-loss; the clusters are shown after all moves";
+        lines.push(("Note", note.to_owned()));
     }
     lines.extend(plan.notes.iter().map(|note| ("Note", note.clone())));
     let lines = lines.into_iter().filter(|(_, value)| !value.is_empty()).map(|(heading, value)| format!("{heading:<12}{value}\n"));
@@ -141,7 +147,7 @@ fn summary(plan: &v1::Plan) -> String {
 
 fn budget(Budget { moves, bytes, time, price }: Budget) -> String {
     let limits = [
-        moves.map(|moves| format!("{moves} moves")),
+        moves.map(|moves| if moves == 1 { "1 move".to_owned() } else { format!("{moves} moves") }),
         bytes.map(|bytes| bytes.to_string()),
         time.map(|time| time.to_string()),
         price.map(|price| format!("a price of {price}")),
@@ -186,7 +192,9 @@ fn route(plan: &v1::Plan, moves: &[&v1::PlanMove], max_rows: usize) -> String {
         ("OWNER", &|planned| planned.owner.clone()),
         ("DATA", &|planned| only_if(copies, rounded(planned.bytes))),
         ("PRICE", &|planned| only_if(planned.price_micros > 0, Price(planned.price_micros).to_string())),
-        ("STOP", &|planned| only_if(copies, planned.stop.as_ref().map_or_else(|| "unknown".to_owned(), |stop| about(stop).to_string()))),
+        ("EXPECTED STOP", &|planned| {
+            only_if(copies, planned.stop.as_ref().map_or_else(|| "unknown".to_owned(), |stop| about(duration_from_wire(stop)).to_string()))
+        }),
         ("AFTER", &|planned| planned.after.iter().map(u32::to_string).collect::<Vec<_>>().join(",")),
         ("STATE", &|planned| only_if(has_progress, move_state_name(planned.state()).to_owned())),
         ("WHY", &|planned| planned.why.clone()),
@@ -244,5 +252,12 @@ fn next_step(plan: &v1::Plan) -> String {
             return String::new();
         }
     };
-    format!("Next: {next}\n")
+    format!("{}Next: {next}\n", incomplete(plan))
+}
+
+/// A warning if a plan that should empty a cluster or shard leaves tenants there; otherwise empty.
+fn incomplete(plan: &v1::Plan) -> String {
+    let (spec, staying) = (plan.spec.clone().unwrap_or_default(), plan.totals.unwrap_or_default().staying as usize);
+    let empties = matches!(spec.kind(), v1::PlanKind::Drain | v1::PlanKind::Evacuate | v1::PlanKind::Upgrade);
+    if empties && staying > 0 { format!("Warning: the plan leaves {} in {}.\n", tenants(staying), spec.cluster) } else { String::new() }
 }
