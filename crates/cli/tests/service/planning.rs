@@ -32,10 +32,12 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
             "apiVersion: roadstead.dev/v1\nkind: Cluster\nmetadata: {{name: {name}}}\nspec: {{provider: own, region: north, pool: home}}\n"
         )
     };
-    let small = class("1", "exec sleep 1000").replace("cpu: 1, memory: 1Gi", "cpu: 10m, memory: 1Mi")
-        + "  volumes: [{name: data, size: 1Mi, storage: fast}]\n";
+    let small_class = |version| {
+        class(version, "exec sleep 1000").replace("cpu: 1, memory: 1Gi", "cpu: 10m, memory: 1Mi")
+            + "  volumes: [{name: data, size: 1Mi, storage: fast}]\n"
+    };
     let patient = policy("silentAfter: 1h, moves: {maxStop: 1h}");
-    service.with_input("apply", &[own("old"), own("new"), small, patient].join("---\n")).await.exits(0);
+    service.with_input("apply", &[own("old"), own("new"), small_class("1"), patient].join("---\n")).await.exits(0);
     let mut folders = LocalClusters::default();
     folders.follow(&mut service.trial, &service.client, &Capacities::default()).await.expect("agents");
     until_reported(&service.client).await.expect("reports");
@@ -79,6 +81,8 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     run(&service, &format!("plan apply {drain} --watch")).await.exits(1).says("tenant/one is in new").says("1 of the 3 moves");
     let leftovers = "Done: it leaves 1 tenant in old; the sources keep the room and the old volumes of 2 tenants";
     run(&service, &format!("plan show {drain}")).await.exits(0).says(leftovers);
+    service.with_input("apply", &small_class("2")).await.exits(0);
+    run(&service, "rollout job@2 --dry-run").await.exits(0).says("it waits until the moves of 2 tenants have ended");
     run(&service, "migration finish one two").await.exits(0).says("tenant/one: the soak time has ended").says("tenant/two: the soak");
     run(&service, "get tenants --cluster new -o name").await.exits(0).says("tenant/one\ntenant/two\n");
     run(&service, "events two").await.exits(0).says("moves as part of plan drain-");

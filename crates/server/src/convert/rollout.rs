@@ -7,6 +7,7 @@ use roadstead_api::v1::failure_limit::Limit;
 use roadstead_api::v1::rollout::State as WireState;
 use roadstead_core::command::Rejection;
 use roadstead_core::constraint::limits::MAX_LABEL_LEN;
+use roadstead_core::id::Name;
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, Delay, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
     RolloutOptions, RolloutState, Skip, delay,
@@ -177,7 +178,10 @@ fn why_skipped(state: &State, skip: &Skip) -> Option<String> {
 /// What a roll-out waits for, or why it does not continue.
 fn why(state: &State, rollout: &Rollout, progress: &Progress) -> String {
     match rollout.state {
-        RolloutState::Running if progress.all.changing > 0 => format!("waits for {} to become ready", tenants(progress.all.changing)),
+        RolloutState::Running if progress.all.changing > 0 => {
+            let trouble = first_trouble(state, rollout).map(|trouble| format!("; {trouble}")).unwrap_or_default();
+            format!("waits for {} to become ready{trouble}", tenants(progress.all.changing))
+        }
         RolloutState::Running if progress.soaked_at > state.time() && progress.begun.waiting == 0 && rollout.options.soak > Millis(0) => {
             format!("the tenants must stay ready for {}", rollout.options.soak)
         }
@@ -189,6 +193,26 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress) -> String {
         }
         RolloutState::Stopped => "too many tenants had failed; enough of them are ready now".to_owned(),
         RolloutState::Done | RolloutState::Aborted => String::new(),
+    }
+}
+
+/// The first changed member that is not ready and has a trouble, with that trouble.
+fn first_trouble(state: &State, rollout: &Rollout) -> Option<String> {
+    let mut changing = state.members_of(&rollout.class).filter(|(_, member)| matches!(member.status, MemberStatus::Changing { .. }));
+    changing.find_map(|(id, _)| {
+        let trouble = state.facts_of(id)?.trouble.as_ref()?;
+        Some(format!("tenant {}: {}", state.tenant_by_id(id)?.spec.name, trouble.why))
+    })
+}
+
+/// What a roll-out that has just begun will wait for, apart from its own tenants' readiness; empty if there is nothing.
+#[must_use]
+pub fn foreseen_delay(state: &State, class: &Name) -> String {
+    let moving =
+        state.migrations().filter(|(id, _)| state.member_of(class, *id).is_some_and(|member| member.status == MemberStatus::Waiting));
+    match u32::try_from(moving.count()).unwrap_or(u32::MAX) {
+        0 => String::new(),
+        count => format!("it waits until the moves of {} have ended; `roadstead migration finish` ends a soak time", tenants(count)),
     }
 }
 

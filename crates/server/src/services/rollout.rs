@@ -80,8 +80,9 @@ impl Rollouts {
         }
         let by = by.clone();
         let tried = self.context.heavy(move || try_on(&state, &by, ask)).await?;
+        let why = rollout::foreseen_delay(&tried, &class);
         let shown = self.read(tried, class).await?;
-        Ok(Some(v1::Rollout { id: None, state: 0, why: String::new(), start_time: None, state_time: None, ..shown }))
+        Ok(Some(v1::Rollout { id: None, state: 0, why, start_time: None, state_time: None, ..shown }))
     }
 }
 

@@ -80,6 +80,11 @@ async fn a_rollout_goes_on_only_with_the_digest_of_the_new_version() {
     trial.report_running("anvils", "").await;
     let waiting = trial.read().await.unwrap();
     assert_eq!((waiting.cohort, waiting.why.as_str()), (0, "waits for 1 tenant to become ready"));
+    let tenant = trial.world.get("anvils").await;
+    let trouble = Some(v1::Trouble { kind: v1::trouble::Kind::Waits.into(), why: "a pod crashes".into(), ..Default::default() });
+    let seen = v1::SeenTenant { uid: tenant.uid, epoch: tenant.status.unwrap().binding.unwrap().epoch, trouble, ..Default::default() };
+    trial.agent.observe(v1::ObserveRequest { uid: "uid-c0".into(), tenants: vec![seen], ..Default::default() }).await.unwrap();
+    assert_eq!(trial.read().await.unwrap().why, "waits for 1 tenant to become ready; tenant anvils: a pod crashes");
     trial.report_running("anvils", "2.0.0").await;
     trial.until_version("bolts", "2.0.0").await;
     trial.report_running("bolts", "2.0.0").await;

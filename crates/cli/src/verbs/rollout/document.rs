@@ -151,12 +151,12 @@ fn state_name(rollout: &v1::Rollout) -> &'static str {
 pub(super) fn headline(rollout: &v1::Rollout) -> String {
     let v1::RolloutCounts { total, waiting, changing, ready, unverified, failed, skipped } = rollout.counts.unwrap_or_default();
     let subject = format!("rollout/{} {} {}", rollout.class, if rollout.undo { "back from" } else { "to" }, rollout.version);
+    let why = if rollout.why.is_empty() { String::new() } else { format!("; {}", rollout.why) };
     if rollout.id.is_none() {
-        return format!("{subject} would change {waiting} of {total} tenants (dry run)");
+        return format!("{subject} would change {waiting} of {total} tenants (dry run){why}");
     }
     let others = [(changing, "changing"), (waiting, "waiting"), (unverified, "unverified"), (failed, "failed"), (skipped, "skipped")];
     let others: String = others.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect();
-    let why = if rollout.why.is_empty() { String::new() } else { format!("; {}", rollout.why) };
     let cohort = if rollout.state() == State::Done { String::new() } else { format!(" in cohort {}", present_cohort(rollout)) };
     format!("{subject} is {}{cohort}: {ready} of {total} ready{others}{why}", state_name(rollout))
 }
