@@ -240,12 +240,14 @@ fn kubernetes(step: &Step, built: &Built) -> Result<Outcome> {
 }
 
 fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
-    if let Err(why) = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::certificates(step)?) {
+    let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?);
+    if let Err(why) = for_nodes.and(tools::helm(step)?).and(tools::certificates(step)?) {
         return Ok(Outcome::Missing(why));
     }
-    rust_tests::run(step, built.named(step, &["real_clusters"])?, 1, |test| {
+    rust_tests::run(step, built.named(step, &["real_clusters", "installed"])?, 1, |test| {
         with_processes(test);
-        test.arg("from_placement_to_purge").env("REAL_CLUSTERS_ONLY", CERTIFICATES);
+        test.args(["from_placement_to_purge", "the_charts_run_a_tenant"]);
+        test.env("REAL_CLUSTERS_ONLY", CERTIFICATES).env("CHART_CERTIFICATES", "cert-manager");
     })
 }
 

@@ -1,6 +1,8 @@
 //! The controllers of cert-manager for a whole cluster. They run as a process of this machine, with an admin's rights and without
 //! cert-manager's webhook. Their solvers for HTTP-01 run as pods of the cluster.
 
+use std::process::Command;
+
 use anyhow::{Context, Result};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
@@ -31,12 +33,10 @@ impl CertManager {
     /// # Errors
     /// If a program is missing, or an issuer does not become ready.
     pub fn start(cluster: &WholeCluster, entry: &Entry, acme: &AcmeServer, flags: &[&str]) -> Result<Self> {
-        let mut command = without_proxy("testbed-cert-manager")?;
-        command.arg("--kubeconfig").arg(cluster.plane().kubeconfig()).args(flags);
-        command.args(["--cluster-resource-namespace", NAMESPACE, "--acme-http01-solver-image", SOLVER_IMAGE]);
+        let mut command = prepare(cluster)?;
+        command.args(flags).args(["--acme-http01-solver-image", SOLVER_IMAGE]);
         command.arg(format!("--acme-http01-solver-nameservers={}", acme.name_server));
         cluster.import_entry_point(SOLVER_IMAGE, &part("testbed-acme-solver")?)?;
-        cluster.create_definitions(&["cert-manager-crds.yaml"])?;
         let solver = if entry.is_gateway() {
             cluster.create_definitions(&["listener-set-crd.yaml"])?;
             command.arg("--enable-gateway-api");
@@ -50,11 +50,27 @@ impl CertManager {
         Ok(started)
     }
 
+    /// Starts cert-manager in a cluster that gets its issuers from elsewhere.
+    ///
+    /// # Errors
+    /// If the program is missing.
+    pub fn start_without_issuers(cluster: &WholeCluster) -> Result<Self> {
+        Ok(Self { process: start("cert-manager", prepare(cluster)?, &cluster.folder())? })
+    }
+
     /// The last lines of the log.
     #[must_use]
     pub fn logs(&self) -> String {
         format!("cert-manager:\n{}\n", self.process.log_tail())
     }
+}
+
+/// Creates cert-manager's kinds in a cluster. Returns the command that runs cert-manager for this cluster.
+fn prepare(cluster: &WholeCluster) -> Result<Command> {
+    let mut command = without_proxy("testbed-cert-manager")?;
+    command.arg("--kubeconfig").arg(cluster.plane().kubeconfig()).args(["--cluster-resource-namespace", NAMESPACE]);
+    cluster.create_definitions(&["cert-manager-crds.yaml"])?;
+    Ok(command)
 }
 
 /// The ClusterIssuers, and the objects that they need.

@@ -1,6 +1,7 @@
 //! Installs the image and both charts on a whole cluster, with the commands of docs/installing.md.
 //!
 //! Values adapt the charts to the test bed: it has one node, local volumes, no cluster DNS (see [`roadstead_tests::testbed::serve_dns`]) and no route to Services.
+//! The certificates come from `roadstead pki`. With `CHART_CERTIFICATES=cert-manager`, they come from cert-manager.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use roadstead_tests::group::binary;
 use roadstead_tests::process::until;
-use roadstead_tests::testbed::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster, programs};
+use roadstead_tests::testbed::{CertManager, GUEST_IMAGE, STORAGE_CLASS, WholeCluster, programs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -28,6 +29,7 @@ const REPLICAS: usize = 3;
 struct Site {
     cluster: WholeCluster,
     home: TempDir,
+    cert_manager: Option<CertManager>,
 }
 
 fn servers() -> Vec<String> {
@@ -69,25 +71,41 @@ impl Site {
     }
 
     async fn install_service(&self) -> Result<()> {
-        for verb in ["init", "issue replica roadstead", "issue issuer roadstead", "issue admin me"] {
-            self.roadstead(&format!("pki {verb} --dir pki"))?;
-        }
         for number in 0..REPLICAS {
             self.cluster.add_volume(&format!("replica-{number}"), 1024).await?;
         }
         self.kubectl("create namespace roadstead")?;
         self.kubectl("label namespace roadstead pod-security.kubernetes.io/enforce=restricted")?;
-        self.kubectl(
-            "-n roadstead create secret generic roadstead-pki --from-file=ca.crt=pki/ca-bundle.crt --from-file=pki/crl.pem \
-             --from-file=replica.crt=pki/replica-roadstead.crt --from-file=replica.key=pki/replica-roadstead.key \
-             --from-file=issuer.crt=pki/issuer-roadstead.crt --from-file=issuer.key=pki/issuer-roadstead.key",
-        )?;
         let values = json!({
             "storage": {"className": STORAGE_CLASS, "size": "1Gi", "accessMode": "ReadWriteOnce"},
             "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}, "separateNodes": false, "podSpec": self.pod_spec(),
         });
         self.write("service.json", values)?;
+        if self.cert_manager.is_some() { self.install_with_cert_manager() } else { self.install_with_own_certificates() }
+    }
+
+    fn install_with_own_certificates(&self) -> Result<()> {
+        for verb in ["init", "issue replica roadstead", "issue issuer roadstead", "issue admin me"] {
+            self.roadstead(&format!("pki {verb} --dir pki"))?;
+        }
+        self.kubectl(
+            "-n roadstead create secret generic roadstead-pki --from-file=ca.crt=pki/ca-bundle.crt --from-file=pki/crl.pem \
+             --from-file=replica.crt=pki/replica-roadstead.crt --from-file=replica.key=pki/replica-roadstead.key \
+             --from-file=issuer.crt=pki/issuer-roadstead.crt --from-file=issuer.key=pki/issuer-roadstead.key",
+        )?;
         self.helm("install", "roadstead", "-n roadstead -f service.json --set certificates.secret=roadstead-pki")
+    }
+
+    fn install_with_cert_manager(&self) -> Result<()> {
+        self.helm("install", "roadstead", "-n roadstead -f service.json --set certificates.certManager.enabled=true")?;
+        self.kubectl("-n roadstead wait --for=condition=Ready --timeout=300s certificate/roadstead-admin-admin")?;
+        std::fs::create_dir(self.home.path().join("pki"))?;
+        for (key, file) in [("ca.crt", "ca-bundle.crt"), ("tls.crt", "admin-me.crt"), ("tls.key", "admin-me.key")] {
+            let template = format!("--template={{{{index .data {key:?} | base64decode}}}}");
+            let content = self.cluster.kubectl(&["-n", "roadstead", "get", "secret", "roadstead-admin-admin", &template])?;
+            self.write(&format!("pki/{file}"), content)?;
+        }
+        Ok(())
     }
 
     /// Waits until three voters work. Returns the id of the group, and the ids of its members.
@@ -147,13 +165,17 @@ impl Site {
             "logs -n roadstead -l app.kubernetes.io/name=roadstead --all-containers --prefix --ignore-errors --tail=15",
             "logs -n roadstead-system -l app.kubernetes.io/name=roadstead-agent --prefix --tail=15",
         ];
-        commands.map(|arguments| self.kubectl(arguments).unwrap_or_else(|error| format!("{error:#}\n"))).concat()
+        let outputs = commands.map(|arguments| self.kubectl(arguments).unwrap_or_else(|error| format!("{error:#}\n")));
+        outputs.into_iter().chain(self.cert_manager.as_ref().map(CertManager::logs)).collect()
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_charts_run_a_tenant_and_an_upgrade_keeps_it() -> Result<()> {
-    let site = Site { cluster: WholeCluster::start("eu-1").await?, home: tempfile::tempdir()? };
+    let cluster = WholeCluster::start("eu-1").await?;
+    let uses_cert_manager = std::env::var("CHART_CERTIFICATES").is_ok_and(|source| source == "cert-manager");
+    let cert_manager = uses_cert_manager.then(|| CertManager::start_without_issuers(&cluster)).transpose()?;
+    let site = Site { cluster, home: tempfile::tempdir()?, cert_manager };
     let bridge = site.cluster.plane().address().ip();
     let _name_server = roadstead_tests::testbed::serve_dns(bridge, site.cluster.plane().client().await?).await?;
     site.write("resolv.conf", format!("nameserver {bridge}\n"))?;
