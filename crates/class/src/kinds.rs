@@ -1,5 +1,7 @@
 //! Kinds of objects: which kinds every tenant gets, and which kinds a class may contain.
 
+use crate::nearest::closest_name;
+
 /// Whether a class may contain a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -119,6 +121,16 @@ pub(crate) fn is_custom_resource(api_version: &str) -> bool {
 /// The API version with which a class may contain a built-in kind.
 pub(crate) fn current_version(kind: &str) -> Option<&'static str> {
     ALLOWED.iter().find(|(_, name, _)| *name == kind).map(|(api_version, _, _)| *api_version)
+}
+
+/// Why a word is no built-in kind, if it is certain that the word is misspelt. Kubernetes has more kinds than this module lists.
+pub(crate) fn misspelling(kind: &str) -> Option<String> {
+    let known = ALLOWED.iter().map(|(_, name, _)| *name).chain(REFUSED.iter().map(|(name, _)| *name));
+    match closest_name(kind, known) {
+        Some(closest) if closest != kind => Some(format!("has the unknown kind {kind:?}: did you mean {closest}?")),
+        _ if !kind.chars().all(|c| c.is_ascii_alphanumeric()) => Some(format!("has the unknown kind {kind:?}: use only A-Z, a-z and 0-9")),
+        Some(_) | None => None,
+    }
 }
 
 fn group_of(api_version: &str) -> &str {

@@ -65,6 +65,11 @@ fn read_file(bytes: &[u8]) -> Result<Vec<Object>, String> {
     for (index, (document, like_kubectl)) in read(Booleans::Strict)?.into_iter().zip(read(Booleans::LikeKubectl)?).enumerate() {
         unpack(document, &like_kubectl, &mut objects).map_err(|problem| format!("document {} {problem}", index + 1))?;
     }
+    // Such an object would be left out like any other unsupported kind, and the class would lack a secret, a volume or a workload.
+    let mut built_in = objects.iter().filter(|object| !object.is_custom());
+    if let Some(problem) = built_in.find_map(|object| Some(format!("{} {}", object.name, kinds::misspelling(&object.kind)?))) {
+        return Err(problem);
+    }
     if objects.is_empty() { Err("contains no object: check the command that wrote it".to_owned()) } else { Ok(objects) }
 }
 

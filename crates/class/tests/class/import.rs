@@ -165,6 +165,10 @@ fn other_input_is_refused_with_the_way_out() {
     refused("resources: [web.yaml]", "the output of `kustomize build`");
     refused("services: {web: {image: web}}", "is a Compose file");
     refused("{apiVersion: roadstead.dev/v1, kind: Class}", "give it to `roadstead apply`");
+    for (kind, way_out) in [("SECRET", "did you mean Secret?"), ("Secret.", "did you mean Secret?"), ("Ｓｅｃｒｅｔ", "use only A-Z")]
+    {
+        refused(application("chat").replace("kind: Secret", &format!("kind: {kind}")), way_out);
+    }
     refused(workload("DaemonSet", ""), "left out DaemonSet/web");
     refused(web.split_once("        image").unwrap().0, "Deployment/web: needs containers with name and image");
     refused(format!("{web}---\n{}", workload("Deployment", "replicas: 2")), "Deployment/web is also in app.yaml");
