@@ -110,6 +110,12 @@ fn join_reads_a_class_whose_volumes_have_settings() {
 }
 
 #[test]
+fn a_number_in_quotes_is_refused_with_the_way_out() {
+    let found = problems(&class(&REQUESTS.replace("pods: 4", "pods: '4'"), WEB));
+    assert!(matches!(&found[..], [only] if only.ends_with("found the text `4`, expected a whole number without quotes")), "{found:?}");
+}
+
+#[test]
 fn manifests_are_found_if_the_path_of_the_class_has_no_folder() {
     let folder = tempfile::tempdir().expect("folder");
     let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("write");

@@ -103,6 +103,9 @@ impl<'de> Reader<'de> {
     fn integer<T: TryFrom<i128>>(self, max: i128) -> Result<T, ReadError> {
         let number = match &self.node.value {
             Value::Scalar(Scalar { kind: ScalarKind::Integer(number), .. }) => *number,
+            Value::Scalar(Scalar { text, kind: ScalarKind::Text }) if text.parse::<i64>().is_ok() => {
+                return Err(de::Error::custom(format!("found the text `{}`, expected a whole number without quotes", shortened(text))));
+            }
             other => return Err(de::Error::custom(format!("found {}, expected a whole number", described(other)))),
         };
         T::try_from(number).map_err(|_| {
