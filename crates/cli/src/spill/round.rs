@@ -17,7 +17,8 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The problem with a cluster that another group of replicas has rented.
 const FOREIGN_AFTER_RESTORE: &str = "the restored service decides nothing while this cluster may run its tenants: set the label \
-    roadstead.dev/fleet, or run `roadstead admin waive-fence --all --i-know` if the cluster belongs to another fleet";
+    roadstead.dev/fleet. If the cluster belongs to another fleet, wait until `roadstead admin status` lists no cluster as FENCED, and \
+    then run `roadstead admin waive-fence --all --i-know`";
 
 /// What was done for one cluster.
 #[derive(Debug)]

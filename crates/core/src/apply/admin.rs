@@ -74,7 +74,8 @@ impl Applier<'_> {
             self.keep_cluster(after);
             self.record_waiver();
         }
-        if name.is_none() && self.state.records.awaited_orders.remove(&()).is_some() {
+        if name.is_none() && self.state.awaits_rented_clusters() {
+            self.end_wait_for_orders();
             self.record_waiver();
         }
         self.follow_reports();

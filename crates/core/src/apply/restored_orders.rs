@@ -20,12 +20,17 @@ impl Applier<'_> {
         }
     }
 
-    /// Ends the wait. Each order keeps the nodes that exist, because tenants that the backup does not place there may use them. The leader
-    /// gives unneeded nodes back later.
     pub(super) fn confirm_orders(&mut self, incarnation: Incarnation) {
-        if !ends_wait_for_orders(self.state, incarnation) {
-            return;
+        if ends_wait_for_orders(self.state, incarnation) {
+            self.end_wait_for_orders();
+            self.follow_reports();
+            self.resume_removals();
         }
+    }
+
+    /// Each order keeps the nodes that were reported, because tenants that the backup does not place there may use them. The leader gives
+    /// unneeded nodes back later.
+    pub(super) fn end_wait_for_orders(&mut self) {
         let grown = |order: &Order| {
             let nodes = order.billed_nodes().filter(|nodes| order.is_active() && *nodes > order.nodes)?;
             Some(order.resized(nodes, self.time()))
@@ -34,8 +39,6 @@ impl Applier<'_> {
             self.keep_order(order);
         }
         self.state.records.awaited_orders.remove(&());
-        self.follow_reports();
-        self.resume_removals();
     }
 }
 

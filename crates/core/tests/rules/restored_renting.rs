@@ -63,6 +63,14 @@ fn only_a_list_from_after_the_restore_or_a_waiver_of_all_reports_ends_the_wait()
 }
 
 #[test]
+fn a_waiver_also_keeps_the_nodes_that_were_reported() {
+    let mut fleet = restore(&spilled_fleet(cloud(), 1));
+    fleet.must(provider_report("aws-1", Progress::Ready, 3));
+    fleet.must(Ask::WaiveFence { cluster: None });
+    assert_eq!(orders(&fleet), [("aws-1", Ready, 3)]);
+}
+
+#[test]
 fn a_pool_that_only_forecasts_causes_no_wait() {
     assert!(!restore(&full_fleet(Cloud { is_forecast_only: true, ..cloud() })).state.awaits_rented_clusters());
 }
