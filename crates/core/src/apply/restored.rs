@@ -11,11 +11,12 @@
 use std::sync::Arc;
 
 use super::Applier;
+use super::migration::migration_of;
 use super::report::{has_later_epoch, is_restoring};
 use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{DataClaim, Sighting};
+use crate::migration::{DataClaim, Sighting, Stage, Step};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::state::State;
@@ -60,9 +61,20 @@ impl Applier<'_> {
             let Some(tenant) = self.state.tenant_by_id(*id) else { continue };
             if matches!(tenant.phase, Phase::Moving(moving) if moving.side_of(claim.cluster).is_some()) {
                 self.observe_moving(claim.cluster, tenant, &claim.seen, true);
+                self.abort_outdated_copy(*id);
             } else {
                 self.adopt_reported(claim.cluster, &tenant);
             }
+        }
+    }
+
+    /// Aborts a migration that still copies although its source has claimed the tenant with a newer epoch. The migration has probably ended
+    /// since the backup, and the tenant may have got another class version, which the target would not know.
+    fn abort_outdated_copy(&mut self, id: TenantId) {
+        let Some(tenant) = self.state.tenant_by_id(id) else { return };
+        if let Some((moving, record)) = migration_of(self.state, &tenant).filter(|(moving, _)| moving.stage <= Stage::PreCopy) {
+            let rolled_back = self.take_step(tenant, moving, record, Step::RollBack, None);
+            debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the stop");
         }
     }
 

@@ -71,6 +71,22 @@ fn a_queued_move_is_dropped_if_the_tenant_has_moved_since_the_backup() {
     assert_eq!((home_of(&fleet, "a"), stage_of(&fleet, "a")), ("c2".to_owned(), None));
 }
 
+#[test]
+fn a_migration_that_was_aborted_since_the_backup_is_aborted_again() {
+    for stage in [Stage::Reserve, Stage::PreCopy] {
+        let mut backup = fleet_with(&[("a", "c0")]);
+        backup.must(Ask::MoveTenant { name: name("a"), to: Some(name("c1")), options: OPTIONS });
+        carry(&mut backup, "a", stage);
+        for (epoch, expected) in [(epoch_of(&backup, "a"), stage), (later(&backup), Stage::RollBack)] {
+            let mut fleet = restore(&backup);
+            report_all(&mut fleet, "c0", &[("a", epoch, Running)]);
+            report_rest(&mut fleet);
+            assert_eq!((home_of(&fleet, "a"), stage_of(&fleet, "a")), ("c0".to_owned(), Some(expected)));
+            fleet.check();
+        }
+    }
+}
+
 fn set_version(fleet: &mut Fleet, version: &str) {
     fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { version: version.to_owned(), ..spec("a") }), expected: None });
 }
