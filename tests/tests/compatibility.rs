@@ -180,7 +180,7 @@ async fn dev_folders_continue_with_all_tenants_and_volumes() -> Result<()> {
         let before: Vec<String> = tenants.iter().map(|tenant| dev.read(tenant, "log")).collect::<Result<_>>()?;
         until("all documents are there", || async { check_documents(|arguments| dev.run(arguments), &expected) }).await?;
 
-        dev.run(&["undelete", "deleted"])?;
+        dev.run(&["undelete", "deleted", "--wait"])?;
         dev.run(&["wake", "hibernated", "--wait"])?;
         dev.run(&["place", "new", "--owner", "acme", "--class", "shop-small@1.0.0", "--wait"])?;
         for (tenant, before) in tenants.iter().zip(&before) {

@@ -24,13 +24,8 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
     assert_ne!(identity(&old), identity(&new), "each volume keeps its own identity");
 
     std::fs::write(new.join("since"), "written since the move")?;
-    world.run(&["migration", "back", "acme"])?;
-    until("the tenant is back", async || {
-        let volume = world.volume("acme")?;
-        ensure!(volume.as_ref() == Some(&old), "the tenant is in {volume:?}");
-        Ok(())
-    })
-    .await?;
+    world.run(&["migration", "back", "acme", "--wait"])?;
+    assert_eq!(world.volume("acme")?.as_ref(), Some(&old));
     assert_eq!(content(&old, "since").as_deref(), Some("written since the move"));
     Ok(())
 }

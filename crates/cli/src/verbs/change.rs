@@ -136,11 +136,14 @@ impl Delete {
 
 /// Arguments of `roadstead undelete`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  roadstead undelete acme\n  roadstead undelete tenant acme globex")]
+#[command(after_help = "Examples:\n  roadstead undelete acme\n  roadstead undelete tenant acme globex --wait")]
 pub struct Undelete {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
+    /// Wait until the tenants run again, or are stopped if they were hibernated.
+    #[arg(long)]
+    wait: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -149,17 +152,18 @@ impl Undelete {
     /// Restores deleted tenants within their retention time.
     ///
     /// # Errors
-    /// Some tenants cannot be restored. The message lists the reasons.
+    /// Some tenants cannot be restored, or are not ready in time. The message lists the reasons.
     pub async fn run(self) -> Result<(), Failure> {
         let names = of_kind(Kind::Tenant, &self.names)?;
-        let client = self.connection.connect()?;
-        let mut all = BatchResult::default();
+        let (client, begun) = (self.connection.connect()?, Instant::now());
+        let (mut all, mut present) = (BatchResult::default(), Vec::new());
         for name in names {
             if let Ok(tenant) = client.tenant(&name, false).await
                 && !is_deleted(&tenant)
             {
                 all.add(Ok(()))?;
                 out(&format!("tenant/{name} unchanged: it is not deleted\n"));
+                present.push(name);
                 continue;
             }
             let request = v1::UndeleteTenantRequest { request_id: request_id(), name: name.clone() };
@@ -167,9 +171,14 @@ impl Undelete {
             all.add(answer.map(|answer| {
                 let place = answer.tenant.and_then(|tenant| tenant.status).map(|status| place_of(&status)).unwrap_or_default();
                 out(&format!("tenant/{name} restored {place}\n"));
+                present.push(name);
             }))?;
         }
-        all.finish()
+        let undeleted = all.finish();
+        if !self.wait {
+            return undeleted;
+        }
+        undeleted.and(super::wait::until_running(&client, &present, self.connection.timeout.saturating_sub(begun.elapsed())).await)
     }
 }
 

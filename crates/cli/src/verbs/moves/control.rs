@@ -1,11 +1,14 @@
 //! `migration`: lists and controls tenants that move.
 
+use std::time::Instant;
+
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::MigrationStage as Stage;
 use roadstead_api::v1::control_migration_request::Action;
 
 use super::document::sentence;
+use super::follow::{Display, until_moved};
 use super::read;
 use super::ways::{are_all_handed_over, is_any_handed_over};
 use crate::apply::put::send;
@@ -38,8 +41,8 @@ pub enum MigrationVerb {
     #[command(after_help = "Examples:\n  roadstead migration abort acme")]
     Abort(Target),
     /// Return a tenant to its old cluster after the switch, with everything written since.
-    #[command(after_help = "Examples:\n  roadstead migration back acme")]
-    Back(Switch),
+    #[command(after_help = "Examples:\n  roadstead migration back acme\n  roadstead migration back acme --wait")]
+    Back(Back),
     /// Start a tenant that has lost a volume in its new cluster with its old volumes. Everything written since the switch is lost.
     #[command(after_help = "Examples:\n  roadstead migration revert acme --i-know")]
     Revert(Revert),
@@ -71,7 +74,7 @@ pub struct Finish {
     connection: Connection,
 }
 
-/// Arguments of `roadstead migration switch` and `roadstead migration back`.
+/// Arguments of `roadstead migration switch`.
 #[derive(Debug, Args)]
 pub struct Switch {
     #[command(flatten)]
@@ -79,6 +82,16 @@ pub struct Switch {
     /// Switch even if one of the tenant's volumes is being deleted. Data of this volume that was not copied yet is lost.
     #[arg(long)]
     i_know: bool,
+}
+
+/// Arguments of `roadstead migration back`.
+#[derive(Debug, Args)]
+pub struct Back {
+    #[command(flatten)]
+    switch: Switch,
+    /// Wait until the tenant runs in its old cluster, and print each stage.
+    #[arg(long)]
+    wait: bool,
 }
 
 /// Arguments of `roadstead migration revert`.
@@ -128,11 +141,23 @@ impl MigrationVerb {
             Self::Pause(target) => target.control(Action::Pause, false).await,
             Self::Resume(target) => target.control(Action::Resume, false).await,
             Self::Abort(target) => target.control(Action::Abort, false).await,
-            Self::Back(verb) => verb.target.control(Action::Back, verb.i_know).await,
+            Self::Back(verb) => verb.run().await,
             Self::Revert(verb) => verb.target.control(Action::Revert, verb.i_know).await,
             Self::Finish(verb) => verb.run().await,
             Self::ConfirmStopped(verb) => verb.run().await,
         }
+    }
+}
+
+impl Back {
+    async fn run(&self) -> Result<(), Failure> {
+        let Switch { target, i_know } = &self.switch;
+        if !self.wait {
+            return target.control(Action::Back, *i_know).await;
+        }
+        let (client, deadline) = (target.connection.connect()?, Instant::now() + target.connection.timeout);
+        let begun = request_control(&client, &one_of_kind(Kind::Tenant, &target.name)?, Action::Back, *i_know).await?;
+        until_moved(&client, Vec::from_iter(begun), &mut Display::new(false, false), Some(deadline)).await.1
     }
 }
 
@@ -184,6 +209,12 @@ impl Finish {
     }
 }
 
+/// Changes a tenant's migration. Returns the migration afterwards; `None` if it has ended.
+async fn request_control(client: &Client, name: &str, action: Action, i_know: bool) -> Result<Option<v1::Migration>, Failure> {
+    let request = v1::ControlMigrationRequest { request_id: request_id(), name: name.to_owned(), action: action.into(), i_know };
+    Ok(send!(client, &format!("change the migration of tenant/{name}"), migration, control_migration, request)?.migration)
+}
+
 impl Target {
     async fn control(&self, action: Action, i_know: bool) -> Result<(), Failure> {
         let name = one_of_kind(Kind::Tenant, &self.name)?;
@@ -192,9 +223,7 @@ impl Target {
 }
 
 async fn control(client: &Client, name: String, action: Action, i_know: bool) -> Result<(), Failure> {
-    let request = v1::ControlMigrationRequest { request_id: request_id(), name: name.clone(), action: action.into(), i_know };
-    let answer = send!(client, &format!("change the migration of tenant/{name}"), migration, control_migration, request)?;
-    out(&match answer.migration {
+    out(&match request_control(client, &name, action, i_know).await? {
         Some(migration) if action == Action::Finish && are_all_handed_over(&migration.volumes) => {
             format!("tenant/{name}: the soak time has ended; {} deletes its namespace, and leaves the disks alone\n", migration.source)
         }

@@ -104,6 +104,8 @@ pub(super) async fn until_moved(
             let known = latest.get(&name).cloned().unwrap_or_default();
             match migration {
                 Some(now) if now.stage() == v1::MigrationStage::RollBack => failures.push(stayed(&now)),
+                // A return in either direction swaps the two clusters, so the tenant ends where it came from.
+                Some(now) if now.target == known.source => failures.push(stayed(&known)),
                 Some(now) => {
                     if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {
                         still_open.push(name.clone());
