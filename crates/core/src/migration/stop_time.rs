@@ -33,6 +33,13 @@ impl Restarts {
 }
 
 impl Migration {
+    /// How long the tenant was stopped, until it was ready in the target. Known only in the soak time, which begins at that moment.
+    #[must_use]
+    pub fn measured_stop(&self, moving: &super::Moving) -> Option<Millis> {
+        let began = self.stop_began.filter(|_| moving.stage == super::Stage::Soak && moving.is_running())?;
+        Some(self.stage_since.since(began))
+    }
+
     /// The duration of a stop that ends at `now`, without the last copy; `None` without a verified last copy or a recorded start of the
     /// stop.
     pub(crate) fn measured_restart(&self, now: Timestamp) -> Option<Millis> {

@@ -153,3 +153,12 @@ fn an_operator_can_finish_the_migration_of_a_tenant_that_is_not_ready_and_does_n
     assert_eq!(stage_after(&mut fleet, 0), Stage::Cleanup);
     fleet.check();
 }
+
+#[test]
+fn the_stop_is_measured_from_the_order_to_stop_until_the_tenant_is_ready() {
+    let measured = |fleet: &Fleet| fleet.state.migration_of(fleet.tenant("a").id).expect("moves").measured_stop(&moving(fleet));
+    let mut fleet = at_stage(Stage::Activate);
+    assert_eq!((stage_after(&mut fleet, 7), measured(&fleet)), (Stage::Activate, None));
+    advance_to(&mut fleet, Stage::Soak);
+    assert_eq!((stage_after(&mut fleet, 5), measured(&fleet).map(|stop| stop.0)), (Stage::Soak, Some(7000)));
+}

@@ -211,6 +211,7 @@ pub fn wire(state: &State, tenant: &Tenant, cluster_name: &dyn Fn(ClusterId) -> 
         reverse: moving.is_return,
         verified_round: record.verified_round().map(|round| wire_round(&round)),
         predicted_stop: stop.map(wire_duration),
+        measured_stop: record.measured_stop(&moving).map(wire_duration),
         copied_until: record.copied_until.map(wire_timestamp),
         predicted_copy: record.predicted_copy().map(wire_duration),
         source_trouble: if moving.stage.is_switched() { trouble_of_old_place(record) } else { record.source.trouble.clone() },

@@ -89,6 +89,8 @@ struct MigrationStatus {
     predicted_copy: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     predicted_end: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    measured_stop: Option<String>,
     /// The last round that both clusters completed with the same root.
     #[serde(skip_serializing_if = "Option::is_none")]
     verified: Option<Verified>,
@@ -157,6 +159,7 @@ impl From<&v1::Migration> for MigrationDocument {
                 progress,
                 predicted_stop: span(&migration.predicted_stop),
                 predicted_copy: span(&migration.predicted_copy),
+                measured_stop: span(&migration.measured_stop),
                 predicted_end: time(&migration.predicted_end),
                 verified: verified.map(|round| Verified { round: round.number, files: round.files, bytes: round.bytes }),
                 trouble: trouble(migration),
@@ -230,6 +233,7 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
         ("Soak time", spec.soak),
         ("Predicted stop", stop.unwrap_or_default()),
         ("Predicted end", status.predicted_end.unwrap_or_default()),
+        ("Measured stop", status.measured_stop.unwrap_or_default()),
     ];
     let text: String = lines.into_iter().map(|(heading, value)| format!("{heading:<16}{}\n", dash_or(&value))).collect();
     text + &ways::lines(&format!("{:<16}", "Volume"), &migration.volumes)
