@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::command::{Command, Outcome};
 use roadstead_core::decide::explain_moves;
-use roadstead_core::id::{ClusterId, Name};
+use roadstead_core::id::{ClusterId, Name, TenantId};
 use roadstead_core::migration::{Moving, Stage};
 use roadstead_core::plan::{Move, MoveState, Plan, PlanCommand, Run, RunState, Skip, StoredPlan};
 use roadstead_core::state::State;
@@ -35,6 +35,8 @@ pub struct PlanChecks {
     spent: BTreeMap<Name, Spent>,
     /// The term of the last entry.
     term: u64,
+    /// Moving tenants whose migrations have waited for a silent cluster. Other moves may have taken their place within the limits.
+    stalled: BTreeSet<TenantId>,
     upgrades: UpgradeChecks,
 }
 
@@ -57,8 +59,9 @@ impl PlanChecks {
                 self.spent.entry(stored.plan.name.clone()).or_default().busy_ms += entry.after.time().since(entry.before.time()).0;
             }
         }
+        self.follow_silences(entry);
         for (was, is) in entry.changed_tenants() {
-            check_step(entry, was, is).map_err(|rule| format!("tenant {} {rule}", is.spec.name))?;
+            check_step(entry, was, is, &self.stalled).map_err(|rule| format!("tenant {} {rule}", is.spec.name))?;
         }
         let begun = begun_moves(entry);
         for (name, index) in &begun {
@@ -70,6 +73,15 @@ impl PlanChecks {
             check_record(entry, &stored.plan, run, &begun, stats).map_err(|rule| format!("plan {} {rule}", stored.plan.name))?;
         }
         self.upgrades.check(entry, &begun, stats)
+    }
+
+    fn follow_silences(&mut self, entry: &Transition<'_>) {
+        self.stalled.retain(|id| entry.before.migration_of(*id).is_some());
+        for state in [&entry.before, &entry.after] {
+            let is_silent = |id| state.cluster_by_id(id).is_some_and(|cluster| cluster.silent);
+            let stalled = in_progress(state).filter(|(_, moving)| is_silent(moving.source.cluster) || is_silent(moving.target.cluster));
+            self.stalled.extend(stalled.map(|(tenant, _)| tenant.id));
+        }
     }
 
     /// Checks a move of a plan that an entry has begun.
@@ -93,7 +105,8 @@ impl PlanChecks {
         spent.bytes += volumes.iter().map(|volume| tenant.spec.size_of(volume).0).sum::<u64>();
         spent.price_micros += planned.price_micros;
         let of_owner = in_progress(&entry.after).filter(|(other, _)| other.spec.owner == tenant.spec.owner);
-        let of_owner = of_owner.filter(|(other, _)| entry.after.planned_move(other.id).is_some()).count();
+        let of_owner =
+            of_owner.filter(|(other, _)| entry.after.planned_move(other.id).is_some() && !self.stalled.contains(&other.id)).count();
         first_broken([
             ((moving.source.cluster, moving.target.cluster) != (planned.source, planned.target), "between other clusters than planned"),
             (limits.moves.is_some_and(|most| spent.moves.len() > most as usize), "beyond the budget for moves"),
@@ -135,15 +148,16 @@ fn in_progress(state: &State) -> impl Iterator<Item = (Tenant, Moving)> {
     })
 }
 
-/// Checks the beginning of any migration, and the stop of its tenant.
-fn check_step(entry: &Transition<'_>, was: &Tenant, is: &Tenant) -> Result<(), &'static str> {
+/// Checks the beginning of any migration, and the stop of its tenant. The `stalled` migrations do not count against limits.
+fn check_step(entry: &Transition<'_>, was: &Tenant, is: &Tenant, stalled: &BTreeSet<TenantId>) -> Result<(), &'static str> {
     let (Phase::Moving(moving), Some(migration)) = (is.phase, entry.after.migration_of(is.id)) else { return Ok(()) };
     let is_closed = !migration.options.hold && !moving.is_return && is_window_closed(entry, is, &moving);
     if let Phase::Moving(was) = was.phase {
         let stops = was.stage == Stage::PreCopy && moving.stage == Stage::Quiesce && !migration.is_switch_requested;
         return first_broken([(stops && is_closed && !migration.is_stop_confirmed, "was stopped outside of its maintenance window")]);
     }
-    let all: Vec<Moving> = in_progress(&entry.after).map(|(_, moving)| moving).collect();
+    let all: Vec<Moving> =
+        in_progress(&entry.after).filter(|(tenant, _)| !stalled.contains(&tenant.id)).map(|(_, moving)| moving).collect();
     let exceeds = |limit: u32, counts: &dyn Fn(&Moving) -> bool| all.iter().filter(|other| counts(other)).count() > limit as usize;
     let ends = |moving: &Moving| [moving.source.cluster, moving.target.cluster];
     let region = |id: ClusterId| entry.after.cluster_by_id(id).map(|cluster| cluster.spec.region.clone());

@@ -2,6 +2,8 @@
 //!
 //! Only the leader enforces these limits, when it chooses the move that begins next. [`crate::apply`] does not check the limits: one move
 //! too many does no harm to data.
+//!
+//! A migration that waits for a silent cluster does not count. Otherwise one dead cluster could use up the limits of the others for ever.
 
 use std::collections::BTreeMap;
 
@@ -38,6 +40,11 @@ impl Route {
             | Phase::Retained { .. }
             | Phase::Purging { .. } => None,
         }
+    }
+
+    /// Whether the agents of both clusters report.
+    pub(super) fn is_live(self, state: &State) -> bool {
+        [self.source, self.target].into_iter().all(|id| state.cluster_by_id(id).is_none_or(|cluster| !cluster.silent))
     }
 }
 
@@ -93,7 +100,7 @@ impl<'a> MoveCounts<'a> {
     pub(super) fn new(state: &'a State, moves: impl IntoIterator<Item = Route>) -> Self {
         let limits = state.move_policy().at_once;
         let mut counts = Self { state, limits, fleet: 0, clusters: BTreeMap::new(), shards: BTreeMap::new(), links: BTreeMap::new() };
-        moves.into_iter().for_each(|route| counts.add(route));
+        moves.into_iter().filter(|route| route.is_live(state)).for_each(|route| counts.add(route));
         counts
     }
 

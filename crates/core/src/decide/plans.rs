@@ -85,7 +85,7 @@ impl WorkingCopy {
     /// The number of moves in progress for each owner.
     fn moves_by_owner(&self, state: &State) -> BTreeMap<Owner, u32> {
         let mut counts = BTreeMap::new();
-        for tenant in self.moves.counted().filter_map(|(id, _)| state.tenant_by_id(id)) {
+        for tenant in self.moves.counted().filter(|(_, route)| route.is_live(state)).filter_map(|(id, _)| state.tenant_by_id(id)) {
             *counts.entry(tenant.spec.owner).or_default() += 1;
         }
         counts

@@ -385,15 +385,16 @@ fn the_rebalancer_goes_on_with_the_clusters_that_report() {
 #[test]
 fn a_cluster_that_falls_silent_during_an_automatic_plan_does_not_block_the_next_plan() {
     let mut fleet = crowded(RebalancerMode::Apply);
-    fleet.limit_moves(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    fleet.limit_moves(MovesAtOnce { fleet: 1, cluster: 1, shard: 1, link: 1 });
+    let policy = PlanPolicy { moves_per_owner: 1, ..fleet.state.plan_policy().clone() };
+    set_policy(&mut fleet, policy);
     let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1"), ("b", "c2")]));
     fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
     act(&mut fleet);
     silence(&mut fleet, "c1");
-    fleet.limit_moves(UNLIMITED_MOVES);
     act(&mut fleet);
     assert_eq!(states(&fleet, "p"), ["Moving", "the agent of cluster c1 does not report; the next plan leaves this cluster out"]);
     fleet.time = fleet.time.after(HOUR);
     assert!(rebalance(&mut fleet));
-    assert_eq!((states(&fleet, "p")[0].as_str(), fleet.moving().len() > 1), ("Moving", true));
+    assert_eq!((states(&fleet, "p")[0].as_str(), fleet.moving().len()), ("Moving", 2));
 }
