@@ -3,6 +3,8 @@
 //! The state stores only that a cluster should be drained. The leader searches the cluster for tenants that can move whenever the limits
 //! allow another move. So a drain also concerns tenants that an operator undeletes meanwhile, and any leader can continue the drain.
 
+use std::collections::BTreeMap;
+
 use super::WorkingCopy;
 use super::begin::{Pass, check_movable, refused};
 use crate::apply::check_stop;
@@ -131,17 +133,20 @@ pub fn forecast_drain_by(
 }
 
 /// The windows that keep tenants in a cluster, with one entry for each tenant, the earliest opening first. A tenant waits either to begin
-/// its move, or to be stopped after its copy.
+/// its move, or to be stopped after its copy. `forecast` must be about this cluster.
 #[must_use]
-pub fn closed_windows_of_drain(state: &State, cluster: ClusterId, now: Timestamp) -> Vec<Closed> {
+pub fn closed_windows_of_drain(state: &State, cluster: ClusterId, forecast: &DrainForecast, now: Timestamp) -> Vec<Closed> {
     if state.maintenance_windows().next().is_none() {
         return Vec::new();
     }
     let (working, closed) = (WorkingCopy::new(state), closed_clusters(state, now));
+    let targets: BTreeMap<TenantId, ClusterId> = forecast.targets.iter().copied().collect();
     let target_of = |tenant: &Tenant| match tenant.phase {
         Phase::Bound { .. } => {
-            let open = working.find_target_outside(state, tenant, None, None, &closed);
-            open.or_else(|_| working.find_target(state, tenant, None)).ok().map(|(_, route)| route.target)
+            // The drain prefers any open cluster to the best cluster.
+            let best = *targets.get(&tenant.id)?;
+            let open = closed.contains(&best).then(|| working.find_target_outside(state, tenant, None, None, &closed));
+            Some(open.and_then(Result::ok).map_or(best, |(_, route)| route.target))
         }
         Phase::Moving(moving) if moving.source.cluster == cluster && moving.stage <= Stage::PreCopy && !moving.is_return => {
             let migration = state.migration_of(tenant.id)?;

@@ -4,7 +4,7 @@ use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
-use roadstead_core::decide::closed_windows_of_drain;
+use roadstead_core::decide::{closed_windows_of_drain, forecast_drain};
 use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
 use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::plan::{Limits, Order, Plan, PlanCommand, PlanPolicy, PlanRequest, Purpose, RunState, make_at};
@@ -128,7 +128,9 @@ fn a_drain_chooses_among_the_targets_whose_windows_are_open() {
 #[test]
 fn a_drain_names_the_windows_that_its_tenants_wait_for() {
     let waits_at = |fleet: &Fleet, hour: u64| -> Vec<String> {
-        closed_windows_of_drain(&fleet.state, id_of(fleet, "c0"), Timestamp(hour * HOUR)).iter().map(ToString::to_string).collect()
+        let (state, cluster) = (&fleet.state, id_of(fleet, "c0"));
+        let forecast = forecast_drain(state, cluster, |_| None);
+        closed_windows_of_drain(state, cluster, &forecast, Timestamp(hour * HOUR)).iter().map(ToString::to_string).collect()
     };
     let mut fleet = fleet_with(&[("a", "c0")]);
     declare(&mut fleet, WindowSpec { clusters: [name("c1"), name("c2")].into(), ..daily("nights", (2, 4)) });

@@ -7,7 +7,9 @@ use roadstead_api::v1;
 use roadstead_api::v1::migration_service_server::MigrationService;
 use roadstead_core::capacity::egress_warnings;
 use roadstead_core::command::{FeatureLevel, Kind, Rejection};
-use roadstead_core::decide::{QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance};
+use roadstead_core::decide::{
+    DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance,
+};
 use roadstead_core::id::{ClusterId, Name, TenantId};
 use roadstead_core::migration::MoveOptions;
 use roadstead_core::occupancy::place_in;
@@ -88,13 +90,13 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         deleted: forecast.deleted,
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
-        window_wait: window_wait(state, cluster, now),
+        window_wait: window_wait(state, cluster, &forecast, now),
         warnings: egress_warnings(state, forecast.targets, now),
     })
 }
 
-fn window_wait(state: &State, cluster: ClusterId, now: Timestamp) -> Option<v1::WindowWait> {
-    let waits = closed_windows_of_drain(state, cluster, now);
+fn window_wait(state: &State, cluster: ClusterId, forecast: &DrainForecast, now: Timestamp) -> Option<v1::WindowWait> {
+    let waits = closed_windows_of_drain(state, cluster, forecast, now);
     let (first, tenants) = (waits.first()?, u32::try_from(waits.len()).unwrap_or(u32::MAX));
     Some(v1::WindowWait { tenants, windows: first.windows.clone(), opens_in: first.opens_in.map(wire_duration) })
 }
