@@ -130,7 +130,7 @@ function copyBar({ progress: copy }) {
  * The buttons that the stage allows. Changes that lose data exist only on the command line.
  * @param {T.Migration} migration
  */
-function controls({ tenant: name, source, target, stage, paused }) {
+function controls({ tenant: name, source, target, stage, paused, volumes }) {
   const control = (/** @type {T.ControlMigrationRequest_Action} */ action) => migrations.ControlMigration({ name, action });
   /** @type {(verb: string, change: T.ControlMigrationRequest_Action, title: string, text: string, done: string) => T.Content} */
   const confirmed = (verb, change, title, text, done) =>
@@ -149,6 +149,8 @@ function controls({ tenant: name, source, target, stage, paused }) {
     `The tenant is stopped again, and returns to ${source} with everything that it wrote since.`,
     `${name} returns to ${source}.`,
   );
+  const keepsDisks = volumes.length > 0 && volumes.every(({ way }) => way === "VOLUME_WAY_HAND_OVER");
+  const leftover = keepsDisks ? "old namespace, but not the disks," : "old volumes";
   switch (stage) {
     case "MIGRATION_STAGE_RESERVE":
     case "MIGRATION_STAGE_PRE_COPY":
@@ -178,8 +180,8 @@ function controls({ tenant: name, source, target, stage, paused }) {
           "Finish",
           "ACTION_FINISH",
           `Finish the move of ${name}?`,
-          `The old volumes in ${source} are deleted, so the tenant cannot return.`,
-          `${source} deletes the old volumes of ${name}.`,
+          `${source} deletes the ${leftover} of the tenant, so the tenant cannot return.`,
+          `${source} deletes the ${leftover} of ${name}.`,
         ),
       ];
     default:
