@@ -78,7 +78,7 @@ impl FeatureLevel {
     pub const HAND_OVER: Self = Self(10);
     /// Pools have prices and limits, and the leader orders cloud capacity.
     pub const SPILLOVER: Self = Self(10);
-    /// Capacity is given back before it is ready. A wait that ends this way is not learnt as a lead time.
+    /// Nodes are given back before they are ready. A short wait that ends this way is not learnt as a lead time.
     pub const CANCELLED_ORDERS: Self = Self(11);
     /// Tenants have secrets of their own, encrypted for the agent of their cluster.
     pub const TENANT_SECRETS: Self = Self(10);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::cluster::check_cluster_limits;
 use super::{Applier, Change, CommandResult, check_egress, check_pool, in_use, invalid, not_found};
 use crate::capacity::{
-    Account, CapacityAsk, CapacityCommand, Cloud, Failure, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, Obstacle, Order, OrderNumber,
+    Account, Arrival, CapacityAsk, CapacityCommand, Cloud, Failure, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, Obstacle, Order, OrderNumber,
     OrderReport, OrderStage, Progress, RoomAtHome, Shortage, Size, obstacle,
 };
 use crate::cluster::Cluster;
@@ -14,6 +14,7 @@ use crate::id::Name;
 use crate::ledger::Site;
 use crate::pool::PoolSpec;
 use crate::state::State;
+use crate::time::Millis;
 
 impl Applier<'_> {
     pub(super) fn capacity(&mut self, command: &CapacityCommand) -> CommandResult {
@@ -87,11 +88,22 @@ impl Applier<'_> {
         if !is_allowed {
             return Err(Rejection::Stale);
         }
-        let is_cancelled = order.stage == OrderStage::Ready && nodes < order.nodes && nodes <= order.ready_nodes();
-        let ends_wait = is_cancelled && self.state.level() >= FeatureLevel::CANCELLED_ORDERS;
         let after = order.resized(nodes, self.time());
-        self.keep_order(if ends_wait { after.ended_in(OrderStage::Ready) } else { after });
+        let is_cancelled = order.stage == OrderStage::Ready && nodes < order.nodes && nodes <= order.ready_nodes();
+        match order.waits_since.filter(|_| is_cancelled && self.state.level() >= FeatureLevel::CANCELLED_ORDERS) {
+            Some(since) => self.cancel_wait(&after, &cloud, self.time().since(since)),
+            None => self.keep_order(after),
+        }
         Ok(())
+    }
+
+    /// Ends the wait for nodes that are no longer ordered. A short wait says nothing about their lead time. A long wait is learnt, because slow
+    /// orders are cancelled more often than fast ones.
+    fn cancel_wait(&mut self, order: &Order, cloud: &Cloud, waited: Millis) {
+        if waited > self.state.account(&order.pool).node_lead(cloud.node_lead).p50 {
+            self.change_account(&order.pool, |account| account.learn(Arrival::Nodes(waited)));
+        }
+        self.keep_order(order.ended_in(OrderStage::Ready));
     }
 
     fn give_up(&mut self, name: &Name) -> Result<(), Rejection> {

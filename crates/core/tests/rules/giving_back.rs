@@ -59,36 +59,57 @@ fn unneeded_nodes_go_after_a_while_and_then_the_cluster_with_its_bill() {
     assert_eq!([bill.nodes, bill.clusters, bill.saved()], [3 * EURO, EURO, EURO + 5 * EURO / 2]);
 }
 
-/// The provider reports machines for `aws-1` that are not all ready. Then the tenant that they were ordered for leaves.
-fn lose_need_for(fleet: &mut Fleet, report: OrderReport) {
+/// The provider reports machines for `aws-1` that are not all ready.
+fn report_machines(fleet: &mut Fleet, progress: Progress, nodes: u32, ready_nodes: u32) {
+    let report = OrderReport { progress, nodes, ready_nodes, message: String::new() };
     fleet.must(Ask::Capacity(CapacityAsk::Report { order: name("aws-1"), pool: name("aws"), report }));
-    leave(fleet, "brief-0");
-    pass(fleet, 1);
-    pass(fleet, 600);
 }
 
 #[test]
-fn unneeded_nodes_go_before_they_are_ready_and_their_wait_is_no_lead_time() {
-    let mut fleet = spilled_fleet(cloud(), 2);
-    fleet.must(Ask::Report(Box::new(report("aws-1", Some(capacity(200)), Vec::new()))));
-    arrive(&mut fleet, "brief", 1);
-    assert_eq!(orders(&fleet), [("aws-1", Ready, 2)]);
-    lose_need_for(&mut fleet, OrderReport { progress: Progress::Ready, nodes: 2, ready_nodes: 1, message: String::new() });
-    fleet.must(provider_report("aws-1", Progress::Ready, 1));
-    assert_eq!(orders(&fleet), [("aws-1", Ready, 1)]);
-    assert_eq!(fleet.state.account(&name("aws")).node_lead(cloud().node_lead), cloud().node_lead);
-}
-
-#[test]
-fn an_unneeded_cluster_goes_before_it_is_ready_unless_its_machines_are_unreported_or_it_is_from_a_backup() {
-    for (nodes, is_restored, stage) in [(1, false, Released), (0, false, Ordered), (1, true, Ordered)] {
-        let mut fleet = full_fleet(cloud());
+fn unneeded_nodes_go_before_they_are_ready_and_only_a_long_wait_is_learnt() {
+    for (seconds, p99) in [(60, 600), (900, 901)] {
+        let mut fleet = spilled_fleet(Cloud { shrink_after: Millis::from_secs(seconds), ..cloud() }, 2);
+        fleet.must(Ask::Report(Box::new(report("aws-1", Some(capacity(200)), Vec::new()))));
         arrive(&mut fleet, "brief", 1);
+        report_machines(&mut fleet, Progress::Ready, 2, 1);
+        leave(&mut fleet, "brief-0");
+        pass(&mut fleet, 1);
+        assert_eq!(orders(&fleet), [("aws-1", Ready, 2)]);
+        pass(&mut fleet, seconds);
+        report_machines(&mut fleet, Progress::Ready, 1, 1);
+        assert_eq!(orders(&fleet), [("aws-1", Ready, 1)]);
+        let lead = fleet.state.account(&name("aws")).node_lead(cloud().node_lead);
+        assert!(lead.p50 >= cloud().node_lead.p50 && lead.p99 == Millis::from_secs(p99), "{lead:?}");
+    }
+}
+
+#[test]
+fn a_node_is_not_cancelled_if_it_is_needed_because_the_others_are_smaller_than_declared() {
+    let mut fleet = spilled_fleet(cloud(), 1);
+    fleet.must(Ask::Report(Box::new(report("aws-1", Some(capacity(190)), Vec::new()))));
+    pass(&mut fleet, 300);
+    arrive(&mut fleet, "more", 1);
+    report_machines(&mut fleet, Progress::Ready, 2, 1);
+    for seconds in [1, 600, 600] {
+        pass(&mut fleet, seconds);
+        assert_eq!(orders(&fleet), [("aws-1", Ready, 2)]);
+    }
+}
+
+#[test]
+fn an_unneeded_cluster_on_its_way_shrinks_unless_its_machines_are_unreported_or_it_is_from_a_backup() {
+    for (reported, is_restored, nodes) in [(2, false, 1), (0, false, 2), (2, true, 2)] {
+        let mut fleet = full_fleet(cloud());
+        arrive(&mut fleet, "brief", 3);
         if is_restored {
             finish_restore(&mut fleet);
         }
-        lose_need_for(&mut fleet, OrderReport { progress: Progress::Creating, nodes, ready_nodes: 0, message: String::new() });
-        assert_eq!(orders(&fleet), [("aws-1", stage, 1)]);
+        report_machines(&mut fleet, Progress::Creating, reported, 0);
+        (0..3).for_each(|number| leave(&mut fleet, &format!("brief-{number}")));
+        for seconds in [1, 600, 600] {
+            pass(&mut fleet, seconds);
+        }
+        assert_eq!(orders(&fleet), [("aws-1", Ordered, nodes)]);
     }
 }
 

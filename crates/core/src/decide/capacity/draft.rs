@@ -29,6 +29,8 @@ pub(super) struct Rented<'a> {
     pool: &'a Name,
     /// The cluster with the capacity of the ordered nodes.
     cluster: Cluster,
+    /// What the ready nodes lack of their declared size, while `cluster` counts all nodes as declared.
+    shortfall: Resources,
 }
 
 impl<'a> Rented<'a> {
@@ -37,12 +39,14 @@ impl<'a> Rented<'a> {
         let reported = cluster.capacity.allocatable.saturating_add(std::mem::take(&mut cluster.growth).total);
         let is_on_its_way = order.waits_since.is_some() || now.since(order.arrived_at) < REPORT_DELAY;
         cluster.capacity.allocatable = if is_on_its_way { declared } else { reported.least(declared) };
-        Self { order: Some(order), cloud, nodes: order.nodes, pool: &order.pool, cluster }
+        let counted_as_declared = if is_on_its_way && order.stage == OrderStage::Ready { order.ready_nodes().min(order.nodes) } else { 0 };
+        let shortfall = cloud.resources_of(counted_as_declared).saturating_sub(reported);
+        Self { order: Some(order), cloud, nodes: order.nodes, pool: &order.pool, cluster, shortfall }
     }
 
     fn new(pool: &'a Name, cloud: &'a Cloud, id: ClusterId) -> Self {
         let cluster = Cluster::new(id, cloud.cluster_spec(pool.clone(), pool.clone()), Revision::default());
-        Self { order: None, cloud, nodes: 0, pool, cluster }
+        Self { order: None, cloud, nodes: 0, pool, cluster, shortfall: Resources::default() }
     }
 
     /// The cluster with a number of nodes.
@@ -63,6 +67,14 @@ impl<'a> Rented<'a> {
     fn holds_as_declared(&self, nodes: u32, used: Resources) -> bool {
         let mut cluster = self.with_nodes(nodes);
         cluster.capacity.allocatable = self.cloud.resources_of(nodes);
+        !used.exceeds(Resources::from_array(Site::new(&cluster, None).limit))
+    }
+
+    /// Like [`Self::holds`], if the ready nodes have their reported size. Otherwise a node could be cancelled that was ordered because the
+    /// others are smaller than declared.
+    fn holds_as_reported(&self, nodes: u32, used: Resources) -> bool {
+        let mut cluster = self.with_nodes(nodes);
+        cluster.capacity.allocatable = cluster.capacity.allocatable.saturating_sub(self.shortfall);
         !used.exceeds(Resources::from_array(Site::new(&cluster, None).limit))
     }
 
@@ -218,18 +230,19 @@ impl<'a> Draft<'a> {
         if (order.stage != OrderStage::Ready || order.waits_since.is_some()) && !self.can_cancel(order, &rented.cluster) {
             return None;
         }
-        if self.ledger.tenants(rented.cluster.id) == 0 && self.state.is_vacant(order) {
+        // A cluster on its way keeps its fewest nodes. Otherwise tenants that come and go could order clusters that never become ready.
+        if order.stage == OrderStage::Ready && self.ledger.tenants(rented.cluster.id) == 0 && self.state.is_vacant(order) {
             return Some(0);
         }
         let used = self.ledger.used(rented.cluster.id);
-        let smaller = (rented.cloud.min_nodes..order.nodes).rev().take_while(|nodes| rented.holds(*nodes, used));
+        let smaller = (rented.cloud.min_nodes..order.nodes).rev().take_while(|nodes| rented.holds_as_reported(*nodes, used));
         Some(smaller.last().unwrap_or(order.nodes))
     }
 
-    /// Whether capacity that is not ready yet may be given back. Its machines must have been reported, so that they count against limits until
-    /// they are gone. After a restore, a cluster that seems to be on its way may be ready and hold volumes.
+    /// Whether nodes that are not ready yet may be given back. Their machines must have been reported, so that they count against limits until
+    /// they are gone. After a restore, a cluster that seems to be on its way may be ready and run tenants.
     fn can_cancel(&self, order: &Order, cluster: &Cluster) -> bool {
-        let may_hold_volumes = order.stage == OrderStage::Ordered && cluster.created.incarnation < self.state.incarnation();
-        self.state.level() >= FeatureLevel::CANCELLED_ORDERS && order.billed_nodes() >= Some(order.nodes) && !may_hold_volumes
+        let may_run_tenants = order.stage == OrderStage::Ordered && cluster.created.incarnation < self.state.incarnation();
+        self.state.level() >= FeatureLevel::CANCELLED_ORDERS && order.billed_nodes() >= Some(order.nodes) && !may_run_tenants
     }
 }
