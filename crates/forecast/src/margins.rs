@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_core::capacity::{Forecast, Growth, Hour, MARGIN_PERMILLES, MARGIN_STEPS, Margins, Outlook, Pattern, STEP};
-use roadstead_core::capacity::{surprises, transient_permille};
+use roadstead_core::capacity::{MAX_LEAVING_PERCENT, surprises, transient_permille};
 use roadstead_core::resources::{RESOURCE_COUNT, Resources};
 use roadstead_core::state::State;
 use roadstead_core::time::Millis;
@@ -35,8 +35,9 @@ fn quantiles(surprises: &[Growth], outlooks: &[Outlook], resource: usize, steps:
     let needed = |(window, outlook): (&[Growth], &Outlook)| {
         let growth = window.iter().map(|step| step[resource] as f64);
         let (_, highest) = growth.fold((0.0_f64, 0.0_f64), |(sum, highest), more| (sum + more, highest.max(sum + more)));
-        // The inverse of `Forecast::rise`, in which what leaves changes a margin by at most half.
-        let margin = (highest + outlook.leaving[resource] as f64).clamp(highest / 1.5, highest / 0.5);
+        // The inverse of `Forecast::rise`.
+        let most = f64::from(MAX_LEAVING_PERCENT) / 100.0;
+        let margin = (highest + outlook.leaving[resource] as f64).clamp(highest / (1.0 + most), highest / (1.0 - most));
         (margin * 1000.0 / outlook.activity_permille as f64) as u64
     };
     let mut margins: Vec<u64> = surprises.windows(steps).zip(outlooks).map(needed).collect();

@@ -15,6 +15,8 @@ pub const WEEK_HOURS: usize = 7 * 24;
 pub const MARGIN_STEPS: [u64; 6] = [1, 2, 3, 4, 6, 12];
 /// The probabilities for which margins are stored, in thousandths.
 pub const MARGIN_PERMILLES: [u64; 7] = [500, 800, 900, 950, 980, 990, 999];
+/// The most that a burst or a dip changes a margin, in percent. The rest always stays, because a burst may begin a lasting rise.
+pub const MAX_LEAVING_PERCENT: u8 = 50;
 
 /// What a model contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -117,8 +119,8 @@ impl Forecast {
         let margin = |resource: usize| {
             let by_length = margins.excess.map(|row| between(&MARGIN_PERMILLES, &row.map(|sum| sum.to_array()[resource]), permille.into()));
             let margin = i128::from(between(&steps, &by_length, lead.0)) * i128::from(outlook.activity_permille) / 1000;
-            // Half of the margin always stays, because a burst may be the beginning of a lasting rise.
-            margin - i128::from(outlook.leaving[resource]).clamp(-margin / 2, margin / 2)
+            let most = margin * i128::from(MAX_LEAVING_PERCENT) / 100;
+            margin - i128::from(outlook.leaving[resource]).clamp(-most, most)
         };
         let expected = self.expected_growth(&margins.region, now, lead.min(Millis(HOUR.0 * WEEK_HOURS as u64)));
         Resources::from_array(std::array::from_fn(|resource| {

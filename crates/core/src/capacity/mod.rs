@@ -28,7 +28,9 @@ use crate::pool::{EgressPrice, PoolSpec};
 pub use account::{Account, Bill, Failure, Rent, Shortage, bills};
 pub use cloud::{Cloud, CloudQuota, LeadTime, MAX_CLOUD_NODES, MAX_CLOUD_TEMPLATE_BYTES, Prices, SpendingLimit};
 pub use egress::{egress_warnings, is_egress_unaffordable};
-pub use forecast::{ExpectedHour, Forecast, ForecastError, MARGIN_PERMILLES, MARGIN_STEPS, Margins, Model, SegmentForecast, WEEK_HOURS};
+pub use forecast::{
+    ExpectedHour, Forecast, ForecastError, MARGIN_PERMILLES, MARGIN_STEPS, MAX_LEAVING_PERCENT, Margins, Model, SegmentForecast, WEEK_HOURS,
+};
 pub use history::{DemandHour, FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MAX_SEGMENTS, STEP, STEPS_PER_HOUR, Segment};
 pub use limits::{Obstacle, Size, committed_rent, committed_size, present_rent};
 pub use month::Month;

@@ -38,14 +38,13 @@ struct Group {
 }
 
 impl Group {
-    /// Divides growth into tenants of at most the average size, and leaves out those that fit into the clusters that are not rented.
-    fn new(state: &State, ledger: &Ledger, average: &TenantSpec, rise: Resources) -> Self {
+    /// Divides growth into tenants of at most the average size, and leaves out those that fit into some clusters.
+    fn new(ledger: &Ledger, clusters: &[&Arc<Cluster>], average: &TenantSpec, rise: Resources) -> Self {
         let count = tenants_in(rise, average.requests.total);
         let total = Resources::from_array(rise.to_array().map(|amount| amount.div_ceil(count.max(1))));
         let spec = TenantSpec { requests: Requests { total, ..average.requests }, ..average.clone() };
-        let not_rented = state.clusters().filter(|cluster| cluster.rented.is_none());
-        let accepting = not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| accepts(site, &spec)));
-        Self { count: count.saturating_sub(room_for(ledger, accepting, total)), spec }
+        let room = if count == 0 { 0 } else { room_for(ledger, clusters.iter().copied(), total) };
+        Self { count: count.saturating_sub(room), spec }
     }
 
     fn requests(&self) -> Resources {
@@ -83,7 +82,10 @@ impl Expected {
             // The whole fleet includes the tenants of the regions, which have their groups already.
             let counted = expected.groups.iter().filter(|_| is_whole_fleet).map(Group::requests);
             let counted = counted.fold(Resources::default(), Resources::saturating_add);
-            let group = |rise: Resources| Group::new(state, ledger, &average, rise.saturating_sub(counted));
+            let not_rented = state.clusters().filter(|cluster| cluster.rented.is_none());
+            let accepting: Vec<_> =
+                not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| accepts(site, &average))).collect();
+            let group = |rise: Resources| Group::new(ledger, &accepting, &average, rise.saturating_sub(counted));
             let mut rises = Vec::new();
             for (pool, cloud) in likely_pools(state, &average, now) {
                 let rise = |lead: LeadTime| forecast.rise(margins, &outlook, now, lead.p99, cloud.probability_permille);
