@@ -286,7 +286,7 @@ fn version(size: PodSize) -> String {
     format!("{}-{}", size.cpu.0, size.memory.0 >> 20)
 }
 
-/// The class version of a size. Its largest pod is empty, so only the sums count, as they do in the lower bound.
+/// The class version of a size. Its largest pod is empty, so only the sums count, as they do for the peer.
 fn class(size: PodSize) -> Result<ClassVersion> {
     Ok(ClassVersion {
         name: Name::new("pod")?,

@@ -1,14 +1,14 @@
 //! `spill`: replays a real trace on a fleet whose own machines hold 80 % of the peak, and rents the rest.
 //!
 //! The real core and the real forecast decide in virtual time ([`fleet`]). Only the world is a model: the provider with its lead times and
-//! its bill ([`provider`]), and the agents ([`agents`]). The bill is compared with a lower bound for a planner that knows the future
-//! ([`bound`]), and divided into [`parts`]. The load is the busy last five weeks of the trace, once and twice; further copies are shifted by
+//! its bill ([`provider`]), and the agents ([`agents`]). The bill is compared with that of a planner that knows the future
+//! ([`peer`]), and divided into [`parts`]. The load is the busy last five weeks of the trace, once and twice; further copies are shifted by
 //! whole weeks and days.
 
 mod agents;
-mod bound;
 mod fleet;
 mod parts;
+mod peer;
 mod provider;
 
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ const LENGTH_S: u64 = WEEKS * 7 * DAY_S;
 const OWN_PERCENT: u64 = 80;
 /// The pool's probability, in thousandths. It can be below 990, because most tenants arrive while own machines have plenty of room.
 const PROBABILITY: u32 = 850;
-/// Limits for passing: tenants that wait longer than a minute in percent, and the bill divided by the lower bound.
+/// Limits for passing: tenants that wait longer than a minute in percent, and the bill divided by the peer's bill.
 const MAX_WAITING_PERCENT: f64 = 1.0;
 const MAX_BILL_RATIO: f64 = 1.15;
 
@@ -76,10 +76,10 @@ pub(crate) fn run(arguments: &[String]) -> Result<Report> {
         replays.push(details);
     }
     let details = json!({
-        "peer": "lower bound for a planner that knows the future, has the same lead times and lets no tenant wait",
+        "peer": "a planner that knows the future, has the same lead times and lets no tenant wait",
         "seed": options.seed, "probability_permille": options.probability, "replays": replays,
     });
-    Ok(Report { bench: "spill", unit: "times the lower bound", value: worst, ratio: worst / MAX_BILL_RATIO, checks, details })
+    Ok(Report { bench: "spill", unit: "times the peer's bill", value: worst, ratio: worst / MAX_BILL_RATIO, checks, details })
 }
 
 /// The end of the trace. Pods that were created earlier exist from its first second on.
@@ -89,16 +89,16 @@ fn busy_weeks(trace: Trace) -> Trace {
     Trace { pods: trace.pods.iter().map(cut).collect(), nodes: trace.nodes }
 }
 
-/// Replays one load, and adds its checks. Returns the bill divided by the lower bound, and the details.
+/// Replays one load, and adds its checks. Returns the bill divided by the peer's bill, and the details.
 fn replay(load: &Load, copies: u64, options: &Options, checks: &mut Vec<Check>) -> Result<(f64, Value)> {
     let own = PodSize { cpu: Millicores(load.peak.cpu.0 * OWN_PERCENT / 100), memory: Bytes(load.peak.memory.0 * OWN_PERCENT / 100) };
-    let bound = bound::lowest_bill(load, own, MEAN_LEAD_S);
+    let [peer, bound] = [MEAN_LEAD_S, LEAD_S.start].map(|lead_s| peer::bill_with_foresight(load, own, lead_s));
     let outcome = Fleet::new(load, own, options.probability, options.seed)?.replay(load)?;
     let waiting_percent = 100.0 * outcome.waited as f64 / load.arrivals() as f64;
-    let ratio = outcome.bill / bound;
+    let (ratio, ratio_to_bound) = (outcome.bill / peer, outcome.bill / bound);
     checks.extend([
         Check::at_most(&format!("{copies}x: tenants that wait longer than 60 s, in percent"), waiting_percent, MAX_WAITING_PERCENT),
-        Check::at_most(&format!("{copies}x: bill divided by the lower bound"), ratio, MAX_BILL_RATIO),
+        Check::at_most(&format!("{copies}x: bill divided by the peer's bill"), ratio, MAX_BILL_RATIO),
         Check::at_most(&format!("{copies}x: highest share of a spending limit that was used"), outcome.limit_share, 1.0),
         Check::at_most(&format!("{copies}x: hours from the peak until all tenants are home"), outcome.hours_until_home, 24.0),
     ]);
@@ -106,7 +106,7 @@ fn replay(load: &Load, copies: u64, options: &Options, checks: &mut Vec<Check>) 
         "copies": copies, "arrivals": load.arrivals(), "peak_cores": load.peak.cpu.0 / 1000, "waited": outcome.waited,
         "bill": outcome.bill, "bill_by_the_service": outcome.recorded_bill, "lower_bound": bound, "clusters": outcome.clusters,
         "moves_home": outcome.moves, "forecast_error_percent": outcome.forecast_error_percent, "parts_of_the_bill": outcome.parts,
-        "lower_bound_with_shortest_lead_time": bound::lowest_bill(load, own, LEAD_S.start),
+        "peer_bill": peer, "ratio_to_peer": ratio, "ratio_to_lower_bound": ratio_to_bound,
     });
     Ok((ratio, details))
 }

@@ -1,7 +1,9 @@
-//! A lower bound for the bill of a planner that knows the future and lets no tenant wait.
+//! The bill of a planner that knows the future and lets no tenant wait.
 //!
 //! That planner may split tenants over clusters, moves them at once and for free, and gives nodes back in the second in which they are not
-//! needed. Like the service, it rents whole nodes and pays for them from the order on. It knows how long each order takes, but cannot choose.
+//! needed. Like the service, it rents whole nodes and pays for them from the order on.
+//!
+//! With the provider's mean lead time, the result is what that planner can expect to pay. With the shortest one, it is a lower bound.
 
 use roadstead_core::resources::PodSize;
 
@@ -9,8 +11,8 @@ use super::provider::{NODE, hourly_rent};
 use super::{HOUR_S, LENGTH_S};
 use crate::trace::data::Load;
 
-/// The bound if each order takes `lead_s` seconds, in units of the currency.
-pub(super) fn lowest_bill(load: &Load, own: PodSize, lead_s: u64) -> f64 {
+/// The bill if each order takes `lead_s` seconds, in units of the currency.
+pub(super) fn bill_with_foresight(load: &Load, own: PodSize, lead_s: u64) -> f64 {
     // For each number of nodes: the second until which that node has been paid.
     let mut paid_until: Vec<i64> = Vec::new();
     let (mut cpu, mut memory, mut bill) = (0, 0, 0.0);
@@ -42,7 +44,7 @@ mod tests {
     fn a_node_is_paid_from_its_order_on_and_kept_through_a_short_gap() {
         let pod = |start, end| Pod { size: NODE, start, end };
         let pods = vec![pod(0, LENGTH_S), pod(10_000, 11_000), pod(11_100, 13_000)];
-        let bill = lowest_bill(&Trace { pods, nodes: Vec::new() }.shifted([0]), NODE, 600);
+        let bill = bill_with_foresight(&Trace { pods, nodes: Vec::new() }.shifted([0]), NODE, 600);
         assert!((bill - hourly_rent(1, 1)).abs() < 1e-9, "{bill}");
     }
 }
