@@ -31,7 +31,8 @@ impl Applier<'_> {
             run.set_move(position, MoveState::Done, self.time());
         } else {
             if self.state.level() >= FeatureLevel::SPENDING_CHECKS {
-                check_planned_egress(self.state, &tenant, (planned.source, planned.target), &self.unbilled_egress(), self.time())
+                let unbilled = self.unbilled_egress().with_moves_in_progress(self.state);
+                check_planned_egress(self.state, &tenant, (planned.source, planned.target), &unbilled, self.time())
                     .map_err(|_| Rejection::Stale)?;
             }
             self.move_tenant(planned.id, placement, &MoveOptions { soak: plan.soak, ..MoveOptions::default() })?;

@@ -37,27 +37,28 @@ impl Egress {
         self.0.get(pool).copied()
     }
 
-    /// The migrations that have begun, and are not billed yet.
-    fn in_progress(state: &State) -> Self {
-        let mut egress = Self::default();
+    /// Adds the migrations that have begun and are not billed yet, if any pool has a monthly limit.
+    pub(crate) fn with_moves_in_progress(mut self, state: &State) -> Self {
+        if state.clouds().all(|(_, cloud)| cloud.limit.month.is_none()) {
+            return self;
+        }
         for tenant in state.migrations().filter_map(|(id, _)| state.tenant_by_id(id)) {
             if let Phase::Moving(moving) = tenant.phase
                 && !moving.stage.is_switched()
                 && moving.stage != Stage::RollBack
             {
-                egress.add(state, &tenant, moving.source.cluster, moving.target.cluster);
+                self.add(state, &tenant, moving.source.cluster, moving.target.cluster);
             }
         }
-        egress
+        self
     }
 
-    /// The pools whose monthly limit does not allow this egress in addition to the migrations in progress, and to `unbilled`.
+    /// The pools whose monthly limit does not allow this egress in addition to `unbilled`.
     fn overdrafts(&self, state: &State, unbilled: &Self, now: Timestamp) -> Vec<Overdraft> {
         let overdraft = |(pool, &egress): (&Name, &u64)| {
             let (cloud, _) = monthly_limit(state, pool)?;
             let after_rent = left_after_rent(state, pool, now);
-            let promised = [Self::in_progress(state).of_pool(pool), unbilled.of_pool(pool)];
-            let left = promised.into_iter().flatten().fold(after_rent.unwrap_or(0), u64::saturating_sub);
+            let left = after_rent.unwrap_or(0).saturating_sub(unbilled.of_pool(pool).unwrap_or(0));
             let (pool, currency) = (pool.clone(), cloud.prices.currency.clone());
             (egress > left).then_some(Overdraft { pool, currency, egress, left, is_rent_payable: after_rent.is_some() })
         };
@@ -86,14 +87,16 @@ impl fmt::Display for Overdraft {
     }
 }
 
-/// What a pool's monthly limit leaves for egress; `None` if the pool has no such limit, or if its rent alone crosses the limit.
+/// What a pool's monthly limit leaves for egress; `None` if the pool has no such limit, or if its present rent alone crosses it.
 fn left_after_rent(state: &State, pool: &Name, now: Timestamp) -> Option<u64> {
     let (cloud, limit) = monthly_limit(state, pool)?;
-    limit.checked_sub(bill_of_this_month(state, pool, cloud, committed_rent(state, pool), now))
+    let left_after = |rent| limit.checked_sub(bill_of_this_month(state, pool, cloud, rent, now));
+    // If the limit no longer covers the most that the orders can cost, it may still cover what they do cost.
+    left_after(committed_rent(state, pool)).or_else(|| left_after(state.account(pool).rent.total()))
 }
 
 /// Checks that a plan may begin a move. If the rent alone crosses the limit, the move is allowed, because it helps to end the rent.
-/// `unbilled` is the egress of earlier commands of the same log entry.
+/// `unbilled` is the egress of earlier moves that is not in the bill yet.
 pub(crate) fn check_planned_egress(
     state: &State,
     tenant: &Tenant,
@@ -118,7 +121,7 @@ pub fn egress_warnings(state: &State, moves: impl IntoIterator<Item = (TenantId,
             egress.add(state, &tenant, binding.cluster, target);
         }
     }
-    egress.overdrafts(state, &Egress::default(), now).iter().map(Overdraft::to_string).collect()
+    egress.overdrafts(state, &Egress::default().with_moves_in_progress(state), now).iter().map(Overdraft::to_string).collect()
 }
 
 /// Whether a pool's rent fits into its monthly limit, but not together with the egress of the volumes in its clusters. Its tenants then do

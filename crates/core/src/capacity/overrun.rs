@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::limits::{bill_of_this_month, monthly_limit};
-use super::{Order, OrderStage};
+use super::{Cloud, Order, OrderStage, present_rent};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name};
 use crate::ledger::Refusal;
@@ -32,10 +32,19 @@ fn closing_limit(state: &State, order: &Order, now: Timestamp) -> Option<&'stati
     if state.level() < FeatureLevel::SPENDING_CHECKS || order.stage != OrderStage::Ready || has_new_nodes {
         return None;
     }
-    if state.cloud(&order.pool)?.limit.hour.is_some_and(|limit| state.account(&order.pool).rent.total() > limit) {
+    let (pool, cloud) = (&order.pool, state.cloud(&order.pool)?);
+    let rent = rent_of_ordered_nodes(state, pool, cloud);
+    if cloud.limit.hour.is_some_and(|limit| rent > limit) {
         return Some("hour");
     }
-    (month_overrun(state, &order.pool, now) > 0).then_some("month")
+    cloud.limit.month.is_some_and(|limit| bill_of_this_month(state, pool, cloud, rent, now) > limit).then_some("month")
+}
+
+/// The present rent without found or released clusters, and without extra machines during an upgrade. Refusing tenants does not end these.
+fn rent_of_ordered_nodes(state: &State, pool: &Name, cloud: &Cloud) -> u64 {
+    let active = || state.orders_of(pool).filter(|order| order.is_active());
+    let extra: u64 = active().map(|order| u64::from(order.billed_nodes().unwrap_or(0).saturating_sub(order.nodes))).sum();
+    present_rent(state, cloud, active()).total().saturating_sub(cloud.prices.node_hour.saturating_mul(extra))
 }
 
 /// The rented clusters that take no further tenants because of a spending limit.

@@ -79,6 +79,8 @@ pub(super) struct Progress<'a> {
     is_automatic: bool,
     /// A cluster of the plan that is silent.
     silent: Option<&'a Name>,
+    /// The egress of the moves in progress. It lacks the moves that this pass began, but [`crate::apply`] counts those too.
+    unbilled: Egress,
 }
 
 impl<'a> Progress<'a> {
@@ -87,7 +89,8 @@ impl<'a> Progress<'a> {
         let wave = open.map(|(planned, _)| planned.wave).min().unwrap_or(0);
         let is_automatic = run.approval.as_ref().is_some_and(|approval| approval.by == leader_principal());
         let silent = plan.clusters.iter().find(|outlook| state.cluster_by_id(outlook.id).is_some_and(|cluster| cluster.silent));
-        Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent: silent.map(|outlook| &outlook.name) }
+        let (silent, unbilled) = (silent.map(|outlook| &outlook.name), Egress::default().with_moves_in_progress(state));
+        Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent, unbilled }
     }
 
     /// Counts a move that begins in this pass.
@@ -116,7 +119,7 @@ impl<'a> Progress<'a> {
     }
 
     fn check_egress(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
-        match check_planned_egress(self.state, tenant, (planned.source, planned.target), &Egress::default(), self.now) {
+        match check_planned_egress(self.state, tenant, (planned.source, planned.target), &self.unbilled, self.now) {
             Ok(()) => Ok(()),
             Err(overdraft) if self.is_automatic => never(overdraft.to_string()),
             Err(overdraft) => Err(Turn::MuchLater(Wait::Egress(overdraft))),

@@ -4,13 +4,16 @@ use super::common::*;
 use super::plan_fleet::{act, apply, carry, home_of, made, set_policy, states, waits_for};
 use super::renting_fleet::*;
 use roadstead_core::capacity::OrderStage::{Ordered, Ready};
-use roadstead_core::capacity::{CapacityAsk, Cloud, Month, Obstacle, Progress, SpendingLimit, bills, egress_warnings, month_overrun};
+use roadstead_core::capacity::{
+    CapacityAsk, Cloud, Forecast, Margins, Month, Obstacle, Prices, Progress, SpendingLimit, bills, egress_warnings, month_overrun,
+};
 use roadstead_core::command::{Done, Rejection};
 use roadstead_core::decide::{forecast_drain, leader_principal};
 use roadstead_core::migration::{MoveOptions, Stage};
 use roadstead_core::plan::{Plan, PlanPolicy, PlanRequest, Purpose};
 use roadstead_core::pool::EgressPrice;
 use roadstead_core::request::{Ask, ObservedPhase, Request};
+use roadstead_core::resources::Resources;
 use roadstead_core::schedule::describe_reason;
 use roadstead_core::time::Millis;
 
@@ -87,6 +90,19 @@ fn planned_moves_begin_if_the_rent_alone_crosses_the_monthly_limit() {
 }
 
 #[test]
+fn egress_must_fit_beside_the_present_rent_if_the_limit_no_longer_covers_full_nodes() {
+    let mut fleet = ready_to_leave(JANUARY + 15 * EURO);
+    // The volumes of a full node cost about 100 a month, and those of the two tenants about 2.
+    let prices = Prices { gb_month: 100 * EURO * 1_000_000, ..cloud().prices };
+    let cloud = Some(Box::new(Cloud { prices, limit: monthly(JANUARY + 15 * EURO), ..cloud() }));
+    let egress = fleet.state.egress_price(&name("aws"));
+    fleet.must(Ask::Capacity(CapacityAsk::PutPool { spec: burst("aws"), egress, cloud, expected: None }));
+    let plan = drain_plan(&fleet);
+    apply(&mut fleet, plan);
+    assert_eq!(states(&fleet, "p"), ["Moving", "Waiting"]);
+}
+
+#[test]
 fn an_operator_is_warned_of_egress_beyond_the_monthly_limit_and_may_move_nevertheless() {
     let mut fleet = ready_to_leave(JANUARY + 15 * EURO);
     let drain = |fleet: &Fleet| forecast_drain(&fleet.state, fleet.state.cluster("aws-1").expect("rented").id, |_| None).targets;
@@ -152,4 +168,33 @@ fn tenants_move_within_a_pool_over_its_limit_but_not_into_it() {
     let refusal = fleet.refused(move_to("own-0", "aws-1"));
     assert!(matches!(refusal, Rejection::Unplaceable { .. }), "{refusal}");
     fleet.must(move_to("t-2", "aws-1"));
+}
+
+#[test]
+fn an_extra_machine_during_an_upgrade_keeps_no_tenant_out() {
+    let mut fleet = spilled_fleet(Cloud { limit: SpendingLimit { hour: Some(2 * EURO), ..SpendingLimit::default() }, ..cloud() }, 1);
+    pass(&mut fleet, HOUR_S);
+    fleet.must(provider_report("aws-1", Progress::Ready, 2));
+    assert!(matches!(fleet.place("late"), Done::Placed { .. }));
+}
+
+#[test]
+fn a_pool_over_its_limit_keeps_as_many_nodes_for_expected_tenants_as_the_limit_allows() {
+    let mut fleet = spilled_fleet(cloud(), 2);
+    let eight_tenants = Resources { cpu: resources(800).cpu, ..Resources::default() };
+    let margins = vec![Margins { region: String::new(), excess: [[eight_tenants; 7]; 6] }];
+    fleet.must(Ask::Capacity(CapacityAsk::PutForecast(Box::new(Forecast { made_at: fleet.time, segments: Vec::new(), margins }))));
+    pass(&mut fleet, 1);
+    deliver(&mut fleet, "aws-1");
+    pass(&mut fleet, HOUR_S);
+    set_limit(&mut fleet, SpendingLimit { hour: Some(5 * EURO), ..SpendingLimit::default() });
+    let mut sizes = Vec::new();
+    for _ in 0..30 {
+        pass(&mut fleet, 60);
+        let nodes = orders(&fleet)[0].2;
+        fleet.must(provider_report("aws-1", Progress::Ready, nodes));
+        sizes.push(nodes);
+    }
+    sizes.dedup();
+    assert_eq!(sizes, [5, 4]);
 }

@@ -99,7 +99,7 @@ pub fn wire_spend(state: &State, pool: &Name, cloud: &Cloud, now: Timestamp) -> 
         cluster_lead_time: Some(wire_lead_time(account.cluster_lead(cloud.cluster_lead))),
         node_lead_time: Some(wire_lead_time(account.node_lead(cloud.node_lead))),
         last_failure: account.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default(),
-        warnings: monthly_limit_warning(state, pool, now).into_iter().collect(),
+        warnings: limit_warning(state, pool, now).into_iter().collect(),
     }
 }
 
@@ -156,13 +156,15 @@ pub fn warnings(state: &State) -> Vec<String> {
         )),
         OrderStage::Ordered | OrderStage::Ready | OrderStage::Released => None,
     };
-    let limits = state.clouds().filter_map(|(pool, _)| monthly_limit_warning(state, pool, state.time()));
+    let limits = state.clouds().filter_map(|(pool, _)| limit_warning(state, pool, state.time()));
     shortage_messages(state).chain(limits).chain(state.orders().filter_map(warning)).collect()
 }
 
-fn monthly_limit_warning(state: &State, pool: &Name, now: Timestamp) -> Option<String> {
+fn limit_warning(state: &State, pool: &Name, now: Timestamp) -> Option<String> {
     let problem = if capacity::month_overrun(state, pool, now) > 0 {
         "crosses its spending limit per month at its present rent; drain its clusters, or raise spendingLimit.month"
+    } else if state.cloud(pool)?.limit.hour.is_some_and(|limit| state.account(pool).rent.total() > limit) {
+        "pays more than its spending limit per hour; drain its clusters, or raise spendingLimit.hour"
     } else if state.room_at_home() > 0 && capacity::is_egress_unaffordable(state, pool, now) {
         "returns no tenants, because their egress could cross its spending limit per month; wait for the next month, or raise \
          spendingLimit.month"

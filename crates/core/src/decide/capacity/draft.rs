@@ -111,7 +111,7 @@ pub(super) struct Draft<'a> {
     pub(super) state: &'a State,
     /// The rented clusters in the order in which they are filled: by pool, then by age.
     pub(super) rented: Vec<Rented<'a>>,
-    residents: &'a dyn Residents,
+    pub(super) residents: &'a dyn Residents,
     now: Timestamp,
     ledger: Ledger,
 }

@@ -82,7 +82,11 @@ impl WorkingCopy {
         draft.grow_overfull_clusters();
         let still_waiting = buy::serve(&mut draft, waiting, Limits::Apply);
         let without_forecast = draft.clone();
+        // Without the state's refusals, expected tenants also fit into a pool that is beyond its limit. Otherwise that pool would give back
+        // all its spare nodes at once, and then buy most of them again.
+        draft.residents = &self.proposed;
         let still_expected = buy::serve(&mut draft, expected.without_room(), Limits::Apply);
+        draft.residents = &residents;
         let missing = buy::shortages(&draft, &[still_waiting, still_expected].concat());
         let mut commands = draft.purchases();
         commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, expected.needs_cluster(), now));
