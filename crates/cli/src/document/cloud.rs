@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use schemars::JsonSchema;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::constraint::Taint;
 use super::fleet::{ClusterSpec, Overcommit, SharedStorage};
@@ -96,20 +95,14 @@ pub struct Prices {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct SpendingLimit {
     /// Rent per hour.
-    #[serde(deserialize_with = "not_blank", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hour: Option<Price>,
     /// Rent and egress per calendar month (UTC).
-    #[serde(deserialize_with = "not_blank", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub month: Option<Price>,
     /// How long a purchase must be payable within `month`; for ever if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub horizon: Option<Span>,
-}
-
-/// Reads a limit. A blank value is refused: it may come from a variable that was not set, and would mean no limit at all.
-fn not_blank<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Price>, D::Error> {
-    let limit = Option::<Price>::deserialize(deserializer)?;
-    limit.map(Some).ok_or_else(|| D::Error::custom("is blank: write an amount, or remove the field to spend without this limit"))
 }
 
 /// The most capacity that a pool rents at a time.

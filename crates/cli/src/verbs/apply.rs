@@ -14,7 +14,7 @@ use crate::client::{Client, Connection, Services, request_id};
 use crate::document::class::ClassSpec;
 use crate::document::files::{BadInput, Known, Loaded, check_references, load};
 use crate::document::tenant::ClassRef;
-use crate::document::{Kind, Spec};
+use crate::document::{Kind, Spec, tree};
 use crate::failure::{Exit, Failure, LISTS_CLASSES, joined};
 use crate::output::objects::Object;
 use crate::output::print_note;
@@ -61,7 +61,14 @@ impl Input {
 /// Prints a warning for each cloud setting that is probably a mistake.
 fn warn_of_doubtful_pool(item: &Loaded) {
     let Spec::Pool(pool) = &item.document.spec else { return };
-    for (field, doubt) in pool.cloud.iter().flat_map(|cloud| cloud.doubts()) {
+    // A blank limit may come from a variable that was not set.
+    let is_blank = |field: &&str| {
+        let node = ["spec", "cloud"].into_iter().chain(field.split('.')).try_fold(&item.node, |node, key| node.get(key));
+        node.is_some_and(|node| node.value == tree::Value::Null)
+    };
+    let blank = ["spendingLimit.hour", "spendingLimit.month"].into_iter().filter(is_blank);
+    let blank = blank.map(|field| (field, "is blank, so the pool spends without this limit"));
+    for (field, doubt) in blank.chain(pool.cloud.iter().flat_map(|cloud| cloud.doubts())) {
         print_note!("warning: {}", item.problem(&format!("spec.cloud.{field}"), doubt));
     }
 }

@@ -25,7 +25,7 @@ async fn a_pool_with_cloud_settings_is_applied_and_shows_what_it_would_rent() {
     let service = Service::start_with(0, |_| {}).await;
     service.with_input("apply", &POOL.replace("99.5", "100")).await.exits(2).says("spec.cloud.probability").says("from 50 to 99.9");
     service.with_input("apply", &POOL.replace("burst", "home")).await.exits(2).says("only a pool of kind `burst`");
-    service.with_input("apply", &POOL.replace("15000", "")).await.exits(2).says("spec.cloud.spendingLimit.month: is blank");
+    service.with_input("apply --dry-run", &POOL.replace("15000", "")).await.exits(0).says("spec.cloud.spendingLimit.month: is blank");
     service.with_input("apply", &POOL.replace("north", "north, pool: home")).await.exits(2).says("unknown field `pool`");
     service.with_input("apply --dry-run", &POOL.replace("60Gi", "60")).await.exits(0).says("spec.cloud.node.memory: is in bytes");
     service.with_input("apply", POOL).await.exits(0).says("pool/rented created");
