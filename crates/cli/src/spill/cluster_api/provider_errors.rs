@@ -35,6 +35,8 @@ pub struct ProviderError {
 /// The management cluster refuses a request, or does not answer.
 pub(super) async fn read(management: &Client, namespace: &str, clusters: &[&str]) -> Result<Vec<ProviderError>, Failure> {
     let (selected, mut errors) = (ListParams::default().labels(&format!("{CLUSTER_LABEL} in ({})", clusters.join(","))), Vec::new());
+    // A broken webhook of one provider must not hide the errors of another one.
+    let mut refused = None;
     for group in GROUPS {
         let kinds = match discovery::group(management, group).await {
             Ok(group) => group.resources_by_stability(),
@@ -43,12 +45,15 @@ pub(super) async fn read(management: &Client, namespace: &str, clusters: &[&str]
         };
         for (resource, _) in kinds.iter().filter(|(resource, _)| KINDS.iter().any(|ending| resource.kind.ends_with(ending))) {
             let api: Api<DynamicObject> = Api::namespaced_with(management.clone(), namespace, resource);
-            let objects = api.list(&selected).await.map_err(|error| failed(&format!("list {}", resource.plural), &error))?;
-            errors.extend(objects.iter().flat_map(|object| errors_of(&resource.kind, &json!(object))));
+            match api.list(&selected).await {
+                Ok(objects) => errors.extend(objects.iter().flat_map(|object| errors_of(&resource.kind, &json!(object)))),
+                Err(error @ kube::Error::Api(_)) => refused = Some(failed(&format!("list {}", resource.plural), &error)),
+                Err(error) => return Err(failed(&format!("list {}", resource.plural), &error)),
+            }
         }
     }
     errors.sort_by(|a, b| a.object.cmp(&b.object));
-    Ok(errors)
+    refused.filter(|_| errors.is_empty()).map_or(Ok(errors), Err)
 }
 
 /// The errors in the conditions of an object; none if the object is being deleted.
@@ -58,7 +63,8 @@ pub fn errors_of(kind: &str, object: &Value) -> Vec<ProviderError> {
     // Only conditions of the format v1beta1 have a severity.
     let is_error = |condition: &&Value| {
         let has_failed = condition["severity"] == "Error" || text(&condition["reason"]).ends_with("Failed");
-        condition["status"] == "False" && has_failed && metadata["deletionTimestamp"].is_null()
+        let is_current = condition["observedGeneration"].is_null() || condition["observedGeneration"] == metadata["generation"];
+        condition["status"] == "False" && has_failed && is_current && metadata["deletionTimestamp"].is_null()
     };
     let mut conditions: Vec<&Value> = items(&object["status"]["conditions"]).iter().filter(is_error).collect();
     // `Ready` comes last, because it is a summary that may have lost the message.
