@@ -61,6 +61,10 @@ pub struct ClusterChecks {
     decided: BTreeMap<Incarnation, Decided>,
     /// Clusters whose agents have sent a complete report, by incarnation.
     fully_reported: BTreeSet<(Incarnation, Name)>,
+    /// Clusters whose report no restore needs: released rented clusters, and empty clusters whose report an operator has waived.
+    excused: BTreeSet<Name>,
+    /// The incarnation in which a cluster got its agent, for clusters that did not start with the run.
+    joined: BTreeMap<Name, Incarnation>,
     /// All volumes that were created. A tenant's volumes leave this map when an intent deletes the tenant.
     volumes: BTreeMap<(usize, TenantId, Name), VolumeUid>,
     /// All created namespaces, except namespaces that were deleted because of an intent or by hand.
@@ -141,13 +145,14 @@ impl ClusterChecks {
                 }
                 Change::Cluster { before: Some(before), after: Some(after) } if before.fenced && !after.fenced => {
                     let (at, name) = (applied.revision, &after.spec.name);
-                    if !self.fully_reported.contains(&(at.incarnation, name.clone())) {
+                    if !self.fully_reported.contains(&(at.incarnation, name.clone())) && !self.excused.contains(name) {
                         return Err(format!(
                             "entry {} ends the wait for cluster {name}, which has not reported everything since the restore",
                             at.index
                         ));
                     }
                 }
+                Change::Cluster { before: Some(before), after: None } if before.rented.is_some() => self.excuse(&before.spec.name),
                 Change::Tenant { before: None, after: None, .. }
                 | Change::Cluster { .. }
                 | Change::Pool { .. }
@@ -197,6 +202,16 @@ impl ClusterChecks {
         if cluster.generation.incarnation >= incarnation {
             self.fully_reported.insert((incarnation, cluster.name.clone()));
         }
+    }
+
+    /// Records that a cluster holds no tenants, and need not report after a restore.
+    pub fn excuse(&mut self, cluster: &Name) {
+        self.excused.insert(cluster.clone());
+    }
+
+    /// Records that a cluster gets its first agent. The cluster has nothing to report about this incarnation's restore.
+    pub fn joins(&mut self, cluster: &Name, incarnation: Incarnation) {
+        self.joined.insert(cluster.clone(), incarnation);
     }
 
     /// Records that a volume of a tenant, or the tenant's namespace if `all`, was deleted by hand.
@@ -324,7 +339,12 @@ impl ClusterChecks {
         if incarnation == Incarnation::default() {
             return None;
         }
-        clusters.iter().map(|cluster| &cluster.name).find(|name| !self.fully_reported.contains(&(incarnation, (*name).clone())))
+        let is_awaited = |name: &&Name| !self.excused.contains(*name) && self.joined.get(*name).is_none_or(|joined| *joined < incarnation);
+        clusters
+            .iter()
+            .map(|cluster| &cluster.name)
+            .filter(is_awaited)
+            .find(|name| !self.fully_reported.contains(&(incarnation, (*name).clone())))
     }
 
     /// The first difference between the clusters and the newest state. Soon after the faults have ended, no difference may remain.

@@ -7,7 +7,7 @@
 //!    [`planted`] (faults that the simulator must find);
 //! 2. models: [`network`], [`disk`], [`machine`], [`caller`], [`fleet`], [`mod@cluster`], [`mover`] (copies of volumes), [`agent`];
 //! 3. checks: [`history`] (replicas agree), [`state_checks`] (limits and fences), [`cluster_checks`] (actions in clusters),
-//!    [`move_checks`] (data of tenants that move), [`spill_checks`] and [`month_checks`] (rented clusters), [`rollout_checks`],
+//!    [`move_checks`] (data of tenants that move), [`spill_checks`] and [`spending_checks`] (rented clusters), [`rollout_checks`],
 //!    [`plan_checks`] and [`upgrade_checks`] (on a [`transition`]), [`linearizable`];
 //! 4. [`world`] (one run: its events, and the actors that handle them), [`verdict`] (its result), [`seeds`] (many runs).
 
@@ -28,7 +28,7 @@ pub mod state_checks;
 pub mod move_checks;
 pub mod cluster_checks;
 pub mod spill_checks;
-pub mod month_checks;
+pub mod spending_checks;
 pub mod transition;
 pub mod rollout_checks;
 pub mod plan_checks;

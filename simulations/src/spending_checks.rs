@@ -1,5 +1,5 @@
-//! Checks the monthly spending limit. A run lasts for seconds, so the check looks ahead: after each purchase and each move that a plan
-//! begins, the month's bill must stay within the limit even if nothing is ever given back.
+//! Checks decisions against spending limits. A run lasts for seconds, so the check looks ahead: after each purchase and each move that a
+//! plan begins, the month's bill must stay within the limit even if nothing is ever given back.
 //!
 //! Only the money that is spent already comes from the product's accounts. The simulated pools have no horizon, and their volumes are free.
 
@@ -57,6 +57,9 @@ fn limit(state: &State, pool: &Name) -> Option<u64> {
 }
 
 fn check_purchase(state: &State, pool: &Name) -> Result<(), String> {
+    if let Some(limit) = state.cloud(pool).and_then(|cloud| cloud.limit.hour).filter(|limit| rent(state, pool) > *limit) {
+        return Err(format!("pool {pool} has bought beyond its spending limit of {limit} an hour"));
+    }
     let highest = bill_without_egress_to_come(state, pool).max(rent(state, pool) * MONTH_HOURS);
     match limit(state, pool).filter(|limit| highest > *limit) {
         Some(limit) => Err(format!("after a purchase, pool {pool} costs {highest} a month, beyond its monthly limit of {limit}")),

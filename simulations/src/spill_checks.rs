@@ -9,8 +9,8 @@ use roadstead_core::state::State;
 use roadstead_core::time::Timestamp;
 
 use crate::cluster::Cluster;
-use crate::month_checks;
 use crate::network::Micros;
+use crate::spending_checks;
 use crate::transition::{Entry, Transitions};
 use crate::verdict::Stats;
 
@@ -26,13 +26,13 @@ pub struct SpillChecks {
 }
 
 impl SpillChecks {
-    /// Checks an entry that no replica had applied before against the monthly limits.
+    /// Checks an entry that no replica had applied before against the spending limits.
     ///
     /// # Errors
     /// The violated rule.
     pub fn check_entry(&mut self, entry: &Entry<'_>, stats: &mut Stats) -> Result<(), String> {
         if let Some(transition) = self.transitions.record(entry) {
-            stats.limited_moves += month_checks::check(&transition)?;
+            stats.limited_moves += spending_checks::check(&transition)?;
         }
         Ok(())
     }
@@ -47,7 +47,7 @@ impl SpillChecks {
                 return Err(format!("cluster {} was ordered twice", order.name));
             }
         }
-        // A restore brings back orders that have ended. `check_bill` still checks what the cloud charges.
+        // A restore brings back orders that have ended. Each purchase, and what the cloud charges, are still checked.
         if state.incarnation() > Incarnation::default() {
             return Ok(());
         }

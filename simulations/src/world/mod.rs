@@ -3,8 +3,8 @@
 //!
 //! This file contains the state of a run, the event loop, and the dispatch of events to their handlers. `events` lists all events. `setup`
 //! creates the world of a seed, `driver`, `callers`, `agents`, `copies` and `faults` handle events, `backups` and `operator` choose what
-//! operators do, `spill` rents clusters, `focus` adds `rollouts`, or `plans` and `failover`, to some runs, `answers` checks what replicas
-//! answer, and `ending` decides when a run is over.
+//! operators do, `spill` and `spill_operator` rent clusters, `focus` adds `rollouts`, or `plans` and `failover`, to some runs, `answers`
+//! checks what replicas answer, and `ending` decides when a run is over.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};

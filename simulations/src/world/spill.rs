@@ -20,11 +20,11 @@ use super::World;
 use super::events::{CallerEvent, Event};
 use crate::caller::{Caller, Kind, Task};
 use crate::fleet;
-use crate::month_checks::MONTH_HOURS;
 use crate::network::Micros;
 use crate::planted::PlantedFault;
 use crate::profile::Profile;
 use crate::rng::Rng;
+use crate::spending_checks::MONTH_HOURS;
 use crate::spill_checks::{SpillChecks, check_bill, check_empty, forgotten};
 
 /// Every n-th seed rents clusters. These seeds have no [`crate::focus::Focus`].
@@ -77,6 +77,8 @@ pub(super) struct Spill {
     programs: usize,
     /// Whether the operator is still going to lower a monthly limit.
     wants_to_save: bool,
+    /// Whether the operator has waived a report. A delayed copy of that request would also waive the report after a further restore.
+    pub(super) has_waived: bool,
     /// The newest revision at which a program has read the orders.
     read_at: Revision,
     pub(super) checks: SpillChecks,
@@ -147,7 +149,8 @@ impl World {
         self.callers.push(Caller::new("operator:spill", Kind::Operator(VecDeque::new()), rng.fork()));
         let (cloud, checks) = (ModelCloud::default(), SpillChecks::default());
         let wants_to_save = rng.percent(SAVING_PERCENT) || self.planted == Some(PlantedFault::InCore(Fault::IgnoreEgress));
-        self.spill = Some(Spill { cloud, pools, caller, programs, wants_to_save, read_at: Revision::default(), checks, rng });
+        self.spill =
+            Some(Spill { cloud, pools, caller, programs, wants_to_save, has_waived: false, read_at: Revision::default(), checks, rng });
         (0..programs).for_each(|_| self.schedule(100_000, Event::Spill(SpillEvent::ReadOrders)));
     }
 
@@ -205,6 +208,7 @@ impl World {
         spill.wants_to_save &= saving.is_none();
         let asks = [self.add_own_clusters(&state), self.clean_up_after_restore(&state, &spill.cloud)];
         for ask in asks.into_iter().flatten().chain(saving.into_iter().flatten()) {
+            spill.has_waived |= matches!(ask, Ask::WaiveFence { .. });
             self.request(spill.caller, ask);
         }
         // A second program may create a cluster by an outdated order. Such a cluster must have an order again when the run ends.
@@ -248,6 +252,7 @@ impl World {
 
     pub(super) fn start_cluster(&mut self, name: &Name) {
         let (number, agent) = (self.clusters.len(), self.callers.len());
+        self.cluster_checks.joins(name, self.history.incarnation);
         self.add_cluster(number, name.clone());
         self.start_agent(agent);
         if self.faults_ended {
