@@ -37,8 +37,8 @@ pub(crate) struct Secrets {
     pub(crate) written: Vec<Secret>,
     /// Secrets that controllers in the cluster write. Maps each secret's name to the object of the class that causes its creation.
     pub(crate) created_by: BTreeMap<String, String>,
-    /// The secrets of `created_by` that move with their tenant.
-    pub(crate) moving: BTreeSet<String>,
+    /// The field `moves` of the secrets in `created_by` that have this field.
+    pub(crate) moves: BTreeMap<String, bool>,
 }
 
 /// A secret that the agent writes.
@@ -107,7 +107,7 @@ pub(crate) fn parse(field: &str, value: Value, findings: &mut Findings) -> Secre
             Some(object) => {
                 check_created(entry, &doc, &object, findings);
                 secrets.created_by.insert(name.clone(), object);
-                secrets.moving.extend((doc.moves == Some(true)).then(|| name.clone()));
+                secrets.moves.extend(doc.moves.map(|moves| (name.clone(), moves)));
             }
             None => secrets.written.push(secret(entry, doc, findings)?),
         }

@@ -104,7 +104,8 @@ fn clean(object: &mut Object, notes: &mut Notes) {
     }
     let annotations = object.body["spec"]["template"]["metadata"]["annotations"].as_object().into_iter().flatten();
     for (name, _) in annotations.filter(|(name, _)| name.starts_with(CHECKSUM)) {
-        let text = format!("{name}: a changed ConfigMap restarts the pods anyway; a secret needs `onChange: restart`");
+        let text =
+            format!("{name}: ConfigMaps of the class restart Deployments and StatefulSets anyway; a secret needs `onChange: restart`");
         notes.add(Topic::LeftOut, &object, text);
     }
     remove(&mut object.body, "/status");

@@ -1,6 +1,6 @@
 //! Plans a tenant's secrets. The plans contain no generated or copied values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -33,14 +33,27 @@ impl Renderer<'_> {
         self.class.template.secrets.written.iter().map(plan).collect()
     }
 
-    /// See [`crate::Rendered::moving_secrets`]. A Certificate for one of the tenant's hostnames needs no `moves`: its clients are outside of
-    /// the cluster, and the target's issuer may be unable to issue it before traffic arrives.
+    /// See [`crate::Rendered::moving_secrets`].
     pub(super) fn moving_secrets(&self, objects: &[RenderedObject]) -> BTreeSet<String> {
+        let public = objects.iter().filter_map(|object| secret_of(&object.body).filter(|_| self.may_need_traffic(&object.body, objects)));
+        let mut moves: BTreeMap<String, bool> = public.map(|secret| (secret.to_owned(), true)).collect();
+        moves.extend(self.class.template.secrets.moves.clone());
+        let of_routes = self.certificate_secrets();
+        moves.into_iter().filter(|(name, moves)| *moves && !of_routes.contains(name)).map(|(name, _)| name).collect()
+    }
+
+    /// Whether a Certificate may be issued with HTTP-01, which works in the target of a move only after traffic arrives. Any other
+    /// Certificate may have clients in its cluster, which trust only the authority of that cluster or of the tenant's namespace.
+    fn may_need_traffic(&self, certificate: &Value, objects: &[RenderedObject]) -> bool {
+        let (spec, issuer) = (&certificate["spec"], &certificate["spec"]["issuerRef"]);
+        let is_own_authority = |object: &RenderedObject| {
+            object.id.kind == "Issuer"
+                && issuer["kind"] != "ClusterIssuer"
+                && issuer["name"] == object.id.name
+                && object.body["spec"]["acme"].is_null()
+        };
         let is_hostname = |name: &Value| self.tenant.hostnames.iter().any(|hostname| name == hostname);
-        let for_hostnames = objects.iter().filter(|object| list(&object.body["spec"], "dnsNames").any(is_hostname));
-        let certificates = for_hostnames.filter_map(|object| secret_of(&object.body)).map(str::to_owned);
-        let moves_anyway = self.certificate_secrets();
-        certificates.chain(self.class.template.secrets.moving.iter().cloned()).filter(|name| !moves_anyway.contains(name)).collect()
+        list(spec, "dnsNames").count() > 0 && list(spec, "dnsNames").all(is_hostname) && !objects.iter().any(is_own_authority)
     }
 }
 

@@ -101,29 +101,39 @@ fn a_class_may_refuse_the_issuer_or_bring_its_own_certificate() {
     }
 }
 
-/// A class whose manifests order a certificate for each of these pairs of a Secret and a DNS name.
-fn class_with_certificates(settings: Value, certificates: &[(&str, &str)]) -> Class {
-    let certificate = |(secret, name): &(&str, &str)| {
-        let spec = json!({"secretName": secret, "dnsNames": [name]});
-        json!({"apiVersion": "cert-manager.io/v1", "kind": "Certificate", "metadata": {"name": secret}, "spec": spec}).to_string()
+/// A class with the Certificate `web`, and with two Issuers of its own.
+fn class_with_certificate(spec: Value, names: &[&str], issuer: &Value) -> Class {
+    let object = |kind: &str, name: &str, spec: Value| {
+        json!({"apiVersion": "cert-manager.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}).to_string()
     };
-    let objects: Vec<String> = certificates.iter().map(certificate).chain([SERVICE.to_owned()]).collect();
-    class_of(spec(settings), &objects.join("\n---\n")).unwrap()
+    let objects = [
+        object("Certificate", "web", json!({"secretName": "web", "dnsNames": names, "issuerRef": issuer})),
+        object("Issuer", "own", json!({"ca": {"secretName": "authority"}})),
+        object("Issuer", "public", json!({"acme": {}})),
+        SERVICE.to_owned(),
+    ];
+    class_of(spec, &objects.join("\n---\n")).unwrap()
 }
 
 #[test]
-fn a_certificate_of_the_class_moves_if_it_names_a_hostname() {
-    let certificates = [("web", HOSTNAMES[0]), ("broker", HOSTNAMES[1]), ("client", "client.cluster.local")];
-    let class = class_with_certificates(json!({"certificate": "web"}), &certificates);
-    let mut tenant = fixtures::tenant(&class, &json!({}));
-    tenant.hostnames = HOSTNAMES.map(str::to_owned).into();
-    let rendered = render(&class, &tenant, &ingress()).unwrap();
-    assert_eq!(json!([rendered.certificates, rendered.moving_secrets]), json!([["web"], ["broker"]]));
+fn a_certificate_of_the_class_moves_if_it_may_need_traffic_to_be_issued() {
+    let moves = |spec: Value, names: &[&str], issuer: &Value| {
+        let class = class_with_certificate(spec, names, issuer);
+        let mut tenant = fixtures::tenant(&class, &json!({}));
+        tenant.hostnames = HOSTNAMES.map(str::to_owned).into();
+        render(&class, &tenant, &ingress()).unwrap().moving_secrets.contains("web")
+    };
+    let (plain, of_cluster) = (|| spec(json!({})), json!({"kind": "ClusterIssuer", "name": "own"}));
+    assert!(moves(plain(), &HOSTNAMES, &of_cluster) && moves(plain(), &HOSTNAMES[..1], &json!({"name": "public"})));
+    assert!(!moves(plain(), &HOSTNAMES, &json!({"name": "own"})), "the tenant's own authority is created again");
+    assert!(!moves(plain(), &[HOSTNAMES[0], "web"], &of_cluster) && !moves(plain(), &[], &of_cluster));
+    let refusing = with("secrets", json!([{"name": "web", "createdBy": "Certificate/web", "moves": false}]));
+    assert!(!moves(refusing, &HOSTNAMES, &of_cluster));
 }
 
 #[test]
 fn a_class_that_orders_the_certificate_of_its_routes_is_warned_of_solvers() {
-    let found = |settings: Value| warnings(&class_with_certificates(settings, &[("web", HOSTNAMES[0])]));
+    let found = |settings: Value| warnings(&class_with_certificate(spec(settings), &HOSTNAMES, &json!({"name": "public"})));
     assert!(found(json!({"certificate": "web"}))[0].problem.starts_with("Certificate/web is never issued with HTTP-01"));
     assert_eq!(found(json!({"https": true})), []);
 }
