@@ -99,6 +99,9 @@ impl Story<'_> {
     async fn hibernation_keeps_the_certificates(&self, issued: &Secrets) -> Result<()> {
         desire(self.group, TENANT, "Hibernated")?;
         self.blue.until_pods(TENANT, 0).await?;
+        let api: Api<Secret> = Api::namespaced(self.blue.client.clone(), &self.blue.namespace_of(TENANT).await?);
+        let secret = api.get(&certificate_name(EARLY)).await?;
+        ensure!(secret.owner_references().iter().any(|owner| owner.kind == "Namespace"), "no Certificate has owned the Secret");
         desire(self.group, TENANT, "Running")?;
         self.until_only_the_late_certificate_is_missing(self.blue).await?;
         until_phase(self.group, TENANT, "Running").await?;
