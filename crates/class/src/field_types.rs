@@ -7,6 +7,8 @@ use crate::pods::MUST_BE_STRING;
 
 /// Lists and maps that contain only texts. The author chooses the keys of these maps.
 const TEXTS: [&str; 8] = ["command", "args", "values", "labels", "annotations", "matchLabels", "nodeSelector", "volumeAttributes"];
+/// Lists whose items have a text in the field `value`. The variables of containers have their own check.
+const WITH_TEXT_VALUES: [&str; 4] = ["tolerations", "httpHeaders", "sysctls", "options"];
 /// Other maps whose keys are not fields.
 const DATA: [&str; 3] = ["data", "binaryData", "options"];
 /// The boolean fields of all built-in kinds that a class may contain.
@@ -47,6 +49,10 @@ pub(crate) fn is_boolean(path: &str) -> bool {
 pub(crate) fn check(kind: &str, path: &str, value: &Value, report: &mut impl FnMut(&str)) {
     if is_boolean(path) && !(value.is_boolean() || value.is_null()) {
         report(&format!("{path} is {value}, must be a boolean: write true or false, without quotes"));
+    }
+    let list = path.strip_suffix("].value").and_then(|item| item.rsplit_once('[')?.0.rsplit('.').next());
+    if list.is_some_and(|list| WITH_TEXT_VALUES.contains(&list)) && !(value.is_string() || value.is_null()) {
+        report(&format!("{path} is {value}, {MUST_BE_STRING}"));
     }
     let field = path.rsplit('.').next().unwrap_or_default();
     // The `values` of a Job's exit codes are numbers.

@@ -15,6 +15,7 @@ use crate::manifests::at;
 use crate::pod_limits;
 use crate::pod_security;
 use crate::rendered::{Manifest, Rendered};
+use crate::units::{bytes, millicores};
 use crate::volumes::{ReplicaVolumes, VolumeMode};
 
 /// Message for a number or boolean where Kubernetes accepts only a string.
@@ -39,6 +40,11 @@ pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings)
         }
         pod_limits::check(rendered, pod, &mut report);
         placement(pod, &mut report);
+        account(pod, &mut report);
+        for (name, container) in containers(pod) {
+            probes(name, container, &mut report);
+            limits(name, container, &mut report);
+        }
         let own: Vec<&ReplicaVolumes> =
             class.volumes_per_replica(&manifest.id.name).filter(|_| manifest.id.kind == "StatefulSet").collect();
         mounts(pod, &volumes, &own, &mut report);
@@ -105,6 +111,38 @@ fn placement(pod: &Value, report: &mut impl FnMut(String)) {
     if list(pod, "tolerations").any(|toleration| text(toleration, "/key").is_empty()) {
         report("a toleration without a key tolerates every taint: add the keys of the taints".to_owned());
     }
+}
+
+/// Refuses the old name of the field `serviceAccountName`. Rendering sets the current field, which Kubernetes prefers.
+fn account(pod: &Value, report: &mut impl FnMut(String)) {
+    if !["", text(pod, "/serviceAccountName")].contains(&text(pod, "/serviceAccount")) {
+        report("serviceAccount is outdated and would have no effect: write serviceAccountName".to_owned());
+    }
+}
+
+/// Checks that a container has the ports that its probes name. A probe cannot use a named port of another container.
+fn probes(name: &str, container: &Value, report: &mut impl FnMut(String)) {
+    for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
+        for port in ["httpGet", "tcpSocket"].iter().filter_map(|handler| container[probe][handler]["port"].as_str()) {
+            if list(container, "ports").all(|known| known["name"] != port) {
+                report(format!(
+                    "container {name} has no port with the name {port:?} for its {probe}: add it, or write a number without quotes"
+                ));
+            }
+        }
+    }
+}
+
+/// Checks that a container requests no more than its limits.
+fn limits(name: &str, container: &Value, report: &mut impl FnMut(String)) {
+    let mut compare = |resource: &str, read: fn(&Value) -> Option<u64>| {
+        let [request, limit] = ["requests", "limits"].map(|field| read(&container["resources"][field][resource]));
+        if limit.is_some() && request > limit {
+            report(format!("container {name} requests more {resource} than its limit: raise the limit, or lower the request"));
+        }
+    };
+    compare("cpu", millicores);
+    compare("memory", bytes);
 }
 
 /// Checks that mounted volumes are declared. `own` contains the workload's per-replica volumes.

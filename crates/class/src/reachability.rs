@@ -25,6 +25,10 @@ fn exposed_port(class: &Class, service: &str) -> Option<u16> {
     class.template.expose.as_ref().filter(|expose| expose.service == service).map(|expose| expose.port)
 }
 
+fn has_tcp_port(service: &Value, number: u16) -> bool {
+    list(&service["spec"], "ports").any(|port| port["port"] == number && services::protocol(port) == "TCP")
+}
+
 fn pod_templates<'v>(objects: &[&'v Value]) -> Vec<&'v Value> {
     objects.iter().filter_map(|object| at(object, kinds::pod_template(object["kind"].as_str()?)?)).collect()
 }
@@ -37,6 +41,12 @@ fn has_operator(objects: &[&Value]) -> bool {
 pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings) {
     let objects: Vec<&Value> = rendered.manifests().map(|manifest| &manifest.body).collect();
     for (name, service) in services_of(rendered) {
+        if exposed_port(class, name).is_some_and(|exposed| !has_tcp_port(service, exposed)) {
+            findings.add(
+                "spec.network.expose",
+                format!("serves only HTTP, but this port of Service/{name} does not use TCP: name it under `open`"),
+            );
+        }
         let opened = || class.template.open.iter().filter(|open| open.is_of(name));
         if !services::is_public(service) {
             if exposed_port(class, name).is_none() && opened().count() == 0 && has_no_client(name, service, &objects) {

@@ -9,6 +9,7 @@ use crate::finding::Finding;
 use crate::kinds;
 use crate::manifests::at;
 use crate::nearest::closest_name;
+use crate::render::certificates::secret_of;
 use crate::rendered::{Rendered, SecretSource};
 
 /// Objects that clusters create in every namespace.
@@ -70,7 +71,7 @@ pub(crate) struct Unresolved {
     pub(crate) warnings: Vec<Finding>,
 }
 
-/// Checks the references of all pods of a tenant.
+/// Checks the references of all objects of a tenant.
 pub(crate) fn unresolved(class: &Class, rendered: &Rendered) -> Unresolved {
     let has_operator = rendered.manifests().any(|manifest| kinds::is_custom_resource(&manifest.id.api_version));
     let mut found = Unresolved::default();
@@ -105,7 +106,29 @@ pub(crate) fn unresolved(class: &Class, rendered: &Rendered) -> Unresolved {
             }
         }
     }
+    found.warnings.extend(missing_targets(rendered));
+    found.refusals.extend(misnamed_certificates(class, rendered));
     found
+}
+
+/// Autoscalers whose workload does not exist.
+fn missing_targets(rendered: &Rendered) -> impl Iterator<Item = Finding> {
+    rendered.manifests().filter(|manifest| manifest.id.kind == "HorizontalPodAutoscaler").filter_map(|scaler| {
+        let [kind, name] = ["/kind", "/name"].map(|field| text(&scaler.body["spec"]["scaleTargetRef"], field));
+        let problem = format!("{}: scales {kind}/{name}, which does not exist in the manifests: add it, or correct the name", scaler.id);
+        let is_missing = rendered.manifests().all(|other| other.id.kind != kind || other.id.name != name);
+        is_missing.then(|| Finding { field: "spec.manifests".to_owned(), problem })
+    })
+}
+
+/// Secrets that are `createdBy` a Certificate which writes another Secret.
+fn misnamed_certificates<'a>(class: &'a Class, rendered: &'a Rendered) -> impl Iterator<Item = Finding> {
+    class.template.secrets.created_by.iter().filter_map(|(secret, object)| {
+        let creator = rendered.manifests().find(|manifest| manifest.id.to_string() == *object)?;
+        let written = secret_of(&creator.body).filter(|written| written != secret)?;
+        let problem = format!("{secret}: {object} creates the secret {written} instead: use the same name in both places");
+        Some(Finding { field: "spec.secrets".to_owned(), problem })
+    })
 }
 
 /// Whether a tenant runs even if no caller has given it this secret.

@@ -14,6 +14,7 @@ use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::secret_references::{self, Location, Replacement};
 use super::secret_texts::{Connection, Public};
 use crate::references;
+use crate::render::certificates::secret_of;
 
 /// Lengths of generated values, in characters. Within this range, a generated value is as long as the value in the input, because some
 /// applications check the length.
@@ -201,8 +202,11 @@ fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Value> {
             draft.notes.add(Topic::ToDo, format!("Secret/{name}"), text);
             continue;
         }
-        let mut operated =
-            draft.objects.iter().filter(|object| object.is_custom() && !object.body["apiVersion"].to_string().contains("monitoring"));
+        let may_create = |object: &&Object| {
+            let is_monitor = object.body["apiVersion"].to_string().contains("monitoring");
+            object.is_custom() && !is_monitor && secret_of(&object.body).is_none_or(|written| written == name)
+        };
+        let mut operated = draft.objects.iter().filter(may_create);
         if let Some(owner) = operated.find(|object| object.mentions(name) || name.starts_with(&object.name)) {
             let text = format!("check that {owner} creates it");
             draft.notes.add(Topic::ToDo, format!("Secret/{name}"), text);

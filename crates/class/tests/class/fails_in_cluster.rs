@@ -118,6 +118,48 @@ fn objects_that_do_not_exist_are_refused_unless_an_operator_may_create_them() {
 }
 
 #[test]
+fn a_probe_needs_its_port_in_its_own_container() {
+    let probe = |port: &str| {
+        container_with(&format!("ports: [{{name: http, containerPort: 80}}]\n        readinessProbe: {{httpGet: {{port: {port}}}}}"))
+    };
+    refused_if_new(&probe("web"), "has no port with the name \"web\" for its readinessProbe");
+    refused_if_new(&probe("'80'"), "write a number without quotes");
+    accepted(&probe("http"));
+    accepted(&probe("8080"));
+}
+
+#[test]
+fn the_old_field_for_an_account_is_refused_unless_it_repeats_the_current_field() {
+    refused_if_new(&pod_with("serviceAccount: default"), "write serviceAccountName");
+    accepted(&pod_with("serviceAccount: default\n      serviceAccountName: default"));
+}
+
+#[test]
+fn a_request_above_its_limit_is_refused() {
+    let limited = |limits: &str| pod_with("").replace("128Mi}", &format!("128Mi}}, limits: {limits}"));
+    refused_if_new(&limited("{memory: 128M}"), "requests more memory than its limit");
+    refused_if_new(&limited("{cpu: 0.05}"), "requests more cpu than its limit");
+    accepted(&limited("{cpu: 0.1, memory: 128Mi}"));
+}
+
+#[test]
+fn an_autoscaler_without_its_workload_gives_a_warning() {
+    let scaler = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web}, \
+                  spec: {maxReplicas: 2, scaleTargetRef: {kind: Deployment, name: web}}}\n---\n";
+    let found = |kind: &str| warnings(&class_of(spec(), &format!("{scaler}{}", workload(kind, ""))).unwrap());
+    assert!(found("StatefulSet")[0].problem.contains("scales Deployment/web, which does not exist"));
+    assert_eq!(found("Deployment"), []);
+}
+
+#[test]
+fn a_certificate_must_write_the_secret_that_names_it() {
+    let certificate = "{apiVersion: cert-manager.io/v1, kind: Certificate, metadata: {name: api}, spec: {secretName: api-tls}}";
+    let found = |name: &str| problems(with("secrets", json!([{"name": name, "createdBy": "Certificate/api"}])), certificate).concat();
+    assert!(found("api").contains("Certificate/api creates the secret api-tls instead"));
+    assert_eq!(found("api-tls"), "");
+}
+
+#[test]
 fn a_service_that_leads_to_no_pod_gives_a_warning() {
     let found = |selector: &str, target: &str| {
         let service = service(&format!("{{selector: {selector}, ports: [{{port: 80, targetPort: {target}}}]}}"));
@@ -150,6 +192,8 @@ fn numbers_are_refused_where_kubernetes_expects_text() {
     refused_if_new(&SETTINGS.replace("settings", "a, labels: {version: 1.5}"), "metadata.labels.version is 1.5");
     refused_if_new(&DATABASE.replace("books", "a, annotations: {scrape: true}"), "metadata.annotations.scrape is true");
     refused_if_new(&service("{selector: {shard: 1}}"), "spec.selector.shard is 1");
+    refused_if_new(&pod_with("tolerations: [{key: spot, value: true}]"), "tolerations[0].value is true");
+    refused_if_new(&pod_with("dnsConfig: {options: [{name: ndots, value: 2}]}"), "options[0].value is 2");
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn manifests(fields: &str) -> String {
     let ports = "ports: [{port: 22, targetPort: ssh}, {port: 53, protocol: UDP}]";
     let service =
         format!("{{apiVersion: v1, kind: Service, metadata: {{name: front}}, spec: {{selector: {{app: web}}, {ports}, {fields}}}}}");
-    format!("{service}\n---\n{}", workload("Deployment", ""))
+    format!("{service}\n---\n{}        ports: [{{name: ssh, containerPort: 2222}}]\n", workload("Deployment", ""))
 }
 
 fn opening(open: Value) -> Value {
@@ -115,4 +115,9 @@ fn addresses_of_clients_need_a_local_traffic_policy() {
     let found = |fields| warnings(&class_of(open.clone(), &manifests(fields)).unwrap());
     assert!(found("type: LoadBalancer")[0].problem.contains("set externalTrafficPolicy: Local"));
     assert_eq!(found("type: LoadBalancer, externalTrafficPolicy: Local"), []);
+}
+
+#[test]
+fn a_port_without_tcp_cannot_be_exposed() {
+    refused(with("network", json!({"expose": {"service": "front", "port": 53}})), &manifests(""), "does not use TCP: name it under `open`");
 }
