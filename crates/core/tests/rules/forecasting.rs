@@ -260,3 +260,15 @@ fn capacity_is_bought_before_a_daily_rise_and_kept_through_an_expected_decline()
         assert!(matches!(orders(&fleet)[..], [("aws-1", OrderStage::Ready, 2..)]), "{:?}", orders(&fleet));
     }
 }
+
+#[test]
+fn returning_tenants_leave_room_for_the_median_growth_but_not_for_the_whole_margin() {
+    let mut fleet = spilled_fleet(cloud(), 2);
+    let mut forecast = growing_by(|_| resources(400));
+    forecast.margins[0].excess.iter_mut().for_each(|by_probability| by_probability[0] = steadily(10));
+    fleet.must(Ask::Capacity(CapacityAsk::PutForecast(Box::new(forecast))));
+    ["own-0", "own-1"].into_iter().for_each(|tenant| leave(&mut fleet, tenant));
+    pass(&mut fleet, 1);
+    pass(&mut fleet, 1800);
+    assert_eq!(fleet.state.room_at_home(), 1);
+}

@@ -18,6 +18,8 @@ use crate::time::Timestamp;
 
 /// The maximum number of expected tenants for which one pass rents capacity: some milliseconds of work.
 const MAX_EXPECTED: usize = 2000;
+/// The probability of the median, in thousandths.
+const MEDIAN_PERMILLE: u32 = 500;
 
 /// The transient share of bursts, and the time of the forecast that it belongs to.
 #[derive(Clone, Debug, Default)]
@@ -67,8 +69,8 @@ pub(super) struct Expected {
     groups: Vec<Group>,
     /// Whether rented room may be needed before a new cluster could be ready.
     needs_cluster: bool,
-    /// The growth of the whole fleet within the lead time.
-    pub(super) rise: Resources,
+    /// The growth of the whole fleet within a lead time that is as often exceeded as not.
+    pub(super) median_rise: Resources,
 }
 
 impl Expected {
@@ -88,17 +90,18 @@ impl Expected {
             let group = |rise: Resources| Group::new(ledger, &accepting, &average, rise.saturating_sub(counted));
             let mut rises = Vec::new();
             for (pool, cloud) in likely_pools(state, &average, now) {
-                let rise = |lead: LeadTime| forecast.rise(margins, &outlook, now, lead.p99, cloud.probability_permille);
-                let until_cluster = rise(state.account(pool).cluster_lead(cloud.cluster_lead));
-                let without_room = group(until_cluster);
-                expected.needs_cluster |= without_room.count > 0;
-                let can_grow = without_room.fits_by_growth(state, ledger, pool, cloud);
-                rises.push(if can_grow { rise(state.account(pool).node_lead(cloud.node_lead)) } else { until_cluster });
+                let rise = |lead: LeadTime, permille| forecast.rise(margins, &outlook, now, lead.p99, permille);
+                let cluster_lead = state.account(pool).cluster_lead(cloud.cluster_lead);
+                let until_cluster = group(rise(cluster_lead, cloud.probability_permille));
+                expected.needs_cluster |= until_cluster.count > 0;
+                let can_grow = until_cluster.fits_by_growth(state, ledger, pool, cloud);
+                let lead = if can_grow { state.account(pool).node_lead(cloud.node_lead) } else { cluster_lead };
+                rises.push((rise(lead, cloud.probability_permille), rise(lead, MEDIAN_PERMILLE)));
             }
-            let Some(rise) = rises.into_iter().max_by_key(|rise| rise.to_array()) else { continue };
+            let Some((rise, median)) = rises.into_iter().max_by_key(|(rise, _)| rise.to_array()) else { continue };
             expected.groups.push(group(rise));
             if is_whole_fleet {
-                expected.rise = rise;
+                expected.median_rise = median;
             }
         }
         expected

@@ -82,14 +82,14 @@ impl Surpluses {
         commands
     }
 
-    /// Records how many tenants may return, if that number has changed. Room for the expected tenants stays free: if returning tenants took
-    /// it, it would have to be rented again.
+    /// Records how many tenants may return, if that number has changed. Room for the median growth stays free, or new tenants would
+    /// soon take the place of the returned ones. The whole margin would keep tenants abroad for as long as own machines are nearly full.
     pub(super) fn open_way_home(&mut self, state: &State, ledger: &Ledger, expected: &Expected, now: Timestamp) -> Option<CapacityCommand> {
         let rented = || state.orders().filter_map(|order| state.cluster(order.name.as_str()));
         let is_own = |cluster: &&Arc<Cluster>| state.pool(cluster.spec.pool.as_str()).is_some_and(|pool| pool.spec.kind == PoolKind::Home);
         let room = average_tenant(ledger, rented()).zip(average_tenant(ledger, state.clusters())).map_or(0, |(abroad, all)| {
             let size = abroad.least(all);
-            room_for(ledger, state.clusters().filter(is_own), size).saturating_sub(tenants_in(expected.rise, size))
+            room_for(ledger, state.clusters().filter(is_own), size).saturating_sub(tenants_in(expected.median_rise, size))
         });
         let after = state.orders().filter_map(|order| state.cloud(&order.pool)).map(|cloud| cloud.home_after).max().unwrap_or_default();
         let lasting = self.at_home.lasting(room.min(MAX_RETURNING) as u32, after, now);
