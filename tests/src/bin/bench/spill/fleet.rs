@@ -50,6 +50,7 @@ pub(super) struct Outcome {
     pub(super) limit_share: f64,
     pub(super) hours_until_home: f64,
     pub(super) forecast_error_percent: Option<u64>,
+    pub(super) forecast_model: Option<&'static str>,
 }
 
 /// The service, and the world around it.
@@ -127,13 +128,15 @@ impl Fleet {
         self.provider.bill(self.now);
         let share = |spent: f64, limit: Option<u64>| limit.map_or(0.0, |limit| spent * 1e6 / limit as f64);
         let months = self.provider.bills.values().map(|bill| share(*bill, self.cloud.limit.month));
+        let forecast = self.state.forecast().and_then(|forecast| forecast.segments.first());
         Ok(Outcome {
             waited: self.outcome.waited + self.state.pending_count() as u64,
             clusters: self.provider.created,
             bill: self.provider.bills.values().sum(),
             recorded_bill: bills(&self.state, &Name::new(CLOUD)?, self.now).iter().map(|bill| bill.total() as f64 / 1e6).sum(),
             limit_share: months.fold(share(self.provider.highest_rent, self.cloud.limit.hour), f64::max),
-            forecast_error_percent: self.state.forecast().and_then(|forecast| forecast.segments.first()?.error.percent()),
+            forecast_error_percent: forecast.and_then(|forecast| forecast.error.percent()),
+            forecast_model: forecast.map(|forecast| forecast.model.name()),
             ..self.outcome
         })
     }

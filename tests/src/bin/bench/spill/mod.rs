@@ -29,8 +29,8 @@ const WEEKS: u64 = 5;
 const LENGTH_S: u64 = WEEKS * 7 * DAY_S;
 /// Own machines hold this share of the peaks of CPU and of memory, in percent.
 const OWN_PERCENT: u64 = 80;
-/// The pool's probability, in thousandths. It can be below 990, because most tenants arrive while own machines have plenty of room.
-const PROBABILITY: u32 = 850;
+/// The pool's probability, in thousandths: the lowest whole percentage with which at most 1 % wait, with one copy and with two.
+const PROBABILITY: u32 = 960;
 /// Limits for passing: tenants that wait longer than a minute in percent, and the bill divided by the peer's bill.
 const MAX_WAITING_PERCENT: f64 = 1.0;
 const MAX_BILL_RATIO: f64 = 1.15;
@@ -105,7 +105,8 @@ fn replay(load: &Load, copies: u64, options: &Options, checks: &mut Vec<Check>) 
     let details = json!({
         "copies": copies, "arrivals": load.arrivals(), "peak_cores": load.peak.cpu.0 / 1000, "waited": outcome.waited,
         "bill": outcome.bill, "bill_by_the_service": outcome.recorded_bill, "lower_bound": bound, "clusters": outcome.clusters,
-        "moves_home": outcome.moves, "forecast_error_percent": outcome.forecast_error_percent, "parts_of_the_bill": outcome.parts,
+        "moves_home": outcome.moves, "forecast_error_percent": outcome.forecast_error_percent, "forecast_model": outcome.forecast_model,
+        "parts_of_the_bill": outcome.parts,
         "peer_bill": peer, "ratio_to_peer": ratio, "ratio_to_lower_bound": ratio_to_bound,
     });
     Ok((ratio, details))
