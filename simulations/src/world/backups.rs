@@ -14,7 +14,7 @@ use crate::verdict::Stats;
 impl World {
     /// The operator restores the last backup, or takes a new one from this machine.
     pub(super) fn back_up_or_restore(&mut self, machine: usize) {
-        // After a confirmed stop, the source has no record of the handover. The manual forbids a restore in this state.
+        // After a confirmed stop, a restore may leave an orphan without a record of the handover, which the checks would report.
         let has_confirmed_stop =
             self.clusters.iter().flat_map(|cluster| cluster.namespaces.values()).any(|namespace| namespace.held_in.is_some());
         // A restore would wait for the report of a lost cluster.
