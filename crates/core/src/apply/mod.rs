@@ -4,13 +4,15 @@
 //! schedule: replicas of different versions would choose different clusters, and their states would differ. The texts of rejections are
 //! part of the state, so they never change.
 //!
-//! There is one file for each kind of command: `tenant`, `misplaced` (constraints that no longer hold), `report`, `observed` and `notices`
-//! (reports of agents), `restored` (moves that a restore has undone), `removals` (approvals), `stops` (stops that destroy a volume),
-//! `migration`, `control` (what operators change about migrations), `rollout` and `rollout_steps`, `shared_storage`,
-//! `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `admin`
-//! (expiry, levels, incarnations). `events` builds events for the histories of tenants. `capacity` changes rented clusters, and
-//! `bookkeeping` records the history and the bills of the fleet after each entry.
-//! `restored_orders` waits for rented clusters after a restore. Plans have `plan`, `planned_move` and `plan_settings`.
+//! There is one file for each kind of command. In reading order:
+//!
+//! - Tenants: `tenant`, `misplaced` (constraints that no longer hold), `events` (their histories).
+//! - Reports of agents: `report`, `restored` and `restored_orders` (after a restore), `observed`, `notices`.
+//! - Moves: `stops` (stops that destroy a volume), `migration`, `control` (what operators change about migrations), `shared_storage`.
+//! - Roll-outs and plans: `rollout`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`.
+//! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
+//!   and bills, after each entry).
+//! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
 
 mod tenant;
 mod misplaced;
@@ -23,9 +25,9 @@ mod notices;
 mod stops;
 mod migration;
 mod control;
+mod shared_storage;
 mod rollout;
 mod rollout_steps;
-mod shared_storage;
 mod plan;
 mod planned_move;
 mod plan_settings;

@@ -1,14 +1,17 @@
 //! Turns requests into commands. This happens on the leader only, on a working copy of the ledger.
 //!
 //! A proposal is in flight until it is applied. [`WorkingCopy`] counts the room that proposals in flight will use. It does not yet subtract
-//! the room that they will free. [`crate::apply`] checks every decision again. Modules in reading order: `resolve` (checks that need no
-//! other tenant), `request` (one function for each kind of request), `reports` (requests of agents), `holds` (reservations of proposals in
-//! flight), `waiting` and `refused` (tenants that wait for room), `moves` (indexes of moves), `move_counts` (limits on concurrent moves),
-//! `begin` and `drain` (which moves begin, and when), `bandwidth` (rates of copies), `move_forecast` (dry runs), `rebalance` (moves out of
-//! full clusters), `migration` (the steps of moves in progress), `rollout`, `shared_storage`, `capacity` (what is rented),
-//! `initiative` (commands that the leader proposes without a request),
-//! `admission` (headroom for a failure), `what_if` (hypothetical placements).
-//! `plans` and `plan_checks` carry out plans.
+//! the room that they will free. [`crate::apply`] checks every decision again.
+//!
+//! Modules in reading order:
+//!
+//! - Requests: `resolve` (checks that need no other tenant), `request` (one function for each kind of request), `admission` (headroom for a
+//!   failure), `reports` (requests of agents), `holds` (reservations of proposals in flight).
+//! - Tenants that wait for room: `waiting`, `refused`.
+//! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `begin`, `drain`, `bandwidth` (rates of copies),
+//!   `move_forecast` (dry runs), `rebalance` (moves out of full clusters), `plans`, `plan_checks`.
+//! - The next steps of running work: `migration`, `rollout`, `shared_storage`, `capacity` (what is rented).
+//! - `initiative` collects the commands that the leader proposes without a request. `what_if` tries hypothetical placements.
 
 mod resolve;
 mod request;

@@ -1,10 +1,15 @@
 //! The replicated state. Only [`crate::apply`] changes it. A clone is a frozen copy. It takes only microseconds, even for a large state.
 //!
 //! All stored data is in persistent maps. Derived data (indexes, the [`Ledger`], digests) is updated by the functions that change the
-//! stored data, such as `put_tenant`, in this file and in `fleet`. Modules in reading order: `tenants` and `packed` (tenants and their
-//! indexes), `facts` (reading parts of a packed tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests`
-//! (request ids), `principals`, `read`, `rollouts` and `capacity` (queries of other modules and crates), `build` (from a snapshot), `restore` (from a backup), `check`
-//! (invariants), `digest_map` and `sorted` (the types of the maps).
+//! stored data, such as `put_tenant`, in this file and in `fleet`.
+//!
+//! Modules in reading order:
+//!
+//! - Stored data: `tenants` and `packed` (tenants and their indexes), `facts` (reading parts of a packed tenant), `fleet` (clusters and
+//!   pools), `classes`, `records` (small maps), `requests` (request ids), `principals`.
+//! - Queries of other modules and crates: `read`, `rollouts`, `capacity`.
+//! - The whole state: `build` (from a snapshot), `restore` (from a backup), `check` (invariants).
+//! - The types of the maps: `digest_map`, `sorted`.
 
 mod tenants;
 mod packed;
