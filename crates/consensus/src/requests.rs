@@ -201,6 +201,7 @@ fn approximate_bytes(request: &Request) -> usize {
         | Ask::DeletePool { .. }
         | Ask::DeleteClass { .. }
         | Ask::WaiveFence { .. }
+        | Ask::WaiveFenceIn { .. }
         | Ask::PutToken { .. }
         | Ask::ExchangeToken(_)
         | Ask::ReportDetails(_)

@@ -243,6 +243,14 @@ pub enum Ask {
     Capacity(CapacityAsk),
     /// Store or control a plan, or change what governs plans.
     Plan(PlanRequest),
+    /// Like [`Ask::WaiveFence`], but only for one restore, so that a delayed request does not end the wait after a later restore. Requires
+    /// [`FeatureLevel::COMPARED_REPORTS`].
+    WaiveFenceIn {
+        /// Name of the cluster whose report is no longer required; `None` for all clusters.
+        cluster: Option<Name>,
+        /// The incarnation in which the operator saw that the report is missing.
+        incarnation: Incarnation,
+    },
 }
 
 /// The nodes that autoscaled groups may still add to a cluster.

@@ -21,9 +21,6 @@ impl World {
         if !self.callers[0].is_done() || has_confirmed_stop || self.clusters.iter().any(|cluster| cluster.is_lost) {
             return;
         }
-        if self.spill.as_ref().is_some_and(|spill| spill.has_waived) {
-            return;
-        }
         if let Some(backup) = self.backup.take().filter(|_| self.rng.percent(60)) {
             self.record("restore", &[backup.revision().index], || format!("the backup of {} is restored", backup.revision()));
             self.restore_kinds = self.newest_state().map(|state| kinds_of_restore(&backup, state)).unwrap_or_default();

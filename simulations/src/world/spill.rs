@@ -77,8 +77,6 @@ pub(super) struct Spill {
     programs: usize,
     /// Whether the operator is still going to lower a monthly limit.
     wants_to_save: bool,
-    /// Whether the operator has waived a report. A delayed copy of that request would also waive the report after a further restore.
-    pub(super) has_waived: bool,
     /// The newest revision at which a program has read the orders.
     read_at: Revision,
     pub(super) checks: SpillChecks,
@@ -149,8 +147,7 @@ impl World {
         self.callers.push(Caller::new("operator:spill", Kind::Operator(VecDeque::new()), rng.fork()));
         let (cloud, checks) = (ModelCloud::default(), SpillChecks::default());
         let wants_to_save = rng.percent(SAVING_PERCENT) || self.planted == Some(PlantedFault::InCore(Fault::IgnoreEgress));
-        self.spill =
-            Some(Spill { cloud, pools, caller, programs, wants_to_save, has_waived: false, read_at: Revision::default(), checks, rng });
+        self.spill = Some(Spill { cloud, pools, caller, programs, wants_to_save, read_at: Revision::default(), checks, rng });
         (0..programs).for_each(|_| self.schedule(100_000, Event::Spill(SpillEvent::ReadOrders)));
     }
 
@@ -208,7 +205,6 @@ impl World {
         spill.wants_to_save &= saving.is_none();
         let asks = [self.add_own_clusters(&state), self.clean_up_after_restore(&state, &spill.cloud)];
         for ask in asks.into_iter().flatten().chain(saving.into_iter().flatten()) {
-            spill.has_waived |= matches!(ask, Ask::WaiveFence { .. });
             self.request(spill.caller, ask);
         }
         // A second program may create a cluster by an outdated order. Such a cluster must have an order again when the run ends.

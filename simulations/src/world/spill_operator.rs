@@ -71,7 +71,7 @@ impl World {
         for name in &waived {
             self.cluster_checks.excuse(name);
         }
-        waived.into_iter().map(|name| Ask::WaiveFence { cluster: Some(name.clone()) }).collect()
+        waived.into_iter().map(|name| Ask::WaiveFenceIn { cluster: Some(name.clone()), incarnation: state.incarnation() }).collect()
     }
 
     /// The tenants that a backup has in a deleted cluster start again without their data.

@@ -181,8 +181,10 @@ impl Admin {
             Self::Restore(verb) => verb.run().await,
             Self::WaiveFence(verb) => {
                 let cluster = if verb.all { String::new() } else { one_of_kind(Kind::Cluster, &verb.cluster)? };
-                let request = v1::WaiveFenceRequest { request_id: request_id(), cluster: cluster.clone() };
-                send!(verb.connection.connect()?, "waive the fence", admin, waive_fence, request)?;
+                let client = verb.connection.connect()?;
+                let seen_at = client.status().await?.applied;
+                let request = v1::WaiveFenceRequest { request_id: request_id(), cluster: cluster.clone(), seen_at };
+                send!(client, "waive the fence", admin, waive_fence, request)?;
                 out(&format!("fence waived for {}\n", if verb.all { "all clusters" } else { &cluster }));
                 Ok(())
             }

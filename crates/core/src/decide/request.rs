@@ -5,7 +5,7 @@ use super::{Decision, WorkingCopy, reports, resolve};
 use crate::apply;
 use crate::approval;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
-use crate::id::{ClusterId, Name, Revision, ShardId};
+use crate::id::{ClusterId, Incarnation, Name, Revision, ShardId};
 use crate::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
 use crate::migration::{Control, MoveOptions, Stage};
 use crate::occupancy::{Share, place_in, places};
@@ -72,6 +72,7 @@ impl WorkingCopy {
                 Command::PutPolicy { spec: spec.clone(), expected: *expected }
             }
             Ask::WaiveFence { cluster } => Command::WaiveFence { cluster: cluster.clone() },
+            Ask::WaiveFenceIn { cluster, incarnation } => waive_fence_in(state, cluster.clone(), *incarnation)?,
             Ask::PutToken { cluster, digest, uid, life } => return put_token(state, cluster, *digest, uid, *life, now),
             Ask::ExchangeToken(exchange) => return exchange_token(state, exchange, now),
             Ask::Secret(command) => return secret(state, command),
@@ -288,6 +289,7 @@ fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
         | Ask::DeleteClass { .. }
         | Ask::PutPolicy { .. }
         | Ask::WaiveFence { .. }
+        | Ask::WaiveFenceIn { .. }
         | Ask::PutToken { .. }
         | Ask::ExchangeToken(_)
         | Ask::Secret(_)
@@ -296,6 +298,14 @@ fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
         | Ask::ReportGrowth(_)
         | Ask::ReportCopies(_) => None,
     }
+}
+
+fn waive_fence_in(state: &State, cluster: Option<Name>, incarnation: Incarnation) -> Result<Command, Rejection> {
+    if incarnation != state.incarnation() {
+        let problem = "another backup has been restored since then; check `roadstead admin status` before you waive a report again";
+        return Err(Rejection::Invalid { field: "seen_at".to_owned(), problem: problem.to_owned() });
+    }
+    Ok(Command::WaiveFence { cluster })
 }
 
 /// Whether a request is rejected after a restore until every cluster has reported. [`crate::apply`] has the same rule for commands.
@@ -328,6 +338,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::PutClass { .. }
         | Ask::PutPolicy { .. }
         | Ask::WaiveFence { .. }
+        | Ask::WaiveFenceIn { .. }
         | Ask::PutToken { .. }
         | Ask::ExchangeToken(_)
         | Ask::ReportDetails(_)

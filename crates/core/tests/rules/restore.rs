@@ -31,6 +31,19 @@ fn after_a_restore_no_tenant_is_placed_or_deleted_until_every_cluster_has_report
 }
 
 #[test]
+fn a_delayed_waiver_does_not_end_the_wait_after_a_later_restore() {
+    let mut fleet = Fleet::at_newest_level();
+    let waiver = |incarnation| Ask::WaiveFenceIn { cluster: None, incarnation: Incarnation(incarnation) };
+    fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
+    fleet.must(waiver(1));
+    fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
+    assert!(matches!(fleet.refused(waiver(1)), Rejection::Invalid { .. }));
+    assert!(matches!(fleet.refused(place(spec("a"))), Rejection::Fenced { .. }));
+    fleet.must(waiver(2));
+    fleet.place("a");
+}
+
+#[test]
 fn agents_remove_nothing_until_every_cluster_has_reported_after_a_restore() {
     let mut fleet = Fleet::at_newest_level();
     fleet.place("a");

@@ -8,6 +8,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::admin_service_server::AdminService;
 use roadstead_consensus::interface::{Progress, RaftStatus};
 use roadstead_consensus::member::{MemberId, MemberInfo};
+use roadstead_core::command::FeatureLevel;
 use roadstead_core::request::Ask;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -114,8 +115,18 @@ impl Admin {
     }
 
     async fn waive(&self, call: &ChangeCall<v1::WaiveFenceRequest>) -> Result<v1::WaiveFenceResponse, ApiError> {
-        let (retry, cluster) = call.check(|check, message| check.optional_name(At::Top("cluster"), &message.cluster))?;
-        let (done, revision) = self.context.submit(&call.access.caller().principal, Some(retry), Ask::WaiveFence { cluster }).await?;
+        let (retry, (cluster, seen_at)) = call.check(|check, message| {
+            let cluster = check.optional_name(At::Top("cluster"), &message.cluster);
+            cluster.zip(check.optional_revision(At::Top("seen_at"), message.seen_at.as_ref()))
+        })?;
+        let state = self.context.state(true).await?;
+        // Replicas of earlier releases cannot read the newer request.
+        let ask = if state.level() >= FeatureLevel::COMPARED_REPORTS {
+            Ask::WaiveFenceIn { cluster, incarnation: seen_at.unwrap_or(state.revision()).incarnation }
+        } else {
+            Ask::WaiveFence { cluster }
+        };
+        let (done, revision) = self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
         let revision = self.context.revision_of(&done, revision).await;
         Ok(v1::WaiveFenceResponse { revision: Some(wire_revision(revision)) })
     }

@@ -201,6 +201,8 @@ async fn restore_begins_a_new_incarnation_that_waits_for_agents() {
     assert!(details.retry_info().is_some());
     let status = world.admin.get_status(v1::GetStatusRequest::default()).await.unwrap().into_inner();
     assert_eq!(status.fenced_clusters, ["c0"]);
+    let delayed = v1::WaiveFenceRequest { seen_at: Some(seen), ..Default::default() };
+    assert_eq!(world.admin.waive_fence(delayed).await.unwrap_err().code(), Code::InvalidArgument);
     world.admin.waive_fence(v1::WaiveFenceRequest::default()).await.unwrap();
     world.place("new", "acme").await;
 }
