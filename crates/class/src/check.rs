@@ -101,6 +101,7 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
         Findings([overlapping_updates(class, &rendered), unresolved(class, &rendered).warnings, foreign_braces(class)].concat());
     secrets::warnings(&class.template.secrets, &mut findings);
     operator_volumes::warnings(class, &rendered, &mut findings);
+    pods::warnings(&rendered, &mut findings);
     reachability::warnings(class, &rendered, &mut findings);
     reachability::services_without_pods(&rendered, &mut findings);
     reachability::blocked_solvers(class, &rendered, &mut findings);

@@ -64,6 +64,9 @@ const REFUSED: [(&str, &str); 18] = [
     ("List", "write each of its items as a separate document"),
 ];
 
+/// Other real kinds whose names resemble an allowed or refused kind.
+const LOOK_ALIKES: [&str; 3] = ["Node", "Route", "TCPRoute"];
+
 /// Why a class may not contain network policies of network plugins: a plugin may evaluate its own policies before or in addition to the
 /// NetworkPolicies of Kubernetes.
 const POLICIES: &str = "it could allow traffic that is denied to every tenant: declare allowed destinations under spec.network.egress";
@@ -126,7 +129,7 @@ pub(crate) fn current_version(kind: &str) -> Option<&'static str> {
 /// Why a word is no built-in kind, if it is certain that the word is misspelt. Kubernetes has more kinds than this module lists.
 pub(crate) fn misspelling(kind: &str) -> Option<String> {
     let known = ALLOWED.iter().map(|(_, name, _)| *name).chain(REFUSED.iter().map(|(name, _)| *name));
-    match closest_name(kind, known) {
+    match closest_name(kind, known.chain(LOOK_ALIKES)) {
         Some(closest) if closest != kind => Some(format!("has the unknown kind {kind:?}: did you mean {closest}?")),
         _ if !kind.chars().all(|c| c.is_ascii_alphanumeric()) => Some(format!("has the unknown kind {kind:?}: use only A-Z, a-z and 0-9")),
         Some(_) | None => None,

@@ -40,9 +40,8 @@ pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings)
         }
         pod_limits::check(rendered, pod, &mut report);
         placement(pod, &mut report);
-        account(pod, &mut report);
         for (name, container) in containers(pod) {
-            probes(name, container, &mut report);
+            probe_ports(name, container, &["startupProbe", "readinessProbe"], &mut report);
             limits(name, container, &mut report);
         }
         let own: Vec<&ReplicaVolumes> =
@@ -113,16 +112,28 @@ fn placement(pod: &Value, report: &mut impl FnMut(String)) {
     }
 }
 
-/// Refuses the old name of the field `serviceAccountName`. Rendering sets the current field, which Kubernetes prefers.
+/// Warns of settings that have no effect, although the pod runs.
+pub(crate) fn warnings(rendered: &Rendered, findings: &mut Findings) {
+    for manifest in rendered.parts.get(&Part::Workloads).into_iter().flatten() {
+        let Some(pod) = kinds::pod_template(&manifest.id.kind).and_then(|path| at(&manifest.body, path)?.get("spec")) else { continue };
+        let mut report = |problem: String| findings.add("spec.manifests", format!("{}: {problem}", manifest.id));
+        account(pod, &mut report);
+        for (name, container) in containers(pod) {
+            probe_ports(name, container, &["livenessProbe"], &mut report);
+        }
+    }
+}
+
+/// Reports the old name of the field `serviceAccountName`. Rendering sets the current field, which Kubernetes prefers.
 fn account(pod: &Value, report: &mut impl FnMut(String)) {
     if !["", text(pod, "/serviceAccountName")].contains(&text(pod, "/serviceAccount")) {
-        report("serviceAccount is outdated and would have no effect: write serviceAccountName".to_owned());
+        report("serviceAccount is outdated and has no effect: write serviceAccountName".to_owned());
     }
 }
 
 /// Checks that a container has the ports that its probes name. A probe cannot use a named port of another container.
-fn probes(name: &str, container: &Value, report: &mut impl FnMut(String)) {
-    for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
+fn probe_ports(name: &str, container: &Value, probes: &[&str], report: &mut impl FnMut(String)) {
+    for &probe in probes {
         for port in ["httpGet", "tcpSocket"].iter().filter_map(|handler| container[probe][handler]["port"].as_str()) {
             if list(container, "ports").all(|known| known["name"] != port) {
                 report(format!(

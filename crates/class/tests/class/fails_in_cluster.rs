@@ -129,9 +129,14 @@ fn a_probe_needs_its_port_in_its_own_container() {
 }
 
 #[test]
-fn the_old_field_for_an_account_is_refused_unless_it_repeats_the_current_field() {
-    refused_if_new(&pod_with("serviceAccount: default"), "write serviceAccountName");
-    accepted(&pod_with("serviceAccount: default\n      serviceAccountName: default"));
+fn settings_without_an_effect_get_only_a_warning() {
+    let warns = |manifests: &str, text: &str| {
+        accepted(manifests);
+        warnings(&class_of(spec(), manifests).unwrap()).iter().any(|warning| warning.problem.contains(text))
+    };
+    assert!(warns(&container_with("livenessProbe: {tcpSocket: {port: web}}"), "for its livenessProbe"));
+    assert!(warns(&pod_with("serviceAccount: default"), "write serviceAccountName"));
+    assert!(!warns(&pod_with("serviceAccount: default\n      serviceAccountName: default"), "write serviceAccountName"));
 }
 
 #[test]

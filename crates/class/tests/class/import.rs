@@ -169,6 +169,7 @@ fn other_input_is_refused_with_the_way_out() {
     {
         refused(application("chat").replace("kind: Secret", &format!("kind: {kind}")), way_out);
     }
+    refused("{apiVersion: gateway.networking.k8s.io/v1alpha2, kind: TCPRoute, metadata: {name: ssh}}", "left out TCPRoute/ssh");
     refused(workload("DaemonSet", ""), "left out DaemonSet/web");
     refused(web.split_once("        image").unwrap().0, "Deployment/web: needs containers with name and image");
     refused(format!("{web}---\n{}", workload("Deployment", "replicas: 2")), "Deployment/web is also in app.yaml");
