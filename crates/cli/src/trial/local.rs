@@ -1,8 +1,8 @@
 //! Local clusters for `dev`. Each cluster is a folder with a real agent, which connects to the replicas with an agent's certificate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use roadstead_agent::engine::Settings;
@@ -21,10 +21,15 @@ use crate::failure::Failure;
 use crate::pki::{Role, Subject};
 use crate::spill::round::list_orders;
 
+/// The folder of all clusters, in the folder of a [`Trial`].
+const CLUSTERS_FOLDER: &str = "clusters";
+
 /// Agents and folders of the local clusters.
 #[derive(Default)]
 pub struct LocalClusters {
     clusters: BTreeMap<String, LocalCluster>,
+    /// Clusters whose agents are not started.
+    down: BTreeSet<String>,
 }
 
 /// A cluster whose agent runs.
@@ -35,6 +40,21 @@ struct LocalCluster {
 }
 
 impl LocalClusters {
+    /// A fleet that never starts the clusters in `down`. `trial_folder` is the folder of the [`Trial`].
+    ///
+    /// # Errors
+    /// A cluster in `down` has never run in this folder.
+    pub fn without(trial_folder: &Path, down: &[String]) -> Result<Self, Failure> {
+        let folder = trial_folder.join(CLUSTERS_FOLDER);
+        let entries = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+        let known: BTreeSet<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+        if let Some(unknown) = down.iter().find(|name| !known.contains(*name)) {
+            let hint = format!("start once without --down; {} then has a folder for each cluster", folder.display());
+            return Err(Failure::usage(format!("cluster {unknown:?} has never run in {}", trial_folder.display())).hint(hint));
+        }
+        Ok(Self { clusters: BTreeMap::new(), down: down.iter().cloned().collect() })
+    }
+
     /// Starts an agent for each cluster that has no agent yet. Leaves out rented clusters, which exist only when the model cloud has
     /// created them.
     ///
@@ -42,7 +62,7 @@ impl LocalClusters {
     /// A certificate or a folder cannot be written, or the clusters cannot be listed.
     pub async fn follow(&mut self, trial: &mut Trial, client: &Client, facts: &Capacities) -> Result<(), Failure> {
         let mut new = client.clusters(true).await?;
-        new.retain(|cluster| !self.clusters.contains_key(&cluster.name));
+        new.retain(|cluster| !self.clusters.contains_key(&cluster.name) && !self.down.contains(&cluster.name));
         if new.is_empty() {
             return Ok(());
         }
@@ -59,6 +79,9 @@ impl LocalClusters {
     /// # Errors
     /// A certificate or a folder cannot be written.
     pub fn run_rented(&mut self, trial: &mut Trial, name: &str, capacity: &v1::Capacity) -> Result<(), Failure> {
+        if self.down.contains(name) {
+            return Ok(());
+        }
         let Some(cluster) = self.clusters.get(name) else { return self.start(trial, name, &model_uid(name), capacity) };
         cluster.local.set_capacity(roadstead_agent::wire::capacity(capacity));
         Ok(())
@@ -98,7 +121,7 @@ impl LocalClusters {
         }
     }
 
-    /// Number of clusters.
+    /// Number of running clusters.
     #[must_use]
     pub fn len(&self) -> usize {
         self.clusters.len()
@@ -142,5 +165,5 @@ fn declared_uid(cluster: &v1::Cluster) -> String {
 }
 
 fn folder_of(trial: &Trial, cluster: &str) -> PathBuf {
-    trial.folder.join("clusters").join(cluster)
+    trial.folder.join(CLUSTERS_FOLDER).join(cluster)
 }

@@ -27,6 +27,7 @@ const EXAMPLE_CLUSTERS: usize = 20;
 #[command(after_help = "Examples:
   roadstead dev                        # three replicas, 20 clusters
   roadstead dev --data /tmp/rs --clusters 3 --replicas 1
+  roadstead dev --down own-fra-1       # rehearse a failover
 
 `dev` needs only this binary. It runs real replicas with mutual TLS on loopback. A cluster is a folder in DIR/clusters, a volume is a
 folder in it, and a workload is a process that runs the class's `local` command. These processes have no limits: run only classes that
@@ -42,6 +43,9 @@ pub struct Dev {
     /// Number of replicas.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
     replicas: u64,
+    /// Leave a cluster of an earlier start stopped, with its agent and its tenants, so that it falls silent. Repeatable.
+    #[arg(long, value_name = "CLUSTER")]
+    down: Vec<String>,
     /// Log filter, such as info or roadstead_server=debug. The log goes to stderr.
     #[arg(long, default_value = "error", env = "ROADSTEAD_LOG")]
     log_filter: String,
@@ -54,6 +58,7 @@ impl Dev {
     /// The service does not start.
     pub async fn run(self) -> Result<(), Failure> {
         super::server::log_to_stderr(&self.log_filter, false)?;
+        let mut fleet = LocalClusters::without(&self.data, &self.down)?;
         let mut trial = Trial::prepare(&self.data, usize::try_from(self.replicas).unwrap_or(3))?;
         let again = trial.plans.iter().all(|plan| roadstead_server::lifecycle::exists(&plan.data));
         out(&format!(
@@ -71,12 +76,16 @@ impl Dev {
         }
         // Read the capacities of all example clusters, because an earlier start may have declared more clusters than `--clusters` selects now.
         let facts = capacities(&trial.fleet_documents(usize::MAX)?);
-        let mut fleet = LocalClusters::default();
         fleet.follow(&mut trial, &client, &facts).await?;
         let (cloud, mut journal) = (LocalCloud::open(&trial, client.clone())?, Journal::default());
         until_reported(&client).await?;
         let config = trial.write_config()?;
         out(&self.greeting(&trial, fleet.len(), count(&documents, Kind::Class), &config));
+        for cluster in &self.down {
+            out(&format!(
+                "cluster/{cluster} is down, and counts as silent after the policy's silentAfter; try `roadstead plan failover {cluster}`\n"
+            ));
+        }
         let mut look = tokio::time::interval(NEW_CLUSTERS_INTERVAL);
         loop {
             tokio::select! {
@@ -157,7 +166,7 @@ mod tests {
     fn the_greeting_waits_for_the_example_tenants_only_if_all_clusters_exist() {
         let folder = tempfile::tempdir().unwrap();
         let trial = Trial::prepare(folder.path(), 1).unwrap();
-        let dev = Dev { data: folder.path().to_owned(), clusters: 3, replicas: 1, log_filter: String::new() };
+        let dev = Dev { data: folder.path().to_owned(), clusters: 3, replicas: 1, down: Vec::new(), log_filter: String::new() };
         let waits = |clusters| dev.greeting(&trial, clusters, 1, folder.path()).contains("tenants.yaml --wait");
         assert!(waits(count(&trial.fleet_documents(usize::MAX).unwrap(), Kind::Cluster)) && !waits(3));
     }
