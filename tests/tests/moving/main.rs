@@ -2,6 +2,7 @@
 
 mod world;
 mod dev;
+mod failover;
 mod commands;
 mod secrets;
 mod agent;

@@ -1,7 +1,7 @@
 //! `roadstead dev` with two clusters, and commands against it.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -22,12 +22,16 @@ impl Drop for World {
     }
 }
 
+fn start_dev(folder: &Path, flags: &[&str]) -> Result<Process> {
+    let mut command = Command::new(binary()?);
+    command.args(["dev", "--clusters", "2", "--replicas", "1", "--data"]).arg(folder.join("fleet")).args(flags);
+    Process::start("dev", &mut command, &folder.join("dev.log"))
+}
+
 impl World {
     pub(crate) async fn start() -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut command = Command::new(binary()?);
-        command.args(["dev", "--clusters", "2", "--replicas", "1", "--data"]).arg(folder.path().join("fleet"));
-        let dev = Process::start("dev", &mut command, &folder.path().join("dev.log"))?;
+        let dev = start_dev(folder.path(), &[])?;
         let world = Self { dev, folder };
         until("two clusters are active", async || {
             let clusters = world.run(&["get", "clusters"])?;
@@ -36,6 +40,25 @@ impl World {
         })
         .await?;
         Ok(world)
+    }
+
+    /// Ends `dev` and the tenants' processes.
+    pub(crate) async fn stop(&mut self) -> Result<()> {
+        until("`dev` handles signals", async || {
+            ensure!(std::fs::read_to_string(self.path("dev.log"))?.contains("Ctrl-C stops everything"), "{}", self.dev.log_tail());
+            Ok(())
+        })
+        .await?;
+        let status = self.dev.terminate()?;
+        ensure!(status.success(), "`dev` ended with {status}:\n{}", self.dev.log_tail());
+        Ok(())
+    }
+
+    /// Starts `dev` again after [`Self::stop`], with more flags. Commands wait until it answers.
+    pub(crate) fn resume(&mut self, flags: &[&str]) -> Result<()> {
+        std::fs::remove_file(self.path("dev.log"))?;
+        self.dev = start_dev(self.folder.path(), flags)?;
+        Ok(())
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
