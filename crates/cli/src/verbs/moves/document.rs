@@ -179,7 +179,7 @@ pub(super) fn cells(migration: &v1::Migration, wide: bool) -> Cells {
         migration.source.clone(),
         dash_or(&migration.target).to_owned(),
         stage_name(migration.stage()).to_owned(),
-        copied(&progress).unwrap_or_else(|| "-".to_owned()),
+        copied(migration).unwrap_or_else(|| "-".to_owned()),
         stop,
         dash_or(&migration.waits_for).to_owned(),
     ];
@@ -192,26 +192,40 @@ pub(super) fn cells(migration: &v1::Migration, wide: bool) -> Cells {
     cells
 }
 
-/// The copied part of the present round, in percent; `None` while the round's size is unknown.
-fn copied(progress: &v1::CopyProgress) -> Option<String> {
+/// The copied part of the present round, in percent. While that round's size is unknown: all, if the running tenant has a verified copy.
+fn copied(migration: &v1::Migration) -> Option<String> {
+    let progress = migration.progress.unwrap_or_default();
     let total = progress.bytes_done.saturating_add(progress.bytes_left);
-    (total > 0).then(|| bars::percent(progress.bytes_done, total))
+    if total > 0 {
+        return Some(bars::percent(progress.bytes_done, total));
+    }
+    (migration.stage() == v1::MigrationStage::PreCopy && migration.verified_round.is_some()).then(|| bars::percent(1, 1))
+}
+
+/// A size for a sentence, in which a small size needs a unit, too.
+fn size(bytes: u64) -> String {
+    let text = rounded(bytes);
+    match bytes {
+        1 => "1 byte".to_owned(),
+        _ if text.ends_with('i') => text,
+        _ => format!("{text} bytes"),
+    }
 }
 
 /// A migration as lines of text, for `describe`.
 pub(super) fn describe(migration: &v1::Migration) -> String {
     let MigrationDocument { spec, status, .. } = migration.into();
     let progress = migration.progress.unwrap_or_default();
-    let rate = |bytes: u64| format!("{}/s", rounded(bytes));
+    let rate = |bytes: u64| format!("{}/s", size(bytes));
     let (copied, round) = match &status.progress {
         Some(Progress { round, bytes_done: 0, bytes_left: 0, .. }) => (String::new(), round.to_string()),
         Some(Progress { round, bytes_done, bytes_left, bytes_per_second, .. }) => {
-            let left = if *bytes_left > 0 { format!(", {} left", rounded(*bytes_left)) } else { String::new() };
-            (format!("{}{left}, {}", rounded(*bytes_done), rate(*bytes_per_second)), round.to_string())
+            let left = if *bytes_left > 0 { format!(", {} left", size(*bytes_left)) } else { String::new() };
+            (format!("{}{left}, {}", size(*bytes_done), rate(*bytes_per_second)), round.to_string())
         }
         None => (String::new(), String::new()),
     };
-    let verified = status.verified.map(|round| format!("round {}: {} files, {}", round.round, round.files, rounded(round.bytes)));
+    let verified = status.verified.map(|round| format!("round {}: {} files, {}", round.round, round.files, size(round.bytes)));
     let since = status.stage_time.map(|time| format!("{} since {time}", status.stage));
     let copies = matches!(migration.stage(), v1::MigrationStage::PreCopy | v1::MigrationStage::FinalCopy);
     let allowed_rate = if copies && migration.max_rate > 0 { rate(migration.max_rate) } else { String::new() };
@@ -296,7 +310,7 @@ pub(super) fn bar_line(migration: &v1::Migration, name_width: usize) -> String {
     let details = match migration.progress {
         Some(_) if total > 0 => {
             let stop = migration.predicted_stop.as_ref().map(|stop| format!(", stop about {}", duration_from_wire(stop)));
-            let (done, total, rate) = (rounded(progress.bytes_done), rounded(total), rounded(progress.bytes_per_second));
+            let (done, total, rate) = (size(progress.bytes_done), size(total), size(progress.bytes_per_second));
             format!("{done} of {total}, {rate}/s, round {}{}", progress.round, stop.unwrap_or_default())
         }
         _ => migration.waits_for.clone(),
