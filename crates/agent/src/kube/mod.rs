@@ -243,7 +243,8 @@ impl Interpreter for KubeInterpreter {
     type Copier = PodCopier;
 
     fn move_problem(&self) -> String {
-        let why = "its agent may not move tenants: allow it with `roadstead join CLUSTER --moves --apply`";
+        let why = "its agent may not move tenants: allow it with `roadstead join CLUSTER --moves --apply`, \
+                   and wait until the agent has restarted";
         if self.shared.copies.is_some() { String::new() } else { why.to_owned() }
     }
 
