@@ -38,7 +38,8 @@ async fn a_pool_with_cloud_settings_is_applied_and_shows_what_it_would_rent() {
     let spend: serde_json::Value = serde_json::from_str(&shown.out).expect("JSON");
     assert_eq!(spend["pools"][0]["shortage"]["cause"], "forecast_only", "{spend}");
     let would_rent = "pool rented would rent 1 node more, but only forecasts";
-    service.run(&["get", "spend"]).await.exits(0).says("0.00/15000.00").says("amounts in EUR").says(would_rent);
+    let spend = service.run(&["get", "spend"]).await.exits(0).says("0.00/15000.00").says("amounts in EUR").says(would_rent);
+    spend.says("pool rented would pay 0.77 more per hour for nodes");
     service.run(&["explain", "shop"]).await.exits(0).says(would_rent);
     service.run(&["admin", "status"]).await.exits(0).says(would_rent);
     service.run(&["get", "orders", "-o", "json"]).await.exits(0).says("\"orders\": []");

@@ -59,7 +59,12 @@ pub async fn get(client: &Client, topic: Topic, stale: bool, format: Format, hea
             forecast::view(&send!(client, "read the forecast", spill, get_forecast, request)?)
         }
         Topic::Orders => orders::view(&send!(client, "list orders", spill, list_orders, v1::ListOrdersRequest { consistency })?.orders),
-        Topic::Spend => spend::view(&send!(client, "read the bill", spill, get_spend, v1::GetSpendRequest { consistency })?.pools, wide),
+        Topic::Spend => {
+            let pools = send!(client, "read the bill", spill, get_spend, v1::GetSpendRequest { consistency })?.pools;
+            let has_shortage = pools.iter().any(|pool| pool.shortage.is_some());
+            let declared = if has_shortage { client.pools(stale).await? } else { Vec::new() };
+            spend::view(&pools, &declared, wide)
+        }
     };
     match format {
         Format::Json => out(&json(&view.document)?),

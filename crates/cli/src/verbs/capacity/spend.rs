@@ -10,8 +10,8 @@ use crate::output::Table;
 
 const HEADINGS: [&str; 10] = ["POOL", "MONTH", "RENTED", "PER HOUR", "NODES", "CLUSTERS", "VOLUMES", "EGRESS", "TOTAL", "SAVED"];
 
-/// The table has the present month of each pool; if it is `wide`, also the earlier months.
-pub(super) fn view(pools: &[v1::PoolSpend], wide: bool) -> View {
+/// The table has the present month of each pool; if it is `wide`, also the earlier months. `declared` has the prices for shortages.
+pub(super) fn view(pools: &[v1::PoolSpend], declared: &[v1::Pool], wide: bool) -> View {
     let mut table = Table::new(&HEADINGS);
     let mut notes = vec![match pools.first() {
         Some(pool) => format!("amounts in {}, by the pools' declared prices; after a slash: the spending limit", pool.currency),
@@ -22,6 +22,7 @@ pub(super) fn view(pools: &[v1::PoolSpend], wide: bool) -> View {
             table.row(cells(pool, bill, age == 0));
         }
         notes.extend(pool.shortage.as_ref().map(|shortage| format!("warning: {}", shortage.message)));
+        notes.extend(price_of_shortage(pool, declared));
         notes.extend(pool.warnings.iter().map(|warning| format!("warning: {warning}")));
         if !pool.last_failure.is_empty() {
             notes.push(format!("last failure of pool {}: {}", pool.pool, pool.last_failure));
@@ -29,6 +30,14 @@ pub(super) fn view(pools: &[v1::PoolSpend], wide: bool) -> View {
     }
     let document = json!({ "pools": pools.iter().map(document).collect::<Vec<_>>() });
     View { table, notes, document, names: pools.iter().map(|pool| format!("pool/{}", pool.pool)).collect() }
+}
+
+/// What the nodes would cost that a pool needs and does not rent.
+fn price_of_shortage(pool: &v1::PoolSpend, declared: &[v1::Pool]) -> Option<String> {
+    let nodes = pool.shortage.as_ref()?.nodes;
+    let cloud = declared.iter().find(|known| known.name == pool.pool)?.spec.as_ref()?.cloud.as_ref()?;
+    let rent = money(cloud.node_hour_micros.saturating_mul(nodes.into()));
+    Some(format!("pool {} would pay {rent} more per hour for nodes, plus the rent of new clusters and volumes", pool.pool))
 }
 
 fn cells(pool: &v1::PoolSpend, bill: &v1::MonthBill, is_present: bool) -> Vec<String> {
