@@ -2,6 +2,7 @@
 //! process.
 
 use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
@@ -80,6 +81,8 @@ impl Dev {
         let (cloud, mut journal) = (LocalCloud::open(&trial, client.clone())?, Journal::default());
         until_reported(&client).await?;
         let config = trial.write_config()?;
+        // Both outlive the loop below, so that a signal during a round is not lost.
+        let (mut interrupt, mut termination) = (pin!(tokio::signal::ctrl_c()), pin!(terminated()));
         out(&self.greeting(&trial, fleet.len(), count(&documents, Kind::Class), &config));
         for cluster in &self.down {
             out(&format!(
@@ -89,8 +92,8 @@ impl Dev {
         let mut look = tokio::time::interval(NEW_CLUSTERS_INTERVAL);
         loop {
             tokio::select! {
-                _ = tokio::signal::ctrl_c() => break,
-                _ = terminated() => break,
+                _ = &mut interrupt => break,
+                () = &mut termination => break,
                 _ = look.tick() => {
                     if let Err(failure) = fleet.follow(&mut trial, &client, &facts).await {
                         tracing::warn!(error = %failure, "failed to list clusters; retrying");
@@ -147,14 +150,16 @@ fn print_model_line(line: Line) {
     }
 }
 
-/// Returns at SIGTERM, or when the terminal is closed.
-pub(crate) async fn terminated() {
+/// Returns at SIGTERM, or when the terminal is closed. Listens from the call on, not only from the first poll.
+pub(crate) fn terminated() -> impl Future<Output = ()> {
     use tokio::signal::unix::{SignalKind, signal};
     let (terminate, hangup) = (signal(SignalKind::terminate()), signal(SignalKind::hangup()));
-    let (Ok(mut terminate), Ok(mut hangup)) = (terminate, hangup) else { return std::future::pending().await };
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = hangup.recv() => {}
+    async move {
+        let (Ok(mut terminate), Ok(mut hangup)) = (terminate, hangup) else { return std::future::pending().await };
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = hangup.recv() => {}
+        }
     }
 }
 
