@@ -20,6 +20,7 @@ fn copy(name: &str, arguments: &[String]) -> Result<bool> {
 }
 
 /// Builds and runs a benchmark. Returns whether the benchmark reached all its targets. The last line on stdout is the result as JSON.
+/// Benchmarks start the program that `ROADSTEAD_BIN` names, or else the release build.
 pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     if name.starts_with("copy-") {
         tools::rsync(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
@@ -34,7 +35,8 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     anyhow::ensure!(build.status().context("failed to run cargo build")?.success(), "the benchmarks do not build in release");
     let release = target().join("release");
     let mut bench = command(release.join("roadstead-bench"));
-    bench.arg(name).args(arguments).env("ROADSTEAD_BIN", release.join("roadstead"));
+    let measured = std::env::var_os("ROADSTEAD_BIN").unwrap_or_else(|| release.join("roadstead").into());
+    bench.arg(name).args(arguments).env("ROADSTEAD_BIN", measured);
     if WITH_PEER.contains(&name) {
         let step = Step::open("bench-setup", false)?;
         let etcd = tools::etcd(&step)?.map_err(anyhow::Error::msg)?;
