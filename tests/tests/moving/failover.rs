@@ -44,8 +44,9 @@ async fn lose_cluster(world: &mut World) -> Result<()> {
 async fn make_failover(world: &World, tenant: &str) -> Result<String> {
     until(&format!("a failover has a place for {tenant}"), async || {
         let name = world.run(&["plan", "failover", LOST, "-o", "name"])?.trim().to_owned();
-        let shown = world.run(&["plan", "show", &name])?;
-        ensure!(shown.lines().any(|line| line.split_whitespace().any(|word| word == tenant) && line.contains(SURVIVOR)), "{shown}");
+        let plan: serde_json::Value = serde_json::from_str(&world.run(&["plan", "show", &name, "-o", "json"])?)?;
+        let mut moves = plan["moves"].as_array().into_iter().flatten();
+        ensure!(moves.any(|planned| planned["tenant"] == tenant && planned["target"] == SURVIVOR), "{plan}");
         Ok(name)
     })
     .await
