@@ -328,16 +328,16 @@ async fn a_lost_volume_stops_its_tenant_and_is_never_created_again() {
     let mut world = World::new().await;
     world.send(intent(5, vec![tenant(Role::Run)])).await;
     world.until_observed(Observed::Running).await;
-    std::fs::remove_dir_all(world.tenant().join("volumes/data")).unwrap();
+    // Deleting the folder could fail, because the tenant keeps creating its log in it.
+    std::fs::rename(world.tenant().join("volumes/data"), world.folder.path().join("lost")).unwrap();
     let lost = |seen: &v1::SeenTenant| seen.trouble.as_ref().is_some_and(|trouble| trouble.kind() == Kind::VolumeLost);
     world.until("the loss is reported", lost).await;
     until("the tenant's processes have ended", || world.record().workloads.is_none()).await;
     assert!(!world.tenant().join("volumes/data").exists());
     // Even if the tenant's whole folder is deleted, the volume is not created again, because the placement service knows the volume.
-    std::fs::remove_dir_all(world.tenant()).unwrap();
+    let mut world = world.restart_after(|tenant| std::fs::remove_dir_all(tenant).unwrap()).await;
     let mut known = tenant(Role::Run);
     known.volumes[0].uid = "0c9ee5b2-52b8-4d7c-9a5e-2f3a1b0c4d5e".into();
-    let mut world = world.restart().await;
     world.send(intent(6, vec![known])).await;
     world.until("the loss is reported", lost).await;
     assert!(!world.tenant().exists());
