@@ -18,6 +18,9 @@ use crate::kube::requests::{call, call_opt};
 
 /// Prefix of the annotations that move with a Secret. Without them, cert-manager orders a new certificate at once.
 const KEPT_ANNOTATIONS: &str = "cert-manager.io/";
+/// Prefix of the labels that move with a Secret. cert-manager would add its label again, which moves the Secret from one of its caches to
+/// another. If cert-manager finds the Secret in neither cache at that moment, it orders a new certificate.
+const KEPT_LABELS: &str = "controller.cert-manager.io/";
 
 /// The key under which a class's own certificate is sent. For the certificate of one hostname, the name of its Secret is appended.
 const CERTIFICATE_KEY: &str = "certificate";
@@ -64,7 +67,9 @@ impl TenantWork<'_> {
 
 /// Returns the Secret without its cluster-specific metadata.
 fn portable(name: &str, secret: Secret) -> Secret {
-    let annotations = secret.metadata.annotations.map(|all| all.into_iter().filter(|(key, _)| key.starts_with(KEPT_ANNOTATIONS)).collect());
-    let metadata = ObjectMeta { name: Some(name.to_owned()), annotations, ..ObjectMeta::default() };
+    let kept = |all: BTreeMap<String, String>, prefix: &str| all.into_iter().filter(|(key, _)| key.starts_with(prefix)).collect();
+    let annotations = secret.metadata.annotations.map(|all| kept(all, KEPT_ANNOTATIONS));
+    let labels = secret.metadata.labels.map(|all| kept(all, KEPT_LABELS));
+    let metadata = ObjectMeta { name: Some(name.to_owned()), annotations, labels, ..ObjectMeta::default() };
     Secret { metadata, data: secret.data, type_: secret.type_, ..Secret::default() }
 }
