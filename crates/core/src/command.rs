@@ -93,7 +93,7 @@ impl FeatureLevel {
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(11);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(12);
 
 /// The content of one Raft entry: commands that were decided together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
