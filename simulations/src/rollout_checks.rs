@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use roadstead_core::command::Command;
 use roadstead_core::id::{Revision, TenantId};
 use roadstead_core::intent::TenantIntent;
+use roadstead_core::migration::Stage;
 use roadstead_core::rollout::{FailureLimit, MemberStatus, Rollout, RolloutCommand, RolloutState};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
@@ -71,7 +72,10 @@ impl RolloutChecks {
             (!rollout.is_undo && is.spec.version != rollout.version, "to another version than its own"),
             (was.spec.values != is.spec.values || was.spec.desired != is.spec.desired, "and overwrote an update"),
             (fleet::refusal_of_values(&is.spec).is_some(), "to a version that refuses its values"),
-            (matches!(was.phase, Phase::Moving(_)), "while it moves"),
+            (
+                matches!(was.phase, Phase::Moving(moving) if matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy)),
+                "during its last copy",
+            ),
             (has_too_many_failures(before, rollout), "although too many tenants have failed"),
             (rollout.options.shard_by_shard && shards.len() > allowed_shards, "while it waits for another shard"),
         ];

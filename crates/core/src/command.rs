@@ -52,6 +52,8 @@ impl FeatureLevel {
     pub const NODE_GROWTH: Self = Self(8);
     /// Tenants move between clusters.
     pub const MIGRATION: Self = Self(9);
+    /// Class, volumes and requests of a tenant can change while it moves.
+    pub const UPDATES_IN_MOVES: Self = Self(12);
     /// A tenant's history records what changed in its spec, when troubles began and ended, and the names of forgotten clusters.
     pub const DETAILED_EVENTS: Self = Self(9);
     /// A tenant's deadline does not apply when the tenant waits again because its cluster was forgotten.

@@ -164,6 +164,14 @@ pub struct Requests {
     pub largest_pod: PodSize,
 }
 
+impl Requests {
+    /// Whether any request in `after` is greater than in these requests.
+    pub(crate) fn grow_to(&self, after: &Self) -> bool {
+        let sums = self.total.to_array().into_iter().zip(after.total.to_array()).any(|(before, after)| after > before);
+        sums || !after.largest_pod.fits(self.largest_pod)
+    }
+}
+
 /// An amount in the notation of Kubernetes. Amounts of at least 1 GiB are rounded down to whole mebibytes.
 pub(crate) fn amount(resource: Resource, value: u64) -> String {
     match resource {

@@ -9,7 +9,7 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, Revision, TenantId};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
-    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Step, Turn, check, needs_old_volumes,
+    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, check, needs_old_volumes,
 };
 use crate::observed::{MAX_WHY_BYTES, TenantFacts};
 use crate::occupancy::{place_in, places};
@@ -140,6 +140,23 @@ impl Applier<'_> {
             }
         }
         Ok(self.done())
+    }
+
+    /// Adapts the migration of a tenant, if any, to the tenant's new class, volumes or requests. The caller stores the tenant.
+    pub(super) fn adapt_migration(&mut self, tenant: &mut Tenant) {
+        let Some((mut moving, record)) = migration_of(self.state, tenant) else { return };
+        match moving.stage {
+            // If a restore undoes the change, the newer epoch aborts the migration. Otherwise the tenant would be stopped, and neither
+            // cluster would start it with the version of the backup.
+            Stage::Reserve | Stage::PreCopy => moving.source.epoch = self.revision(),
+            // The new version gets the full time to become ready before the tenant returns.
+            Stage::Activate => self.keep_migration(tenant.id, Migration { stage_since: self.time(), ..record }),
+            Stage::Quiesce | Stage::FinalCopy | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}
+        }
+        if moving.stage.is_switched() {
+            self.copy_added_volumes(tenant);
+        }
+        tenant.phase = Phase::Moving(moving);
     }
 
     /// Deletes a tenant that moves.

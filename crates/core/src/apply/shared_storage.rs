@@ -9,8 +9,8 @@ use crate::command::Rejection;
 use crate::id::{ClusterId, Revision, TenantId};
 use crate::migration::{AbortCause, Migration, Moving, Side, Stage, Step};
 use crate::shared_storage::{
-    Chosen, ClusterStorage, Reattachment, SharedStorage, StorageCommand, VolumePlan, Way, can_reattach, check_drivers, check_storage,
-    declared_storage, permitted_drivers, vacated_of, volume_plan, way_of_migration,
+    Choice, Chosen, ClusterStorage, Reattachment, SharedStorage, StorageCommand, VolumePlan, Way, can_reattach, check_drivers,
+    check_storage, declared_storage, permitted_drivers, vacated_of, volume_plan, way_of_migration,
 };
 use crate::state::State;
 use crate::tenant::Tenant;
@@ -75,6 +75,19 @@ impl Applier<'_> {
         if way != Way::Copy && can_reattach(self.state, moving.source.cluster, moving.target.cluster) {
             self.state.records.reattachments.insert(id, Arc::new(Reattachment { way, choices: None }));
         }
+    }
+
+    /// Chooses a copy for the volumes that a tenant has got since the choice of ways. The other cluster has disks of its own for them.
+    pub(super) fn copy_added_volumes(&mut self, tenant: &Tenant) {
+        let Some(mut record) = self.state.records.reattachments.get(&tenant.id).map(|record| Reattachment::clone(record)) else { return };
+        let class = self.state.class(tenant.spec.class.as_str(), &tenant.spec.version);
+        let Some((choices, class)) = record.choices.as_mut().zip(class) else { return };
+        for volume in &class.volumes {
+            if choices.iter().all(|choice| choice.volume != volume.name) {
+                choices.push(Choice { volume: volume.name.clone(), is_reattached: false, why: "it was added after the switch".to_owned() });
+            }
+        }
+        self.state.records.reattachments.insert(tenant.id, Arc::new(record));
     }
 
     fn record_choice(&mut self, Chosen { id, migration, choices }: &Chosen) -> Result<(), Rejection> {

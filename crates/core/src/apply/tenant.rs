@@ -8,10 +8,10 @@ use crate::command::{Done, FeatureLevel, Kind, Placement, Rejection};
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Owner, Revision, ShardId, TenantId};
 use crate::ledger::{Ledger, Refusal};
-use crate::migration::{Deletion, Moving};
+use crate::migration::{Deletion, Moving, changes_shape, update_wait};
 use crate::notice::short_volumes;
 use crate::occupancy::{Share, places, quota_place};
-use crate::resources::{Requests, Resources};
+use crate::resources::Resources;
 use crate::schedule::{Cause, Reason, Shortfall};
 use crate::state::State;
 use crate::tenant::{Binding, MAX_REASON_BYTES, Phase, Tenant, TenantSpec};
@@ -85,6 +85,9 @@ impl Applier<'_> {
         check_update(self.state, self.state.ledger(), &tenant, spec)?;
         let mut after = Tenant::clone(&tenant);
         after.spec = spec.clone();
+        if changes_shape(&tenant.spec, spec) {
+            self.adapt_migration(&mut after);
+        }
         after.misplaced = self.misplaced(Some(&tenant), &after);
         let event = (after.misplaced != tenant.misplaced).then(|| self.misplaced_event(after.misplaced)).flatten();
         self.keep_tenant(after, [self.update_event(&tenant.spec, spec)].into_iter().chain(event));
@@ -248,28 +251,29 @@ pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec
     check_class(state, spec)?;
     match tenant.phase {
         Phase::Pending { .. } => Ok(()),
-        Phase::Bound { binding, .. } => {
-            check_volumes(state, tenant, spec)?;
-            if !grows(&tenant.spec.requests, &spec.requests) {
-                return Ok(());
-            }
-            check_quota_with(state, ledger.owner_use(&spec.owner), &spec.owner, Some(tenant), Some(spec.requests.total))?;
-            check_own_place(ledger, tenant, spec, binding)
-        }
+        Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
         Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
             Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
         }
         Phase::Moving(moving) if moving.deletion.is_some() => {
             Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
         }
-        Phase::Moving(_) => {
-            let old = &tenant.spec;
-            let is_same =
-                (&old.class, &old.version, &old.volumes, old.requests) == (&spec.class, &spec.version, &spec.volumes, spec.requests);
-            let refused = "its class, volumes and requests cannot change while it moves between clusters; `roadstead migration abort` ends the move before the switch, and `roadstead migration finish` in the soak time";
-            if is_same { Ok(()) } else { Err(in_use(Kind::Tenant, spec.name.as_str(), refused)) }
-        }
+        Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => Ok(()),
+        Phase::Moving(moving) => match update_wait(state, ledger, tenant, spec) {
+            Some(wait) => Err(in_use(Kind::Tenant, spec.name.as_str(), wait.to_string())),
+            None => check_update_in(state, ledger, tenant, spec, moving.serving()),
+        },
     }
+}
+
+/// Checks a new spec against the tenant's volumes, its owner's quota, and the limits of the place in which it runs.
+fn check_update_in(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec, binding: Binding) -> Result<(), Rejection> {
+    check_volumes(state, tenant, spec)?;
+    if !tenant.spec.requests.grow_to(&spec.requests) {
+        return Ok(());
+    }
+    check_quota_with(state, ledger.owner_use(&spec.owner), &spec.owner, Some(tenant), Some(spec.requests.total))?;
+    check_own_place(ledger, tenant, spec, binding)
 }
 
 /// Where a tenant is placed when it is undeleted: always in the cluster that has its volumes. Rejected if that cluster has no room. `None`
@@ -330,12 +334,6 @@ fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(
         return Err(invalid("spec.volumes", format!("{name:?} has {} bytes and would have {}: {problem}", is.0, wanted.0)));
     }
     Ok(())
-}
-
-/// Whether any request is greater than before.
-fn grows(before: &Requests, after: &Requests) -> bool {
-    let sums = before.total.to_array().into_iter().zip(after.total.to_array()).any(|(before, after)| after > before);
-    sums || !after.largest_pod.fits(before.largest_pod)
 }
 
 /// Checks whether a tenant with a new spec fits into a shard of its own cluster. The resources that the tenant uses now are subtracted

@@ -8,7 +8,7 @@ use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Reje
 use crate::id::{ClusterId, Incarnation, Name, Revision, ShardId};
 use crate::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
 use crate::migration::{Control, MoveOptions, Stage};
-use crate::occupancy::{Share, place_in, places};
+use crate::occupancy::{Share, place_in};
 use crate::plan::PlanCommand;
 use crate::request::Ask;
 use crate::resources::{PodSize, Requests, Resources};
@@ -191,7 +191,7 @@ impl WorkingCopy {
 
     /// Reserves the greater of the old and the new requests while an update is in flight.
     fn hold_growth(&mut self, tenant: &Tenant, spec: &TenantSpec) {
-        let Some(place) = places(tenant).first().copied() else { return };
+        let Some(place) = tenant.phase.binding().and_then(|serving| place_in(tenant, serving.cluster)) else { return };
         let requests = greater(&tenant.spec.requests, &spec.requests);
         let before = Counted::in_place(tenant, place);
         let reserved = Counted { spec: TenantSpec { requests, ..tenant.spec.clone() }, ..before.clone() };

@@ -10,7 +10,8 @@
 //!
 //! Modules in reading order: `queue` (moves that have not begun), `stage` (stages, steps, places), `record` (what is stored about a
 //! migration), `progress` (how far the copy is), `stop_time` (how long the tenant will be stopped), `abort` (why a migration ended early),
-//! `observe` (reports of phases), `check` (the evidence for each step), `next` (what the leader proposes). Requires
+//! `observe` (reports of phases), `check` (the evidence for each step), `next` (what the leader proposes), `update` (changes of
+//! the class during a move). Requires
 //! [`crate::command::FeatureLevel::MIGRATION`].
 
 mod queue;
@@ -22,6 +23,7 @@ mod abort;
 mod observe;
 mod check;
 mod next;
+mod update;
 
 pub use abort::AbortCause;
 pub(crate) use abort::recent_obstacles;
@@ -38,3 +40,5 @@ pub use record::{
 pub use stage::{After, Deletion, IllegalStep, Moving, Stage, Step};
 pub(crate) use stop_time::Restarts;
 pub use stop_time::{predicted_restart, predicted_stop};
+pub(crate) use update::changes_shape;
+pub use update::{UpdateWait, update_wait, version_wait};

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use super::select::{is_deleted, spec_with};
 use super::{Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, fingerprint, is_troubled, reports_readiness};
 use crate::id::{ClusterId, TenantId};
+use crate::migration::version_wait;
 use crate::observed::TroubleKind;
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
+use crate::tenant::Tenant;
 use crate::time::Timestamp;
 
 /// The maximum number of members in a cluster that are changed and not ready yet. Agents have the same limit
@@ -25,7 +26,7 @@ pub(crate) type Silences = BTreeMap<ClusterId, Timestamp>;
 /// Why a tenant cannot be changed at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delay {
-    /// The tenant moves to another cluster. A move can take a day, so later cohorts do not wait for the tenant.
+    /// The tenant's move is in the way; [`version_wait`] says why. A move can take a day, so later cohorts do not wait for the tenant.
     Moves,
     /// The agent of this cluster is silent, and could not report whether the version works. Later cohorts wait.
     Silent(ClusterId),
@@ -34,7 +35,8 @@ pub enum Delay {
 /// Why a tenant cannot be changed at present; `None` if it can.
 #[must_use]
 pub fn delay(state: &State, tenant: &Tenant) -> Option<Delay> {
-    if matches!(tenant.phase, Phase::Moving(_)) {
+    let version = state.rollout_of(tenant.spec.class.as_str()).and_then(|rollout| rollout.version_for(state, tenant));
+    if version_wait(state, tenant, version.unwrap_or(&tenant.spec.version)).is_some() {
         return Some(Delay::Moves);
     }
     let cluster = state.cluster_by_id(tenant.phase.binding()?.cluster)?;

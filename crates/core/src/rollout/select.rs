@@ -9,6 +9,7 @@ use crate::decide::resolve;
 use crate::digest::{self, Tag};
 use crate::id::{Name, TenantId};
 use crate::ledger::Ledger;
+use crate::migration::update_wait;
 use crate::observed::{MAX_WHY_BYTES, one_line};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant, TenantSpec};
@@ -124,11 +125,11 @@ pub(super) fn is_deleted(tenant: &Tenant) -> bool {
     }
 }
 
-/// A tenant's spec with another version. Whether a moving tenant fits can be checked only after its move.
+/// A tenant's spec with another version. While a move is in the way, it cannot be checked whether the tenant fits.
 pub(super) fn spec_with(state: &State, ledger: &Ledger, tenant: &Tenant, version: &str) -> Result<TenantSpec, Rejection> {
     let mut spec = TenantSpec { version: version.to_owned(), ..tenant.spec.clone() };
     resolve(state, &mut spec)?;
-    if !matches!(tenant.phase, Phase::Moving(_)) {
+    if update_wait(state, ledger, tenant, &spec).is_none() {
         check_update(state, ledger, tenant, &spec)?;
     }
     Ok(spec)

@@ -20,6 +20,7 @@ mod move_checks;
 mod move_controls;
 mod move_limits;
 mod move_restores;
+mod move_updates;
 mod last_copy;
 mod notices;
 mod plan_fleet;

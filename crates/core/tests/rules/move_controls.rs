@@ -6,8 +6,6 @@ use roadstead_core::migration::{Control, MoveOptions, MoverState, ObservedMover,
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{Running, Stopped};
 use roadstead_core::request::{Ask, Observation};
-use roadstead_core::resources::Bytes;
-use roadstead_core::tenant::TenantSpec;
 
 use super::common::*;
 use super::moving_fleet::*;
@@ -85,22 +83,6 @@ fn a_confirmed_stop_switches_at_once_so_that_it_cannot_become_outdated() {
     assert_eq!((moving(&fleet).stage, roles(&fleet)), (Stage::Activate, (Role::Stopped, Role::Run)));
     assert!(moving(&fleet).source.epoch > source.epoch);
     fleet.check();
-}
-
-#[test]
-fn class_and_volumes_cannot_change_during_a_move_but_values_can() {
-    for stage in [Stage::Reserve, Stage::Soak] {
-        let mut fleet = at_stage(stage);
-        fleet.must(Ask::PutClass { class: Box::new(class("2", 200)) });
-        let update = |spec| Ask::UpdateTenant { spec: Box::new(spec), expected: None };
-        let larger = TenantSpec { volumes: vec![(name("data"), Bytes(20))], ..spec("a") };
-        for changed in [TenantSpec { version: "2".to_owned(), ..spec("a") }, larger] {
-            let refusal = fleet.refused(update(changed)).to_string();
-            assert!(refusal.contains("cannot change while it moves"), "{refusal}");
-        }
-        fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..spec("a") }));
-        assert_eq!(intent(&fleet, Side::Target).values, r#"{"a":1}"#);
-    }
 }
 
 #[test]

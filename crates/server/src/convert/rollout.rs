@@ -210,6 +210,7 @@ fn first_trouble(state: &State, rollout: &Rollout) -> Option<String> {
 pub fn foreseen_delay(state: &State, class: &Name) -> String {
     let moving =
         state.migrations().filter(|(id, _)| state.member_of(class, *id).is_some_and(|member| member.status == MemberStatus::Waiting));
+    let moving = moving.filter_map(|(id, _)| state.tenant_by_id(id)).filter(|tenant| delay(state, tenant) == Some(Delay::Moves));
     match u32::try_from(moving.count()).unwrap_or(u32::MAX) {
         0 => String::new(),
         count => format!("it waits until the moves of {} have ended; `roadstead migration finish` ends a soak time", tenants(count)),

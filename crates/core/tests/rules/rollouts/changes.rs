@@ -76,6 +76,11 @@ fn larger_requests_never_exceed_the_room_of_a_cluster() {
 #[test]
 fn a_moving_tenant_is_changed_after_its_move_and_holds_no_cohort_back() {
     let mut fleet = fleet_of(4);
+    // A larger volume makes the change wait for the move.
+    let mut larger = class("2", 100);
+    larger.volumes[0].size.0 += 1;
+    fleet.must(Ask::DeleteClass { name: name("shop"), version: "2".to_owned() });
+    fleet.must(Ask::PutClass { class: Box::new(larger) });
     fleet.support_moves();
     fleet.must(start_request(&fleet, "2", cohorts("50%,100%")));
     let first = fleet.state.members_of(&name("shop")).find(|(_, member)| member.cohort == 0).expect("a member").0;
