@@ -212,6 +212,7 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
         | Command::ReportEntry(_)
         | Command::ReportVolumes(_)
         | Command::ReportNotices(_)
+        | Command::ReportFindings(_)
         | Command::ReportProgress(_)
         | Command::DrainCluster { .. }
         | Command::PutWholePolicy { .. } => false,

@@ -10,7 +10,7 @@ use roadstead_core::cluster::{Capacity, GrowthRoom, NodeSize};
 use roadstead_core::id::{Epoch, Incarnation, Name, Owner, Revision, ShardId, TenantId};
 use roadstead_core::intent::{CopyIntent, RestoreGuard, Role, TenantIntent, VolumeIntent};
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{CopyProgress, MoveCheck, MoverState, ObservedMover, ObservedProgress, Side, Stage};
+use roadstead_core::migration::{CopyProgress, MoveCheck, MoverState, ObservedMover, ObservedProgress, Outlook, Side, Stage, bounded_differences};
 use roadstead_core::observed::{
     ClusterDetails, ClusterInfo, Enforced, GrowthGroup, MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, ObservedFacts,
     TroubleKind, one_line,
@@ -227,8 +227,13 @@ pub(crate) fn wire_tenant(seen: &ObservedFacts, observed: Option<ObservedPhase>,
 }
 
 /// The mover of a tenant that moves.
-pub(crate) fn wire_mover(mover: &ObservedMover, volumes: Option<&[VolumeFacts]>) -> v1::SeenMover {
+pub(crate) fn wire_mover(mover: &ObservedMover, outlook: Outlook, differences: &[String], volumes: Option<&[VolumeFacts]>) -> v1::SeenMover {
     let MoverState { fingerprint, address, round, trouble, check } = &mover.state;
+    let outlook = match outlook {
+        Outlook::MayPass => v1::TroubleOutlook::Unspecified,
+        Outlook::NeedsOperator => v1::TroubleOutlook::NeedsOperator,
+        Outlook::Lasts => v1::TroubleOutlook::Lasts,
+    };
     v1::SeenMover {
         uid: mover.id.to_string(),
         epoch: Some(wire_revision(mover.epoch)),
@@ -245,6 +250,8 @@ pub(crate) fn wire_mover(mover: &ObservedMover, volumes: Option<&[VolumeFacts]>)
         }),
         trouble: truncate_why(trouble),
         check: Some(wire_move_check(check, volumes)),
+        outlook: outlook.into(),
+        differences: bounded_differences(differences),
     }
 }
 

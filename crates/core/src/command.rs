@@ -10,7 +10,7 @@ use crate::class::ClassVersion;
 use crate::cluster::ClusterSpec;
 use crate::id::{ClusterId, Epoch, Incarnation, Name, Revision, ShardId, TenantId};
 use crate::join::{JoinToken, TokenExchange};
-use crate::migration::{Control, CopyReport, MoveOptions, ProgressReport, RequestedMove, Step};
+use crate::migration::{Control, CopyReport, FindingsReport, MoveOptions, ProgressReport, RequestedMove, Step};
 use crate::notice::NoticeReport;
 use crate::plan::PlanCommand;
 use crate::policy::{MovePolicy, PolicySpec};
@@ -66,6 +66,8 @@ impl FeatureLevel {
     pub const REQUEST_IDS_AHEAD: Self = Self(9);
     /// A tenant whose volume is being deleted is stopped only if the caller accepts the loss of that volume.
     pub const SAFE_STOPS: Self = Self(9);
+    /// Movers report whether their troubles last, and how their copies differ. A lasting trouble is stored as the cause of an abort.
+    pub const MOVER_FINDINGS: Self = Self(12);
     /// Plans are stored and carried out, within maintenance windows.
     pub const PLANS: Self = Self(10);
     /// Admission keeps the headroom that the policy demands for the loss of a cluster or region.
@@ -375,6 +377,8 @@ pub enum Command {
     Capacity(CapacityCommand),
     /// Store, control or carry out a plan, or change what governs plans. Requires [`FeatureLevel::PLANS`].
     Plan(PlanCommand),
+    /// Record what the movers in a cluster have found. Requires [`FeatureLevel::MOVER_FINDINGS`].
+    ReportFindings(Box<FindingsReport>),
 }
 
 impl Command {

@@ -153,6 +153,15 @@ pub enum EventKind {
         /// The wanted version of Kubernetes.
         version: String,
     },
+    /// The copy to which the tenant was switched differs from the original. Requires [`crate::command::FeatureLevel::MOVER_FINDINGS`].
+    CopyDiffers {
+        /// The cluster that has the original.
+        from: ClusterId,
+        /// The cluster that has the copy.
+        to: ClusterId,
+        /// What the movers have reported.
+        differences: Vec<String>,
+    },
 }
 
 impl EventKind {

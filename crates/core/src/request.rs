@@ -11,7 +11,7 @@ use crate::cluster::{Capacity, ClusterEntry, ClusterSpec, GrowthRoom};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Epoch, Incarnation, Name, Owner, RequestId, Revision, ShardId, TenantId};
 use crate::join::{Digest, TokenExchange};
-use crate::migration::{Control, CopyReport, MoveOptions, ProgressReport};
+use crate::migration::{Control, CopyReport, FindingsReport, MoveOptions, ProgressReport};
 use crate::notice::NoticeReport;
 use crate::observed::{ClusterDetails, ClusterInfo, MAX_WHY_BYTES, ObservedFacts, TroubleKind, without_middle};
 use crate::plan::PlanRequest;
@@ -251,6 +251,8 @@ pub enum Ask {
         /// The incarnation in which the operator saw that the report is missing.
         incarnation: Incarnation,
     },
+    /// Report what the movers in a cluster have found.
+    ReportFindings(Box<FindingsReport>),
 }
 
 /// The nodes that autoscaled groups may still add to a cluster.

@@ -27,7 +27,7 @@ use roadstead_core::command::{Batch, Command, FeatureLevel, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;
 use roadstead_core::id::{Epoch, Incarnation};
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{Control, MoveOptions, MoverState, MoverSupport, ObservedMover};
+use roadstead_core::migration::{Control, Findings, MoveOptions, MoverState, MoverSupport, ObservedMover, Outlook};
 use roadstead_core::notice::NoticeKind;
 use roadstead_core::observed::{Enforced, TroubleKind};
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};
@@ -91,6 +91,7 @@ fn number(command: &Command) -> usize {
         Command::Storage(_) => 42,
         Command::Capacity(_) => 43,
         Command::Plan(_) => 44,
+        Command::ReportFindings(_) => 120,
     }
 }
 
@@ -243,6 +244,10 @@ fn move_tenant(fleet: &mut Fleet) {
     fleet.must(report_entry("c0", "192.0.2.1"));
     fleet.must(report_volumes("c0", &[10, 20], &[id]));
     fleet.must(copy_progress("c0", id, moving.source.epoch, 7));
+    if fleet.state.level() >= FeatureLevel::MOVER_FINDINGS {
+        let findings = Findings { trouble: Some(("full".to_owned(), Outlook::NeedsOperator)), differences: vec!["times".to_owned()] };
+        fleet.must(findings_report("c1", id, moving.target.epoch, findings));
+    }
     fleet.must(Ask::AdoptTenant { spec: Box::new(spec("waits")), cluster: name("c0"), shard: None });
     fleet.must(notice("c0", id, moving.source.epoch, NoticeKind::Repaired, 1));
     fleet.must(short_volume("c0", &fleet.tenant("waits"), Some(5)));
@@ -265,7 +270,7 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5)].into_iter().filter(|(since, _)| level >= *since);
+        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 1)].into_iter().filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();
         assert_eq!(commands.len(), known, "level {level}: every command occurs");
         let (mut straight, mut copied) = (State::default(), State::default());

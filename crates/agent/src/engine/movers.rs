@@ -10,7 +10,7 @@ use std::time::Duration;
 use roadstead_core::id::{Revision, TenantId};
 use roadstead_core::intent::CopyIntent;
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{CopyProgress, MoverState, ObservedMover, Round, Side, Stage};
+use roadstead_core::migration::{CopyProgress, MoverState, ObservedMover, Outlook, Round, Side, Stage};
 use roadstead_core::shared_storage::VolumeFacts;
 use roadstead_core::time::Millis;
 use roadstead_mover::{CopyKey, Fingerprint, Identity, RoundReport};
@@ -59,6 +59,12 @@ impl Drop for Task {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MoverReport {
     pub(super) mover: ObservedMover,
+    /// Whether the mover's trouble will pass. Any other outlook than `MayPass` ends a stop at once. Before the stop, `Lasts` aborts a move
+    /// that has copied nothing, while `NeedsOperator` (a full volume, a refused pod) leaves time for a repair.
+    pub(super) outlook: Outlook,
+    /// How the copy differs from the original, and what it leaves out. Must be set no later than the round that has these differences.
+    /// Reports shorten the list and its texts.
+    pub(super) differences: Vec<String>,
     /// The tenant's volumes, while the placement service waits for them to choose their ways.
     pub(super) volumes: Option<Vec<VolumeFacts>>,
 }
@@ -124,7 +130,7 @@ impl Movers {
         self.tasks.iter().map(|(id, task)| {
             let intent = &task.tenant.borrow().intent;
             let mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.state.clone() };
-            MoverReport { mover, volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned() }
+            MoverReport { mover, outlook: Outlook::MayPass, differences: Vec::new(), volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned() }
         })
     }
 }

@@ -71,6 +71,9 @@ impl Applier<'_> {
         if step == Step::Quiesce && !record.is_loss_accepted && loses_volume_if_stopped(self.state, &tenant) {
             return Err(Rejection::Stale);
         }
+        if step == Step::Quiesce && self.lasting_cause(id, &moving).is_some() {
+            return Err(Rejection::Stale);
+        }
         if step == Step::Copy && !are_readable_in(self.state, id, moving.target.cluster) {
             return Err(Rejection::Stale);
         }
@@ -87,7 +90,7 @@ impl Applier<'_> {
             (record.stop_began, record.accepted_copy) = (Some(self.time()), record.predicted_copy());
         }
         let is_target_silent = self.state.cluster_by_id(moving.target.cluster).is_some_and(|cluster| cluster.silent);
-        let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent));
+        let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, self.lasting_cause(id, &moving)));
         self.take_step(tenant, moving, record, step, cause)
     }
 
@@ -195,6 +198,9 @@ impl Applier<'_> {
     pub(super) fn keep_moving(&mut self, tenant: Tenant, before: Moving, after: Moving, mut record: Migration, event: Option<EventKind>) {
         if (before.stage, before.source.cluster) != (after.stage, after.source.cluster) {
             record.stage_since = self.time();
+        }
+        if matches!(event, Some(EventKind::Switched { .. })) && before.source.cluster == after.source.cluster {
+            self.add_differences_event(tenant.id, &after);
         }
         if before.serving().cluster != after.serving().cluster {
             let other = self.state.facts_of(tenant.id).cloned().unwrap_or_default();

@@ -24,6 +24,7 @@ mod observed;
 mod notices;
 mod stops;
 mod migration;
+mod findings;
 mod control;
 mod shared_storage;
 mod rollout;
@@ -61,6 +62,7 @@ use crate::time::Timestamp;
 pub(crate) use capacity::{check_capacity_ask, is_new_order_report};
 pub(crate) use cluster::{check_cluster_spec, check_delete, check_drain};
 pub(crate) use control::{check_control, check_queue_control};
+pub(crate) use findings::{check_findings, side_with_news};
 pub(crate) use fleet::{check_class_version, check_egress, check_move_policy, check_policy, check_pool};
 pub(crate) use join::{check_exchange, check_token};
 pub(crate) use migration::{check_copies, is_new_progress, record_after};
@@ -257,6 +259,7 @@ impl<'a> Applier<'a> {
             Command::StepMigration { id, migration, step } => self.step_migration(*id, *migration, *step),
             Command::ControlMigration { name, control, accepts_loss } => self.control_migration(name, *control, *accepts_loss),
             Command::ReportCopies(found) => self.report_copies(found),
+            Command::ReportFindings(found) => self.report_findings(found),
             Command::QueueMoves { moves } => self.queue_moves(moves),
             Command::Plan(command) => self.plan_command(command),
             Command::LimitCopies { rates } => self.limit_copies(rates),
@@ -367,6 +370,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::ReportCopies(_)
         | Command::LimitCopies { .. }
         | Command::ReportNotices(_)
+        | Command::ReportFindings(_)
         | Command::ReportProgress(_)
         | Command::ReportEntry(_)
         | Command::ReportVolumes(_)

@@ -149,6 +149,7 @@ impl WorkingCopy {
                 | Command::QueueMoves { .. }
                 | Command::LimitCopies { .. }
                 | Command::ReportNotices(_)
+                | Command::ReportFindings(_)
                 | Command::ReportProgress(_)
                 | Command::ReportEntry(_)
                 | Command::ReportVolumes(_)

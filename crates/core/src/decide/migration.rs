@@ -5,7 +5,7 @@ use crate::apply;
 use crate::command::Command;
 use crate::id::TenantId;
 use crate::maintenance::Schedule;
-use crate::migration::{Moving, Side, Situation, Step, Waits, needs_old_volumes, next};
+use crate::migration::{Moving, Side, Situation, Step, Waits, needs_old_volumes, next, troubles};
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
@@ -53,6 +53,7 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
             loses_volume,
             has_quiesce_failed,
             needs_old_volumes,
+            troubles: &troubles(state, tenant.id, &moving),
             volumes,
             policy,
         },
@@ -60,6 +61,21 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });
     let lacks_secrets = step == Ok(Step::Copy) && !are_readable_in(state, tenant.id, moving.target.cluster);
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
+}
+
+/// Whether a tenant's migration has a trouble, or waits for something that an operator must repair or decide.
+#[must_use]
+pub fn is_migration_in_trouble(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
+    let Phase::Moving(moving) = tenant.phase else { return false };
+    !troubles(state, tenant.id, &moving).is_empty() || matches!(next_step(state, tenant, now), Some(Err(waits)) if waits.needs_operator())
+}
+
+/// When the leader aborts a tenant's migration if its troubles stay; `None` if the leader keeps waiting.
+#[must_use]
+pub fn abort_time(state: &State, tenant: &Tenant) -> Option<Timestamp> {
+    let Phase::Moving(moving) = tenant.phase else { return None };
+    let (record, has_lost_data) = (state.migration_of(tenant.id)?, needs_old_volumes(state, tenant.id, &moving));
+    troubles(state, tenant.id, &moving).iter().filter_map(|trouble| trouble.abort_time(&moving, record, has_lost_data)).min()
 }
 
 /// Returns the step that stops a tenant, unless a paused plan or a closed maintenance window prevents it.

@@ -56,7 +56,7 @@ pub(crate) use begin::check_movable;
 pub use begin::{QueueReport, QueuedBecause};
 pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, forecast_drain_by};
 pub use initiative::{Contacts, leader_principal};
-pub use migration::next_step;
+pub use migration::{abort_time, is_migration_in_trouble, next_step};
 pub use move_counts::LimitReached;
 pub use move_forecast::{MoveForecast, forecast_move, forecast_move_by};
 pub(crate) use move_forecast::{egress_price, price, volume_bytes};

@@ -6,7 +6,7 @@ use crate::apply;
 use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Outcome, Rejection};
 use crate::id::Name;
-use crate::migration::{CopyReport, ProgressReport};
+use crate::migration::{CopyReport, FindingsReport, ProgressReport};
 use crate::notice::NoticeReport;
 use crate::occupancy::{place_in, places};
 use crate::request::{DetailsReport, EntryReport, GrowthReport, Observation, ObservedPhase, ObservedTenant, Report};
@@ -70,6 +70,17 @@ pub(super) fn report_copies(state: &State, report: &CopyReport) -> Decided {
         && (is_news || report.movers.iter().any(|seen| apply::record_after(state, cluster, seen).is_some()))
     {
         return Ok(Decision::Propose(Command::ReportCopies(Box::new(report.clone()))));
+    }
+    Ok(unchanged(cluster))
+}
+
+/// Proposes a report of findings only if it changes something, and if every replica understands it.
+pub(super) fn report_findings(state: &State, report: &FindingsReport) -> Decided {
+    let FindingsReport::V1 { cluster, uid, movers } = report;
+    let cluster = reporting_cluster(state, cluster, uid)?;
+    apply::check_findings(movers)?;
+    if state.level() >= FeatureLevel::MOVER_FINDINGS && movers.iter().any(|seen| apply::side_with_news(state, cluster.id, seen).is_some()) {
+        return Ok(Decision::Propose(Command::ReportFindings(Box::new(report.clone()))));
     }
     Ok(unchanged(cluster))
 }

@@ -93,6 +93,7 @@ impl WorkingCopy {
                 Command::ControlMigration { name: name.clone(), control: *control, accepts_loss }
             }
             Ask::ReportCopies(report) => return reports::report_copies(state, report),
+            Ask::ReportFindings(report) => return reports::report_findings(state, report),
             Ask::AcceptLoss(ask) => return self.decide_new(state, ask, now),
             Ask::QueueMoves { moves } => return self.queue_plan(state, moves),
             Ask::Plan(request) => {
@@ -270,7 +271,8 @@ fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
         | Ask::Plan(_)
         | Ask::DrainCluster { .. }
         | Ask::ReportNotices(_)
-| Ask::ReportProgress(_)
+        | Ask::ReportFindings(_)
+        | Ask::ReportProgress(_)
         | Ask::ReportEntry(_)
         | Ask::ReportVolumes(_)
         | Ask::Capacity(_)
@@ -345,6 +347,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::ReportGrowth(_)
         | Ask::ReportCopies(_)
         | Ask::ReportNotices(_)
+        | Ask::ReportFindings(_)
         | Ask::ReportProgress(_)
         | Ask::ReportEntry(_)
         | Ask::ReportVolumes(_)

@@ -18,7 +18,7 @@ pub enum AbortCause {
     /// An operator aborted the migration.
     #[error("an operator requested this")]
     Requested,
-    /// A check before the copy failed.
+    /// A check before the copy failed, or the migration had a lasting trouble.
     #[error("{what}")]
     Obstacle {
         /// The side that has the obstacle.
@@ -63,14 +63,16 @@ impl Migration {
         self.other_facts.trouble.as_ref().is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
     }
 
-    /// Why the leader aborts this migration in a stage.
-    pub(crate) fn abort_cause(&self, stage: Stage, is_target_silent: bool) -> AbortCause {
+    /// Why the leader aborts this migration in a stage. `lasting` describes the migration's lasting trouble, if it has one.
+    pub(crate) fn abort_cause(&self, stage: Stage, is_target_silent: bool, lasting: Option<AbortCause>) -> AbortCause {
         if let Some((side, what)) = self.obstacle() {
             AbortCause::Obstacle { side, what: what.to_owned() }
         } else if self.has_lost_copy() {
             AbortCause::CopyLost
         } else if is_target_silent {
             AbortCause::TargetSilent
+        } else if let Some(cause) = lasting {
+            cause
         } else if stage < Stage::Quiesce && self.has_complete_copy() {
             AbortCause::TooLong
         } else if stage == Stage::Quiesce {

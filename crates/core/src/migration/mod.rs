@@ -9,15 +9,17 @@
 //! new data back. Only an operator can switch without a last copy: [`Control::ConfirmStopped`] and [`Control::Revert`].
 //!
 //! Modules in reading order: `queue` (moves that have not begun), `stage` (stages, steps, places), `record` (what is stored about a
-//! migration), `progress` (how far the copy is), `stop_time` (how long the tenant will be stopped), `abort` (why a migration ended early),
-//! `observe` (reports of phases), `check` (the evidence for each step), `next` (what the leader proposes), `update` (changes of
-//! the class during a move). Requires
+//! migration), `progress` (how far the copy is), `findings` (what movers find out), `trouble` (what holds a migration up), `stop_time` (how
+//! long the tenant will be stopped), `abort` (why a migration ended early), `observe` (reports of phases), `check` (the evidence for each
+//! step), `next` (what the leader proposes), `update` (changes of the class during a move). Requires
 //! [`crate::command::FeatureLevel::MIGRATION`].
 
 mod queue;
 mod stage;
 mod record;
 mod progress;
+mod findings;
+mod trouble;
 mod stop_time;
 mod abort;
 mod observe;
@@ -29,6 +31,8 @@ pub use abort::AbortCause;
 pub(crate) use abort::recent_obstacles;
 pub(crate) use check::needs_old_volumes;
 pub use check::{Missing, check};
+pub use findings::{Findings, FindingsReport, MAX_DIFFERENCES, ObservedFindings, Outlook, bounded_differences, differences};
+pub(crate) use findings::{StoredFindings, known_findings};
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{DataClaim, Sighting};
 pub use progress::{CopyProgress, ObservedProgress, ProgressReport};
@@ -42,3 +46,4 @@ pub(crate) use stop_time::Restarts;
 pub use stop_time::{predicted_restart, predicted_stop};
 pub(crate) use update::changes_shape;
 pub use update::{UpdateWait, update_wait, version_wait};
+pub use trouble::{MoveTrouble, troubles};

@@ -1,7 +1,7 @@
 //! What the leader proposes next for a migration, and what the migration waits for. Replicas need not agree on this: [`super::check`] guards every
 //! step.
 
-use super::{Migration, Missing, Moving, Side, Stage, Step, check};
+use super::{Migration, Missing, MoveTrouble, Moving, Side, Stage, Step, check};
 use crate::id::Name;
 use crate::maintenance::Closed;
 use crate::policy::{IfTooLong, MovePolicy};
@@ -41,6 +41,8 @@ pub struct Situation<'a> {
     pub has_quiesce_failed: bool,
     /// Whether the tenant has lost data that only the source's old volumes still have.
     pub needs_old_volumes: bool,
+    /// What keeps the migration from continuing.
+    pub troubles: &'a [MoveTrouble],
     /// Whether the volumes are copied or reattached.
     pub volumes: VolumePlan,
     /// The policy for moves.
@@ -73,7 +75,7 @@ pub enum Waits {
     )]
     LostData,
     /// The last copy would probably fail, so the tenant is not stopped.
-    #[error("the copy does not go on at present; the tenant keeps running until another round is verified")]
+    #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]
     StalledCopy,
     /// Rounds go on until the last copy fits into the longest stop.
     #[error("the last copy would take {predicted}, longer than the allowed {allowed}; copying goes on")]
@@ -113,9 +115,30 @@ pub enum Waits {
 }
 
 impl Waits {
+    /// Whether the wait will probably not end unless an operator repairs or decides something.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        match self {
+            Self::Silent(_) | Self::Confirmation | Self::LostData | Self::StalledCopy | Self::TooLong { .. } => true,
+            Self::Maintenance(closed) => closed.opens_in.is_none(),
+            Self::Paused
+            | Self::Secrets
+            | Self::Switch
+            | Self::ShorterStop { .. }
+            | Self::Window { .. }
+            | Self::PausedPlan(_)
+            | Self::Evidence(_) => false,
+        }
+    }
+
     /// The message for a migration whose volumes take these ways. If all volumes are reattached, no data is copied or deleted.
     #[must_use]
-    pub fn message(&self, volumes: VolumePlan) -> String {
+    pub fn message(&self, volumes: VolumePlan, desired: Desired) -> String {
+        match self {
+            Self::Evidence(Missing::Stopped) if desired != Desired::Running => return "the source confirms that the tenant is stopped".to_owned(),
+            Self::Evidence(Missing::Running) if desired != Desired::Running => return "the target takes the stopped tenant over".to_owned(),
+            _ => {}
+        }
         let without_copy = match self {
             Self::Evidence(Missing::FirstRound) => Some("the target receives the secrets and the description of the disks"),
             Self::Evidence(Missing::FinalRound) => Some("the source detaches the disks, and the target binds its claims to them"),
@@ -132,13 +155,14 @@ impl Waits {
 /// # Errors
 /// What the migration waits for.
 pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) -> Result<Step, Waits> {
-    let Situation { now, wall_clock, desired, silent, loses_volume, has_quiesce_failed, needs_old_volumes, volumes, policy } = situation;
+    let Situation { now, wall_clock, desired, silent, loses_volume, has_quiesce_failed, needs_old_volumes, troubles, volumes, policy } = situation;
     let has_evidence = |step| check(moving, migration, desired, now, step).map(|()| step).map_err(Waits::from);
     // A silent source may have the only copy of the data, so the migration neither continues nor rolls back. After an operator's confirmation,
     // the migration does not wait for the source.
     let silent = silent.filter(|side| !(*side == Side::Source && migration.is_stop_confirmed));
     let lasts_longer_than = |limit: Millis| now.since(migration.stage_since) > limit;
     let is_stuck = migration.trouble().is_some() && !migration.has_begun_to_copy() && lasts_longer_than(FIRST_BYTE_LIMIT);
+    let is_given_up = troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now));
     match moving.stage {
         Stage::PreCopy if migration.is_paused => Err(Waits::Paused),
         Stage::Reserve | Stage::PreCopy | Stage::Soak | Stage::Cleanup | Stage::RollBack if let Some(side) = silent => {
@@ -148,6 +172,9 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         // Roll back, so that the tenant does not stay stopped while it waits for a target that may never answer.
         Stage::Quiesce | Stage::FinalCopy if silent == Some(Side::Target) => Ok(Step::RollBack),
         Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy if migration.has_lost_copy() => Ok(Step::RollBack),
+        // A verified last copy makes a later trouble of a mover irrelevant.
+        Stage::FinalCopy if is_given_up => Ok(has_evidence(Step::Activate).unwrap_or(Step::RollBack)),
+        Stage::Reserve | Stage::PreCopy | Stage::Quiesce if is_given_up => Ok(Step::RollBack),
         Stage::Reserve | Stage::PreCopy if is_stuck => Ok(Step::RollBack),
         Stage::Reserve if migration.obstacle().is_some() => Ok(Step::RollBack),
         // A return ignores failed `quiesce` steps: the tenant is often broken in the cluster that it leaves, so the steps might never
@@ -156,11 +183,14 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         Stage::Reserve if volumes == VolumePlan::Undecided => Err(Missing::Movers.into()),
         Stage::Reserve => has_evidence(Step::Copy),
         Stage::PreCopy => {
+            if !troubles.is_empty() && migration.verified_round().is_none() {
+                return Err(Waits::StalledCopy);
+            }
             has_evidence(Step::Quiesce)?;
             if loses_volume && !migration.is_loss_accepted {
                 return Err(Waits::Confirmation);
             }
-            if migration.trouble().is_some() || is_round_overdue(migration, now) {
+            if !troubles.is_empty() || is_round_overdue(migration, now) {
                 return Err(Waits::StalledCopy);
             }
             stop_or_abort(migration, volumes, wall_clock, policy)

@@ -106,7 +106,7 @@ impl State {
         let tenants = records.tenant_facts.iter().map(|(id, _)| id).chain(records.removal_approvals.iter().map(|(id, _)| id));
         let tenants = tenants.chain(records.migrations.iter().map(|(id, _)| id)).chain(records.queued_moves.iter().map(|(id, _)| id));
         let tenants = tenants.chain(records.tenant_secrets.iter().map(|(id, _)| id));
-        let tenants = tenants.chain(records.copy_progress.iter().map(|(id, _)| id));
+        let tenants = tenants.chain(records.copy_progress.iter().map(|(id, _)| id)).chain(records.findings.iter().map(|(id, _)| id));
         let tenants = tenants.chain(records.short_volumes.iter().map(|(id, _)| id));
         if tenants.into_iter().any(|id| self.tenants.get(*id).is_none()) {
             problems.push("a record of a tenant that does not exist".to_owned());

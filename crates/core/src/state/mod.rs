@@ -158,6 +158,7 @@ impl State {
         }
         if !matches!(tenant.phase, Phase::Moving(_)) {
             self.records.copy_progress.remove(&tenant.id);
+            self.records.findings.remove(&tenant.id);
             self.records.reattachments.remove(&tenant.id);
         }
         if !matches!(tenant.phase, Phase::Bound { .. }) {
@@ -179,6 +180,7 @@ impl State {
         self.records.reattachments.remove(&id);
         self.records.vacated.remove(&id);
         self.records.copy_progress.remove(&id);
+        self.records.findings.remove(&id);
         self.records.short_volumes.remove(&id);
         self.update_derived(Some(&before), None);
         Some(before)

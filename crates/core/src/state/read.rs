@@ -167,6 +167,11 @@ impl State {
         self.migration_of(tenant.id).map(|migration| &migration.other_facts)
     }
 
+    /// The tenants that have a trouble in the cluster where they should run, each with the kind of the trouble.
+    pub fn troubled_tenants(&self) -> impl Iterator<Item = (TenantId, TroubleKind)> {
+        self.records.tenant_facts.iter().filter_map(|(id, facts)| Some((*id, facts.trouble.as_ref()?.kind)))
+    }
+
     /// The migration of a tenant that moves.
     #[must_use]
     pub fn migration_of(&self, id: TenantId) -> Option<&Migration> {
@@ -327,6 +332,9 @@ impl State {
     #[must_use]
     pub fn move_obstacle(&self, id: ClusterId) -> Option<&str> {
         match self.mover_support(id) {
+            None if self.cluster_by_id(id).is_some_and(|cluster| !cluster.has_agent) => {
+                Some("it has no agent; install one with `roadstead join`")
+            }
             None => Some("its agent does not support moving tenants; upgrade it"),
             Some(support) => Some(&support.problem[..]).filter(|problem| !problem.is_empty()),
         }

@@ -14,7 +14,7 @@ use crate::digest::{self, Tag};
 use crate::id::{ClusterId, Incarnation, Name, Revision, TenantId};
 use crate::join::JoinToken;
 use crate::maintenance::{ClockLag, MaintenanceWindow};
-use crate::migration::{CopyProgress, DataClaim, Migration, MoverSupport, QueuedMove, Restarts, Sighting};
+use crate::migration::{CopyProgress, DataClaim, Migration, MoverSupport, QueuedMove, Restarts, Sighting, StoredFindings};
 use crate::notice::ShortVolumes;
 use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
 use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
@@ -172,6 +172,8 @@ records! {
     maintenance_windows: Name => MaintenanceWindow, tag 59, section 59;
     /// The lag of replicated time behind the leader's wall clock, for windows.
     clock_lag: () => ClockLag, tag 60, section 60;
+    /// What the movers of moving tenants have found.
+    findings: TenantId => StoredFindings, tag 120, section 120;
 }
 
 fn encode(entry: &impl serde::Serialize) -> Vec<u8> {

@@ -11,7 +11,7 @@ use roadstead_core::command::{Batch, Command, Done, Envelope, FIRST_LEVEL, Featu
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
 use roadstead_core::id::{Epoch, Name, Owner, RequestId, Revision, TenantId, VolumeUid};
 use roadstead_core::join::{Digest, TokenExchange, TokenUser};
-use roadstead_core::migration::{CopyProgress, CopyReport, MoverSupport, ObservedMover, ObservedProgress, ProgressReport};
+use roadstead_core::migration::{CopyProgress, CopyReport, Findings, FindingsReport, MoverSupport, ObservedFindings, ObservedMover, ObservedProgress, ProgressReport};
 use roadstead_core::notice::{Notice, NoticeKind, NoticeReport, ShortVolumes};
 use roadstead_core::observed::{ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, NetworkPolicies, ObservedFacts, TroubleKind};
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};
@@ -133,6 +133,12 @@ pub fn report_growth(cluster: &str, nodes: u32) -> Ask {
 /// An agent's report of its movers, and of whether tenants can move from and to its cluster.
 pub fn copy_report(cluster: &str, support: Option<MoverSupport>, movers: Vec<ObservedMover>) -> Ask {
     Ask::ReportCopies(Box::new(CopyReport { cluster: name(cluster), uid: format!("uid-{cluster}"), support, movers }))
+}
+
+/// An agent reports what the mover of a tenant has found.
+pub fn findings_report(cluster: &str, id: TenantId, epoch: Epoch, findings: Findings) -> Ask {
+    let movers = vec![ObservedFindings { id, epoch, findings }];
+    Ask::ReportFindings(Box::new(FindingsReport::V1 { cluster: name(cluster), uid: format!("uid-{cluster}"), movers }))
 }
 
 /// An agent reports where traffic enters its cluster.

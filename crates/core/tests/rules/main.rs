@@ -21,6 +21,7 @@ mod move_controls;
 mod move_limits;
 mod move_restores;
 mod move_updates;
+mod move_troubles;
 mod last_copy;
 mod notices;
 mod plan_fleet;

@@ -1,22 +1,12 @@
 //! Tests of the time limits of a migration: a stop may use its allowed time but no more, and every migration ends.
 
 use roadstead_core::command::Command;
-use roadstead_core::history::EventKind;
-use roadstead_core::intent::Role;
 use roadstead_core::migration::{AbortCause, Control, MoveCheck, Side, Stage};
 use roadstead_core::request::ObservedPhase::{Absent, Stopped};
 use roadstead_core::tenant::Phase;
 use roadstead_core::time::Millis;
 
-use super::common::*;
 use super::moving_fleet::*;
-
-/// Asserts that the source runs the tenant again, and returns the cause in the tenant's history.
-fn abort_cause(fleet: &Fleet) -> AbortCause {
-    assert_eq!((moving(fleet).stage, roles(fleet)), (Stage::RollBack, (Role::Run, Role::Absent)));
-    let mut events = fleet.state.events_of(fleet.tenant("a").id).0.into_iter();
-    events.find_map(|event| if let EventKind::RolledBack { cause, .. } = event.kind { Some(cause) } else { None }).expect("an event")
-}
 
 #[test]
 fn a_target_that_becomes_silent_during_the_stop_ends_the_stop_at_once() {

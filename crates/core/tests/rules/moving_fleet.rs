@@ -1,10 +1,11 @@
 //! A fleet in which tenant `a` moves, and functions that send the reports of its two agents.
 
 use super::common::*;
+use roadstead_core::history::EventKind;
 use roadstead_core::id::{Epoch, Incarnation};
 use roadstead_core::intent::{Role, TenantIntent, for_cluster};
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{Control, MoveCheck, MoveOptions, MoverState, MoverSupport, Moving, ObservedMover, Round, Side, Stage};
+use roadstead_core::migration::{AbortCause, Control, MoveCheck, MoveOptions, MoverState, MoverSupport, Moving, ObservedMover, Round, Side, Stage};
 use roadstead_core::notice::NoticeKind;
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
@@ -140,4 +141,11 @@ pub(super) fn stage_after(fleet: &mut Fleet, seconds: u64) -> Stage {
     fleet.time = fleet.time.after(Millis::from_secs(seconds));
     fleet.settle();
     moving(fleet).stage
+}
+
+/// Asserts that the source runs the tenant again, and returns the cause in the tenant's history.
+pub(super) fn abort_cause(fleet: &Fleet) -> AbortCause {
+    assert_eq!((moving(fleet).stage, roles(fleet)), (Stage::RollBack, (Role::Run, Role::Absent)));
+    let mut events = fleet.state.events_of(fleet.tenant("a").id).0.into_iter();
+    events.find_map(|event| if let EventKind::RolledBack { cause, .. } = event.kind { Some(cause) } else { None }).expect("an event")
 }

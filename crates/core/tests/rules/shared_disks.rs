@@ -121,7 +121,8 @@ fn a_move_without_a_copy_needs_no_further_rounds() {
     report_volumes_of(&mut fleet, Side::Source, vec![disk("data")]);
     advance_to(&mut fleet, Stage::PreCopy);
     let waits = next_step(&fleet.state, &fleet.tenant("a"), fleet.time).expect("it moves").expect_err("no round is verified");
-    assert!(!waits.message(VolumePlan::AllReattached).contains("copying") && waits.message(VolumePlan::Mixed).contains("copying"));
+    let message = |volumes| waits.message(volumes, fleet.tenant("a").spec.desired);
+    assert!(!message(VolumePlan::AllReattached).contains("copying") && message(VolumePlan::Mixed).contains("copying"));
     for side in [Side::Source, Side::Target] {
         report_mover(&mut fleet, side, round(1, false, 7, 100_000));
     }

@@ -192,6 +192,9 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::Switched { from, to } => {
             ("switched", format!("its volumes have arrived; it belongs to {} instead of {}", name(*to), name(*from)))
         }
+        EventKind::CopyDiffers { from, to, differences } => {
+            ("copy-differs", format!("the copy in {} differs from the original in {}: {}", name(*to), name(*from), differences.join("; ")))
+        }
         EventKind::RolledBack { from, to, cause } => {
             ("rolled-back", format!("its migration to {} was aborted, and it stays in {}: {cause}", name(*to), name(*from)))
         }

@@ -9,15 +9,16 @@ use roadstead_core::intent::CopyIntent;
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{
     Control, CopyProgress, CopyReport, MAX_ADDRESS_BYTES, MAX_LEFT_CLAIMS, MAX_OBSTACLES, Migration, MoveCheck, MoveOptions, MoverState,
-    MoverSupport, Moving, ObservedMover, ObservedProgress, ProgressReport, Round, Side, Stage, predicted_stop,
+    MoverSupport, Moving, ObservedMover, ObservedProgress, ProgressReport, Round, Side, Stage, differences, predicted_stop, troubles,
 };
 use roadstead_core::observed::{MAX_WHY_BYTES, TroubleKind, one_line};
 use roadstead_core::shared_storage::{Way, choices_of, queued_way, volume_plan, way_of_migration};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
+use roadstead_core::tenant::{Desired, Phase, Tenant};
 use roadstead_core::time::{Millis, Timestamp};
 
 use super::check::{At, Check};
+use super::move_troubles::wire_trouble;
 use super::shared_storage::{wire_choices, wire_reattach, wire_way};
 use super::{report, window, wire_duration, wire_revision, wire_timestamp};
 
@@ -183,16 +184,18 @@ pub fn wire_move(moving: &Moving, cluster_name: &dyn Fn(ClusterId) -> String) ->
 
 /// The migration of a tenant; `None` if the tenant does not move.
 #[must_use]
-pub fn wire(state: &State, tenant: &Tenant, cluster_name: &dyn Fn(ClusterId) -> String) -> Option<v1::Migration> {
+pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn Fn(ClusterId) -> String) -> Option<v1::Migration> {
     let Phase::Moving(moving) = tenant.phase else { return None };
     let record = state.migration_of(tenant.id)?;
-    let waits_for = match decide::next_step(state, tenant, state.time()) {
-        Some(Err(waits)) => waits.message(volume_plan(state, tenant.id)),
+    let waits_for = match decide::next_step(state, tenant, now) {
+        Some(Err(waits)) => waits.message(volume_plan(state, tenant.id), tenant.spec.desired),
         Some(Ok(_)) | None => String::new(),
     };
     let is_copied = matches!(moving.stage, Stage::PreCopy | Stage::FinalCopy);
     let progress = state.copy_progress(tenant.id).filter(|_| is_copied);
     let (stop, max_stop) = (predicted_stop(state, tenant), Some(record.max_stop(state.move_policy())));
+    let troubles = troubles(state, tenant.id, &moving);
+    let waits_since = troubles.iter().map(|trouble| trouble.since).min().unwrap_or(record.stage_since);
     Some(v1::Migration {
         tenant: tenant.spec.name.to_string(),
         id: Some(wire_revision(record.id)),
@@ -215,7 +218,14 @@ pub fn wire(state: &State, tenant: &Tenant, cluster_name: &dyn Fn(ClusterId) -> 
         copied_until: record.copied_until.map(wire_timestamp),
         predicted_copy: record.predicted_copy().map(wire_duration),
         source_trouble: if moving.stage.is_switched() { trouble_of_old_place(record) } else { record.source.trouble.clone() },
-        target_trouble: record.target.trouble.clone(),
+        target_trouble: if moving.stage.is_switched() { String::new() } else { record.target.trouble.clone() },
+        troubles: troubles.iter().map(|trouble| wire_trouble(trouble, cluster_name(moving.binding(trouble.side).cluster))).collect(),
+        in_trouble: decide::is_migration_in_trouble(state, tenant, now),
+        waited: Some(wire_duration(now.since(waits_since))),
+        aborts_in: decide::abort_time(state, tenant).map(|time| wire_duration(time.since(now))),
+        differences: differences(state, tenant.id),
+        unready: tenant.spec.desired == Desired::Running && !moving.is_running(),
+        hibernated: tenant.spec.desired != Desired::Running,
         progress: progress.map(wire_progress),
         max_rate: record.max_rate.unwrap_or(0),
         predicted_end: progress.and_then(|progress| predicted_end(record, &progress, stop, state.time())).map(wire_timestamp),
@@ -251,7 +261,7 @@ fn wire_progress(progress: CopyProgress) -> v1::CopyProgress {
 
 /// The queued move of a tenant; `None` if the tenant is not in the queue.
 #[must_use]
-pub fn wire_queued(state: &State, tenant: &Tenant, waits_for: String, cluster_name: &dyn Fn(ClusterId) -> String) -> Option<v1::Migration> {
+pub fn wire_queued(state: &State, tenant: &Tenant, waits_for: String, now: Timestamp, cluster_name: &dyn Fn(ClusterId) -> String) -> Option<v1::Migration> {
     let queued = state.queued_move(tenant.id)?;
     Some(v1::Migration {
         tenant: tenant.spec.name.to_string(),
@@ -262,6 +272,8 @@ pub fn wire_queued(state: &State, tenant: &Tenant, waits_for: String, cluster_na
         options: Some(wire_options(&queued.options, queued_way(state, tenant.id))),
         start_time: Some(wire_timestamp(queued.since)),
         stage_time: Some(wire_timestamp(queued.since)),
+        waited: Some(wire_duration(now.since(queued.since))),
+        hibernated: tenant.spec.desired != Desired::Running,
         waits_for,
         ..v1::Migration::default()
     })

@@ -17,6 +17,7 @@ pub mod notices;
 pub mod secret;
 pub mod details;
 pub mod migration;
+pub mod move_troubles;
 pub mod shared_storage;
 pub mod policy;
 pub mod rollout;

@@ -118,8 +118,9 @@ pub fn wire_dry_run(state: &State, plan: &Plan) -> v1::Plan {
 
 /// What the migration of a move waits for.
 fn migration_detail(state: &State, planned: &Move) -> String {
-    let migration = state.tenant_by_id(planned.id).and_then(|tenant| migration::wire(state, &tenant, &cluster_names(state)));
-    migration.map(|migration| migration.waits_for).unwrap_or_default()
+    let migration = state.tenant_by_id(planned.id).and_then(|tenant| migration::wire(state, &tenant, state.time(), &cluster_names(state)));
+    let Some(v1::Migration { troubles, waits_for, .. }) = migration else { return String::new() };
+    troubles.first().map_or(waits_for, |trouble| format!("trouble in {}: {}", trouble.cluster, trouble.why))
 }
 
 fn wire_head(plan: &Plan) -> v1::Plan {

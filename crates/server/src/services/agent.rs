@@ -11,6 +11,7 @@ use roadstead_class::class_digest;
 use roadstead_core::cluster::{ClusterEntry, GrowthRoom};
 use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::id::Name;
+use roadstead_core::migration::FindingsReport;
 use roadstead_core::notice::short_volumes;
 use roadstead_core::request::{Ask, DetailsReport, EntryReport, GrowthReport, ObservedPhase, ObservedTenant};
 use roadstead_core::secret::SecretCommand;
@@ -24,7 +25,7 @@ use super::context::Context;
 use super::intents::Intents;
 use crate::auth::Access;
 use crate::convert::check::{At, Check};
-use crate::convert::{agent, cluster_names, details, excerpt, migration, notices, report, secret, shared_storage};
+use crate::convert::{agent, cluster_names, details, excerpt, migration, move_troubles, notices, report, secret, shared_storage};
 use crate::errors::{ApiError, rejection_error};
 
 /// `AgentService` on one replica.
@@ -180,6 +181,12 @@ impl AgentService for Agents {
             self.context
                 .submit(by, None, Ask::Storage(StorageAsk::ReportDrivers { cluster: name.clone(), uid: uid.clone(), drivers }))
                 .await?;
+        }
+        // Submit the findings before the rounds: a tenant must not be stopped for a round whose differences are not recorded yet.
+        let movers = copies.as_ref().map(|copies| move_troubles::findings(copies, &message.movers)).unwrap_or_default();
+        if state.level() >= FeatureLevel::MOVER_FINDINGS && !movers.is_empty() {
+            let report = FindingsReport::V1 { cluster: name.clone(), uid: uid.clone(), movers };
+            self.context.submit(by, None, Ask::ReportFindings(Box::new(report))).await?;
         }
         // Below this feature level, the leader may not know these requests. The agent repeats its reports.
         if let Some(copies) = copies.filter(|_| state.level() >= FeatureLevel::MIGRATION) {

@@ -51,7 +51,8 @@ impl Migrations {
     }
 
     async fn current(&self, name: &Name) -> Result<v1::Migration, ApiError> {
-        migration_of(&*self.context.state(true).await?, name)
+        let state = self.context.state(true).await?;
+        migration_of(&state, name, state.time())
     }
 
     async fn drain(&self, name: Name, way: Option<Way>) -> Result<v1::Drain, ApiError> {
@@ -110,12 +111,12 @@ fn explain(state: &State, rejection: &Rejection) -> String {
 }
 
 /// The migration of a tenant. For a queued move, returns its place in the queue and only a generic reason for waiting.
-fn migration_of(state: &State, name: &Name) -> Result<v1::Migration, ApiError> {
+fn migration_of(state: &State, name: &Name, now: Timestamp) -> Result<v1::Migration, ApiError> {
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
     let names = cluster_names(state);
-    let queued = || migration::wire_queued(state, &tenant, ITS_TURN.to_owned(), &names);
+    let queued = || migration::wire_queued(state, &tenant, ITS_TURN.to_owned(), now, &names);
     let not_moving = || ApiError::new(Code::NotFound, NOT_MOVING, format!("tenant {:?} does not move between clusters", name.as_str()));
-    migration::wire(state, &tenant, &names).or_else(queued).ok_or_else(not_moving)
+    migration::wire(state, &tenant, now, &names).or_else(queued).ok_or_else(not_moving)
 }
 
 /// The human-readable reason why a move waits in the queue.
@@ -147,7 +148,7 @@ fn page(state: &State, cluster: Option<ClusterId>, skipped: usize, size: usize, 
         let limit = report.as_ref().and_then(|report| report.limit(&tenant));
         let closed = report.as_ref().and_then(|report| report.closed_windows(&tenant, now)).map(|closed| closed.to_string());
         let waits_for = closed.or(limit.map(|limit| limit.to_string())).unwrap_or_else(|| ITS_TURN.to_owned());
-        migration::wire(state, &tenant, &names).or_else(|| migration::wire_queued(state, &tenant, waits_for, &names))
+        migration::wire(state, &tenant, now, &names).or_else(|| migration::wire_queued(state, &tenant, waits_for, now, &names))
     };
     let tenants = ids.iter().skip(skipped).take(size).filter_map(|id| state.tenant_by_id(*id));
     (tenants.filter_map(wire).collect(), ids.len())
@@ -204,9 +205,9 @@ impl MigrationService for Migrations {
     async fn get_migration(&self, request: Request<v1::GetMigrationRequest>) -> Result<Response<v1::GetMigrationResponse>, Status> {
         let name = Check::all(|check| check.name(At::Top("name"), &request.get_ref().name))?;
         let state = self.context.state(true).await?;
-        let mut migration = migration_of(&state, &name)?;
+        let now = self.context.now(&state, v1::Consistency::Linearizable.into()).await?;
+        let mut migration = migration_of(&state, &name, now)?;
         if let Some(tenant) = state.tenant(name.as_str()).filter(|tenant| state.queued_move(tenant.id).is_some()) {
-            let now = self.context.now(&state, v1::Consistency::Linearizable.into()).await?;
             let report = QueueReport::new(&state);
             let closed = report.closed_windows(&tenant, now).map(|closed| closed.to_string());
             migration.waits_for = closed.unwrap_or_else(|| why_queued(&state, report.because(&tenant)));
