@@ -108,6 +108,20 @@ groups:
         annotations:
           summary: "{{ $value }} tenants are in clusters that do not meet their constraints."
           description: They stay there until you move them. List them with `roadstead get tenants --misplaced`.
+      - alert: RoadsteadTenantsInTrouble
+        expr: max by (kind) (roadstead_tenants_in_trouble{kind=~"blocked|volume_lost|secret_lost"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} tenants have the trouble {{ $labels.kind }}."
+          description: These tenants need an operator. List them with `roadstead get tenants --in-trouble -o wide`.
+      - alert: RoadsteadMigrationsInTrouble
+        expr: max(roadstead_migrations_in_trouble) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} migrations cannot continue."
+          description: A lasting trouble, such as a full volume, aborts a migration after 15 minutes. `roadstead get migrations` shows the causes.
       - alert: RoadsteadOverloaded
         expr: max(roadstead_waiting_requests) > 15000
         for: 2m

@@ -10,7 +10,9 @@ use roadstead_core::cluster::{Capacity, GrowthRoom, NodeSize};
 use roadstead_core::id::{Epoch, Incarnation, Name, Owner, Revision, ShardId, TenantId};
 use roadstead_core::intent::{CopyIntent, RestoreGuard, Role, TenantIntent, VolumeIntent};
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{CopyProgress, MoveCheck, MoverState, ObservedMover, ObservedProgress, Outlook, Side, Stage, bounded_differences};
+use roadstead_core::migration::{
+    CopyProgress, MoveCheck, MoverState, ObservedMover, ObservedProgress, Outlook, Side, Stage, bounded_differences,
+};
 use roadstead_core::observed::{
     ClusterDetails, ClusterInfo, Enforced, GrowthGroup, MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, ObservedFacts,
     TroubleKind, one_line,
@@ -227,7 +229,12 @@ pub(crate) fn wire_tenant(seen: &ObservedFacts, observed: Option<ObservedPhase>,
 }
 
 /// The mover of a tenant that moves.
-pub(crate) fn wire_mover(mover: &ObservedMover, outlook: Outlook, differences: &[String], volumes: Option<&[VolumeFacts]>) -> v1::SeenMover {
+pub(crate) fn wire_mover(
+    mover: &ObservedMover,
+    outlook: Outlook,
+    differences: &[String],
+    volumes: Option<&[VolumeFacts]>,
+) -> v1::SeenMover {
     let MoverState { fingerprint, address, round, trouble, check } = &mover.state;
     let outlook = match outlook {
         Outlook::MayPass => v1::TroubleOutlook::Unspecified,

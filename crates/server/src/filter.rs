@@ -1,13 +1,19 @@
 //! The filter language of `ListTenants`: terms joined by AND. Errors contain the position in the filter.
 //!
 //! The terms are `cluster = "c"`, `shard = 3`, `owner = "o"`, `class = "shop"`, `version = "1.0.0"`, `phase = PENDING`, `misplaced = true`,
-//! `name : "prefix*"` and `name > "acme"`. Values without spaces need no quotation marks.
+//! `trouble = true`, `trouble = Blocked,VolumeLost`, `name : "prefix*"` and `name > "acme"`. Values without spaces need no quotation marks.
 
 use roadstead_core::id::{ClusterId, Owner};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::tenant::{Phase, Tenant};
+
+use crate::convert::explain::trouble_name;
 
 /// The longest filter in bytes.
 pub const MAX_FILTER_BYTES: usize = 4096;
+
+/// The kinds of troubles, as a tenant's status names them.
+const TROUBLES: [&str; 6] = ["Waits", "Blocked", "VolumeLost", "SecretLost", "HeldBack", "Warning"];
 
 /// A parsed filter. A tenant matches if all fields that are set match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +32,8 @@ pub struct Filter {
     pub phase: Option<PhaseFilter>,
     /// Whether the tenant is misplaced.
     pub misplaced: Option<bool>,
+    /// The kinds of which the tenant's trouble is one. An empty list selects tenants without a trouble.
+    pub troubles: Option<Vec<&'static str>>,
     /// The beginning of the tenant's name.
     pub prefix: Option<String>,
     /// A name that sorts before the tenant's name. Unlike a page token, this position does not expire.
@@ -83,7 +91,13 @@ impl Filter {
         Ok(filter)
     }
 
-    /// Whether a tenant matches. `cluster` is the id of the cluster that [`Self::cluster`] names, if that cluster exists.
+    /// Whether a tenant with a trouble of this kind matches [`Self::troubles`].
+    #[must_use]
+    pub fn matches_trouble(&self, kind: Option<TroubleKind>) -> bool {
+        self.troubles.as_ref().is_none_or(|wanted| kind.map_or(wanted.is_empty(), |kind| wanted.contains(&trouble_name(kind))))
+    }
+
+    /// Whether a tenant's record matches. `cluster` is the id of the cluster that [`Self::cluster`] names, if that cluster exists.
     #[must_use]
     pub fn matches(&self, tenant: &Tenant, cluster: Option<ClusterId>) -> bool {
         let binding = tenant.phase.binding();
@@ -163,8 +177,8 @@ impl<'t> Parser<'t> {
         let operator_at = self.position;
         let operator = self.rest().chars().next().unwrap_or(' ');
         let wanted = if field == "name" { ':' } else { '=' };
-        if !matches!(field, "cluster" | "shard" | "owner" | "class" | "version" | "phase" | "misplaced" | "name") {
-            let known = "cluster, shard, owner, class, version, phase, misplaced, name";
+        if !matches!(field, "cluster" | "shard" | "owner" | "class" | "version" | "phase" | "misplaced" | "trouble" | "name") {
+            let known = "cluster, shard, owner, class, version, phase, misplaced, trouble, name";
             return Self::error(start, format!("unknown field {:?}; the fields are {known}", crate::convert::excerpt(field)));
         }
         let is_position = field == "name" && operator == '>';
@@ -225,11 +239,26 @@ fn set(filter: &mut Filter, field: &str, value: &str) -> Result<bool, String> {
         "version" => once(&mut filter.version, value.to_owned()),
         "phase" => once(&mut filter.phase, phase(value)?),
         "misplaced" => once(&mut filter.misplaced, value.parse().map_err(|_| format!("{value:?} must be true or false"))?),
+        "trouble" => once(&mut filter.troubles, troubles(value)?),
         _ => match value.strip_suffix('*') {
             Some(prefix) if !prefix.contains('*') => once(&mut filter.prefix, prefix.to_owned()),
             Some(_) | None => return Err(format!("{value:?} must be a prefix that ends in '*', as in \"shop-*\"")),
         },
     })
+}
+
+fn troubles(value: &str) -> Result<Vec<&'static str>, String> {
+    let kind = |text: &str| {
+        // The names of the API, such as `KIND_VOLUME_LOST`, are accepted too.
+        let plain = text.trim().trim_start_matches("KIND_").replace('_', "");
+        let known = TROUBLES.into_iter().find(|name| name.eq_ignore_ascii_case(&plain));
+        known.ok_or_else(|| format!("{text:?} is not a kind of trouble; use true, false, or some of {}", TROUBLES.join(",")))
+    };
+    match value {
+        "true" => Ok(TROUBLES.to_vec()),
+        "false" => Ok(Vec::new()),
+        kinds => kinds.split(',').map(kind).collect(),
+    }
 }
 
 fn phase(value: &str) -> Result<PhaseFilter, String> {
@@ -259,6 +288,20 @@ mod tests {
     }
 
     #[test]
+    fn troubles_are_selected_by_presence_or_kind() {
+        let kinds = [None, Some(TroubleKind::Blocked), Some(TroubleKind::VolumeDeleting), Some(TroubleKind::Waits)];
+        for (text, expected) in [
+            ("", [true; 4]),
+            ("trouble = true", [false, true, true, true]),
+            ("trouble = false", [true, false, false, false]),
+            ("trouble = blocked,KIND_VOLUME_LOST", [false, true, true, false]),
+        ] {
+            let filter = Filter::parse(text).unwrap();
+            assert_eq!(kinds.map(|kind| filter.matches_trouble(kind)), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn errors_contain_their_position() {
         for (text, position, problem) in [
             ("colour = red", 0, "unknown field"),
@@ -269,6 +312,7 @@ mod tests {
             ("cluster = a AND", 15, "after AND"),
             ("shard = many", 8, "is not a shard"),
             ("phase = GONE", 8, "is not a phase"),
+            ("trouble = ill", 10, "is not a kind of trouble"),
             ("name : shop", 7, "ends in '*'"),
             ("name = \"shop*\"", 5, "expected ':'"),
             ("shard = 1 AND shard = 2", 14, "twice"),

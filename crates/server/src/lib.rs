@@ -24,6 +24,7 @@ pub mod expiry;
 pub mod listener;
 pub mod metrics;
 mod capacity_metrics;
+mod trouble_metrics;
 pub mod forecaster;
 mod probes;
 pub mod log;

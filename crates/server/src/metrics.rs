@@ -22,6 +22,7 @@ use roadstead_core::state::State;
 use crate::capacity_metrics::CapacityMetrics;
 use crate::expiry::Expiry;
 use crate::listener::ListenerCounts;
+use crate::trouble_metrics::TroubleMetrics;
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
@@ -82,6 +83,7 @@ pub struct Metrics {
     misplaced: Gauge,
     rollouts: Family<StateLabel, Gauge>,
     capacity: CapacityMetrics,
+    troubles: TroubleMetrics,
     conditions: Family<ConditionLabel, Gauge>,
     clusters: Family<StateLabel, Gauge>,
     plans: Family<StateLabel, Gauge>,
@@ -126,6 +128,7 @@ impl Default for Metrics {
             misplaced: Gauge::default(),
             rollouts: Family::default(),
             capacity: CapacityMetrics::new(&mut registry),
+            troubles: TroubleMetrics::new(&mut registry),
             conditions: Family::default(),
             clusters: Family::default(),
             plans: Family::default(),
@@ -236,6 +239,7 @@ impl Metrics {
         self.pending.set(whole(state.pending_count()));
         self.misplaced.set(whole(state.misplaced_count()));
         self.capacity.scrape(state);
+        self.troubles.scrape(state);
         // A rented cluster has no capacity until it is ready, which is no problem.
         let in_service = state.clusters().filter(|cluster| cluster.rented != Some(Resources::default()));
         self.scrape_plans(state);

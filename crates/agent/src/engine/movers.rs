@@ -130,7 +130,12 @@ impl Movers {
         self.tasks.iter().map(|(id, task)| {
             let intent = &task.tenant.borrow().intent;
             let mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.state.clone() };
-            MoverReport { mover, outlook: Outlook::MayPass, differences: Vec::new(), volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned() }
+            MoverReport {
+                mover,
+                outlook: Outlook::MayPass,
+                differences: Vec::new(),
+                volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned(),
+            }
         })
     }
 }

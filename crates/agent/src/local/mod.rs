@@ -2,9 +2,10 @@
 //! folder contains a folder for each volume. A workload is a process that runs a `local` command of the class.
 //!
 //! Processes are not limited: there are no quotas, network policies or memory limits. Bounds and routes are recorded and have no effect.
-//! Modules in reading order: [`process`], [`record`] (the file that describes a tenant), [`secrets`], [`tenant`] (one tenant's folder),
+//! Modules in reading order: [`folders`], [`process`], [`record`] (the file that describes a tenant), [`secrets`], [`tenant`] (one tenant's folder),
 //! this module (the cluster).
 
+mod folders;
 mod process;
 mod record;
 mod secrets;
@@ -40,6 +41,8 @@ use process::READY_AFTER;
 use record::write_whole;
 use secrets::KEY_FILE;
 use tenant::{Findings, Tenant};
+
+pub use folders::remove_folder;
 
 /// How often folders and processes are checked for changes.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -240,7 +243,7 @@ impl LocalInterpreter {
             Action::Stop => tenant.stop(desired),
             Action::Delete => {
                 tenant.delete(&desired.intent)?;
-                let _never_copied = std::fs::remove_dir_all(self.scratch(desired.intent.id));
+                let _never_copied = remove_folder(&self.scratch(desired.intent.id));
                 lock(&self.tenants).remove(&desired.intent.id);
                 lock(&self.checks).tenants.remove(&desired.intent.id);
                 Ok(())

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::{Deserialize, Serialize};
 
 /// The pause before a process that has ended is restarted. Each restart doubles the pause.
@@ -109,7 +109,8 @@ impl Process {
         if is_running {
             return Health::Starting;
         }
-        if self.identity.take().is_some() {
+        if let Some(ended) = self.identity.take() {
+            kill_rest_of_group(ended);
             self.ended = self.ended.saturating_add(1);
             self.since = Instant::now();
         }
@@ -139,23 +140,32 @@ impl Process {
         self.identity.is_some_and(|identity| start_time(identity.pid) == Some(identity.started))
     }
 
-    /// Sends SIGTERM to the process group, and SIGKILL after `within`. Waits until the process has ended.
+    /// Stops the process as Kubernetes stops a container: sends one SIGTERM to the main process only, and SIGKILL to its whole group when the
+    /// main process has ended or `within` has passed. Waits until the main process has ended.
     pub(super) fn stop(&mut self, within: Duration) -> io::Result<()> {
-        let deadline = Instant::now() + within;
+        let began = Instant::now();
         let Some(identity) = self.identity else { return Ok(()) };
-        let group = Pid::from_raw(identity.pid).ok_or_else(|| io::Error::other("the process id is 0"))?;
-        let mut signal = Signal::TERM;
-        while self.is_running() {
-            let _gone_already = kill_process_group(group, signal);
-            std::thread::sleep(POLL_EVERY);
-            if Instant::now() > deadline {
-                signal = Signal::KILL;
-            }
+        let pid = Pid::from_raw(identity.pid).ok_or_else(|| io::Error::other("the process id is 0"))?;
+        if self.is_running() {
+            let _gone_already = kill_process(pid, Signal::TERM);
         }
-        // Other processes of the group may still run.
-        let _gone_already = kill_process_group(group, Signal::KILL);
+        while self.is_running() {
+            if began.elapsed() >= within {
+                let _gone_already = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
+            }
+            std::thread::sleep(POLL_EVERY);
+        }
+        kill_rest_of_group(identity);
         self.identity = None;
         Ok(())
+    }
+}
+
+/// Kills the processes that an ended main process has left behind, because they could still write to the volumes.
+fn kill_rest_of_group(ended: Identity) {
+    // If another process has the id by now, the group is not the tenant's.
+    if let Some(group) = Pid::from_raw(ended.pid).filter(|_| start_time(ended.pid).is_none()) {
+        let _gone_already = kill_process_group(group, Signal::KILL);
     }
 }
 
@@ -166,4 +176,39 @@ fn start_time(pid: i32) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
     let state = fields.next()?;
     if matches!(state, "Z" | "X") { None } else { fields.nth(18)?.parse().ok() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts a shell script, and waits until it has created the file `ready`.
+    fn started(folder: &Path, script: &str) -> Process {
+        let run = ["sh", "-c", script].map(str::to_owned).to_vec();
+        let process = Process::start(Program { run, env: BTreeMap::new(), secrets: String::new() }, folder, &folder.join("log")).unwrap();
+        let began = Instant::now();
+        while !folder.join("ready").exists() {
+            assert!(began.elapsed() < LONGEST_PAUSE, "the script has not started");
+            std::thread::sleep(POLL_EVERY);
+        }
+        process
+    }
+
+    #[test]
+    fn only_the_main_process_gets_sigterm_and_only_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let script =
+            "trap 'echo TERM >>signals; stop=1' TERM; touch ready; while [ -z $stop ]; do sleep 0.01; done; sleep 0.1 && touch saved";
+        started(folder.path(), script).stop(LONGEST_PAUSE).unwrap();
+        assert_eq!(std::fs::read_to_string(folder.path().join("signals")).unwrap(), "TERM\n");
+        assert!(folder.path().join("saved").exists());
+    }
+
+    #[test]
+    fn a_process_that_ignores_sigterm_is_killed_after_the_grace_period() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut process = started(folder.path(), "trap '' TERM; touch ready; exec sleep 100");
+        process.stop(POLL_EVERY).unwrap();
+        assert!(!process.is_running() && process.cause.is_none_or(|cause| cause.contains("SIGKILL")));
+    }
 }

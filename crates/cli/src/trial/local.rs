@@ -113,7 +113,7 @@ impl LocalClusters {
     pub async fn remove(&mut self, trial: &Trial, name: &str) -> Result<(), Failure> {
         end(self.clusters.remove(name).into_iter().collect()).await;
         let folder = folder_of(trial, name);
-        match std::fs::remove_dir_all(&folder) {
+        match roadstead_agent::local::remove_folder(&folder) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(Failure::failed(format!("cannot delete {}: {error}", folder.display())))
             }

@@ -26,6 +26,7 @@ const PHASES: [&str; 9] = ["pending", "placed", "running", "stopping", "hibernat
   roadstead get clusters
   roadstead get tenants --owner acme-gmbh --phase pending
   roadstead get tenants --phase hibernated
+  roadstead get tenants --in-trouble -o wide      # with the causes
   roadstead get tenant acme -o yaml > acme.yaml   # `apply -f` accepts it
   roadstead get class/shop@3.2.0 policy/default -o yaml
   roadstead get tenants -o name \\
@@ -67,6 +68,9 @@ pub struct Get {
     /// Only tenants whose constraints no longer hold in their cluster.
     #[arg(long)]
     misplaced: bool,
+    /// Only tenants that have a trouble. For one kind, use --filter 'trouble = Blocked'.
+    #[arg(long)]
+    in_trouble: bool,
     /// Filter expression of the API, as in 'cluster = "eu-1"'.
     #[arg(long)]
     filter: Option<String>,
@@ -190,6 +194,7 @@ impl Get {
             ("--class", self.class.is_some()),
             ("--phase", self.phase.is_some()),
             ("--misplaced", self.misplaced),
+            ("--in-trouble", self.in_trouble),
             ("--filter", self.filter.is_some()),
             ("--limit", self.limit != usize::MAX),
         ]
@@ -289,6 +294,7 @@ impl Get {
             Some(phase) => terms.push(format!("phase = {phase}")),
         }
         terms.extend(self.misplaced.then(|| "misplaced = true".to_owned()));
+        terms.extend(self.in_trouble.then(|| "trouble = true".to_owned()));
         terms.extend(self.filter.clone());
         terms.join(" AND ")
     }

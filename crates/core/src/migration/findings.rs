@@ -67,7 +67,9 @@ impl FindingsReport {
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
         let Self::V1 { movers, .. } = self;
-        let texts = |findings: &Findings| findings.differences.iter().chain(findings.trouble.iter().map(|(why, _)| why)).map(String::len).sum::<usize>();
+        let texts = |findings: &Findings| {
+            findings.differences.iter().chain(findings.trouble.iter().map(|(why, _)| why)).map(String::len).sum::<usize>()
+        };
         movers.iter().map(|seen| 64 + texts(&seen.findings)).sum()
     }
 }

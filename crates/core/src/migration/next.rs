@@ -135,8 +135,12 @@ impl Waits {
     #[must_use]
     pub fn message(&self, volumes: VolumePlan, desired: Desired) -> String {
         match self {
-            Self::Evidence(Missing::Stopped) if desired != Desired::Running => return "the source confirms that the tenant is stopped".to_owned(),
-            Self::Evidence(Missing::Running) if desired != Desired::Running => return "the target takes the stopped tenant over".to_owned(),
+            Self::Evidence(Missing::Stopped) if desired != Desired::Running => {
+                return "the source confirms that the tenant is stopped".to_owned();
+            }
+            Self::Evidence(Missing::Running) if desired != Desired::Running => {
+                return "the target takes the stopped tenant over".to_owned();
+            }
             _ => {}
         }
         let without_copy = match self {
@@ -155,7 +159,8 @@ impl Waits {
 /// # Errors
 /// What the migration waits for.
 pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) -> Result<Step, Waits> {
-    let Situation { now, wall_clock, desired, silent, loses_volume, has_quiesce_failed, needs_old_volumes, troubles, volumes, policy } = situation;
+    let Situation { now, wall_clock, desired, silent, loses_volume, has_quiesce_failed, needs_old_volumes, troubles, volumes, policy } =
+        situation;
     let has_evidence = |step| check(moving, migration, desired, now, step).map(|()| step).map_err(Waits::from);
     // A silent source may have the only copy of the data, so the migration neither continues nor rolls back. After an operator's confirmation,
     // the migration does not wait for the source.

@@ -61,7 +61,9 @@ fn of_movers(state: &State, id: TenantId, record: &Migration) -> Vec<MoveTrouble
         let without_findings = Some(&record.mover(side).trouble).filter(|why| !why.is_empty());
         match known.findings.trouble {
             Some((why, outlook)) => Some(MoveTrouble { side, why, since: known.trouble_began, outlook }),
-            None => without_findings.map(|why| MoveTrouble { side, why: why.clone(), since: record.stage_since, outlook: Outlook::MayPass }),
+            None => {
+                without_findings.map(|why| MoveTrouble { side, why: why.clone(), since: record.stage_since, outlook: Outlook::MayPass })
+            }
         }
     };
     let both = [Side::Source, Side::Target].into_iter().filter_map(reported);

@@ -11,7 +11,9 @@ use roadstead_core::command::{Batch, Command, Done, Envelope, FIRST_LEVEL, Featu
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
 use roadstead_core::id::{Epoch, Name, Owner, RequestId, Revision, TenantId, VolumeUid};
 use roadstead_core::join::{Digest, TokenExchange, TokenUser};
-use roadstead_core::migration::{CopyProgress, CopyReport, Findings, FindingsReport, MoverSupport, ObservedFindings, ObservedMover, ObservedProgress, ProgressReport};
+use roadstead_core::migration::{
+    CopyProgress, CopyReport, Findings, FindingsReport, MoverSupport, ObservedFindings, ObservedMover, ObservedProgress, ProgressReport,
+};
 use roadstead_core::notice::{Notice, NoticeKind, NoticeReport, ShortVolumes};
 use roadstead_core::observed::{ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, NetworkPolicies, ObservedFacts, TroubleKind};
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};

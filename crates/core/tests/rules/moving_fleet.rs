@@ -5,7 +5,9 @@ use roadstead_core::history::EventKind;
 use roadstead_core::id::{Epoch, Incarnation};
 use roadstead_core::intent::{Role, TenantIntent, for_cluster};
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{AbortCause, Control, MoveCheck, MoveOptions, MoverState, MoverSupport, Moving, ObservedMover, Round, Side, Stage};
+use roadstead_core::migration::{
+    AbortCause, Control, MoveCheck, MoveOptions, MoverState, MoverSupport, Moving, ObservedMover, Round, Side, Stage,
+};
 use roadstead_core::notice::NoticeKind;
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};

@@ -141,7 +141,7 @@ pub fn wire_events(events: &[TenantEvent], name: &dyn Fn(ClusterId) -> String) -
 }
 
 /// The name of a kind of trouble, as a tenant's status shows it.
-fn trouble_name(kind: TroubleKind) -> &'static str {
+pub(crate) fn trouble_name(kind: TroubleKind) -> &'static str {
     match kind {
         TroubleKind::Waits => "Waits",
         TroubleKind::Blocked => "Blocked",

@@ -261,7 +261,13 @@ fn wire_progress(progress: CopyProgress) -> v1::CopyProgress {
 
 /// The queued move of a tenant; `None` if the tenant is not in the queue.
 #[must_use]
-pub fn wire_queued(state: &State, tenant: &Tenant, waits_for: String, now: Timestamp, cluster_name: &dyn Fn(ClusterId) -> String) -> Option<v1::Migration> {
+pub fn wire_queued(
+    state: &State,
+    tenant: &Tenant,
+    waits_for: String,
+    now: Timestamp,
+    cluster_name: &dyn Fn(ClusterId) -> String,
+) -> Option<v1::Migration> {
     let queued = state.queued_move(tenant.id)?;
     Some(v1::Migration {
         tenant: tenant.spec.name.to_string(),

@@ -19,7 +19,12 @@ pub fn findings(copies: &CopyReport, wire: &[v1::SeenMover]) -> Vec<ObservedFind
         let why = one_line(&wire.trouble, MAX_TROUBLE_BYTES);
         Findings { trouble: (!why.is_empty()).then_some((why, outlook)), differences: bounded_differences(&wire.differences) }
     };
-    copies.movers.iter().zip(wire).map(|(seen, wire)| ObservedFindings { id: seen.id, epoch: seen.epoch, findings: convert(wire) }).collect()
+    copies
+        .movers
+        .iter()
+        .zip(wire)
+        .map(|(seen, wire)| ObservedFindings { id: seen.id, epoch: seen.epoch, findings: convert(wire) })
+        .collect()
 }
 
 /// Converts a trouble whose cause is in `cluster`.

@@ -129,11 +129,16 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     let matches = |tenant: &Tenant| {
         filter.matches(tenant, filter.cluster.as_deref().and_then(|name| state.cluster(name)).map(|cluster| cluster.id))
             && access.sees_tenant(state, tenant)
+            && filter.matches_trouble(state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.kind))
     };
     let later = |tenant: &Tenant| after.is_none_or(|after| tenant.spec.name.as_str() > after);
     let indexed: Vec<Tenant> = match (&owners, cluster_name) {
         (Some(owners), _) => owners.iter().flat_map(|owner| state.tenants_of_owner(owner)).collect(),
         (None, Some(_)) => cluster.into_iter().flat_map(|cluster| state.tenants_of_cluster(cluster)).collect(),
+        (None, None) if !filter.matches_trouble(None) => {
+            let troubled = state.troubled_tenants().filter(|(_, kind)| filter.matches_trouble(Some(*kind)));
+            troubled.filter_map(|(id, _)| state.tenant_by_id(id)).collect()
+        }
         (None, None) => {
             // Names are sorted, so all names with a prefix are adjacent. `tenants_after` leaves out the name that equals the prefix.
             let prefix = filter.prefix.as_deref().unwrap_or_default();

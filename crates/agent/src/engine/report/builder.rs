@@ -161,7 +161,11 @@ impl ReportBuilder {
                 relay: support.relay.clone(),
                 shared_drivers: status.shared_drivers.to_vec(),
             }),
-            movers: contents.movers.values().map(|report| wire::wire_mover(&report.mover, report.outlook, &report.differences, report.volumes.as_deref())).collect(),
+            movers: contents
+                .movers
+                .values()
+                .map(|report| wire::wire_mover(&report.mover, report.outlook, &report.differences, report.volumes.as_deref()))
+                .collect(),
             copies: contents.copies.values().map(wire::wire_progress).collect(),
             entry: contents.entry.as_ref().map(|entry| v1::ClusterEntry { addresses: entry.addresses.clone() }),
             static_volumes: contents.static_volumes.as_ref().map(wire::wire_static_volumes),

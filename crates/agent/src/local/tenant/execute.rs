@@ -18,7 +18,10 @@ use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::process::{Process, Program};
 use crate::local::record::{self, Record, Started, Volume, write_whole};
-use crate::local::secrets;
+use crate::local::{remove_folder, secrets};
+
+/// The default of Kubernetes for the time between SIGTERM and SIGKILL.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 fn io_failed(what: &str, error: &io::Error) -> Failed {
     Failed::Transient { why: format!("{what}: {error}"), retry_after: None }
@@ -145,17 +148,17 @@ impl Tenant {
     }
 
     fn put_workloads(&mut self, desired: &DesiredTenant, rendered: &Rendered) -> Result<(), Failed> {
-        let result = self.change_processes(self.programs(&desired.intent, rendered), stop_within(rendered));
+        let result = self.change_processes(self.programs(&desired.intent, rendered), rendered);
         // The processes are recorded even after a failure, because a later agent only adopts recorded processes.
         self.record.workloads = Some(self.processes.iter().map(|(name, process)| (name.clone(), Started::of(process))).collect());
         self.save().and(result)
     }
 
     /// Ends processes that should not run, and starts missing processes. If one process cannot be started, the others are started anyway.
-    fn change_processes(&mut self, programs: BTreeMap<String, Program>, within: Duration) -> Result<(), Failed> {
+    fn change_processes(&mut self, programs: BTreeMap<String, Program>, rendered: &Rendered) -> Result<(), Failed> {
         let old = self.processes.iter().filter(|(name, process)| programs.get(*name) != Some(&process.program));
         for name in old.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.end_process(&name, within)?;
+            self.end_process(&name, grace_period(rendered, &name))?;
         }
         let mut result = Ok(());
         for (name, program) in programs {
@@ -247,7 +250,6 @@ impl Tenant {
     /// Ends the processes in the order of the class's steps, then all others.
     pub(in crate::local) fn stop(&mut self, desired: &DesiredTenant) -> Result<(), Failed> {
         self.check_owner(&desired.intent)?;
-        let within = desired.rendered.as_ref().map_or(STOP_WITHIN, |rendered| stop_within(rendered));
         let order = desired.rendered.iter().flat_map(|rendered| &rendered.stop_steps).filter_map(|step| match step {
             StopStep::Scale(target) => target.split_once('/').map(|(_, name)| name.to_owned()),
             StopStep::Exec(_) => None,
@@ -255,7 +257,7 @@ impl Tenant {
         let mut names: Vec<String> = order.collect();
         names.extend(self.processes.keys().cloned());
         for name in names {
-            self.end_process(&name, within)?;
+            self.end_process(&name, desired.rendered.as_ref().map_or(GRACE_PERIOD, |rendered| grace_period(rendered, &name)))?;
         }
         self.record.workloads = None;
         self.save()
@@ -302,7 +304,7 @@ impl Tenant {
 /// Removes a file, or a folder with everything in it, if it exists.
 fn remove(path: &Path) -> io::Result<()> {
     let removed = match fs::symlink_metadata(path) {
-        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
+        Ok(metadata) if metadata.is_dir() => remove_folder(path),
         Ok(_) => fs::remove_file(path),
         Err(error) => Err(error),
     };
@@ -319,8 +321,12 @@ fn size_of(intent: &TenantIntent, name: &Name) -> u64 {
     intent.volumes.iter().find(|volume| volume.name == *name).map_or(0, |volume| volume.size.0)
 }
 
-fn stop_within(rendered: &Rendered) -> Duration {
-    rendered.stop_within.map_or(STOP_WITHIN, |within| Duration::from_millis(within.0))
+/// The time between SIGTERM and SIGKILL for a workload: its pods' own setting, or else the time that the class allows for a stop.
+fn grace_period(rendered: &Rendered, workload: &str) -> Duration {
+    let mut manifests = rendered.parts.get(&Part::Workloads).into_iter().flatten().filter(|manifest| manifest.id.name == workload);
+    let seconds = manifests.find_map(|manifest| manifest.body["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_u64());
+    let of_class = rendered.stop_within.map(|within| Duration::from_millis(within.0));
+    seconds.map(Duration::from_secs).or(of_class).unwrap_or(GRACE_PERIOD)
 }
 
 /// A digest of the manifests of a part.

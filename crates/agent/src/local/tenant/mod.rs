@@ -21,7 +21,7 @@ use super::secrets;
 
 /// A file in each volume's folder that contains the volume's uid.
 const VOLUME_FILE: &str = ".roadstead-volume";
-/// How long processes may take to end unless the class sets another time.
+/// How long processes may take to end when the agent itself ends.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 /// A tenant's folder and processes.

@@ -10,6 +10,7 @@ use roadstead_api::v1::control_migration_request::Action;
 use super::document::sentence;
 use super::follow::{Display, until_moved};
 use super::read;
+use super::troubles::hold_up;
 use super::ways::{are_all_handed_over, is_any_handed_over};
 use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, request_id};
@@ -230,8 +231,8 @@ async fn control(client: &Client, name: String, action: Action, i_know: bool) ->
         Some(migration) if action == Action::Finish => {
             format!("tenant/{name}: the soak time has ended; {} deletes the old volumes\n", migration.source)
         }
-        Some(migration) if action == Action::Switch => {
-            format!("tenant/{name} switches to {} as soon as a round is verified\n", migration.target)
+        Some(migration) if matches!(action, Action::Switch | Action::Pause | Action::Resume) => {
+            format!("tenant/{name}{}\n", effect(action, &migration))
         }
         Some(migration) => format!("tenant/{name} {}\n", sentence(&migration)),
         None => format!("tenant/{name} does not move\n"),
@@ -239,9 +240,30 @@ async fn control(client: &Client, name: String, action: Action, i_know: bool) ->
     Ok(())
 }
 
+/// What follows from a switch, a pause or its end. Callers put the tenant's name before this text.
+fn effect(action: Action, migration: &v1::Migration) -> String {
+    let (resume, target) = (format!("`roadstead migration resume {}`", migration.tenant), &migration.target);
+    let trouble = if migration.in_trouble { format!("; it is held up at present: {}", hold_up(migration)) } else { String::new() };
+    match (action == Action::Switch, migration.paused) {
+        (true, true) => format!(": the switch is requested, but the migration is paused; it switches to {target} after {resume}"),
+        (true, false) => format!(" switches to {target} as soon as a round is verified{trouble}"),
+        (false, true) => format!(": the migration is paused; copying goes on, and the tenant is not stopped until {resume}"),
+        (false, false) => format!(": the migration is resumed{trouble}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_answers_to_pause_and_switch_name_a_pause() {
+        let paused = v1::Migration { tenant: "shop".to_owned(), paused: true, ..v1::Migration::default() };
+        for action in [Action::Pause, Action::Switch] {
+            assert!(effect(action, &paused).contains("`roadstead migration resume shop`"));
+            assert!(!effect(action, &v1::Migration::default()).contains("paused"));
+        }
+    }
 
     #[test]
     fn the_possible_loss_begins_with_the_latest_verified_round() {

@@ -3,6 +3,7 @@
 use roadstead_api::v1;
 use serde::Serialize;
 
+use super::troubles::{abort_warning, hold_up, trouble, whole_seconds, with_waited};
 use super::ways::{self, VolumeDocument};
 use crate::document::quantity::{Label, Price};
 use crate::document::tenant::timestamp_from_wire;
@@ -96,6 +97,14 @@ struct MigrationStatus {
     verified: Option<Verified>,
     #[serde(skip_serializing_if = "String::is_empty")]
     trouble: String,
+    in_trouble: bool,
+    /// The age of the oldest trouble, or else the time in the stage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aborts_in: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    differences: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     volumes: Vec<VolumeDocument>,
 }
@@ -163,6 +172,10 @@ impl From<&v1::Migration> for MigrationDocument {
                 predicted_end: time(&migration.predicted_end),
                 verified: verified.map(|round| Verified { round: round.number, files: round.files, bytes: round.bytes }),
                 trouble: trouble(migration),
+                in_trouble: migration.in_trouble,
+                waited: migration.waited.as_ref().map(|waited| whole_seconds(waited).to_string()),
+                aborts_in: migration.aborts_in.as_ref().map(|time| whole_seconds(time).to_string()),
+                differences: migration.differences.clone(),
                 volumes: ways::documents(&migration.volumes),
             },
             forecast: None,
@@ -181,7 +194,7 @@ pub(super) fn cells(migration: &v1::Migration, wide: bool) -> Cells {
         stage_name(migration.stage()).to_owned(),
         copied(migration).unwrap_or_else(|| "-".to_owned()),
         stop,
-        dash_or(&migration.waits_for).to_owned(),
+        dash_or(&hold_up(migration)).to_owned(),
     ];
     if wide {
         cells.push(if progress.round == 0 { "-".to_owned() } else { progress.round.to_string() });
@@ -235,8 +248,9 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
         ("From", status.source),
         ("To", status.target),
         ("Stage", since.unwrap_or_else(|| status.stage.to_owned())),
-        ("Waits for", status.waits_for),
-        ("Trouble", status.trouble),
+        ("Waits for", if status.trouble.is_empty() { with_waited(status.waits_for, migration) } else { status.waits_for }),
+        ("Trouble", with_waited(status.trouble, migration)),
+        ("Abort", abort_warning(migration)),
         ("Round", round),
         ("Copied", copied),
         ("Allowed rate", allowed_rate),
@@ -249,14 +263,10 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
         ("Predicted end", status.predicted_end.unwrap_or_default()),
         ("Measured stop", status.measured_stop.unwrap_or_default()),
     ];
-    let text: String = lines.into_iter().map(|(heading, value)| format!("{heading:<16}{}\n", dash_or(&value))).collect();
+    let differences = status.differences.into_iter().map(|difference| ("Difference", difference));
+    let lines = lines.into_iter().filter(|(heading, value)| *heading != "Abort" || !value.is_empty()).chain(differences);
+    let text: String = lines.map(|(heading, value)| format!("{heading:<16}{}\n", dash_or(&value))).collect();
     text + &ways::lines(&format!("{:<16}", "Volume"), &migration.volumes)
-}
-
-/// The troubles that block the movers in either cluster.
-fn trouble(migration: &v1::Migration) -> String {
-    let troubles = [&migration.source_trouble, &migration.target_trouble];
-    troubles.into_iter().filter(|text| !text.is_empty()).cloned().collect::<Vec<_>>().join("; ")
 }
 
 pub(super) fn stage_name(stage: v1::MigrationStage) -> &'static str {
@@ -278,24 +288,31 @@ pub(super) fn stage_name(stage: v1::MigrationStage) -> &'static str {
 pub(super) fn sentence(migration: &v1::Migration) -> String {
     let (source, target) = (&migration.source, &migration.target);
     let has_no_copy = ways::are_all_handed_over(&migration.volumes);
+    let runs = match (migration.hibernated, migration.unready) {
+        (true, _) => "is hibernated",
+        (false, true) => "is not ready",
+        (false, false) => "runs",
+    };
     match migration.stage() {
-        v1::MigrationStage::PreCopy if has_no_copy => format!("runs in {source} while {target} prepares to attach its disks"),
+        v1::MigrationStage::Quiesce if migration.hibernated => format!("is hibernated; {source} confirms that it is stopped"),
+        v1::MigrationStage::Activate if migration.hibernated => format!("belongs to {target}, and stays hibernated"),
+        v1::MigrationStage::PreCopy if has_no_copy => format!("{runs} in {source} while {target} prepares to attach its disks"),
         v1::MigrationStage::FinalCopy if has_no_copy => format!("is stopped while its disks are handed over to {target}"),
-        v1::MigrationStage::Soak if has_no_copy => format!("runs in {target} with the same disks; it can still return to {source}"),
+        v1::MigrationStage::Soak if has_no_copy => format!("{runs} in {target} with the same disks; it can still return to {source}"),
         v1::MigrationStage::Cleanup if has_no_copy => {
-            format!("runs in {target}; {source} deletes its namespace, and leaves the disks alone")
+            format!("{runs} in {target}; {source} deletes its namespace, and leaves the disks alone")
         }
         v1::MigrationStage::Unspecified => "moves".to_owned(),
         v1::MigrationStage::Reserve => format!("prepares to move from {source} to {target}"),
-        v1::MigrationStage::PreCopy => format!("runs in {source} while its volumes are copied to {target}"),
+        v1::MigrationStage::PreCopy => format!("{runs} in {source} while its volumes are copied to {target}"),
         v1::MigrationStage::Quiesce => {
             let stop = migration.predicted_stop.as_ref().map(|stop| format!(", for about {}", duration_from_wire(stop)));
             format!("is being stopped in {source}{}", stop.unwrap_or_default())
         }
         v1::MigrationStage::FinalCopy => "is stopped while the last changes are copied and verified".to_owned(),
         v1::MigrationStage::Activate => format!("starts in {target}"),
-        v1::MigrationStage::Soak => format!("runs in {target}; {source} keeps the old volumes"),
-        v1::MigrationStage::Cleanup => format!("runs in {target}; {source} deletes the old volumes"),
+        v1::MigrationStage::Soak => format!("{runs} in {target}; {source} keeps the old volumes"),
+        v1::MigrationStage::Cleanup => format!("{runs} in {target}; {source} deletes the old volumes"),
         v1::MigrationStage::RollBack => format!("stays in {source}; `roadstead events {}` shows why", migration.tenant),
         v1::MigrationStage::Queued if migration.waits_for.is_empty() => format!("waits in {source} for its turn in the queue of moves"),
         v1::MigrationStage::Queued => format!("waits in {source}: {}", migration.waits_for),
@@ -308,12 +325,12 @@ pub(super) fn bar_line(migration: &v1::Migration, name_width: usize) -> String {
     let total = progress.bytes_done.saturating_add(progress.bytes_left);
     let bar = bars::bar(progress.bytes_done, total, BAR_WIDTH);
     let details = match migration.progress {
-        Some(_) if total > 0 => {
+        Some(_) if progress.bytes_left > 0 && !migration.in_trouble => {
             let stop = migration.predicted_stop.as_ref().map(|stop| format!(", stop about {}", duration_from_wire(stop)));
             let (done, total, rate) = (size(progress.bytes_done), size(total), size(progress.bytes_per_second));
             format!("{done} of {total}, {rate}/s, round {}{}", progress.round, stop.unwrap_or_default())
         }
-        _ => migration.waits_for.clone(),
+        _ => hold_up(migration),
     };
     format!("{:<name_width$}  {:<9}  {bar}  {details}", migration.tenant, stage_name(migration.stage()))
 }
@@ -356,4 +373,19 @@ pub(super) fn forecast(migration: &v1::Migration, forecast: &v1::MoveForecast) -
 pub(super) fn bytes_and_price(bytes: u64, price_micros: u64) -> String {
     let price = Price(price_micros);
     if price.is_zero() { rounded(bytes) } else { format!("{}, which costs {price}", rounded(bytes)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_running_tenant_is_said_to_run() {
+        use v1::MigrationStage::{Activate, Cleanup, PreCopy, Quiesce, Soak};
+        for stage in [PreCopy, Quiesce, Activate, Soak, Cleanup] {
+            let text = sentence(&v1::Migration { stage: stage.into(), hibernated: true, ..Default::default() });
+            assert!(text.contains("hibernated") && !text.contains("runs") && !text.contains("starts"), "{text}");
+        }
+        assert!(sentence(&v1::Migration { stage: Soak.into(), unready: true, ..Default::default() }).starts_with("is not ready in"));
+    }
 }

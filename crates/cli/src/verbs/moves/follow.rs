@@ -9,7 +9,9 @@ use roadstead_api::v1;
 
 use super::document::{bar_line, sentence, stage_name};
 use super::read::read;
-use crate::client::Client;
+use super::troubles::{News, hold_up};
+use crate::apply::put::send;
+use crate::client::{Client, Services};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::out;
 
@@ -24,6 +26,7 @@ const MAX_BARS: usize = 20;
 pub(super) struct Display {
     bars: Option<ProgressBar>,
     stages: BTreeMap<String, &'static str>,
+    news: News,
     is_silent: bool,
 }
 
@@ -34,11 +37,16 @@ impl Display {
             let style = ProgressStyle::with_template("{msg}").expect("a valid template");
             ProgressBar::new_spinner().with_style(style)
         });
-        Self { bars, stages: BTreeMap::new(), is_silent }
+        Self { bars, stages: BTreeMap::new(), news: News::default(), is_silent }
     }
 
     /// Shows the present state of moves. `summary` is shown below the bars.
     pub(super) fn show(&mut self, migrations: &[v1::Migration], summary: &str) {
+        let with_waits = self.bars.is_none();
+        let news: String = migrations.iter().map(|migration| self.news.lines(migration, with_waits)).collect();
+        if !news.is_empty() {
+            self.print(&news);
+        }
         if let Some(bars) = &self.bars {
             let is_active = |migration: &&v1::Migration| {
                 use v1::MigrationStage::{Cleanup, Queued, Soak};
@@ -51,7 +59,8 @@ impl Display {
         }
         for migration in migrations {
             let is_held = migration.options.as_ref().is_some_and(|options| options.hold);
-            let is_ready = is_held && migration.stage() == v1::MigrationStage::PreCopy && migration.copied_until.is_some();
+            let is_copied = migration.stage() == v1::MigrationStage::PreCopy && migration.copied_until.is_some();
+            let is_ready = is_held && is_copied && !migration.paused && !migration.in_trouble;
             let (stage, text) = if is_ready {
                 ("Ready", format!("is ready for `roadstead migration switch {}`", migration.tenant))
             } else {
@@ -103,9 +112,9 @@ pub(super) async fn until_moved(
         for (name, migration) in std::mem::take(&mut open).into_iter().zip(found) {
             let known = latest.get(&name).cloned().unwrap_or_default();
             match migration {
-                Some(now) if now.stage() == v1::MigrationStage::RollBack => failures.push(stayed(&now)),
+                Some(now) if now.stage() == v1::MigrationStage::RollBack => failures.push(stayed(client, &now).await),
                 // A return in either direction swaps the two clusters, so the tenant ends where it came from.
-                Some(now) if now.target == known.source => failures.push(stayed(&known)),
+                Some(now) if now.target == known.source => failures.push(stayed(client, &known).await),
                 Some(now) => {
                     if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {
                         still_open.push(name.clone());
@@ -113,7 +122,12 @@ pub(super) async fn until_moved(
                     latest.insert(name, now);
                 }
                 // The migration has ended, perhaps between two reads.
-                None if is_in(client, &name, &known.source).await => failures.push(stayed(&known)),
+                None if is_in(client, &name, &known.source).await => failures.push(stayed(client, &known).await),
+                None if known.differences.is_empty() => {
+                    if let Some(message) = event_message(client, &known, "copy-differs").await {
+                        display.print(&format!("tenant/{name}: {message}\n"));
+                    }
+                }
                 None => {}
             }
         }
@@ -121,7 +135,7 @@ pub(super) async fn until_moved(
         let now: Vec<v1::Migration> = latest.values().cloned().collect();
         display.show(&now, &format!("{} of {} tenants have moved", now.len() - open.len() - failures.len(), now.len()));
         if let Some(waiting) = open.first().filter(|_| deadline.is_some_and(|deadline| Instant::now() > deadline)) {
-            let why = latest.get(waiting).map(|migration| migration.waits_for.clone()).unwrap_or_default();
+            let why = latest.get(waiting).map(hold_up).unwrap_or_default();
             let message = format!("tenant/{waiting} still moves: {why}");
             failures.push(
                 Failure::new(Exit::Unavailable, message)
@@ -137,9 +151,22 @@ pub(super) async fn until_moved(
     (latest.into_values().collect(), failures.into_iter().reduce(joined).map_or(Ok(()), Err))
 }
 
-fn stayed(migration: &v1::Migration) -> Failure {
+async fn stayed(client: &Client, migration: &v1::Migration) -> Failure {
     let (name, source) = (&migration.tenant, &migration.source);
-    Failure::failed(format!("tenant/{name} did not move; it stays in {source}")).hint(format!("see why: roadstead events {name}"))
+    let failure = match event_message(client, migration, "rolled-back").await {
+        Some(message) => Failure::failed(format!("tenant/{name} did not move; {message}")),
+        None => Failure::failed(format!("tenant/{name} did not move; it stays in {source}")),
+    };
+    failure.hint(format!("see why: roadstead events {name}"))
+}
+
+/// The message of the latest event of a kind since a migration began; `None` if there is no such event, or the events cannot be read.
+async fn event_message(client: &Client, migration: &v1::Migration, kind: &str) -> Option<String> {
+    let request = v1::ListTenantEventsRequest { name: migration.tenant.clone() };
+    let answer = send!(client, &format!("read the events of tenant/{}", migration.tenant), placement, list_tenant_events, request).ok()?;
+    let position = |revision: Option<v1::Revision>| revision.map(|revision| (revision.incarnation, revision.index));
+    let event = answer.events.into_iter().rfind(|event| event.kind == kind && position(event.revision) >= position(migration.id))?;
+    Some(event.message)
 }
 
 /// Whether a tenant is in a cluster; `false` if the tenant cannot be read.

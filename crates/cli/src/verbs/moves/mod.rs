@@ -1,7 +1,8 @@
 //! Commands that move tenants between clusters.
 //!
 //! Modules in reading order: `begin` (`move`), `control` (`migration`), `drain`, `rebalance`, `follow` (`--wait` and `--watch`), `read`
-//! (`get` and `describe` of migrations), `document` (a migration as a document, a table row and text), `ways` (`--volumes`).
+//! (`get` and `describe` of migrations), `document` (a migration as a document, a table row and text), `troubles` (what holds a
+//! migration up), `ways` (`--volumes`).
 
 mod begin;
 mod control;
@@ -10,6 +11,7 @@ mod rebalance;
 mod follow;
 pub mod read;
 mod document;
+mod troubles;
 mod ways;
 
 pub use begin::Move;

@@ -98,6 +98,11 @@ fn next_step(migration: &v1::Migration) -> String {
     let (name, is_held) = (&migration.tenant, migration.options.as_ref().is_some_and(|options| options.hold));
     let next = match migration.stage() {
         v1::MigrationStage::PreCopy if migration.paused => format!("roadstead migration resume {name}"),
+        v1::MigrationStage::PreCopy if !migration.troubles.is_empty() => format!(
+            "remove the cause of the trouble, or run one of these:\n  \
+             roadstead migration pause {name}    # keeps the copy, however long the repair takes\n  \
+             roadstead migration abort {name}    # deletes the copy"
+        ),
         v1::MigrationStage::PreCopy if is_held && migration.verified_round.is_some() => format!("roadstead migration switch {name}"),
         v1::MigrationStage::Soak => format!(
             "wait for the end of the soak time, or run one of these:\n  \

@@ -61,7 +61,7 @@ export function migrationTable(all) {
       {
         title: "Progress",
         look: "text",
-        cell: (migration) => [copyBar(migration), h("p.quiet", capitalised(trouble(migration) || migration.waitsFor))],
+        cell: (migration) => [copyBar(migration), h("p.quiet", holdUp(migration)), differences(migration)],
       },
       { title: "Predicted stop", look: "number", cell: ({ predictedStop }) => duration(predictedStop) },
       { title: "Actions", look: "actions", cell: controls },
@@ -82,8 +82,9 @@ export function migrationCard(migration) {
     h("ol.steps", steps),
     facts([
       ["Clusters", [fromTo(migration), " ", stageBadges(migration)]],
-      ["State", capitalised(migration.waitsFor)],
-      ["Trouble", trouble(migration)],
+      ["State", trouble(migration) ? capitalised(migration.waitsFor) : holdUp(migration)],
+      ["Trouble", trouble(migration) && holdUp(migration)],
+      ["Differences", migration.differences.length > 0 && migration.differences.map((text) => h("p", text))],
       ["Volumes", volumeWays(migration.volumes)],
       ["Copy", copyBar(migration)],
       ["Verified", round && `Round ${round.number}: ${count(round.files, "file")}, ${bytes(round.bytes)}`],
@@ -98,8 +99,26 @@ export function migrationCard(migration) {
 const volumeWays = (volumes) =>
   volumes.length > 0 && volumes.map(({ name, way, why }) => h("p", `${name}: ${label(way, "VOLUME_WAY_").toLowerCase()}; ${why}`));
 
+/**
+ * Each trouble once, with its cluster. Older servers fill only the texts of the two sides.
+ * @param {T.Migration} migration
+ */
+const trouble = ({ troubles, sourceTrouble, targetTrouble }) =>
+  troubles.map(({ cluster, why }) => `in ${cluster}: ${why}`).join("; ") || targetTrouble || sourceTrouble;
+
+/**
+ * The troubles, or else what the migration waits for, and for how long.
+ * @param {T.Migration} migration
+ */
+export function holdUp(migration) {
+  const { waitsFor, waited, abortsIn } = migration;
+  const text = capitalised(trouble(migration) || waitsFor);
+  const abort = abortsIn ? `. The move is aborted in ${duration(abortsIn)}, unless the cause is removed.` : "";
+  return text && waited ? `${text} (for ${duration(waited)})${abort}` : text;
+}
+
 /** @param {T.Migration} migration */
-const trouble = ({ sourceTrouble, targetTrouble }) => [sourceTrouble, targetTrouble].filter(Boolean).join("; ");
+const differences = (migration) => migration.differences.map((text) => h("p.quiet", `The copy differs: ${text}`));
 
 /** @param {T.Migration} migration */
 function stageBadges(migration) {
@@ -107,7 +126,8 @@ function stageBadges(migration) {
   const title = STAGES.find(([known]) => known === stage)?.[1] ?? label(stage, "MIGRATION_STAGE_");
   /** @type {Partial<Record<T.MigrationStage, T.Tone>>} */
   const tones = { MIGRATION_STAGE_QUEUED: "quiet", MIGRATION_STAGE_SOAK: "good", MIGRATION_STAGE_ROLL_BACK: "warn" };
-  return [badge(title, tones[stage] ?? "busy"), paused && badge("Paused", "warn"), !!trouble(migration) && badge("Trouble", "bad")];
+  const isInTrouble = migration.inTrouble || !!trouble(migration);
+  return [badge(title, tones[stage] ?? "busy"), paused && badge("Paused", "warn"), isInTrouble && badge("Trouble", "bad")];
 }
 
 /** @param {T.Migration} migration */
@@ -163,7 +183,7 @@ function controls({ tenant: name, source, target, stage, paused, volumes }) {
           "ACTION_SWITCH",
           `Switch ${name} now?`,
           `As soon as a round is verified, the tenant is stopped and starts in ${target}, however long that takes.`,
-          `${name} switches to ${target}.`,
+          paused ? `${name} switches to ${target} when you resume the move.` : `${name} switches to ${target}.`,
         ),
         abort,
       ];

@@ -1,31 +1,38 @@
 // The whole fleet on one page: what needs attention, how full it is, and what is under way.
 
 /** @import * as T from "../types.js" */
-import { admin, allClusters, migrations, plans, rollouts, spill } from "../api.js";
+import { admin, allClusters, migrations, placement, plans, rollouts, spill } from "../api.js";
 import { h } from "../dom.js";
 import { chosenHours, fillByResource, fillOf, fullAt, histories, peakChart, periodFilter } from "../fill.js";
-import { count, NONE, number, percent, sum } from "../format.js";
+import { capitalised, count, label, NONE, number, percent, sum } from "../format.js";
 import { badge, card, empty, FILL, heading, legend, link, meter, problem, progress, prose, tiles, toneOfFill } from "../parts.js";
 import { address } from "../route.js";
 import { concerns } from "./clusters.js";
+import { holdUp } from "./migrations.js";
 import { isActive, newPlanAction, planBadge, planShares } from "./plans.js";
 import { isOpen, rolloutBadge, rolloutShares } from "./rollouts.js";
+import { toneOfTrouble } from "./tenants.js";
 
 /** The most items in a list on this page. */
 const MAX_ITEMS = 6;
 /** The most clusters that are shown with their names. */
 const MAX_NAMED = 40;
-/** The most migrations that are counted. */
+/** The most tenants in trouble that are shown with their names. */
+const MAX_TROUBLED = 3;
+/** The most migrations, and tenants in trouble, that are counted. */
 const MAX_COUNTED = 200;
 
 /** @type {T.View} */
 export async function overviewView(route) {
-  const [status, clusters, nextFull, work, shortages] = await Promise.all([
+  const running = readWork();
+  const [status, clusters, nextFull, work, shortages, ...troubles] = await Promise.all([
     admin.GetStatus({}),
     allClusters(),
     histories("", 1).then(soonestFull, () => undefined),
-    underWay().catch(problem),
+    running.then(underWay, problem),
     spendConcerns().catch(() => []),
+    tenantConcerns().catch(() => []),
+    running.then(workConcerns, () => []),
   ]);
   const head = heading("Overview", { text: "How full the fleet is, and what is changing in it.", actions: newPlanAction() });
   if (clusters.length === 0)
@@ -34,8 +41,11 @@ export async function overviewView(route) {
   const peaks = await histories(fullest.name, chosenHours(route)).then(([history]) => peakChart(history), problem);
   const open = clusters.filter(({ status }) => status?.state === "CLUSTER_STATE_ACTIVE").length;
   const waiting = h("a", { href: address("tenants", "", { phase: "PENDING" }) }, `${number(status.pending)} waiting for room`);
+  const urgent = troubles.flat();
+  const lists = h("div.columns", card("Needs attention", attention(status, clusters, [...urgent, ...shortages])), card("Under way", work));
   return [
     head,
+    urgent.length > 0 && lists,
     tiles([
       ["Clusters", number(clusters.length), `${number(open)} open for new tenants`],
       ["Tenants", number(status.tenants), status.pending > 0 ? waiting : "none waiting for room"],
@@ -52,7 +62,7 @@ export async function overviewView(route) {
       card("Fill by resource", fillByResource(clusters)),
     ),
     card("Clusters by pool", fleetMap(clusters), mapLegend()),
-    h("div.columns", card("Needs attention", attention(status, clusters, shortages)), card("Under way", work)),
+    urgent.length === 0 && lists,
   ];
 }
 
@@ -106,12 +116,56 @@ async function spendConcerns() {
 }
 
 /**
+ * Tenants in trouble, those that need an operator first.
+ * @returns {Promise<Concern[]>}
+ */
+async function tenantConcerns() {
+  const list = (/** @type {string} */ kinds) => placement.ListTenants({ filter: `trouble = ${kinds}`, pageSize: MAX_COUNTED });
+  const pages = await Promise.all([list("VolumeLost,SecretLost,Blocked"), list("HeldBack,Waits,Warning")]);
+  /** @type {Concern[]} */
+  const all = pages
+    .flatMap(({ tenants }) => tenants)
+    .flatMap(({ name, status }) => {
+      if (!status?.trouble) return [];
+      const text = `${label(status.trouble.kind, "KIND_")}: ${status.trouble.why}`;
+      return [{ tone: toneOfTrouble(status.trouble), subject: link("tenants", name), text }];
+    });
+  if (all.length <= MAX_TROUBLED) return all;
+  const total = `${pages.some(({ nextPageToken }) => nextPageToken) ? "More than " : ""}${count(all.length, "tenant")} in trouble`;
+  const subject = h("a.name", { href: address("tenants", "", { trouble: "true" }) }, total);
+  const named = all.slice(0, MAX_TROUBLED - 1);
+  return [{ tone: all[0]?.tone ?? "warn", subject, text: "Each tenant's page has the cause." }, ...named];
+}
+
+/** @typedef {Awaited<ReturnType<typeof readWork>>} Work */
+
+function readWork() {
+  return Promise.all([plans.ListPlans({}), rollouts.ListRollouts({}), migrations.ListMigrations({ pageSize: MAX_COUNTED })]);
+}
+
+/**
+ * Stopped roll-outs, and migrations in trouble.
+ * @param {Work} work
+ * @returns {Concern[]}
+ */
+function workConcerns([, rolling, moving]) {
+  /** @type {(subject: T.Content, what: string, text: string) => Concern} */
+  const concern = (subject, what, text) => ({ tone: "bad", subject: [subject, h("span.quiet", what)], text });
+  const stopped = rolling.rollouts.filter(({ state }) => state === "STATE_STOPPED");
+  const troubled = moving.migrations.filter(({ inTrouble }) => inTrouble);
+  return [
+    ...stopped.map((one) => concern(link("rollouts", one.class), " roll-out has stopped", capitalised(one.why))),
+    ...troubled.map((one) => concern(link("tenants", one.tenant), " migration is in trouble", holdUp(one))),
+  ];
+}
+
+/**
  * @param {T.GetStatusResponse} status
  * @param {T.Cluster[]} clusters
- * @param {Concern[]} shortages
+ * @param {Concern[]} first
  */
-function attention(status, clusters, shortages) {
-  const all = [...shortages];
+function attention(status, clusters, first) {
+  const all = [...first];
   if (status.pending > 0) {
     const subject = h("a.name", { href: address("tenants", "", { phase: "PENDING" }) }, count(status.pending, "waiting tenant"));
     all.push({ tone: "warn", subject, text: "No cluster fits, or a quota is used up. Each tenant's page has the reason." });
@@ -124,17 +178,13 @@ function attention(status, clusters, shortages) {
     });
   }
   all.push(...clusters.flatMap((cluster) => concerns(cluster).map((concern) => ({ ...concern, subject: link("clusters", cluster.name) }))));
-  if (all.length === 0) return empty("Nothing needs attention", "All agents report, and no tenant waits for room.");
+  if (all.length === 0) return empty("Nothing needs attention", "All agents report, and no tenant is in trouble or waits for room.");
   all.sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad"));
   return shortList(all.map(({ tone, subject, text }) => h("li", h(`span.swatch.${tone}`), h("div", subject, h("p.quiet", prose(text))))));
 }
 
-async function underWay() {
-  const [planned, rolling, moving] = await Promise.all([
-    plans.ListPlans({}),
-    rollouts.ListRollouts({}),
-    migrations.ListMigrations({ pageSize: MAX_COUNTED }),
-  ]);
+/** @param {Work} work */
+function underWay([planned, rolling, moving]) {
   const row = (/** @type {T.Content[]} */ ...[name, state, bar]) => h("li", h("div", name), h("div.small-bar", bar), state);
   const moves = `${moving.nextPageToken && "More than "}${count(moving.migrations.length, "migration")}`;
   const items = [

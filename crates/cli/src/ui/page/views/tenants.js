@@ -19,6 +19,18 @@ const TONES = {
   PHASE_PURGING: "quiet",
 };
 
+/** @type {[string, string][]} */
+const TROUBLES = [
+  ["", "With or without trouble"],
+  ["true", "In trouble"],
+  ["Blocked", "Blocked"],
+  ["VolumeLost", "Volume lost"],
+  ["SecretLost", "Secret lost"],
+  ["HeldBack", "Held back"],
+  ["Waits", "Waits"],
+  ["Warning", "Warning"],
+];
+
 /** @type {Column<T.Tenant>[]} */
 const COLUMNS = [
   { title: "Tenant", cell: ({ name }) => link("tenants", name) },
@@ -42,6 +54,7 @@ export async function tenantsView({ query }) {
       searchFilter("class", "Class"),
       searchFilter("cluster", "Cluster"),
       choiceFilter("phase", "Phase", [["", "All phases"], ...phases]),
+      choiceFilter("trouble", "Trouble", TROUBLES),
     ),
     h("div.card", await page(query).catch(refusedFilter)),
   ];
@@ -76,7 +89,7 @@ async function page(query) {
 
 /** @param {URLSearchParams} query */
 function filterTerms(query) {
-  const exact = ["owner", "class", "cluster", "phase"].filter((field) => query.get(field));
+  const exact = ["owner", "class", "cluster", "phase", "trouble"].filter((field) => query.get(field));
   const prefix = query.get("name")?.toLowerCase().replaceAll("*", "");
   return [...exact.map((field) => `${field} = ${quoted(query.get(field) ?? "")}`), ...(prefix ? [`name : ${quoted(`${prefix}*`)}`] : [])];
 }

@@ -1,0 +1,43 @@
+//! The Prometheus metrics of tenants and migrations that are in trouble.
+
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use roadstead_core::decide::is_migration_in_trouble;
+use roadstead_core::observed::TroubleKind;
+use roadstead_core::state::State;
+
+/// All labels with their kinds of troubles, so that kinds without tenants are reported as 0.
+const KINDS: [(&str, &[TroubleKind]); 6] = [
+    ("waits", &[TroubleKind::Waits]),
+    ("blocked", &[TroubleKind::Blocked]),
+    ("volume_lost", &[TroubleKind::VolumeLost, TroubleKind::VolumeDeleting]),
+    ("secret_lost", &[TroubleKind::SecretLost]),
+    ("held_back", &[TroubleKind::HeldBack]),
+    ("warning", &[TroubleKind::Warning]),
+];
+
+/// The metrics. They are computed from the state for each scrape.
+#[derive(Debug, Default)]
+pub(crate) struct TroubleMetrics {
+    tenants: Family<[(&'static str, &'static str); 1], Gauge>,
+    migrations: Gauge,
+}
+
+impl TroubleMetrics {
+    pub(crate) fn new(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register("tenants_in_trouble", "Tenants that have a trouble, by its kind", metrics.tenants.clone());
+        registry.register("migrations_in_trouble", "Migrations that have a trouble or need an operator", metrics.migrations.clone());
+        metrics
+    }
+
+    pub(crate) fn scrape(&self, state: &State) {
+        let found: Vec<TroubleKind> = state.troubled_tenants().map(|(_, kind)| kind).collect();
+        for (label, kinds) in KINDS {
+            self.tenants.get_or_create(&[("kind", label)]).set(found.iter().map(|kind| i64::from(kinds.contains(kind))).sum());
+        }
+        let moving = state.migrations().filter_map(|(id, _)| state.tenant_by_id(id));
+        self.migrations.set(moving.map(|tenant| i64::from(is_migration_in_trouble(state, &tenant, state.time()))).sum());
+    }
+}
