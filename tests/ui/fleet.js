@@ -195,7 +195,7 @@ export const documentOf = (kind, name, spec) => ({ apiVersion: "roadstead.dev/v1
  * @param {number} cpu
  * @param {number} memoryGib
  */
-function application(name, version, cpu, memoryGib) {
+export function application(name, version, cpu, memoryGib) {
   return documentOf("Class", name, {
     version,
     values: { properties: { banner: { type: "string" } } },

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before } from "node:test";
 import { confirm, launch, open, picture, press, untilRows, untilState, visit } from "./browser.js";
-import { documentOf, Fleet, MARKUP, until } from "./fleet.js";
+import { application, documentOf, Fleet, MARKUP, until } from "./fleet.js";
 import { testGuards } from "./guards.js";
 import { test } from "./ordered.js";
 
@@ -310,7 +310,7 @@ test("a roll-out is started, undone, paused, resumed and aborted", async () => {
   assert.equal((await fleet.get("tenant", "harbour-ledger")).spec.class, "ledger@1.0.0");
 
   // The first cohort must stay ready for a day, so this roll-out cannot end by itself.
-  await fleet.run("rollout", "ledger@1.1.0", "--soak", "24h");
+  await fleet.run("rollout", "ledger@1.1.0", "--soak", "24h", "--retry");
   await press(page, "Pause");
   await untilState(page, "Paused");
   await press(page, "Resume");
@@ -318,6 +318,27 @@ test("a roll-out is started, undone, paused, resumed and aborted", async () => {
   await press(page, "Abort…");
   await confirm(page, "Abort");
   await untilState(page, "Aborted");
+});
+
+test("a roll-out that has stopped is resumed only after a question", async () => {
+  const broken = application("ledger", "2.0.0", 12, 96);
+  await fleet.apply([{ ...broken, spec: { ...broken.spec, secrets: [{ name: "key", copy: "missing" }] } }]);
+  await fleet.run("rollout", "ledger@2.0.0", "--cohort", "owner:acme,owner:cobalt");
+  const version = async () => (await fleet.get("tenant", "cobalt-ledger")).spec.class;
+  await visit(page, "/rollouts/ledger");
+  await untilState(page, "Stopped");
+  await press(page, "Resume…");
+  await page.getByRole("dialog").getByText("changes 1 further tenant to version 2.0.0").waitFor();
+  await page.getByRole("dialog").getByText("acme-ledger", { exact: true }).waitFor();
+  await press(page, "Cancel");
+  assert.match(await fleet.run("rollout", "status", "ledger"), /is Stopped in cohort owner:acme/);
+  await press(page, "Resume…");
+  await confirm(page, "Resume");
+  await until(
+    async () => (await version()) === "ledger@2.0.0",
+    () => "the roll-out does not go on",
+  );
+  await fleet.run("rollout", "undo", "ledger", "--watch");
 });
 
 test("removals beyond the agent's limit are allowed", async () => {

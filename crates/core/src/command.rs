@@ -78,6 +78,8 @@ impl FeatureLevel {
     pub const OPERATOR_CORDONS: Self = Self(11);
     /// Tenants move to a new class version in cohorts.
     pub const ROLLOUTS: Self = Self(10);
+    /// Versions that have failed are recorded and not rolled out again, and a cohort needs a ready tenant to release the next cohort.
+    pub const FAILED_VERSIONS: Self = Self(12);
     /// A volume that both clusters can attach is handed over instead of being copied.
     pub const HAND_OVER: Self = Self(10);
     /// Pools have prices and limits, and the leader orders cloud capacity.

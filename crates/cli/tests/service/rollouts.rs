@@ -37,9 +37,15 @@ async fn a_broken_version_stops_at_its_canary_and_a_good_one_reaches_every_tenan
     service.run(&[&rollout("job@2")[..], &["--dry-run"]].concat()).await.exits(0).says("would change 3 of 3 tenants").says("canary");
     let stopped = service.run(&[&rollout("job@2")[..], &["--watch"]].concat()).await.exits(1);
     stopped.says("tenant/canary failed: ").says("1 tenant failed, and at most 0 may fail").says("roadstead rollout undo job");
+    service.run(&rollout("job@2")).await.exits(1).says("is Stopped").says("tenant/canary failed: ").says("has stopped");
     assert_eq!(versions(&service, &names).await, ["2", "1", "1"]);
     service.run(&["rollout", "list"]).await.exits(0).says("Stopped");
     service.run(&["rollout", "undo", "job", "--watch"]).await.exits(0).says("rollout/job back from 2 is Done: 1 of 1 ready");
+    service.run(&["rollout", "job@2", "--cohort", "100%", "--watch"]).await.exits(1).says("roadstead rollout job@2 --retry");
+    service.run(&["rollout", "job@2", "--retry", "--dry-run"]).await.exits(0).says("would change 3 of 3 tenants");
+    service.with_input("apply", &tenant("late", "job@2")).await.exits(0);
+    service.run(&["rollout", "undo", "job", "--watch"]).await.exits(1).says("tenant/late is skipped: it keeps version 2");
+    service.run(&["delete", "tenant/late", "--purge"]).await.exits(0);
 
     let done = service.run(&[&rollout("job@3")[..], &["-o", "json", "--write", &file]].concat()).await.exits(0);
     let document: serde_json::Value = serde_json::from_str(&done.out).expect("one JSON document");

@@ -105,6 +105,7 @@ impl Applier<'_> {
         }
         super::rollout::check_no_rollout(self.state, name)?;
         let before = self.state.remove_class(name, version);
+        self.state.records.failed_versions.remove(&(name.clone(), version.to_owned()));
         if self.state.classes().all(|class| class.name != *name) {
             self.state.records.restarts.remove(name);
             self.state.remove_rollout(name);

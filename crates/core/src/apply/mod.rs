@@ -9,7 +9,7 @@
 //! - Tenants: `tenant`, `misplaced` (constraints that no longer hold), `events` (their histories).
 //! - Reports of agents: `report`, `restored` and `restored_orders` (after a restore), `observed`, `notices`.
 //! - Moves: `stops` (stops that destroy a volume), `migration`, `control` (what operators change about migrations), `shared_storage`.
-//! - Roll-outs and plans: `rollout`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`.
+//! - Roll-outs and plans: `rollout`, `rollout_start`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`.
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
 //!   and bills, after each entry).
 //! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
@@ -28,6 +28,7 @@ mod findings;
 mod control;
 mod shared_storage;
 mod rollout;
+mod rollout_start;
 mod rollout_steps;
 mod plan;
 mod planned_move;
@@ -72,7 +73,8 @@ pub(crate) use plan::check_plans_supported;
 pub(crate) use report::{check_uid, has_later_epoch, is_restoring, may_be_adopted};
 pub(crate) use restored::has_moved;
 pub(crate) use restored_orders::ends_wait_for_orders;
-pub(crate) use rollout::{check_rollout_control, check_rollout_start, member_becoming_ready};
+pub(crate) use rollout::{check_rollout_control, member_becoming_ready};
+pub(crate) use rollout_start::{check_rollout_start, check_rollout_stop};
 pub(crate) use secret::{check_secret, has_news_about_secrets};
 pub(crate) use shared_storage::awaits_choice;
 pub(crate) use stops::{check_stop, loses_volume_if_stopped};

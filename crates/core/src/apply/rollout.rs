@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, check_uid, in_use, invalid, not_found};
-use crate::command::{Done, FeatureLevel, Kind, Rejection};
+use super::{Applier, CommandResult, check_uid, in_use, not_found};
+use crate::command::{Done, Kind, Rejection};
 use crate::id::{ClusterId, Name};
 use crate::observed::Trouble;
 use crate::rollout::{
-    MAX_MEMBERS, Member, MemberStatus, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutControl, RolloutState, Start, is_troubled,
+    Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
+    RolloutState, evidence, is_troubled,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -16,7 +17,8 @@ use crate::tenant::{Tenant, TenantSpec};
 impl Applier<'_> {
     pub(super) fn rollout(&mut self, command: &RolloutCommand) -> CommandResult {
         match command {
-            RolloutCommand::Start(start) => self.start_rollout(start),
+            RolloutCommand::Start(start) => self.start_rollout(start, false),
+            RolloutCommand::Retry(RolloutRetry::V1(start)) => self.start_rollout(start, true),
             RolloutCommand::Control { class, control } => self.control_rollout(class, *control),
             RolloutCommand::Ready(report) => self.report_ready(report),
             RolloutCommand::Override { spec, expected } => self.update_tenant(spec, *expected),
@@ -24,38 +26,17 @@ impl Applier<'_> {
         }
     }
 
-    fn start_rollout(&mut self, start: &Start) -> CommandResult {
-        check_rollout_start(self.state, start)?;
-        self.state.remove_rollout(&start.class);
-        for chosen in &start.members {
-            let Some(tenant) = self.state.tenant_by_id(chosen.id) else { continue };
-            let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
-            let status = chosen.skip.clone().map_or(MemberStatus::Waiting, MemberStatus::Skipped);
-            self.state.put_member(&start.class, chosen.id, Member { cohort: chosen.cohort, place, checked: chosen.checked, status });
-        }
-        self.keep_rollout(Rollout {
-            id: self.revision(),
-            class: start.class.clone(),
-            version: start.version.clone(),
-            is_undo: start.is_undo,
-            options: start.options.clone(),
-            cohort: 0,
-            state: RolloutState::Running,
-            state_since: self.time(),
-            started_at: self.time(),
-            started_by: self.principal.expect("set before a command is applied").clone(),
-        });
-        Ok(self.done())
-    }
-
     fn control_rollout(&mut self, class: &Name, control: RolloutControl) -> CommandResult {
         let (rollout, next) = check_rollout_control(self.state, class, control)?;
         if next == rollout.state {
             return Ok(Done::Changed { revision: rollout.id });
         }
-        let rollout = rollout.clone();
+        let mut rollout = rollout.clone();
         if next == RolloutState::Running {
             self.accept_failures(class);
+            rollout.cohort = cohort_to_resume(self.state, &rollout);
+        } else if next == RolloutState::Aborted {
+            self.record_failure(&rollout, false);
         }
         self.set_rollout_state(rollout, next);
         Ok(self.done())
@@ -116,23 +97,14 @@ impl Applier<'_> {
     }
 }
 
-/// Whether a roll-out may begin.
-pub(crate) fn check_rollout_start(state: &State, start: &Start) -> Result<(), Rejection> {
-    let class = start.class.as_str();
-    if state.level() < FeatureLevel::ROLLOUTS {
-        return Err(in_use(Kind::Class, class, "not every replica supports roll-outs yet; upgrade all replicas first"));
-    }
-    start.options.check()?;
-    if start.members.len() > MAX_MEMBERS || start.members.iter().any(|chosen| usize::from(chosen.cohort) >= start.options.cohorts.len()) {
-        return Err(invalid("members", format!("must be at most {MAX_MEMBERS}, each in one of the cohorts")));
-    }
-    if state.class(class, &start.version).is_none() {
-        return Err(not_found(Kind::Class, &format!("{class}@{}", start.version)));
-    }
-    match state.rollout_of(class) {
-        Some(known) if !known.state.may_be_replaced() => Err(rollout_in_progress(class)),
-        Some(_) | None => Ok(()),
-    }
+/// The cohort with which a roll-out goes on. If it has stopped without a ready tenant, it would stop again in the same cohort, so the
+/// operator's order releases the next cohort that has tenants.
+fn cohort_to_resume(state: &State, rollout: &Rollout) -> u8 {
+    let is_blocked = rollout.state == RolloutState::Stopped
+        && Progress::of(state, rollout).all.changing == 0
+        && evidence(state, rollout) == Evidence::Missing;
+    let waiting = state.members_of(&rollout.class).filter(|(_, member)| is_blocked && member.status == MemberStatus::Waiting);
+    waiting.map(|(_, member)| member.cohort).filter(|cohort| *cohort > rollout.cohort).min().unwrap_or(rollout.cohort)
 }
 
 /// The roll-out of a class, and its state after an operator's change.
@@ -163,7 +135,7 @@ pub(super) fn check_no_rollout(state: &State, class: &Name) -> Result<(), Reject
     }
 }
 
-fn rollout_in_progress(class: &str) -> Rejection {
+pub(super) fn rollout_in_progress(class: &str) -> Rejection {
     in_use(Kind::Class, class, format!("its roll-out has not ended; wait for it, or end it with `roadstead rollout abort {class}`"))
 }
 

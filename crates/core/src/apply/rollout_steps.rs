@@ -7,7 +7,10 @@ use super::{Applier, CommandResult};
 use crate::command::Rejection;
 use crate::id::{Name, Revision, TenantId};
 use crate::resources::Requests;
-use crate::rollout::{Member, MemberStatus, Progress, RolledOut, Rollout, RolloutState, RolloutStep, is_troubled, reports_readiness};
+use crate::rollout::{
+    Evidence, Member, MemberStatus, Progress, RolledOut, Rollout, RolloutState, RolloutStep, evidence, has_trouble, is_broken,
+    reports_readiness,
+};
 use crate::tenant::TenantSpec;
 
 impl Applier<'_> {
@@ -24,6 +27,10 @@ impl Applier<'_> {
                 RolloutStep::Unverify(id) => self.update_member(class, *id, |status| {
                     matches!(status, MemberStatus::Changing { .. } | MemberStatus::Failed { .. }).then_some(MemberStatus::Unverified)
                 }),
+                RolloutStep::Await(id) => {
+                    let changing = MemberStatus::Changing { since: self.time(), was_troubled: false };
+                    self.update_member(class, *id, |status| (*status == MemberStatus::Unverified).then_some(changing));
+                }
                 RolloutStep::Remove(id) => _ = self.state.records.rollout_members.remove(&(class.clone(), *id)),
                 RolloutStep::Stop | RolloutStep::BeginCohort(_) | RolloutStep::Finish => self.advance_rollout(&rollout, step),
             }
@@ -40,7 +47,8 @@ impl Applier<'_> {
         let rolled = RolledOut::after(self.state.rolled_out(id), rollout, &tenant.spec.version, &version);
         self.update_tenant(&TenantSpec { version, requests, ..tenant.spec.clone() }, Some(expected)).ok()?;
         self.state.records.rolled_out.insert(id, Arc::new(rolled));
-        let was_troubled = is_troubled(self.state.facts_of(id).and_then(|facts| facts.trouble.as_ref()));
+        // A corrected version has to repair the tenants that the failed version broke, so their failures count.
+        let was_troubled = has_trouble(self.state, id) && !is_broken(self.state, &tenant);
         let changing = MemberStatus::Changing { since: self.time(), was_troubled };
         let status = if reports_readiness(self.state, &tenant) { changing } else { MemberStatus::Unverified };
         let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
@@ -65,9 +73,10 @@ impl Applier<'_> {
         }
         let progress = Progress::of(self.state, rollout);
         let is_settled = progress.is_settled(self.time());
-        if *step == RolloutStep::Stop && progress.has_too_many_failures() {
+        let is_settled_with = |shown: Evidence| is_settled && evidence(self.state, rollout) == shown;
+        if *step == RolloutStep::Stop && (progress.has_too_many_failures() || is_settled_with(Evidence::Missing)) {
             self.set_rollout_state(rollout.clone(), RolloutState::Stopped);
-        } else if *step == RolloutStep::BeginCohort(rollout.cohort + 1) && is_settled {
+        } else if *step == RolloutStep::BeginCohort(rollout.cohort + 1) && is_settled_with(Evidence::Sufficient) {
             self.keep_rollout(Rollout { cohort: rollout.cohort + 1, ..rollout.clone() });
         } else if *step == RolloutStep::Finish && is_settled && progress.all.waiting == 0 {
             self.set_rollout_state(rollout.clone(), RolloutState::Done);

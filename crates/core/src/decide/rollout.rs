@@ -7,7 +7,7 @@ use super::{Decision, WorkingCopy};
 use crate::apply;
 use crate::command::{Command, Done, FeatureLevel, Outcome};
 use crate::id::Name;
-use crate::rollout::{Progress, ReadyReport, RolloutAsk, RolloutCommand, Silences, next_steps};
+use crate::rollout::{Progress, ReadyReport, RolloutAsk, RolloutCommand, RolloutRetry, Silences, next_steps};
 use crate::state::State;
 use crate::time::{Millis, Timestamp};
 
@@ -28,8 +28,17 @@ impl WorkingCopy {
         let command = match ask {
             RolloutAsk::Start(start) => {
                 apply::check_fence(state)?;
-                apply::check_rollout_start(state, start)?;
+                start.check(state, false)?;
                 RolloutCommand::Start(start.clone())
+            }
+            RolloutAsk::Retry(start) => {
+                apply::check_fence(state)?;
+                start.check(state, true)?;
+                if state.level() >= FeatureLevel::FAILED_VERSIONS {
+                    RolloutCommand::Retry(RolloutRetry::V1(start.clone()))
+                } else {
+                    RolloutCommand::Start(start.clone())
+                }
             }
             RolloutAsk::Control { class, control } => {
                 apply::check_rollout_control(state, class, *control)?;

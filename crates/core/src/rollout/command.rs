@@ -26,6 +26,8 @@ pub enum RolloutAsk {
     Ready(Box<ReadyReport>),
     /// Carry out an update of a tenant even if it brings back a version that a roll-out has replaced.
     Override(Box<Ask>),
+    /// Like `Start`, but the version may have failed.
+    Retry(Box<Start>),
 }
 
 /// A command about a roll-out.
@@ -58,6 +60,15 @@ pub enum RolloutCommand {
         /// The steps, in order.
         steps: Vec<RolloutStep>,
     },
+    /// Like `Start`, but the version may have failed. Requires [`crate::command::FeatureLevel::FAILED_VERSIONS`].
+    Retry(RolloutRetry),
+}
+
+/// An operator's order to roll out a version although it has failed, or although its roll-out was aborted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutRetry {
+    /// The first shape.
+    V1(Box<Start>),
 }
 
 /// A new roll-out with its members.
@@ -76,11 +87,13 @@ pub struct Start {
 }
 
 impl Start {
-    /// Checks whether the roll-out may begin.
+    /// Checks whether the roll-out may begin, as [`RolloutAsk::Retry`] if `is_retry`.
     ///
     /// # Errors
-    /// The feature level is too low, the roll-out is invalid, or the previous roll-out of the class is in progress.
-    pub fn check(&self, state: &State) -> Result<(), Rejection> {
+    /// The feature level is too low, the roll-out is invalid, the previous roll-out of the class is in progress, or the roll-out would
+    /// pass a stop.
+    pub fn check(&self, state: &State, is_retry: bool) -> Result<(), Rejection> {
+        crate::apply::check_rollout_stop(state, self, is_retry)?;
         crate::apply::check_rollout_start(state, self)
     }
 }
@@ -103,7 +116,8 @@ pub struct Chosen {
 pub enum RolloutControl {
     /// Change no further member until the roll-out is resumed.
     Pause,
-    /// Continue. Members that have failed so far no longer count against the limit.
+    /// Continue. Members that have failed so far no longer count against the limit, and a cohort that has stopped without a ready tenant
+    /// releases the next cohort.
     Resume,
     /// End the roll-out. Every tenant keeps its present version.
     Abort,
@@ -151,10 +165,12 @@ pub enum RolloutStep {
     Unverify(TenantId),
     /// Remove a member that was deleted.
     Remove(TenantId),
-    /// Stop, because too many members have failed.
+    /// Stop, because too many members have failed, or because no tenant of the present cohort is ready.
     Stop,
     /// Begin the cohort at this position.
     BeginCohort(u8),
     /// End the roll-out.
     Finish,
+    /// Wait for an unverified member that should run now. Requires [`crate::command::FeatureLevel::FAILED_VERSIONS`].
+    Await(TenantId),
 }

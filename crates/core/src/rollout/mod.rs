@@ -5,21 +5,28 @@
 //! the old version still runs. An undo is a roll-out in which every member gets its previous version.
 //!
 //! Requires [`crate::command::FeatureLevel::ROLLOUTS`]. Modules in reading order: `options` (cohorts and limits), `record` (what is stored),
-//! `command` (requests and commands), `select` (the choice of members), `progress` (counts), `next` (the leader's next steps).
+//! `command` (requests and commands), `failed` (versions that have failed), `candidates` and `select` (the choice of members), `progress`
+//! (counts), `evidence` (when a cohort releases the next), `next` (the leader's next steps).
 
 mod options;
 mod record;
 mod command;
+mod failed;
+mod candidates;
 mod select;
 mod progress;
+mod evidence;
 mod next;
 
-pub use command::{Chosen, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutStep, Start};
-pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay};
+pub use command::{Chosen, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start};
+pub use evidence::{Evidence, evidence};
+pub use failed::{FailedVersion, has_failed, left_by_undo};
+pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
 pub use progress::{Counts, Progress};
 pub use record::{Member, MemberStatus, RolledOut, Rollout, RolloutState, Skip};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
+pub(crate) use failed::is_broken;
 pub(crate) use next::{Silences, next_steps};
-pub(crate) use record::{fingerprint, is_troubled, reports_readiness};
+pub(crate) use record::{fingerprint, has_trouble, is_deleted, is_troubled, reports_readiness, silent_cluster};

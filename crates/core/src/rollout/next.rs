@@ -5,13 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use super::select::{is_deleted, spec_with};
-use super::{Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, fingerprint, is_troubled, reports_readiness};
+use super::select::spec_with;
+use super::{
+    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_deleted, is_troubled,
+    reports_readiness, silent_cluster,
+};
+use crate::command::{Kind, Rejection};
 use crate::id::{ClusterId, TenantId};
-use crate::migration::version_wait;
+use crate::migration::{Stage, UpdateWait, version_wait};
 use crate::observed::TroubleKind;
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Phase, Tenant};
 use crate::time::Timestamp;
 
 /// The maximum number of members in a cluster that are changed and not ready yet. Agents have the same limit
@@ -26,21 +30,25 @@ pub(crate) type Silences = BTreeMap<ClusterId, Timestamp>;
 /// Why a tenant cannot be changed at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delay {
-    /// The tenant's move is in the way; [`version_wait`] says why. A move can take a day, so later cohorts do not wait for the tenant.
+    /// The tenant's move is in the way; [`move_wait`] says why. A move can take a day, so later cohorts do not wait for the tenant.
     Moves,
     /// The agent of this cluster is silent, and could not report whether the version works. Later cohorts wait.
     Silent(ClusterId),
 }
 
-/// Why a tenant cannot be changed at present; `None` if it can.
+/// Why a waiting member cannot be changed at present; `None` if it can.
 #[must_use]
 pub fn delay(state: &State, tenant: &Tenant) -> Option<Delay> {
-    let version = state.rollout_of(tenant.spec.class.as_str()).and_then(|rollout| rollout.version_for(state, tenant));
-    if version_wait(state, tenant, version.unwrap_or(&tenant.spec.version)).is_some() {
+    if move_wait(state, tenant).is_some() {
         return Some(Delay::Moves);
     }
-    let cluster = state.cluster_by_id(tenant.phase.binding()?.cluster)?;
-    (cluster.silent && reports_readiness(state, tenant)).then_some(Delay::Silent(cluster.id))
+    silent_cluster(state, tenant).map(Delay::Silent)
+}
+
+/// Why the move of a waiting member keeps it from getting its version; `None` if no move is in the way.
+#[must_use]
+pub fn move_wait(state: &State, tenant: &Tenant) -> Option<UpdateWait> {
+    version_wait(state, tenant, state.rollout_of(tenant.spec.class.as_str())?.version_for(state, tenant)?)
 }
 
 /// The next steps of a roll-out that has not ended.
@@ -61,7 +69,13 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
         return steps;
     }
     if usize::from(rollout.cohort) + 1 < rollout.options.cohorts.len() {
-        return vec![RolloutStep::BeginCohort(rollout.cohort + 1)];
+        let is_unverified = |id| state.member_of(&rollout.class, id).is_some_and(|member| member.status == MemberStatus::Unverified);
+        return match evidence(state, rollout) {
+            Evidence::Sufficient => vec![RolloutStep::BeginCohort(rollout.cohort + 1)],
+            Evidence::Awaited(id) if is_unverified(id) => vec![RolloutStep::Await(id)],
+            Evidence::Awaited(_) => Vec::new(),
+            Evidence::Missing => vec![RolloutStep::Stop],
+        };
     }
     if progress.all.waiting == 0 { vec![RolloutStep::Finish] } else { Vec::new() }
 }
@@ -73,7 +87,9 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
         MemberStatus::Failed { .. } => None,
         MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,
     };
-    let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant)) else { return Some(RolloutStep::Remove(id)) };
+    let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant)) else {
+        return Some(leave_out(state, rollout, id, member));
+    };
     if !rollout.has_changed(state, &tenant) {
         return Some(RolloutStep::Skip(id, Skip::Edited));
     }
@@ -87,11 +103,29 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     }
     // Silence is no failure: the member's time begins again when its agent reports again.
     let silent_until = silences.get(&tenant.phase.binding()?.cluster).copied().unwrap_or_default();
+    // The same holds for a move that has stopped the tenant: the time begins again when the move starts the tenant.
+    let restarted = match tenant.phase {
+        Phase::Moving(moving) if matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy) => now,
+        Phase::Moving(moving) if moving.stage == Stage::Activate => state.migration_of(id).map_or(since, |migration| migration.stage_since),
+        _ => since,
+    };
     let within = rollout.options.ready_within;
-    (now.since(since.max(silent_until)) >= within).then(|| {
+    (now.since(since.max(silent_until).max(restarted)) >= within).then(|| {
         let cause = trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
         RolloutStep::Fail(id, format!("not ready within {within}{cause}"))
     })
+}
+
+/// The step for a member whose tenant was deleted. If a cohort loses all its tenants, they stay as skipped members: a cohort without members
+/// would pass for one whose tenants have the version already.
+fn leave_out(state: &State, rollout: &Rollout, id: TenantId, member: &Member) -> RolloutStep {
+    let is_last = usize::from(member.cohort) + 1 == rollout.options.cohorts.len();
+    let mut cohort = state.members_of(&rollout.class).filter(|(_, other)| other.cohort == member.cohort);
+    if is_last || cohort.any(|(id, _)| state.tenant_by_id(id).is_some_and(|tenant| !is_deleted(&tenant))) {
+        return RolloutStep::Remove(id);
+    }
+    let name = state.tenant_by_id(id).map_or_else(|| id.to_string(), |tenant| tenant.spec.name.to_string());
+    RolloutStep::Skip(id, Skip::Refused(Rejection::InUse { kind: Kind::Tenant, name, problem: "it was deleted".to_owned() }))
 }
 
 /// The steps for waiting members of the cohorts that have begun, and the number of such members that move.
@@ -108,6 +142,8 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
         waiting.sort_by_key(|(_, member)| member.place);
         only_shard = changing().min();
     }
+    let failed: Vec<_> = state.failed_versions_of(&rollout.class).map(|(_, failed)| failed).collect();
+    waiting.sort_by_cached_key(|(id, _)| !failed.iter().any(|failed| failed.is_unready(*id)));
     let (mut steps, mut moving) = (Vec::new(), 0);
     for (id, member) in waiting {
         let has_turn = |place: Option<(ClusterId, _)>| {
@@ -119,7 +155,7 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
             continue;
         }
         let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant)) else {
-            steps.push(RolloutStep::Remove(id));
+            steps.push(leave_out(state, rollout, id, member));
             continue;
         };
         let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::RolloutOptions;
 use crate::command::Rejection;
 use crate::digest::{self, Tag};
-use crate::id::{ClusterId, Name, Revision, ShardId};
+use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
 use crate::observed::{Trouble, TroubleKind};
 use crate::request::Principal;
 use crate::state::State;
-use crate::tenant::{Desired, Tenant, TenantSpec};
+use crate::tenant::{Desired, Phase, Tenant, TenantSpec};
 use crate::time::Timestamp;
 
 /// The maximum number of replaced versions that are stored for a tenant.
@@ -43,7 +43,7 @@ pub struct Rollout {
 impl Rollout {
     /// The version that a waiting member should get; `None` if the tenant has no version to return to.
     pub(crate) fn version_for<'a>(&'a self, state: &'a State, tenant: &Tenant) -> Option<&'a str> {
-        if self.is_undo { state.rolled_out(tenant.id)?.previous() } else { Some(&self.version) }
+        if self.is_undo { return_version(state, tenant) } else { Some(&self.version) }
     }
 
     /// Whether a tenant still has the version that this roll-out gave it.
@@ -61,7 +61,7 @@ pub enum RolloutState {
     Paused,
     /// A backup was restored while the roll-out ran. It waits for an operator, who may have ended it since the backup.
     Restored,
-    /// Too many members have failed.
+    /// Too many members have failed, or no tenant of a cohort is ready.
     Stopped,
     /// Every member was changed or skipped.
     Done,
@@ -169,6 +169,15 @@ impl RolledOut {
     }
 }
 
+/// The version to which an undo returns a tenant: the last version that a roll-out has replaced, except for failed versions with which the
+/// tenant was not ready. `None` if no roll-out has changed the tenant, or if the tenant has returned already.
+pub(super) fn return_version<'a>(state: &'a State, tenant: &Tenant) -> Option<&'a str> {
+    let rolled = state.rolled_out(tenant.id)?;
+    let previous = rolled.previous()?;
+    let has_worked = |version: &&str| state.failed_version(&tenant.spec.class, version).is_none_or(|failed| !failed.is_unready(tenant.id));
+    Some(rolled.replaced.iter().rev().map(String::as_str).find(has_worked).unwrap_or(previous))
+}
+
 /// The value of [`Member::checked`] for a spec.
 pub(crate) fn fingerprint(spec: &TenantSpec) -> u64 {
     digest::of(Tag::Tenant, &(&spec.class, &spec.version, &spec.values))
@@ -183,4 +192,23 @@ pub(crate) fn is_troubled(trouble: Option<&Trouble>) -> bool {
 pub(crate) fn reports_readiness(state: &State, tenant: &Tenant) -> bool {
     let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
     tenant.spec.desired == Desired::Running && cluster.is_some_and(|cluster| cluster.has_agent)
+}
+
+/// Whether a tenant's agent reports a trouble that keeps the tenant from being ready.
+pub(crate) fn has_trouble(state: &State, id: TenantId) -> bool {
+    is_troubled(state.facts_of(id).and_then(|facts| facts.trouble.as_ref()))
+}
+
+/// The cluster whose agent should report a tenant as ready, if that agent is silent.
+pub(crate) fn silent_cluster(state: &State, tenant: &Tenant) -> Option<ClusterId> {
+    let cluster = state.cluster_by_id(tenant.phase.binding()?.cluster)?;
+    (cluster.silent && reports_readiness(state, tenant)).then_some(cluster.id)
+}
+
+pub(crate) fn is_deleted(tenant: &Tenant) -> bool {
+    match tenant.phase {
+        Phase::Pending { .. } | Phase::Bound { .. } => false,
+        Phase::Moving(moving) => moving.deletion.is_some(),
+        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
+    }
 }

@@ -2,17 +2,21 @@
 //!
 //! This crate does not read schemas, so the caller passes in a function that checks a tenant's values.
 
-use super::{BasisPoints, Chosen, Cohort, FailureLimit, Rollout, RolloutOptions, Skip, Start, fingerprint, is_troubled, reports_readiness};
+use super::candidates::{Candidates, Condition};
+use super::evidence::lacks_agent;
+use super::record::return_version;
+use super::{
+    BasisPoints, Chosen, Cohort, FailureLimit, Rollout, RolloutOptions, Skip, Start, fingerprint, is_broken, is_deleted, reports_readiness,
+};
 use crate::apply::check_update;
-use crate::command::{Kind, Rejection};
+use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::resolve;
-use crate::digest::{self, Tag};
 use crate::id::{Name, TenantId};
 use crate::ledger::Ledger;
 use crate::migration::update_wait;
 use crate::observed::{MAX_WHY_BYTES, one_line};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant, TenantSpec};
+use crate::tenant::{Tenant, TenantSpec};
 
 /// The maximum number of members of a roll-out. They are written to the log in one entry of about 2 MB.
 pub const MAX_MEMBERS: usize = 100_000;
@@ -22,7 +26,7 @@ pub const MAX_LISTED: usize = 1000;
 /// Chooses the members of a roll-out. `refusal` returns the reason if the class version in a spec does not accept the spec's values.
 ///
 /// # Errors
-/// The version does not exist, the options are invalid, or the cohorts have too many tenants.
+/// The version does not exist, the options are invalid, the cohorts have too many tenants, or a cohort could never release the next.
 pub fn select(
     state: &State,
     class: &Name,
@@ -35,30 +39,57 @@ pub fn select(
         return Err(Rejection::NotFound { kind: Kind::Class, name: format!("{class}@{version}") });
     }
     check_named_cohorts(state, class, &options.cohorts)?;
-    let (mut left, mut reached) = candidates(state, class, version, options.shard_by_shard);
+    let Candidates { lacking: mut left, having: mut reached, proven } = Candidates::of(state, class, version, options.shard_by_shard);
     let all = left.len() + reached;
+    let last = u8::try_from(options.cohorts.len() - 1).unwrap_or(u8::MAX);
     let mut selection = Selection::new(state, refusal);
+    // Whether a healthy tenant has the version, or gets it in the cohorts so far.
+    let mut has_canary = !proven.is_empty();
     for (position, cohort) in (0..).zip(&options.cohorts) {
-        left.retain(|id| {
-            let is_full = matches!(cohort, Cohort::Share(share) if reached >= share_of(all, *share));
-            let tenant = (!is_full && selection.members.len() <= MAX_MEMBERS).then(|| state.tenant_by_id(*id)).flatten();
-            let Some(tenant) = tenant.filter(|tenant| matches(state, cohort, tenant)) else { return true };
-            reached += usize::from(selection.add(&tenant, version, position));
+        let (first, mut best) = (selection.members.len(), Condition::NotStarted);
+        left.retain(|&(condition, id)| {
+            let is_wanted = match cohort {
+                Cohort::Share(share) => {
+                    let adds_canary = !has_canary && position < last && matches!(condition, Condition::Healthy | Condition::Delayed);
+                    reached < share_of(all, *share) || adds_canary || condition == Condition::Broken
+                }
+                Cohort::Owner(_) | Cohort::Label { .. } => true,
+            };
+            let tenant = (is_wanted && selection.members.len() <= MAX_MEMBERS).then(|| state.tenant_by_id(id)).flatten();
+            let Some(tenant) = tenant.filter(|tenant| condition == Condition::Broken || matches(state, cohort, tenant)) else {
+                return true;
+            };
+            if selection.add(&tenant, version, position) {
+                reached += 1;
+                best = best.min(condition);
+                has_canary |= matches!(condition, Condition::Healthy | Condition::Delayed);
+            }
             false
         });
+        // A share that found no healthy tenant could not release the next cohort, and its tenants need no stage of their own.
+        if best >= Condition::Troubled && has_canary && matches!(cohort, Cohort::Share(_)) {
+            selection.members[first..].iter_mut().for_each(|chosen| chosen.cohort = last);
+        }
     }
     if selection.members.len() > MAX_MEMBERS {
         let problem = format!("select more than {MAX_MEMBERS} tenants; roll the version out to a smaller share first, then to the rest");
         return Err(Rejection::Invalid { field: "options.cohorts".to_owned(), problem });
     }
+    if state.level() >= FeatureLevel::FAILED_VERSIONS {
+        check_canaries(state, &options.cohorts, &selection.members, proven)?;
+    }
     Ok(Start { class: class.clone(), version: version.to_owned(), is_undo: false, options, members: selection.members })
 }
 
 /// Chooses the tenants that return from the version of `rollout`: the first [`MAX_MEMBERS`] of those that any roll-out has changed to this
-/// version. An undo has one cohort, and does not stop for failures. `refusal` is the same as for [`select`].
+/// version, or that an earlier failed version has broken. An undo has one cohort, and does not stop for failures. `refusal` is the same as
+/// for [`select`].
 pub fn select_undo(state: &State, rollout: &Rollout, refusal: impl FnMut(&TenantSpec) -> Option<String>) -> Start {
-    let returning = state.all_rolled_out().filter_map(|(id, rolled)| Some((rolled.previous()?, state.tenant_by_id(id)?)));
-    let has_version = |tenant: &Tenant| tenant.spec.class == rollout.class && tenant.spec.version == rollout.version && !is_deleted(tenant);
+    let changed = state.all_rolled_out().filter_map(|(id, _)| state.tenant_by_id(id));
+    let returning = changed.filter_map(|tenant| Some((return_version(state, &tenant)?, tenant)));
+    let has_version = |tenant: &Tenant| {
+        tenant.spec.class == rollout.class && (tenant.spec.version == rollout.version || is_broken(state, tenant)) && !is_deleted(tenant)
+    };
     let mut selection = Selection::new(state, refusal);
     for (previous, tenant) in returning.filter(|(_, tenant)| has_version(tenant)).take(MAX_MEMBERS) {
         selection.add(&tenant, previous, 0);
@@ -81,24 +112,32 @@ fn check_named_cohorts(state: &State, class: &Name, cohorts: &[Cohort]) -> Resul
     Err(Rejection::Invalid { field: format!("options.cohorts[{position}]"), problem })
 }
 
-/// The tenants of a class that lack a version, in the order in which shares take them, and the number of tenants that have the version.
-///
-/// Healthy running tenants come first, because only they show whether the version works. A hash of the uid spreads a share over clusters
-/// and owners, and gives the same order in every roll-out.
-fn candidates(state: &State, class: &Name, version: &str, shard_by_shard: bool) -> (Vec<TenantId>, usize) {
-    let (mut lacking, mut having) = (Vec::new(), 0);
-    for tenant in state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant)) {
-        if tenant.spec.version == version {
-            having += 1;
-            continue;
-        }
-        let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
-        let is_telling = reports_readiness(state, &tenant) && !is_troubled(trouble) && super::delay(state, &tenant).is_none();
-        let shard = tenant.phase.binding().filter(|_| shard_by_shard).map(|binding| (binding.cluster, binding.shard));
-        lacking.push((!is_telling, shard, digest::of_words(Tag::Tenant, &[tenant.id.0]), tenant.id));
+/// Rejects a cohort that could never release the next, because no agent will report one of its tenants as ready. `proven` are the tenants that
+/// run well with the version already.
+fn check_canaries(state: &State, cohorts: &[Cohort], members: &[Chosen], mut proven: Vec<TenantId>) -> Result<(), Rejection> {
+    let changed = || members.iter().filter(|chosen| chosen.skip.is_none());
+    let is = |id: TenantId, holds: &dyn Fn(&Tenant) -> bool| state.tenant_by_id(id).is_some_and(|tenant| holds(&tenant));
+    if members.iter().all(|chosen| is(chosen.id, &|tenant| lacks_agent(state, tenant))) {
+        return Ok(());
     }
-    lacking.sort_unstable();
-    (lacking.into_iter().map(|(.., id)| id).collect(), having)
+    for (position, cohort) in (0..changed().map(|chosen| chosen.cohort).max().unwrap_or(0)).zip(cohorts) {
+        let known = proven.len();
+        let own = changed().filter(|chosen| chosen.cohort == position).map(|chosen| chosen.id);
+        proven.extend(own.filter(|id| is(*id, &|tenant| reports_readiness(state, tenant))));
+        let has_canary = if members.iter().any(|chosen| chosen.cohort == position) {
+            proven.len() > known
+        } else {
+            proven.iter().any(|id| is(*id, &|tenant| matches(state, cohort, tenant)))
+        };
+        if !has_canary {
+            let problem = format!(
+                "{cohort} has no tenant that could show that the version works: each is hibernated, pending, without an agent, skipped, or \
+                 not ready with this version; start one of them or choose other cohorts (the single cohort 100% changes all tenants untried)"
+            );
+            return Err(Rejection::Invalid { field: format!("options.cohorts[{position}]"), problem });
+        }
+    }
+    Ok(())
 }
 
 /// A share of a number of tenants, rounded up.
@@ -106,7 +145,8 @@ fn share_of(tenants: usize, share: BasisPoints) -> usize {
     (tenants * usize::from(share.0)).div_ceil(usize::from(BasisPoints::ALL.0))
 }
 
-fn matches(state: &State, cohort: &Cohort, tenant: &Tenant) -> bool {
+/// Whether a cohort may take a tenant. A share may take any tenant.
+pub(super) fn matches(state: &State, cohort: &Cohort, tenant: &Tenant) -> bool {
     match cohort {
         Cohort::Share(_) => true,
         Cohort::Owner(owner) => tenant.spec.owner == *owner,
@@ -114,14 +154,6 @@ fn matches(state: &State, cohort: &Cohort, tenant: &Tenant) -> bool {
             let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
             cluster.is_some_and(|cluster| cluster.spec.labels.get(key) == Some(value))
         }
-    }
-}
-
-pub(super) fn is_deleted(tenant: &Tenant) -> bool {
-    match tenant.phase {
-        Phase::Pending { .. } | Phase::Bound { .. } => false,
-        Phase::Moving(moving) => moving.deletion.is_some(),
-        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
     }
 }
 

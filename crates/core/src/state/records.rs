@@ -20,7 +20,7 @@ use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
 use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
 use crate::policy::MovePolicy;
 use crate::pool::EgressPrice;
-use crate::rollout::{Member, RolledOut, Rollout};
+use crate::rollout::{FailedVersion, Member, RolledOut, Rollout};
 use crate::secret::{PublicKey, TenantSecrets};
 use crate::shared_storage::{ClusterStorage, Reattachment, Vacated, Way};
 use crate::static_volumes::StaticVolumes;
@@ -125,6 +125,8 @@ records! {
     rollout_members: (Name, TenantId) => Member, tag 66, section 66;
     /// Tenants that have their version from a roll-out.
     rolled_out: TenantId => RolledOut, tag 67, section 67;
+    /// Versions that have failed, by class and version.
+    failed_versions: (Name, String) => FailedVersion, tag 130, section 130;
     /// Static volumes of clusters in which tenants use such volumes.
     static_volumes: ClusterId => StaticVolumes, tag 31, section 31;
     /// Prices of outgoing traffic, by pool name. Pools with free traffic have no entry.

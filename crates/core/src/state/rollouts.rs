@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::id::{Name, TenantId};
-use crate::rollout::{Member, RolledOut, Rollout};
+use crate::rollout::{FailedVersion, Member, RolledOut, Rollout};
 
 impl State {
     /// The latest roll-out of a class.
@@ -41,6 +41,17 @@ impl State {
         self.records.rolled_out.iter().map(|(id, rolled)| (*id, &**rolled))
     }
 
+    /// The stored record of a failed version. [`crate::rollout::has_failed`] also considers the latest roll-out.
+    pub(crate) fn failed_version(&self, class: &Name, version: &str) -> Option<&FailedVersion> {
+        self.records.failed_versions.get(&(class.clone(), version.to_owned())).map(|failed| &**failed)
+    }
+
+    /// The stored records of a class's failed versions.
+    pub(crate) fn failed_versions_of<'a>(&'a self, class: &'a Name) -> impl Iterator<Item = (&'a str, &'a FailedVersion)> {
+        let of_class = self.records.failed_versions.iter().filter(move |((of, _), _)| of == class);
+        of_class.map(|((_, version), failed)| (version.as_str(), &**failed))
+    }
+
     pub(crate) fn put_member(&mut self, class: &Name, id: TenantId, member: Member) {
         self.records.rollout_members.insert((class.clone(), id), Arc::new(member));
     }
@@ -62,6 +73,11 @@ impl State {
         for rollout in self.rollouts().filter(|rollout| !rollout.state.has_ended()) {
             if self.class(rollout.class.as_str(), &rollout.version).is_none() {
                 problems.push(format!("the version of the roll-out of class {} does not exist", rollout.class));
+            }
+        }
+        for ((class, version), _) in self.records.failed_versions.iter() {
+            if self.class(class.as_str(), version).is_none() {
+                problems.push(format!("the failed version {class}@{version} does not exist"));
             }
         }
         for (id, rolled) in self.all_rolled_out() {

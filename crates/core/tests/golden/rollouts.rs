@@ -1,10 +1,11 @@
 //! The part of the golden log about roll-outs.
 
 use roadstead_core::class::ClassVersion;
+use roadstead_core::command::FeatureLevel;
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::request::Ask;
 use roadstead_core::rollout::{ReadyReport, ReadyTenant, RolloutAsk, RolloutControl, RolloutOptions, RolloutState, select, select_undo};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::tenant::{Desired, TenantSpec};
 
 use crate::common::*;
 
@@ -38,4 +39,28 @@ pub(crate) fn roll_out(fleet: &mut Fleet) {
     fleet.refused(update.clone());
     fleet.must(Ask::Rollout(RolloutAsk::Override(Box::new(update))));
     fleet.settle();
+    if fleet.state.level() >= FeatureLevel::FAILED_VERSIONS {
+        retry_undone_version(fleet);
+    }
+}
+
+/// Adds a retry of the undone version. It stops because its canary is hibernated, and is resumed twice: with the canary woken, and without.
+fn retry_undone_version(fleet: &mut Fleet) {
+    let control = |control| Ask::Rollout(RolloutAsk::Control { class: name("blog"), control });
+    fleet.must(control(RolloutControl::Abort));
+    let options = RolloutOptions { cohorts: ["50%", "100%"].map(|text| text.parse().expect("a cohort")).into(), ..Default::default() };
+    let start = Box::new(select(&fleet.state, &name("blog"), "2", options, |_| None).expect("a selection"));
+    fleet.refused(Ask::Rollout(RolloutAsk::Start(start.clone())));
+    fleet.must(Ask::Rollout(RolloutAsk::Retry(start)));
+    fleet.settle();
+    for desired in [Desired::Hibernated, Desired::Running, Desired::Hibernated] {
+        let spec = Box::new(TenantSpec { desired, ..fleet.tenant("blog-c").spec });
+        fleet.must(Ask::UpdateTenant { spec, expected: None });
+        fleet.must(control(RolloutControl::Resume));
+        fleet.settle();
+    }
+    assert_eq!(fleet.state.rollout_of("blog").expect("a roll-out").state, RolloutState::Stopped);
+    fleet.must(control(RolloutControl::Resume));
+    fleet.settle();
+    assert_eq!(fleet.tenant("blog-b").spec.version, "2");
 }

@@ -1,6 +1,8 @@
 //! Tests of roll-outs: cohorts, readiness, failures, and operators' controls.
 
 mod changes;
+mod evidence;
+mod failures;
 mod undoing;
 
 use super::common::*;
@@ -10,7 +12,7 @@ use roadstead_core::observed::TroubleKind;
 use roadstead_core::request::{Ask, ObservedPhase};
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, FailureLimit, MAX_CHANGING_PER_CLUSTER, MemberStatus, Progress, ReadyReport, ReadyTenant, RolloutAsk,
-    RolloutControl, RolloutOptions, RolloutState, select,
+    RolloutControl, RolloutOptions, RolloutState, select, select_undo,
 };
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::Millis;
@@ -51,6 +53,13 @@ fn start(fleet: &mut Fleet, version: &str, options: RolloutOptions) {
 
 fn control(control: RolloutControl) -> Ask {
     Ask::Rollout(RolloutAsk::Control { class: name("shop"), control })
+}
+
+fn undo(fleet: &mut Fleet) {
+    fleet.must(control(RolloutControl::Abort));
+    let start = select_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"), |_| None);
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    pass(fleet, 1);
 }
 
 /// Lets time pass, and then lets the leader act until it has nothing left to do.

@@ -7,13 +7,13 @@ use roadstead_api::v1::failure_limit::Limit;
 use roadstead_api::v1::rollout::State as WireState;
 use roadstead_core::command::Rejection;
 use roadstead_core::constraint::limits::MAX_LABEL_LEN;
-use roadstead_core::id::Name;
+use roadstead_core::id::TenantId;
 use roadstead_core::rollout::{
-    BasisPoints, Cohort, Counts, Delay, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
-    RolloutOptions, RolloutState, Skip, delay,
+    BasisPoints, Cohort, Counts, Delay, Evidence, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
+    RolloutOptions, RolloutState, Skip, delay, evidence, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
-use roadstead_core::time::Millis;
+use roadstead_core::time::{Millis, Timestamp};
 
 use super::check::{At, Check};
 use super::{cluster_names, wire_duration, wire_revision, wire_timestamp};
@@ -97,7 +97,7 @@ pub fn wire_failure_limit(limit: FailureLimit) -> v1::FailureLimit {
 
 /// A roll-out without its problems. This reads every member.
 #[must_use]
-pub fn wire(state: &State, rollout: &Rollout) -> v1::Rollout {
+pub fn wire(state: &State, rollout: &Rollout, now: Timestamp) -> v1::Rollout {
     let (progress, options) = (Progress::of(state, rollout), &rollout.options);
     let cohort = |(cohort, counts): (&Cohort, &Counts)| v1::CohortProgress {
         name: cohort.to_string(),
@@ -116,7 +116,7 @@ pub fn wire(state: &State, rollout: &Rollout) -> v1::Rollout {
         undo: rollout.is_undo,
         id: Some(wire_revision(rollout.id)),
         state: wire_state(rollout.state).into(),
-        why: why(state, rollout, &progress),
+        why: why(state, rollout, &progress, now),
         options: Some(v1::RolloutOptions {
             cohorts: options.cohorts.iter().map(wire_cohort).collect(),
             shard_by_shard: options.shard_by_shard,
@@ -131,12 +131,14 @@ pub fn wire(state: &State, rollout: &Rollout) -> v1::Rollout {
         start_time: Some(wire_timestamp(rollout.started_at)),
         state_time: Some(wire_timestamp(rollout.state_since)),
         started_by: rollout.started_by.to_string(),
+        waited: (!rollout.state.has_ended()).then(|| wire_duration(now.since(waits_since(state, rollout)))),
+        left_behind: 0,
     }
 }
 
 /// A roll-out with its first problems.
 #[must_use]
-pub fn wire_with_problems(state: &State, rollout: &Rollout) -> v1::Rollout {
+pub fn wire_with_problems(state: &State, rollout: &Rollout, now: Timestamp) -> v1::Rollout {
     let members = || state.members_of(&rollout.class);
     let failed = members().filter_map(|(id, member)| {
         let MemberStatus::Failed { why, .. } = &member.status else { return None };
@@ -147,7 +149,19 @@ pub fn wire_with_problems(state: &State, rollout: &Rollout) -> v1::Rollout {
         Some((id, false, why_skipped(state, skip)?))
     });
     let problem = |(id, failed, why)| Some(v1::RolloutProblem { tenant: state.tenant_by_id(id)?.spec.name.to_string(), failed, why });
-    v1::Rollout { problems: failed.chain(skipped).filter_map(problem).take(MAX_LISTED).collect(), ..wire(state, rollout) }
+    let left = left_by_undo(state, rollout);
+    let left_problems = left.iter().map(|tenant| {
+        let why = format!(
+            "it keeps version {}, which has failed; `roadstead rollout {}@VERSION` gives it another version",
+            tenant.spec.version, rollout.class
+        );
+        (tenant.id, false, why)
+    });
+    v1::Rollout {
+        problems: failed.chain(skipped).chain(left_problems).filter_map(problem).take(MAX_LISTED).collect(),
+        left_behind: u32::try_from(left.len()).unwrap_or(u32::MAX),
+        ..wire(state, rollout, now)
+    }
 }
 
 fn wire_state(state: RolloutState) -> WireState {
@@ -176,24 +190,54 @@ fn why_skipped(state: &State, skip: &Skip) -> Option<String> {
 }
 
 /// What a roll-out waits for, or why it does not continue.
-fn why(state: &State, rollout: &Rollout, progress: &Progress) -> String {
+fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) -> String {
     match rollout.state {
         RolloutState::Running if progress.all.changing > 0 => {
             let trouble = first_trouble(state, rollout).map(|trouble| format!("; {trouble}")).unwrap_or_default();
             format!("waits for {} to become ready{trouble}", tenants(progress.all.changing))
         }
-        RolloutState::Running if progress.soaked_at > state.time() && progress.begun.waiting == 0 && rollout.options.soak > Millis(0) => {
+        RolloutState::Running if progress.soaked_at > now && progress.begun.waiting == 0 && rollout.options.soak > Millis(0) => {
             format!("the tenants must stay ready for {}", rollout.options.soak)
         }
-        RolloutState::Running => first_delay(state, rollout).unwrap_or_else(|| "the next step follows within seconds".to_owned()),
+        RolloutState::Running => {
+            let awaited = || match evidence(state, rollout) {
+                Evidence::Awaited(id) => Some(awaited_canary(state, id)),
+                Evidence::Sufficient | Evidence::Missing => None,
+            };
+            first_delay(state, rollout).or_else(awaited).unwrap_or_else(|| "the next step follows within seconds".to_owned())
+        }
         RolloutState::Paused => "an operator has paused it".to_owned(),
         RolloutState::Restored => "the service was restored from a backup; check that the roll-out is still wanted".to_owned(),
         RolloutState::Stopped if progress.has_too_many_failures() => {
             format!("{} failed, and at most {} may fail", tenants(progress.failing), progress.max_failing)
         }
-        RolloutState::Stopped => "too many tenants had failed; enough of them are ready now".to_owned(),
+        RolloutState::Stopped if evidence(state, rollout) == Evidence::Missing => {
+            "no tenant of the cohort is ready with the version: they are hibernated, pending, deleted, skipped or failed".to_owned()
+        }
+        RolloutState::Stopped => "too few tenants were ready; it can be resumed now".to_owned(),
         RolloutState::Done | RolloutState::Aborted => String::new(),
     }
+}
+
+/// When the present wait began: with the change of the member that is overdue the longest, or else with the last progress.
+fn waits_since(state: &State, rollout: &Rollout) -> Timestamp {
+    let (mut changed, mut progressed) = (None::<Timestamp>, rollout.state_since);
+    for (_, member) in state.members_of(&rollout.class).filter(|_| rollout.state == RolloutState::Running) {
+        match member.status {
+            MemberStatus::Changing { since, .. } => changed = Some(changed.map_or(since, |known| known.min(since))),
+            MemberStatus::Ready { since } => progressed = progressed.max(since),
+            MemberStatus::Waiting | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_) => {}
+        }
+    }
+    changed.unwrap_or(progressed)
+}
+
+/// The wait for the tenant that can show that the version works.
+fn awaited_canary(state: &State, id: TenantId) -> String {
+    let Some(tenant) = state.tenant_by_id(id) else { return String::new() };
+    let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster)).filter(|cluster| cluster.silent);
+    let silence = cluster.map(|cluster| format!("; the agent of cluster {} is silent", cluster.spec.name)).unwrap_or_default();
+    format!("waits for a report that tenant {} is ready{silence}", tenant.spec.name)
 }
 
 /// The first changed member that is not ready and has a trouble, with that trouble.
@@ -207,13 +251,12 @@ fn first_trouble(state: &State, rollout: &Rollout) -> Option<String> {
 
 /// What a roll-out that has just begun will wait for, apart from its own tenants' readiness; empty if there is nothing.
 #[must_use]
-pub fn foreseen_delay(state: &State, class: &Name) -> String {
-    let moving =
-        state.migrations().filter(|(id, _)| state.member_of(class, *id).is_some_and(|member| member.status == MemberStatus::Waiting));
-    let moving = moving.filter_map(|(id, _)| state.tenant_by_id(id)).filter(|tenant| delay(state, tenant) == Some(Delay::Moves));
-    match u32::try_from(moving.count()).unwrap_or(u32::MAX) {
+pub fn foreseen_delay(state: &State, rollout: &Rollout) -> String {
+    let is_waiting = |id: &TenantId| state.member_of(&rollout.class, *id).is_some_and(|member| member.status == MemberStatus::Waiting);
+    let moving = state.migrations().map(|(id, _)| id).filter(is_waiting).filter_map(|id| state.tenant_by_id(id));
+    match u32::try_from(moving.filter(|tenant| delay(state, tenant) == Some(Delay::Moves)).count()).unwrap_or(u32::MAX) {
         0 => String::new(),
-        count => format!("it waits until the moves of {} have ended; `roadstead migration finish` ends a soak time", tenants(count)),
+        count => format!("it waits for the moves of {}", tenants(count)),
     }
 }
 
@@ -224,7 +267,7 @@ fn first_delay(state: &State, rollout: &Rollout) -> Option<String> {
     waiting.filter_map(|(id, _)| state.tenant_by_id(id)).take(MAX_LISTED).find_map(|tenant| {
         let name = &tenant.spec.name;
         Some(match delay(state, &tenant)? {
-            Delay::Moves => format!("waits for the move of tenant {name} to end; `roadstead migration finish {name}` ends its soak time"),
+            Delay::Moves => format!("waits for the move of tenant {name}: {}", move_wait(state, &tenant)?),
             Delay::Silent(cluster) => format!("waits for the agent of cluster {}, which is silent", cluster_names(state)(cluster)),
         })
     })

@@ -12,7 +12,8 @@ use roadstead_core::command::{FeatureLevel, Outcome, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
-    MemberStatus, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, select, select_undo,
+    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, has_failed, left_by_undo,
+    select, select_undo,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
@@ -43,7 +44,8 @@ impl Rollouts {
     }
 
     async fn read(&self, state: Arc<State>, class: Name) -> Result<v1::Rollout, ApiError> {
-        self.context.heavy(move || Ok(rollout::wire_with_problems(&state, find(&state, &class)?))).await
+        let now = self.context.now(&state, v1::Consistency::Stale.into()).await?;
+        self.context.heavy(move || Ok(rollout::wire_with_problems(&state, find(&state, &class)?, now))).await
     }
 
     async fn current(&self, class: Name) -> Result<v1::Rollout, ApiError> {
@@ -60,29 +62,61 @@ impl Rollouts {
         }
     }
 
-    /// Begins the roll-out that `choose` returns, unless it has no members. Without `retry`, only a copy of the state is changed.
+    /// Begins the roll-out that `choose` returns, unless it is not needed. Without `retry`, only a copy of the state is changed.
     async fn begin(
         &self,
         state: Arc<State>,
         by: &Principal,
         retry: Option<Retry>,
+        may_have_failed: bool,
         choose: impl FnOnce(&State) -> Result<Start, ApiError> + Send + 'static,
     ) -> Result<Option<v1::Rollout>, ApiError> {
         let chosen_in = Arc::clone(&state);
-        let start = self.context.heavy(move || choose(&chosen_in)).await?;
-        if start.members.is_empty() {
-            return Ok(None);
-        }
-        let (class, ask) = (start.class.clone(), Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+        let chosen = move || choose(&chosen_in).map(|start| (need_for(&chosen_in, &start, may_have_failed), Box::new(start)));
+        let (need, start) = self.context.heavy(chosen).await?;
+        let class = start.class.clone();
+        let ask = match need {
+            Need::Nothing => return Ok(None),
+            Need::Latest => return self.read(state, class).await.map(Some),
+            Need::New if may_have_failed => Ask::Rollout(RolloutAsk::Retry(start)),
+            Need::New => Ask::Rollout(RolloutAsk::Start(start)),
+        };
         if retry.is_some() {
             self.context.submit(by, retry, ask).await?;
             return self.current(class).await.map(Some);
         }
         let by = by.clone();
         let tried = self.context.heavy(move || try_on(&state, &by, ask)).await?;
-        let why = rollout::foreseen_delay(&tried, &class);
+        let why = rollout::foreseen_delay(&tried, find(&tried, &class)?);
         let shown = self.read(tried, class).await?;
-        Ok(Some(v1::Rollout { id: None, state: 0, why, start_time: None, state_time: None, ..shown }))
+        Ok(Some(v1::Rollout { id: None, state: 0, why, start_time: None, state_time: None, waited: None, ..shown }))
+    }
+}
+
+/// Which roll-out answers a request.
+enum Need {
+    /// None: every selected tenant has its version, and none has a problem.
+    Nothing,
+    /// The latest roll-out: it is done, no tenant is left to change, and its problems still hold.
+    Latest,
+    /// A new roll-out.
+    New,
+}
+
+fn need_for(state: &State, start: &Start, may_have_failed: bool) -> Need {
+    if !start.members.is_empty() || (may_have_failed && has_failed(state, &start.class, &start.version)) {
+        return Need::New;
+    }
+    let Some(latest) = state.rollout_of(start.class.as_str()).filter(|latest| latest.version == start.version) else {
+        return Need::Nothing;
+    };
+    let (is_continued, counts) = (latest.is_undo == start.is_undo, Progress::of(state, latest).all);
+    let has_problems = (is_continued && counts.failed + counts.changing > 0)
+        || !left_by_undo(state, &Rollout { is_undo: start.is_undo, ..latest.clone() }).is_empty();
+    match (has_problems, is_continued && latest.state == RolloutState::Done) {
+        (false, _) => Need::Nothing,
+        (true, true) => Need::Latest,
+        (true, false) => Need::New,
     }
 }
 
@@ -146,13 +180,20 @@ impl RolloutService for Rollouts {
         if let Some(rollout) = self.repeat(&state, by, &retry, &class).await? {
             return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(rollout) }));
         }
+        let is_same = |latest: &Rollout| !latest.is_undo && latest.version == version && latest.options == options;
+        if state.rollout_of(class.as_str()).is_some_and(|latest| is_same(latest) && !latest.state.may_be_replaced()) {
+            return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(self.read(state, class).await?) }));
+        }
+        let may_have_failed = call.message.retry;
         let choose = move |state: &State| {
-            let start = select(state, &class, &version, options, refusal_of_values(state));
-            // Also check a roll-out without members: an earlier roll-out of this version may have changed all tenants, and still wait for
-            // them. Below the feature level, the check keeps the request from a leader that does not know it.
-            start.and_then(|start| start.check(state).map(|()| start)).map_err(|rejection| refused(state, &rejection))
+            // Check before members are chosen: a stop is an error also if no tenant is left to change. Below the feature level, the check
+            // keeps the request from a leader that does not know it.
+            let empty = Start { class, version, is_undo: false, options, members: Vec::new() };
+            let checked = empty.check(state, may_have_failed);
+            let start = checked.and_then(|()| select(state, &empty.class, &empty.version, empty.options, refusal_of_values(state)));
+            start.map_err(|rejection| refused(state, &rejection))
         };
-        let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), choose).await?;
+        let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), may_have_failed, choose).await?;
         Ok(Response::new(v1::StartRolloutResponse { rollout }))
     }
 
@@ -176,7 +217,7 @@ impl RolloutService for Rollouts {
             return Ok(Response::new(v1::UndoRolloutResponse { rollout: Some(rollout) }));
         }
         let latest = find(&state, &class)?;
-        if latest.is_undo && latest.state == RolloutState::Running {
+        if latest.is_undo && !latest.state.has_ended() {
             return Ok(Response::new(v1::UndoRolloutResponse { rollout: Some(self.read(state, class).await?) }));
         }
         // End the roll-out before the returning tenants are chosen. Otherwise it could change a tenant that the undo does not know.
@@ -191,7 +232,7 @@ impl RolloutService for Rollouts {
             };
         }
         let choose = move |state: &State| Ok(select_undo(state, find(state, &class)?, refusal_of_values(state)));
-        let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), choose).await?;
+        let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), false, choose).await?;
         Ok(Response::new(v1::UndoRolloutResponse { rollout }))
     }
 
@@ -204,7 +245,8 @@ impl RolloutService for Rollouts {
 
     async fn list_rollouts(&self, request: Request<v1::ListRolloutsRequest>) -> Result<Response<v1::ListRolloutsResponse>, Status> {
         let state = self.context.read(request.get_ref().consistency).await?;
-        let rollouts = self.context.heavy(move || Ok(state.rollouts().map(|found| rollout::wire(&state, found)).collect())).await?;
+        let now = self.context.now(&state, v1::Consistency::Stale.into()).await?;
+        let rollouts = self.context.heavy(move || Ok(state.rollouts().map(|found| rollout::wire(&state, found, now)).collect())).await?;
         Ok(Response::new(v1::ListRolloutsResponse { rollouts }))
     }
 

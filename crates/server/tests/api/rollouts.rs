@@ -67,7 +67,7 @@ fn start() -> v1::StartRolloutRequest {
     let cohorts = [Selector::Owner("acme".into()), Selector::BasisPoints(10_000)].map(|selector| v1::Cohort { selector: Some(selector) });
     let ready_within = Some(prost_types::Duration { seconds: 86_400, nanos: 0 });
     let options = Some(v1::RolloutOptions { cohorts: cohorts.into(), ready_within, ..Default::default() });
-    v1::StartRolloutRequest { request_id: new_id(), class: "shop".into(), version: "2.0.0".into(), options, dry_run: false }
+    v1::StartRolloutRequest { request_id: new_id(), class: "shop".into(), version: "2.0.0".into(), options, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,6 +76,8 @@ async fn a_rollout_goes_on_only_with_the_digest_of_the_new_version() {
     let begun = trial.rollouts.start_rollout(request.clone()).await.unwrap().into_inner().rollout.unwrap();
     assert_eq!(begun.started_by, "operator:olga");
     trial.until_version("anvils", "2.0.0").await;
+    let found = trial.rollouts.start_rollout(start()).await.unwrap().into_inner().rollout.unwrap();
+    assert!(found.id == begun.id && found.waited.is_some(), "the same command finds the roll-out: {found:?}");
     trial.report_running("anvils", "1.0.0").await;
     trial.report_running("anvils", "").await;
     let waiting = trial.read().await.unwrap();

@@ -45,11 +45,14 @@ struct RolloutStatus {
     why: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited: Option<String>,
     started_by: String,
     cohort: u32,
     tenants: Counts,
     cohorts: Vec<CohortStatus>,
     problems: Vec<Problem>,
+    left_behind: u32,
 }
 
 #[derive(Debug, Serialize)]
@@ -125,14 +128,22 @@ impl From<&v1::Rollout> for RolloutDocument {
                 state: state_name(rollout),
                 why: rollout.why.clone(),
                 since: rollout.state_time.as_ref().map(timestamp_from_wire),
+                waited: waited(rollout),
                 started_by: rollout.started_by.clone(),
                 cohort: rollout.cohort,
                 tenants: rollout.counts.into(),
                 cohorts: rollout.cohorts.iter().map(cohort).collect(),
                 problems: rollout.problems.iter().map(problem).collect(),
+                left_behind: rollout.left_behind,
             },
         }
     }
+}
+
+/// How long a roll-out has been waiting, in whole seconds; `None` in the first second.
+fn waited(rollout: &v1::Rollout) -> Option<String> {
+    let waited = rollout.waited.filter(|waited| waited.seconds > 0)?;
+    Some(duration_from_wire(&prost_types::Duration { nanos: 0, ..waited }).to_string())
 }
 
 fn state_name(rollout: &v1::Rollout) -> &'static str {
@@ -157,8 +168,10 @@ pub(super) fn headline(rollout: &v1::Rollout) -> String {
     }
     let others = [(changing, "changing"), (waiting, "waiting"), (unverified, "unverified"), (failed, "failed"), (skipped, "skipped")];
     let others: String = others.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect();
+    let left = if rollout.left_behind > 0 { format!(", {} left with a failed version", rollout.left_behind) } else { String::new() };
+    let waited = waited(rollout).map(|time| format!(" ({time} so far)")).unwrap_or_default();
     let cohort = if rollout.state() == State::Done { String::new() } else { format!(" in cohort {}", present_cohort(rollout)) };
-    format!("{subject} is {}{cohort}: {ready} of {total} ready{others}{why}", state_name(rollout))
+    format!("{subject} is {}{cohort}: {ready} of {total} ready{others}{left}{why}{waited}", state_name(rollout))
 }
 
 fn present_cohort(rollout: &v1::Rollout) -> &str {
@@ -203,7 +216,7 @@ fn next_steps(rollout: &v1::Rollout) -> String {
         State::Running => format!("Next: roadstead rollout status {class} --watch\n"),
         State::Paused | State::Stopped => format!(
             "Next: one of these\n  roadstead rollout undo {class}      # returns the changed tenants\n  \
-             roadstead rollout resume {class}    # goes on, and accepts the failures so far\n"
+             roadstead rollout resume {class}    # gives the version to further tenants, and accepts the failures so far\n"
         ),
         State::Unspecified | State::Done | State::Aborted => String::new(),
     }

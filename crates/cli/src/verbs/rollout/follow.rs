@@ -23,15 +23,18 @@ pub(super) async fn read(client: &Client, class: &str) -> Result<v1::Rollout, Fa
 /// Prints a line for each change of a roll-out while it runs or is paused, and returns its last state. If `to_stderr`, stdout is left for
 /// a document.
 pub(super) async fn until_halted(client: &Client, mut rollout: v1::Rollout, to_stderr: bool) -> Result<v1::Rollout, Failure> {
-    let mut printed = String::new();
+    let mut printed = (String::new(), 0);
     while matches!(rollout.state(), State::Running | State::Paused) {
         let line = headline(&rollout);
-        match (line == printed, to_stderr) {
+        // A wait is printed again each time that its minutes have doubled.
+        let minutes = rollout.waited.map_or(0, |waited| waited.seconds / 60);
+        let news = (headline(&v1::Rollout { waited: None, ..rollout.clone() }), minutes.checked_ilog2().map_or(0, |log| log + 1));
+        match (news == printed, to_stderr) {
             (true, _) => {}
             (false, true) => print_note!("{line}"),
             (false, false) => print_line!("{line}"),
         }
-        printed = line;
+        printed = news;
         tokio::time::sleep(READ_EVERY).await;
         let next = read(client, &rollout.class).await?;
         if next.id != rollout.id {
@@ -46,14 +49,19 @@ pub(super) async fn until_halted(client: &Client, mut rollout: v1::Rollout, to_s
 pub(super) fn verdict(rollout: &v1::Rollout) -> Result<(), Failure> {
     let (counts, class) = (rollout.counts.unwrap_or_default(), &rollout.class);
     match rollout.state() {
-        State::Done if counts.failed + counts.skipped == 0 => Ok(()),
+        State::Done if counts.failed + counts.skipped + rollout.left_behind == 0 => Ok(()),
+        State::Done if counts.failed + counts.skipped == 0 => {
+            Err(Failure::failed(format!("rollout/{class} is done, but tenants keep a failed version: {}", rollout.left_behind))
+                .hint(format!("`roadstead rollout {class}@VERSION` gives them an older or a corrected version")))
+        }
         State::Done => {
             let message =
                 format!("rollout/{class} is done, but tenants have problems: {} failed, {} skipped", counts.failed, counts.skipped);
             Err(Failure::failed(message).hint("remove the causes; the same command then changes the skipped tenants"))
         }
         State::Aborted => Err(Failure::failed(format!("rollout/{class} was aborted"))),
-        State::Unspecified | State::Running | State::Paused | State::Stopped => {
+        State::Paused => Err(Failure::failed(format!("rollout/{class} is paused: {}", rollout.why))),
+        State::Unspecified | State::Running | State::Stopped => {
             Err(Failure::failed(format!("rollout/{class} has stopped: {}", rollout.why)))
         }
     }

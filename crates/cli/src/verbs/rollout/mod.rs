@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::control_rollout_request::Action;
+use roadstead_api::v1::rollout::State;
 use roadstead_class::closest_name;
 use roadstead_core::rollout::{Cohort, FailureLimit};
 use roadstead_server::convert::rollout::{wire_cohort, wire_failure_limit};
@@ -22,7 +23,7 @@ use crate::client::{Client, Connection, Services, parse_span, request_id};
 use crate::document::files::load;
 use crate::document::tenant::ClassRef;
 use crate::document::{API_VERSION, LIST_KIND};
-use crate::failure::{Failure, joined};
+use crate::failure::{Exit, Failure, joined};
 use crate::output::{colour, json, out, print_line, print_note};
 
 /// Arguments of `roadstead rollout`.
@@ -41,7 +42,8 @@ use crate::output::{colour, json, out, print_line, print_note};
 
 A cohort begins when the agents have reported the previous tenants as ready with the new version.
 If you interrupt --watch, the roll-out goes on. With --watch, the exit code is 1 if the roll-out
-stops or is aborted, or if tenants have failed or were skipped."
+stops or is aborted, or if tenants have failed or were skipped. The same command again finds the
+roll-out as it is, and exits with 1 if it has stopped, or was aborted or undone."
 )]
 pub struct Rollout {
     #[command(subcommand)]
@@ -68,6 +70,9 @@ pub struct Rollout {
     /// How long the tenants of a cohort must stay ready before the roll-out goes on.
     #[arg(long, value_name = "TIME", value_parser = parse_span, requires = "class")]
     soak: Option<Duration>,
+    /// Begin although an earlier roll-out of this version has stopped, or was aborted or undone.
+    #[arg(long, requires = "class")]
+    retry: bool,
     #[command(flatten)]
     begin: BeginFlags,
 }
@@ -83,7 +88,8 @@ enum RolloutVerb {
     /// Change no further tenant until the roll-out is resumed.
     #[command(after_help = "Examples:\n  roadstead rollout pause shop")]
     Pause(ClassArgs),
-    /// Continue a roll-out that is paused or has stopped. The failures so far no longer count.
+    /// Continue a roll-out that is paused or has stopped. The failures so far no longer count, and a cohort without a ready tenant
+    /// releases the next one.
     #[command(after_help = "Examples:\n  roadstead rollout resume shop --watch")]
     Resume(StatusArgs),
     /// End a roll-out. Every tenant keeps the version that it has now.
@@ -195,11 +201,25 @@ impl Rollout {
             soak: wire(self.soak),
         };
         let (what, nothing) = (format!("roll out {class}"), format!("the cohorts select no tenant that lacks {class}"));
-        let ClassRef { name: class, version } = class;
-        let request =
-            v1::StartRolloutRequest { request_id: request_id(), class, version, options: Some(options), dry_run: self.begin.dry_run };
-        let begun = send!(client, &what, rollout, start_rollout, request)?.rollout;
-        self.begin.go_on(&client, begun, &nothing).await
+        let request = v1::StartRolloutRequest {
+            request_id: request_id(),
+            class: class.name.clone(),
+            version: class.version.clone(),
+            options: Some(options),
+            dry_run: self.begin.dry_run,
+            retry: self.retry,
+        };
+        match send!(client, &what, rollout, start_rollout, request) {
+            Ok(answer) => self.begin.go_on(&client, answer.rollout, &nothing).await,
+            Err(failure) => {
+                // Show the roll-out that the command has run into, with its failed tenants.
+                let latest = if failure.exit == Exit::Failed { follow::read(&client, &class.name).await.ok() } else { None };
+                if let Some(latest) = latest.filter(|latest| latest.version == class.version) {
+                    self.begin.common.show(&client, latest, false).await?;
+                }
+                Err(failure)
+            }
+        }
     }
 }
 
@@ -255,7 +275,9 @@ impl BeginFlags {
     async fn go_on(&self, client: &Client, begun: Option<v1::Rollout>, nothing: &str) -> Result<(), Failure> {
         let writes = !self.write.is_empty() && !self.dry_run;
         let shown = if let Some(rollout) = begun {
-            self.common.show(client, rollout, self.watch || writes).await
+            // A repeated command may find its roll-out paused. A pipeline that does not watch must not take that for a start.
+            let paused = (rollout.state() == State::Paused && !self.watch && !writes).then(|| follow::verdict(&rollout));
+            self.common.show(client, rollout, self.watch || writes).await.and(paused.unwrap_or(Ok(())))
         } else if self.common.is_json() {
             print_note!("nothing to do: {nothing}");
             print_line!("null");

@@ -1,7 +1,8 @@
 //! Members that cannot get the version, or that change while the roll-out runs.
 
 use super::*;
-use roadstead_core::migration::{Control, MoveOptions};
+use crate::plan_fleet::{carry, stage_of};
+use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::rollout::Skip;
 use roadstead_core::tenant::{Desired, Phase};
 
@@ -102,4 +103,21 @@ fn a_moving_tenant_is_changed_after_its_move_and_holds_no_cohort_back() {
     pass(&mut fleet, 1);
     all_ready(&mut fleet, "2");
     assert_eq!((counts(&fleet).ready, state(&fleet)), (4, RolloutState::Done));
+}
+
+#[test]
+fn the_time_in_which_a_move_stops_a_changed_tenant_does_not_count_against_it() {
+    let mut fleet = fleet_of(1);
+    fleet.support_moves();
+    start(&mut fleet, "2", RolloutOptions { ready_within: Millis::from_secs(60), ..cohorts("100%") });
+    fleet.must(Ask::MoveTenant { name: name("t0"), to: None, options: MoveOptions::default() });
+    carry(&mut fleet, "t0", Stage::FinalCopy);
+    pass(&mut fleet, 100);
+    carry(&mut fleet, "t0", Stage::Activate);
+    pass(&mut fleet, 30);
+    assert_eq!(counts(&fleet).changing, 1);
+    pass(&mut fleet, 30);
+    assert_eq!(state(&fleet), RolloutState::Stopped);
+    undo(&mut fleet);
+    assert_eq!((having(&fleet, "1").len(), stage_of(&fleet, "t0")), (1, Some(Stage::Activate)), "an undo reaches the moving tenant");
 }

@@ -1,14 +1,6 @@
 //! Undoing a roll-out: on purpose, and by mistake with an outdated document.
 
 use super::*;
-use roadstead_core::rollout::select_undo;
-
-fn undo(fleet: &mut Fleet) {
-    fleet.must(control(RolloutControl::Abort));
-    let start = select_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"), |_| None);
-    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
-    pass(fleet, 1);
-}
 
 fn set_version(fleet: &Fleet, tenant: &str, version: &str) -> Ask {
     edit(fleet, tenant, |spec| version.clone_into(&mut spec.version))

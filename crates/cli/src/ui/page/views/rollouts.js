@@ -5,7 +5,7 @@
 import { fleet, Problem, present, rollouts } from "../api.js";
 import { ask, checkbox, input, perform, select } from "../dialog.js";
 import { h } from "../dom.js";
-import { capitalised, count, label, number } from "../format.js";
+import { capitalised, count, duration, label, number } from "../format.js";
 import { action, badge, card, empty, facts, heading, link, notice, progress, time } from "../parts.js";
 import { address } from "../route.js";
 import { pagedTable, table } from "../table.js";
@@ -62,7 +62,7 @@ export async function rolloutView({ name }) {
   );
   return [
     heading(name, { badges: rolloutBadge(rollout), text, actions: actions(rollout) }),
-    h("div.notices", !!rollout.why && notice(rollout.state === "STATE_STOPPED" ? "bad" : "quiet", rollout.why)),
+    h("div.notices", !!rollout.why && notice(rollout.state === "STATE_STOPPED" ? "bad" : "quiet", whyAndHowLong(rollout))),
     card("Progress", h("div.body", progress(rolloutShares(rollout.counts), true))),
     card("Cohorts", cohorts),
     rollout.problems.length > 0 && card("Problems", problemTable(rollout.problems)),
@@ -81,6 +81,9 @@ function problemTable(problems) {
     ({ tenant }) => tenant,
   );
 }
+
+/** @param {T.Rollout} rollout */
+const whyAndHowLong = ({ why, waited }) => (waited ? `${why} (${duration(waited)} so far)` : why);
 
 /** @param {T.Rollout} rollout */
 const direction = ({ undo, version }) => `${undo ? "back from" : "to"} version ${version}`;
@@ -126,13 +129,27 @@ function actions(rollout) {
     isDangerous: true,
     run: () => control("ACTION_ABORT").then(() => `The roll-out of ${name} is aborted.`),
   };
+  const [failed, waiting] = [rollout.counts?.failed ?? 0, rollout.counts?.waiting ?? 0];
+  const resume = {
+    title: `Resume the roll-out of ${name}?`,
+    text: `${capitalised(rollout.why)}. If you resume, the failures so far no longer count, and the roll-out changes ${count(waiting, "further tenant")} ${direction(rollout)}.`,
+    verb: "Resume",
+    isDangerous: true,
+    preview: async () => failed > 0 && facts(rollout.problems.slice(0, Math.min(failed, 3)).map(({ tenant, why }) => [tenant, why])),
+    run: () => control("ACTION_RESUME").then(() => `The roll-out of ${name} goes on.`),
+  };
+  // A paused roll-out may have failures too, and resuming accepts them.
+  const resumeAction =
+    rollout.state === "STATE_STOPPED" || failed > 0
+      ? action("Resume…", () => ask(resume))
+      : action("Resume", () => perform(() => control("ACTION_RESUME"), `The roll-out of ${name} goes on.`), "primary");
   return [
     !rollout.undo && action("Undo…", () => ask(undo), "danger"),
     isOpen(rollout) && [
       action("Abort…", () => ask(abort)),
       rollout.state === "STATE_RUNNING"
         ? action("Pause", () => perform(() => control("ACTION_PAUSE"), `The roll-out of ${name} is paused.`))
-        : action("Resume", () => perform(() => control("ACTION_RESUME"), `The roll-out of ${name} goes on.`), "primary"),
+        : resumeAction,
     ],
   ];
 }
@@ -144,6 +161,7 @@ function dryRun({ rollout }) {
   return [
     facts(rollout.cohorts.map(({ name, counts }) => [`Cohort ${name}`, count(counts?.total ?? 0, "tenant")])),
     skipped > 0 && notice("warn", `The version does not fit ${count(skipped, "tenant")}. They keep their version.`),
+    rollout.leftBehind > 0 && notice("warn", `A failed version stays with ${count(rollout.leftBehind, "tenant")}.`),
   ];
 }
 
@@ -173,25 +191,27 @@ async function start() {
         required: true,
       }),
       checkbox("shardByShard", "Change one shard after the other"),
+      checkbox("retry", "Try the version again although its roll-out has stopped, or was aborted or undone"),
     ],
     preview: async (values) => !!values.version && dryRun(await rollouts.StartRollout({ ...startRequest(values), dryRun: true })),
     async run(values) {
       const { rollout } = await rollouts.StartRollout(startRequest(values));
       if (!rollout) return "No tenant needs a change.";
       location.hash = address("rollouts", rollout.class);
-      return `The roll-out of ${values.version} has begun.`;
+      return `The roll-out of ${values.version} is ${label(rollout.state, "STATE_").toLowerCase()}.`;
     },
   });
 }
 
 /** @param {T.Values} values */
-function startRequest({ version: chosen, cohorts = "", maxFailing, shardByShard }) {
+function startRequest({ version: chosen, cohorts = "", maxFailing, shardByShard, retry }) {
   if (!chosen) throw new Problem(400, "choose a class and version");
   const [name, version] = chosen.split("@");
   const failures = { basisPoints: Math.round(Number(maxFailing) * 100) };
   return {
     class: name,
     version,
+    retry: !!retry,
     options: { cohorts: cohorts.split(",").map(parseCohort), maxFailing: failures, shardByShard: !!shardByShard },
   };
 }

@@ -1,0 +1,124 @@
+//! Begins a roll-out, and keeps what the roll-out that it replaces has found out.
+
+use std::sync::Arc;
+
+use super::rollout::rollout_in_progress;
+use super::{Applier, CommandResult, in_use, invalid, not_found};
+use crate::command::{FeatureLevel, Kind, Rejection};
+use crate::id::TenantId;
+use crate::rollout::{FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed};
+use crate::state::State;
+
+impl Applier<'_> {
+    pub(super) fn start_rollout(&mut self, start: &Start, is_retry: bool) -> CommandResult {
+        if self.state.level() >= FeatureLevel::FAILED_VERSIONS {
+            check_rollout_stop(self.state, start, is_retry)?;
+        }
+        check_rollout_start(self.state, start)?;
+        let unready = unready_members(self.state, start);
+        if let Some(latest) = self.state.rollout_of(start.class.as_str()).cloned() {
+            self.record_failure(&latest, start.is_undo && latest.version == start.version);
+        }
+        if is_retry {
+            self.state.records.failed_versions.remove(&(start.class.clone(), start.version.clone()));
+        }
+        self.state.remove_rollout(&start.class);
+        for (id, member, rolled) in unready {
+            self.state.put_member(&start.class, id, member);
+            self.state.records.rolled_out.insert(id, Arc::new(RolledOut { by: self.revision(), ..rolled }));
+        }
+        for chosen in &start.members {
+            let Some(tenant) = self.state.tenant_by_id(chosen.id) else { continue };
+            let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
+            let status = chosen.skip.clone().map_or(MemberStatus::Waiting, MemberStatus::Skipped);
+            self.state.put_member(&start.class, chosen.id, Member { cohort: chosen.cohort, place, checked: chosen.checked, status });
+        }
+        self.keep_rollout(Rollout {
+            id: self.revision(),
+            class: start.class.clone(),
+            version: start.version.clone(),
+            is_undo: start.is_undo,
+            options: start.options.clone(),
+            cohort: 0,
+            state: RolloutState::Running,
+            state_since: self.time(),
+            started_at: self.time(),
+            started_by: self.principal.expect("set before a command is applied").clone(),
+        });
+        Ok(self.done())
+    }
+
+    /// Records the version of a class's latest roll-out if it has failed, or is being undone.
+    pub(super) fn record_failure(&mut self, latest: &Rollout, is_undone: bool) {
+        let Rollout { class, version, .. } = latest;
+        let can_record = self.state.level() >= FeatureLevel::FAILED_VERSIONS && self.state.class(class.as_str(), version).is_some();
+        if can_record && (is_undone || has_failed(self.state, class, version)) {
+            let failed = Arc::new(FailedVersion::of(self.state, latest));
+            self.state.records.failed_versions.insert((class.clone(), version.clone()), failed);
+        }
+    }
+}
+
+/// The members that the latest roll-out has changed in the same direction as `start`, and that are not ready. They join the last cohort of
+/// the new roll-out: otherwise they would pass for tenants that run well, and their failures would no longer be listed.
+fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, RolledOut)> {
+    let is_continued = |latest: &&Rollout| latest.version == start.version && latest.is_undo == start.is_undo;
+    let latest = state.rollout_of(start.class.as_str()).filter(is_continued);
+    let Some(latest) = latest.filter(|_| state.level() >= FeatureLevel::FAILED_VERSIONS) else { return Vec::new() };
+    let cohort = u8::try_from(start.options.cohorts.len().saturating_sub(1)).unwrap_or(u8::MAX);
+    let unready = state.members_of(&start.class).filter_map(|(id, member)| {
+        let status = match &member.status {
+            MemberStatus::Changing { .. } => member.status.clone(),
+            MemberStatus::Failed { why, .. } => MemberStatus::Failed { why: why.clone(), counts: false },
+            MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,
+        };
+        let rolled = state.rolled_out(id).filter(|rolled| rolled.by == latest.id)?;
+        Some((id, Member { cohort, status, ..member.clone() }, rolled.clone()))
+    });
+    unready.collect()
+}
+
+/// Rejects a roll-out that would pass a stop: a failure of its version, or an operator's abort of the same roll-out.
+///
+/// A retry passes both, but does not replace a stopped roll-out of its version. Otherwise a pipeline that always retries would reach further
+/// tenants with each run.
+pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -> Result<(), Rejection> {
+    let Start { class, version, .. } = start;
+    let refused = |problem: String| Err(in_use(Kind::Class, class.as_str(), problem));
+    let retry = format!("`roadstead rollout {class}@{version} --retry`");
+    match state.rollout_of(class.as_str()).filter(|latest| latest.version == *version && !latest.is_undo) {
+        _ if start.is_undo => Ok(()),
+        Some(latest) if latest.state == RolloutState::Stopped => refused(format!(
+            "its roll-out of version {version} has stopped; roll out a corrected version, return with `roadstead rollout undo {class}`, \
+             or go on with `roadstead rollout resume {class}`"
+        )),
+        Some(latest) if !latest.state.has_ended() => Ok(()),
+        _ if is_retry => Ok(()),
+        _ if has_failed(state, class, version) => refused(format!(
+            "a roll-out of version {version} has stopped or was undone; roll out a corrected version, or try this version again with {retry}"
+        )),
+        Some(latest) if latest.state == RolloutState::Aborted && latest.options == start.options => {
+            refused(format!("an operator has aborted this roll-out of version {version}; {retry} begins it again"))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Checks that a roll-out is valid, and that no other roll-out of its class is in progress.
+pub(crate) fn check_rollout_start(state: &State, start: &Start) -> Result<(), Rejection> {
+    let class = start.class.as_str();
+    if state.level() < FeatureLevel::ROLLOUTS {
+        return Err(in_use(Kind::Class, class, "not every replica supports roll-outs yet; upgrade all replicas first"));
+    }
+    start.options.check()?;
+    if start.members.len() > MAX_MEMBERS || start.members.iter().any(|chosen| usize::from(chosen.cohort) >= start.options.cohorts.len()) {
+        return Err(invalid("members", format!("must be at most {MAX_MEMBERS}, each in one of the cohorts")));
+    }
+    if state.class(class, &start.version).is_none() {
+        return Err(not_found(Kind::Class, &format!("{class}@{}", start.version)));
+    }
+    match state.rollout_of(class) {
+        Some(known) if !known.state.may_be_replaced() => Err(rollout_in_progress(class)),
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,73 @@
+//! Sorts the tenants of a class by what they can show about a new version.
+
+use super::evidence::runs_well;
+use super::failed::failed_versions;
+use super::{MemberStatus, has_trouble, is_deleted, reports_readiness, silent_cluster};
+use crate::digest::{self, Tag};
+use crate::id::{Name, TenantId};
+use crate::state::State;
+use crate::tenant::{Phase, Tenant};
+
+/// The condition of a tenant that lacks the version. Cohorts take tenants in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Condition {
+    /// Its present version has broken it. It belongs to the first cohort, whatever that cohort selects.
+    Broken,
+    /// It should run, and has no trouble.
+    Healthy,
+    /// Like `Healthy`, but it moves, or its cluster is silent.
+    Delayed,
+    /// It has a trouble that no roll-out has caused.
+    Troubled,
+    /// No agent starts it: it is hibernated, pending, or in a cluster without an agent.
+    NotStarted,
+}
+
+/// The tenants of a class, seen from one version.
+pub(super) struct Candidates {
+    /// The tenants that lack the version, in the order in which shares take them. A hash of the uid spreads a share over clusters and
+    /// owners, and gives the same order in every roll-out.
+    pub(super) lacking: Vec<(Condition, TenantId)>,
+    /// The number of tenants that have the version.
+    pub(super) having: usize,
+    /// The tenants that run well with the version.
+    pub(super) proven: Vec<TenantId>,
+}
+
+impl Candidates {
+    pub(super) fn of(state: &State, class: &Name, version: &str, shard_by_shard: bool) -> Self {
+        let (failed, latest) = (failed_versions(state, class), state.rollout_of(class.as_str()));
+        let latest_status = |tenant: &Tenant| {
+            latest.filter(|latest| latest.has_changed(state, tenant))?;
+            state.member_of(class, tenant.id).map(|member| &member.status)
+        };
+        let condition = |tenant: &Tenant| {
+            let (failure, is_troubled) = (failed.get(&tenant.spec.version), has_trouble(state, tenant.id));
+            let is_suspect = failure.is_some() || matches!(latest_status(tenant), Some(MemberStatus::Failed { .. }));
+            if !reports_readiness(state, tenant) {
+                Condition::NotStarted
+            } else if failure.is_some_and(|failure| failure.is_unready(tenant.id)) || (is_suspect && is_troubled) {
+                Condition::Broken
+            } else if is_troubled {
+                Condition::Troubled
+            } else if matches!(tenant.phase, Phase::Moving(_)) || silent_cluster(state, tenant).is_some() {
+                Condition::Delayed
+            } else {
+                Condition::Healthy
+            }
+        };
+        let (mut lacking, mut having, mut proven) = (Vec::new(), 0, Vec::new());
+        for tenant in state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant)) {
+            if tenant.spec.version == version {
+                having += 1;
+                let is_unready = matches!(latest_status(&tenant), Some(MemberStatus::Changing { .. } | MemberStatus::Failed { .. }));
+                proven.extend((!is_unready && runs_well(state, &tenant)).then_some(tenant.id));
+                continue;
+            }
+            let shard = tenant.phase.binding().filter(|_| shard_by_shard).map(|binding| (binding.cluster, binding.shard));
+            lacking.push((condition(&tenant), shard, digest::of_words(Tag::Tenant, &[tenant.id.0]), tenant.id));
+        }
+        lacking.sort_unstable();
+        Self { lacking: lacking.into_iter().map(|(condition, .., id)| (condition, id)).collect(), having, proven }
+    }
+}

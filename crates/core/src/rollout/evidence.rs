@@ -1,0 +1,84 @@
+//! Whether the present cohort has shown that the version works, so that the next cohort may begin.
+//!
+//! One tenant of the cohort must be ready with the version now. A tenant that was ready, and has since been hibernated, deleted or given
+//! another version, proves nothing. A cohort has no members if its tenants had the version before its turn; these tenants then count.
+//!
+//! `apply` uses this rule, so a change needs a new feature level.
+
+use super::select::matches;
+use super::{MemberStatus, Rollout, has_trouble, is_deleted, reports_readiness};
+use crate::command::FeatureLevel;
+use crate::id::TenantId;
+use crate::migration::Stage;
+use crate::state::State;
+use crate::tenant::{Phase, Tenant};
+
+/// What the tenants of a cohort show about the version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// A tenant is ready with the version, or no later cohort has a tenant to change.
+    Sufficient,
+    /// No tenant is ready, but the agent of this tenant may still report it as ready.
+    Awaited(TenantId),
+    /// No tenant is ready, and none will be unless an operator acts.
+    Missing,
+}
+
+/// What the present cohort of a roll-out shows.
+#[must_use]
+pub fn evidence(state: &State, rollout: &Rollout) -> Evidence {
+    let members = || state.members_of(&rollout.class);
+    let tenants = || members().filter_map(|(id, _)| state.tenant_by_id(id));
+    let holds_back = members().any(|(_, member)| member.cohort > rollout.cohort && member.status == MemberStatus::Waiting);
+    if state.level() < FeatureLevel::FAILED_VERSIONS || !holds_back || tenants().all(|tenant| lacks_agent(state, &tenant)) {
+        return Evidence::Sufficient;
+    }
+    let mut own = members().filter(|(_, member)| member.cohort == rollout.cohort).peekable();
+    if own.peek().is_some() {
+        return best(state, rollout, own.filter_map(|(id, _)| state.tenant_by_id(id)));
+    }
+    let is_selected = |tenant: &Tenant| {
+        let cohort = rollout.options.cohorts.get(usize::from(rollout.cohort));
+        tenant.spec.class == rollout.class && tenant.spec.version == rollout.version && cohort.is_some_and(|it| matches(state, it, tenant))
+    };
+    // Members come first, because one of them usually ends the search.
+    best(state, rollout, tenants().chain(state.tenants_after(None)).filter(is_selected))
+}
+
+fn best(state: &State, rollout: &Rollout, tenants: impl Iterator<Item = Tenant>) -> Evidence {
+    let mut best = Evidence::Missing;
+    for tenant in tenants.filter(|tenant| !is_deleted(tenant) && reports_readiness(state, tenant)) {
+        let is_ready = match state.member_of(&rollout.class, tenant.id).map(|member| &member.status) {
+            Some(MemberStatus::Ready { .. }) if rollout.has_changed(state, &tenant) => true,
+            Some(MemberStatus::Unverified) if rollout.has_changed(state, &tenant) => false,
+            Some(MemberStatus::Waiting | MemberStatus::Changing { .. }) => false,
+            None if runs_well(state, &tenant) => true,
+            Some(MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_)) | None => {
+                continue;
+            }
+        };
+        if is_ready && super::silent_cluster(state, &tenant).is_none() {
+            return Evidence::Sufficient;
+        }
+        if best == Evidence::Missing {
+            best = Evidence::Awaited(tenant.id);
+        }
+    }
+    best
+}
+
+/// Whether a tenant's agent has reported that the tenant runs, and reports no trouble.
+pub(super) fn runs_well(state: &State, tenant: &Tenant) -> bool {
+    let is_running = match tenant.phase {
+        Phase::Bound { running, .. } => running,
+        Phase::Moving(moving) => moving.deletion.is_none() && matches!(moving.stage, Stage::Soak | Stage::Cleanup),
+        Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => false,
+    };
+    is_running && reports_readiness(state, tenant) && !has_trouble(state, tenant.id)
+}
+
+/// Whether a tenant is placed in a cluster without an agent. If this holds for all members, another system starts the tenants, and the
+/// roll-out only changes their records.
+pub(super) fn lacks_agent(state: &State, tenant: &Tenant) -> bool {
+    tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster)).is_some_and(|cluster| !cluster.has_agent)
+}

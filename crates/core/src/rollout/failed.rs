@@ -1,0 +1,85 @@
+//! Versions that have failed: their roll-out has stopped and was not resumed, or was undone.
+//!
+//! The latest roll-out of a class shows by its state whether its version has failed. A record is stored when that state would be lost: when
+//! the roll-out is aborted or replaced. Records require [`crate::command::FeatureLevel::FAILED_VERSIONS`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{MemberStatus, Progress, Rollout, RolloutState, has_trouble, is_deleted};
+use crate::id::{Name, TenantId};
+use crate::state::State;
+use crate::tenant::Tenant;
+
+/// The record of a version that has failed. It is removed when an operator retries the version, or deletes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailedVersion {
+    /// The first shape.
+    V1 {
+        /// The tenants that got the version from its last roll-out, and were not ready with it.
+        unready: BTreeSet<TenantId>,
+    },
+}
+
+impl FailedVersion {
+    /// Whether a tenant got the version and was not ready with it.
+    #[must_use]
+    pub fn is_unready(&self, id: TenantId) -> bool {
+        let Self::V1 { unready } = self;
+        unready.contains(&id)
+    }
+
+    /// The record for the version of a class's latest roll-out, whether or not the version has failed.
+    pub(crate) fn of(state: &State, rollout: &Rollout) -> Self {
+        if rollout.is_undo {
+            return state.failed_version(&rollout.class, &rollout.version).cloned().unwrap_or(Self::V1 { unready: BTreeSet::new() });
+        }
+        let unready = state.members_of(&rollout.class).filter(|(id, member)| match member.status {
+            MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => true,
+            MemberStatus::Ready { .. } => has_trouble(state, *id),
+            MemberStatus::Waiting | MemberStatus::Skipped(_) => false,
+        });
+        Self::V1 { unready: unready.map(|(id, _)| id).collect() }
+    }
+}
+
+/// Whether a version has failed. No roll-out gives such a version to a tenant, unless an operator resumes or retries it.
+#[must_use]
+pub fn has_failed(state: &State, class: &Name, version: &str) -> bool {
+    let shows_failure =
+        |latest: &Rollout| latest.is_undo || latest.state == RolloutState::Stopped || Progress::of(state, latest).has_too_many_failures();
+    state.failed_version(class, version).is_some()
+        || state.rollout_of(class.as_str()).is_some_and(|latest| latest.version == version && shows_failure(latest))
+}
+
+/// The versions of a class that have failed.
+pub(super) fn failed_versions(state: &State, class: &Name) -> BTreeMap<String, FailedVersion> {
+    let stored = state.failed_versions_of(class).map(|(version, failed)| (version.to_owned(), failed.clone()));
+    let latest = state.rollout_of(class.as_str()).filter(|latest| has_failed(state, class, &latest.version));
+    stored.chain(latest.map(|latest| (latest.version.clone(), FailedVersion::of(state, latest)))).collect()
+}
+
+/// Whether a tenant has a failed version with which it was not ready. Only stored records count.
+pub(crate) fn is_broken(state: &State, tenant: &Tenant) -> bool {
+    state.failed_version(&tenant.spec.class, &tenant.spec.version).is_some_and(|failed| failed.is_unready(tenant.id))
+}
+
+/// The tenants that have a failed version and that an undo does not return, sorted by name. Empty for other roll-outs.
+///
+/// This reads every tenant, unless no tenant has a failed version.
+#[must_use]
+pub fn left_by_undo(state: &State, undo: &Rollout) -> Vec<Tenant> {
+    let failed: BTreeSet<&str> = state.failed_versions_of(&undo.class).map(|(version, _)| version).chain([&*undo.version]).collect();
+    if !undo.is_undo || failed.iter().all(|version| state.class_use(undo.class.as_str(), version) == 0) {
+        return Vec::new();
+    }
+    let has_failed_version = |tenant: &Tenant| tenant.spec.class == undo.class && failed.contains(tenant.spec.version.as_str());
+    let is_accounted_for = |tenant: &Tenant| match state.member_of(&undo.class, tenant.id).map(|member| &member.status) {
+        Some(MemberStatus::Waiting) => !undo.state.has_ended(),
+        // The roll-out lists these members with their causes.
+        Some(MemberStatus::Skipped(_) | MemberStatus::Failed { .. }) => true,
+        Some(MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Unverified) | None => false,
+    };
+    state.tenants_after(None).filter(|tenant| has_failed_version(tenant) && !is_deleted(tenant) && !is_accounted_for(tenant)).collect()
+}

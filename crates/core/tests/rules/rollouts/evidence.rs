@@ -1,0 +1,104 @@
+//! A cohort releases the next only if one of its tenants is ready with the version.
+
+use super::*;
+use roadstead_core::tenant::Desired;
+
+fn staff(desired: Desired) -> TenantSpec {
+    TenantSpec { owner: owner("staff"), desired, ..spec("canary") }
+}
+
+fn set_desired(fleet: &mut Fleet, desired: Desired) {
+    fleet.must(edit(fleet, "canary", |spec| spec.desired = desired));
+}
+
+/// A roll-out that has changed its only canary.
+fn begun() -> Fleet {
+    let mut fleet = fleet_of(4);
+    add(&mut fleet, staff(Desired::Running), "c0");
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("owner:staff,10%,100%") });
+    fleet
+}
+
+#[test]
+fn a_cohort_that_could_show_nothing_is_refused() {
+    let hibernated = staff(Desired::Hibernated);
+    let skipped = TenantSpec { values: "old".to_owned(), ..staff(Desired::Running) };
+    for canary in [TenantSpec { version: "2".to_owned(), ..hibernated.clone() }, hibernated, skipped] {
+        let mut fleet = fleet_of(4);
+        add(&mut fleet, canary, "c0");
+        let refusal = |spec: &TenantSpec| (spec.values == "old").then(String::new);
+        let refused = select(&fleet.state, &name("shop"), "2", cohorts("owner:staff,100%"), refusal).expect_err("a refusal");
+        assert!(refused.to_string().contains("owner:staff has no tenant that could show"), "{refused}");
+    }
+}
+
+#[test]
+fn a_canary_that_is_hibernated_or_deleted_stops_the_rollout_even_if_it_was_ready() {
+    let losses: [fn(&mut Fleet); 2] = [|fleet| set_desired(fleet, Desired::Hibernated), |fleet| _ = fleet.release("canary")];
+    for (lose, was_ready) in losses.into_iter().flat_map(|lose| [(lose, false), (lose, true)]) {
+        let mut fleet = begun();
+        if was_ready {
+            all_ready(&mut fleet, "2");
+        }
+        lose(&mut fleet);
+        pass(&mut fleet, 3600);
+        assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
+        fleet.must(control(RolloutControl::Resume));
+        pass(&mut fleet, 1);
+        assert_eq!(having(&fleet, "1").len(), 0, "the operator releases the next cohort");
+    }
+}
+
+#[test]
+fn a_resumed_rollout_waits_for_a_canary_that_was_woken() {
+    let mut fleet = begun();
+    set_desired(&mut fleet, Desired::Hibernated);
+    pass(&mut fleet, 1);
+    set_desired(&mut fleet, Desired::Running);
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
+    assert_eq!((having(&fleet, "1").len(), counts(&fleet).changing), (4, 1));
+    pass(&mut fleet, 600);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
+}
+
+#[test]
+fn a_cohort_whose_tenants_are_all_deleted_before_their_turn_releases_nothing() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("25%,50%,100%"));
+    let second = fleet.state.members_of(&name("shop")).find(|(_, member)| member.cohort == 1).expect("a member").0;
+    let second = fleet.state.tenant_by_id(second).expect("a tenant").spec.name;
+    fleet.release(second.as_str());
+    all_ready(&mut fleet, "2");
+    assert_eq!((having(&fleet, "2").len(), state(&fleet)), (1, RolloutState::Stopped));
+}
+
+#[test]
+fn a_ready_canary_in_a_silent_cluster_is_waited_for() {
+    let mut fleet = begun();
+    all_ready(&mut fleet, "2");
+    let cluster = fleet.state.cluster("c0").expect("declared").id;
+    fleet.command(Command::MarkSilent { cluster });
+    pass(&mut fleet, 3600);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Running));
+}
+
+#[test]
+fn a_share_that_only_sleeping_tenants_fill_gets_a_running_canary() {
+    let mut fleet = fleet_of(4);
+    add(&mut fleet, TenantSpec { version: "2".to_owned(), ..staff(Desired::Hibernated) }, "c0");
+    start(&mut fleet, "2", cohorts("5%,100%"));
+    assert_eq!(having(&fleet, "1").len(), 3);
+}
+
+#[test]
+fn a_class_with_few_running_tenants_needs_no_operator() {
+    let mut fleet = fleet_of(1);
+    for number in 0..19 {
+        add(&mut fleet, TenantSpec { desired: Desired::Hibernated, ..spec(&format!("asleep{number}")) }, "c0");
+    }
+    start(&mut fleet, "2", RolloutOptions::default());
+    assert_eq!(having(&fleet, "2"), ["t0"]);
+    all_ready(&mut fleet, "2");
+    assert_eq!((having(&fleet, "2").len(), state(&fleet)), (20, RolloutState::Done));
+}

@@ -1,0 +1,150 @@
+//! Versions that have failed: they reach no further tenant, and their tenants are repaired first.
+
+use super::*;
+use roadstead_core::rollout::{has_failed, left_by_undo};
+
+/// A fleet of twelve tenants in which version 2 has stopped at its canary, and the canary's name.
+fn stopped() -> (Fleet, String) {
+    let mut fleet = fleet_of(12);
+    start(&mut fleet, "2", RolloutOptions::default());
+    let canary = having(&fleet, "2").remove(0);
+    block(&mut fleet, &canary);
+    assert_eq!(state(&fleet), RolloutState::Stopped);
+    (fleet, canary)
+}
+
+fn retry_request(fleet: &Fleet, version: &str, options: RolloutOptions) -> Ask {
+    Ask::Rollout(RolloutAsk::Retry(Box::new(select(&fleet.state, &name("shop"), version, options, |_| None).expect("a selection"))))
+}
+
+fn left(fleet: &Fleet) -> Vec<String> {
+    left_by_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out")).iter().map(|left| left.spec.name.to_string()).collect()
+}
+
+#[test]
+fn no_start_replaces_a_stopped_rollout_of_its_version() {
+    let (mut fleet, _) = stopped();
+    for options in [RolloutOptions::default(), cohorts("100%")] {
+        for ask in [start_request(&fleet, "2", options.clone()), retry_request(&fleet, "2", options)] {
+            assert!(fleet.refused(ask).to_string().contains("roadstead rollout resume shop"));
+        }
+    }
+}
+
+#[test]
+fn a_failed_version_needs_a_retry_after_an_abort_an_undo_or_another_rollout() {
+    let endings: [fn(&mut Fleet); 3] = [
+        |fleet| _ = fleet.must(control(RolloutControl::Abort)),
+        |fleet| {
+            undo(fleet);
+            all_ready(fleet, "1");
+        },
+        |fleet| {
+            start(fleet, "3", cohorts("100%"));
+            all_ready(fleet, "3");
+        },
+    ];
+    for end in endings {
+        let (mut fleet, _) = stopped();
+        end(&mut fleet);
+        fleet.state = copy_of(&fleet.state);
+        assert!(fleet.refused(start_request(&fleet, "2", cohorts("100%"))).to_string().contains("shop@2 --retry"));
+        fleet.must(retry_request(&fleet, "2", cohorts("100%")));
+        pass(&mut fleet, 1);
+        assert_eq!((having(&fleet, "2").len(), has_failed(&fleet.state, &name("shop"), "2")), (12, false));
+    }
+}
+
+#[test]
+fn a_start_that_was_decided_before_the_stop_is_rejected() {
+    let mut fleet = fleet_of(12);
+    let late = fleet.proposed(start_request(&fleet, "2", cohorts("100%")));
+    start(&mut fleet, "2", RolloutOptions::default());
+    let canary = having(&fleet, "2").remove(0);
+    block(&mut fleet, &canary);
+    assert!(matches!(fleet.entry(vec![late], false).outcomes[..], [Outcome::Rejected(_)]));
+}
+
+#[test]
+fn an_undone_version_has_failed_although_its_tenants_were_ready() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", cohorts("100%"));
+    all_ready(&mut fleet, "2");
+    undo(&mut fleet);
+    all_ready(&mut fleet, "1");
+    start(&mut fleet, "3", cohorts("100%"));
+    all_ready(&mut fleet, "3");
+    fleet.refused(start_request(&fleet, "2", cohorts("50%")));
+    fleet.must(Ask::DeleteClass { name: name("shop"), version: "2".to_owned() });
+    assert!(!has_failed(&fleet.state, &name("shop"), "2"));
+}
+
+#[test]
+fn an_aborted_rollout_begins_again_only_with_other_options_and_still_waits_for_its_canary() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("25%,100%"));
+    fleet.must(control(RolloutControl::Abort));
+    assert!(fleet.refused(start_request(&fleet, "2", cohorts("25%,100%"))).to_string().contains("has aborted"));
+    start(&mut fleet, "2", cohorts("20%,100%"));
+    assert_eq!((having(&fleet, "2").len(), counts(&fleet).changing), (2, 2));
+    all_ready(&mut fleet, "2");
+    assert_eq!(having(&fleet, "2").len(), 4);
+}
+
+#[test]
+fn a_resumed_rollout_takes_up_new_tenants_and_still_lists_its_failures() {
+    let (mut fleet, canary) = stopped();
+    fleet.must(control(RolloutControl::Resume));
+    for _ in 0..3 {
+        having(&fleet, "2").iter().filter(|tenant| **tenant != canary).for_each(|tenant| report_ready(&mut fleet, tenant, "2"));
+        pass(&mut fleet, 1);
+    }
+    add(&mut fleet, spec("new"), "c0");
+    start(&mut fleet, "2", RolloutOptions::default());
+    assert_eq!((having(&fleet, "2").len(), counts(&fleet)), (13, Counts { changing: 1, failed: 1, ..Counts::default() }));
+}
+
+#[test]
+fn a_corrected_version_goes_first_to_the_broken_tenants_whatever_the_cohorts_are() {
+    for first in ["5%", "owner:staff"] {
+        let (mut fleet, canary) = stopped();
+        add(&mut fleet, TenantSpec { owner: owner("staff"), ..spec("own") }, "c0");
+        start(&mut fleet, "3", cohorts(&format!("{first},100%")));
+        assert!(having(&fleet, "3").contains(&canary) && having(&fleet, "3").len() == 2, "{first}");
+    }
+}
+
+#[test]
+fn a_version_that_does_not_repair_the_broken_tenants_stops() {
+    let (mut fleet, canary) = stopped();
+    start(&mut fleet, "3", RolloutOptions::default());
+    having(&fleet, "3").iter().filter(|tenant| **tenant != canary).for_each(|tenant| report_ready(&mut fleet, tenant, "3"));
+    pass(&mut fleet, 600);
+    assert_eq!((having(&fleet, "3").len(), state(&fleet)), (2, RolloutState::Stopped));
+}
+
+#[test]
+fn an_undo_returns_past_every_version_that_broke_a_tenant() {
+    for reaches_canary in [true, false] {
+        let (mut fleet, _) = stopped();
+        fleet.must(start_request(&fleet, "3", RolloutOptions::default()));
+        if reaches_canary {
+            pass(&mut fleet, 1);
+        }
+        undo(&mut fleet);
+        assert_eq!((having(&fleet, "1").len(), left(&fleet)), (12, Vec::new()));
+    }
+}
+
+#[test]
+fn an_undo_names_the_tenants_that_keep_a_failed_version() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    let [works, broken] = <[String; 2]>::try_from(having(&fleet, "2")).expect("two canaries");
+    report_ready(&mut fleet, &works, "2");
+    block(&mut fleet, &broken);
+    start(&mut fleet, "3", cohorts("100%"));
+    add(&mut fleet, TenantSpec { version: "3".to_owned(), ..spec("declared") }, "c0");
+    undo(&mut fleet);
+    assert_eq!((having(&fleet, "2"), left(&fleet)), (vec![works.clone()], vec!["declared".to_owned(), works]));
+}
