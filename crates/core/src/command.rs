@@ -82,6 +82,8 @@ impl FeatureLevel {
     pub const FAILED_VERSIONS: Self = Self(12);
     /// A volume that both clusters can attach is handed over instead of being copied.
     pub const HAND_OVER: Self = Self(10);
+    /// The currency of a pool cannot change while the pool has bills.
+    pub const BILLED_CURRENCY: Self = Self(12);
     /// Pools have prices and limits, and the leader orders cloud capacity.
     pub const SPILLOVER: Self = Self(10);
     /// Nodes are given back before they are ready. A short wait that ends this way is not learnt as a lead time.

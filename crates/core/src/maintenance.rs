@@ -2,13 +2,14 @@
 //!
 //! A move needs an open window for its source, for its target and for its tenant. A tenant without a window of its own has the windows of
 //! its class. An object without any window may move at any time; an object with several windows needs only one of them.
+//! The tenant is stopped only while the policy's window is open too. A move whose windows are never open together does not begin.
 //!
 //! Windows refer to objects by name, so a window may be declared before its objects exist. Only the leader enforces windows.
 //!
 //! Replicated time stops while no replica runs, so after an outage it lags behind the clocks by which people set windows. The leader
 //! therefore records this lag ([`lag_to_record`]), and windows go by [`State::wall_clock`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,7 @@ use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::Tenant;
 use crate::time::{Millis, Timestamp};
-use crate::window::{DAY_MINUTES, Window};
+use crate::window::Window;
 
 /// The maximum number of maintenance windows. The leader reads all of them for each move that may begin.
 pub const MAX_WINDOWS: usize = 256;
@@ -55,13 +56,7 @@ pub struct WeeklyTime {
 impl WeeklyTime {
     /// How long it takes until the period begins; zero during the period.
     fn begins_in(&self, now: Timestamp) -> Millis {
-        let day = i64::from(DAY_MINUTES);
-        let length = (i64::from(self.hours.until) - i64::from(self.hours.from) - 1).rem_euclid(day) + 1;
-        let minute = self.hours.local_minutes_since_1970(now);
-        let today = minute.div_euclid(day);
-        let days = (today - 1..=today + 7).filter(|date| self.days & (1 << (date + FIRST_WEEKDAY).rem_euclid(7)) != 0);
-        let next = days.map(|date| date * day + i64::from(self.hours.from)).find(|begin| minute < begin + length);
-        next.map_or(HORIZON, |begin| Millis::from_secs(u64::try_from(begin - minute).unwrap_or(0) * 60))
+        self.hours.opens_on(now, |date| self.days & (1 << (date + FIRST_WEEKDAY).rem_euclid(7)) != 0).unwrap_or(HORIZON)
     }
 }
 
@@ -151,16 +146,41 @@ impl<'a> Schedule<'a> {
     /// Checks that the move may happen now.
     ///
     /// # Errors
-    /// The windows that the move waits for.
+    /// The windows that the move waits for. If the policy's window would never let the tenant be stopped, the move may not happen at all.
     pub fn check(&self, now: Timestamp) -> Result<(), Closed> {
-        if self.is_open(now) { Ok(()) } else { Err(Closed { windows: self.to_string(), opens_in: self.opens_in(now) }) }
+        if let Some(conflict) = self.conflict(now) {
+            return Err(conflict);
+        }
+        if self.is_open(now) { Ok(()) } else { Err(Closed { windows: self.to_string(), opens_in: self.first_opening(now, None) }) }
     }
 
-    /// Time until all groups are open together; `None` if they never are.
+    /// The windows, if they and the policy's window are never open together.
+    #[must_use]
+    pub fn conflict(&self, now: Timestamp) -> Option<Closed> {
+        if self.groups.is_empty() || self.stop_opens_in(now).is_some() || sabotage::has(Fault::IgnoreWindows) {
+            return None;
+        }
+        let for_stops = self.state.move_policy().window.as_ref().filter(|_| self.first_opening(now, None).is_some());
+        let windows = for_stops.map_or_else(|| self.to_string(), |window| format!("{self} and the policy's moves.window ({window})"));
+        Some(Closed { windows, opens_in: None })
+    }
+
+    /// Time until the move may begin; `None` if it could never begin, or never stop its tenant.
     pub(crate) fn opens_in(&self, now: Timestamp) -> Option<Millis> {
+        self.stop_opens_in(now).and_then(|_| self.first_opening(now, None))
+    }
+
+    /// Time until the tenant may be stopped; `None` if it never may.
+    pub(crate) fn stop_opens_in(&self, now: Timestamp) -> Option<Millis> {
+        self.first_opening(now, self.state.move_policy().window.as_ref())
+    }
+
+    /// Time until all groups and `also` are open together; `None` if they never are.
+    fn first_opening(&self, now: Timestamp, also: Option<&Window>) -> Option<Millis> {
         let mut waited = Millis(0);
         while waited < HORIZON {
-            match self.longest_wait(now.after(waited)) {
+            let then = now.after(waited);
+            match self.longest_wait(then).max(also.map(|window| window.opens_in(self.state.wall_clock(then))).unwrap_or_default()) {
                 Millis(0) => return Some(waited),
                 wait => waited.0 += wait.0,
             }
@@ -197,6 +217,24 @@ pub(crate) fn closed_clusters(state: &State, now: Timestamp) -> Vec<ClusterId> {
     let named = state.maintenance_windows().flat_map(|window| &window.spec.clusters);
     let clusters = named.filter_map(|name| Some(state.cluster(name.as_str())?.id));
     clusters.filter(|cluster| !Schedule::of(state, None, &[*cluster]).is_open(now)).collect()
+}
+
+/// The clusters with windows to which a tenant can never move, because the windows of that move are never open together.
+pub(crate) fn conflicting_clusters(state: &State, tenant: &Tenant, now: Timestamp) -> Vec<ClusterId> {
+    let Some(source) = tenant.phase.binding().map(|binding| binding.cluster) else { return Vec::new() };
+    // Many clusters have the same windows, so each set of windows is examined once.
+    let mut windows = BTreeMap::<ClusterId, Vec<&Name>>::new();
+    for window in state.maintenance_windows() {
+        for cluster in window.spec.clusters.iter().filter_map(|name| state.cluster(name.as_str())) {
+            windows.entry(cluster.id).or_default().push(&window.spec.name);
+        }
+    }
+    let mut verdicts = BTreeMap::new();
+    let conflicts = |(cluster, windows): (ClusterId, Vec<_>)| {
+        let examine = || Schedule::of(state, Some(tenant), &[source, cluster]).stop_opens_in(now).is_none();
+        (*verdicts.entry(windows).or_insert_with(examine)).then_some(cluster)
+    };
+    windows.into_iter().filter_map(conflicts).collect()
 }
 
 /// The lag of replicated time, if any window is in use and the recorded lag is wrong. `now` and `wall_clock` must be the same moment.

@@ -2,8 +2,12 @@
 //!
 //! This crate reads no time-zone database, and replicas may have different databases. So a window contains the UTC offsets of its zone,
 //! which the server looked up when it received the window.
+//!
+//! A local time that daylight saving time skips counts with the offset from before the change: 02:30 becomes 03:30. A local time that occurs
+//! twice means its first occurrence. So a window opens exactly once on each of its days.
 
 use std::fmt;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +19,8 @@ pub const DAY_MINUTES: u16 = 24 * 60;
 pub const MAX_ZONE_BYTES: usize = 64;
 /// The maximum number of UTC offsets in one window: two changes a year for twenty years, plus a reserve.
 pub const MAX_OFFSETS: usize = 48;
+
+const MINUTE_MS: u64 = 60_000;
 
 /// A window that opens once a day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,31 +39,49 @@ impl Window {
     /// Whether the window is open.
     #[must_use]
     pub fn is_open(&self, now: Timestamp) -> bool {
-        let minute = self.local_minute(now);
-        if self.from < self.until { (self.from..self.until).contains(&minute) } else { minute >= self.from || minute < self.until }
+        self.opens_in(now) == Millis(0)
     }
 
-    /// How long it takes until the window opens; zero if it is open. The result is an hour off if the offset changes meanwhile.
+    /// How long it takes until the window opens, in whole minutes; zero if it is open.
     #[must_use]
     pub fn opens_in(&self, now: Timestamp) -> Millis {
-        if self.is_open(now) {
-            return Millis(0);
+        self.opens_on(now, |_| true).unwrap_or_default()
+    }
+
+    /// Like [`Self::opens_in`], for a window that opens only on some dates, which are counted in local days since 1970. `None` if no date
+    /// of the next week is chosen.
+    pub(crate) fn opens_on(&self, now: Timestamp, is_chosen: impl Fn(i64) -> bool) -> Option<Millis> {
+        let minute = (now.0 / MINUTE_MS).cast_signed();
+        // The local date differs from the date in UTC by a day at most, and a period that is open may have begun the day before.
+        let today = minute.div_euclid(i64::from(DAY_MINUTES));
+        let next =
+            (today - 2..=today + 8).filter(|date| is_chosen(*date)).map(|date| self.period(date)).find(|period| minute < period.end)?;
+        Some(Millis(u64::try_from(next.start - minute).unwrap_or(0) * MINUTE_MS))
+    }
+
+    /// The period that begins on a local date, in minutes since 1970 in UTC.
+    fn period(&self, date: i64) -> Range<i64> {
+        let day = i64::from(DAY_MINUTES);
+        let length = (i64::from(self.until) - i64::from(self.from) - 1).rem_euclid(day) + 1;
+        let local = date * day + i64::from(self.from);
+        let (start, end) = (self.in_utc(local), self.in_utc(local + length));
+        // If the skipped hour leaves nothing of the period, the period keeps its usual length.
+        start..if end > start { end } else { start + length }
+    }
+
+    /// Converts a local time. Both times are in minutes since 1970.
+    fn in_utc(&self, local: i64) -> i64 {
+        let mut offsets =
+            self.offsets.iter().map(|(since, seconds)| ((since.0 / MINUTE_MS).cast_signed(), local - i64::from(seconds / 60)));
+        let mut time = offsets.next().map_or(local, |(_, time)| time);
+        for (change, with_next_offset) in offsets {
+            // The time lies before the change, or the change skips it.
+            if time < change || with_next_offset < change {
+                break;
+            }
+            time = with_next_offset;
         }
-        let minutes = (self.from + DAY_MINUTES - self.local_minute(now)) % DAY_MINUTES;
-        Millis::from_secs(u64::from(minutes) * 60)
-    }
-
-    /// Minutes since midnight in the window's zone.
-    fn local_minute(&self, now: Timestamp) -> u16 {
-        u16::try_from(self.local_minutes_since_1970(now).rem_euclid(i64::from(DAY_MINUTES))).unwrap_or(0)
-    }
-
-    /// The local time in the window's zone, in minutes since the beginning of 1970.
-    pub(crate) fn local_minutes_since_1970(&self, now: Timestamp) -> i64 {
-        let known = self.offsets.iter().rev().find(|(since, _)| *since <= now).or(self.offsets.first());
-        let offset = known.map_or(0, |(_, seconds)| i64::from(*seconds));
-        let seconds = (now.0 / 1000).cast_signed() + offset;
-        seconds.div_euclid(60)
+        time
     }
 }
 
@@ -93,5 +117,32 @@ mod tests {
         assert_eq!(day.opens_in(Timestamp(6 * HOUR)), Millis(2 * HOUR));
         assert_eq!(day.opens_in(Timestamp(20 * HOUR)), Millis(12 * HOUR));
         assert_eq!(night.to_string(), "22:00-04:00 Europe/Berlin");
+    }
+
+    /// The minutes around hour 49 in which a window is open, counted from that hour. At that hour, 01:00 in UTC, the offset changes.
+    fn open_around_change(from: u16, until: u16, [before, after]: [i32; 2]) -> Range<i64> {
+        let offsets = vec![(Timestamp(0), before * 3600), (Timestamp(49 * HOUR), after * 3600)];
+        let window = Window { from, until, zone: "Europe/Berlin".to_owned(), offsets };
+        let at = |minute: i64| Timestamp((49 * HOUR).saturating_add_signed(minute * 60_000));
+        let open: Vec<i64> = (-600..600).filter(|minute| window.is_open(at(*minute))).collect();
+        let period = open[0]..open[open.len() - 1] + 1;
+        assert_eq!(open, period.clone().collect::<Vec<_>>(), "it opens once");
+        assert!((-600..period.start).all(|minute| at(minute).after(window.opens_in(at(minute))) == at(period.start)), "as announced");
+        period
+    }
+
+    #[test]
+    fn a_window_opens_once_and_as_announced_when_an_hour_is_skipped() {
+        let open = |from, until| open_around_change(from, until, [1, 2]);
+        assert_eq!(
+            [open(120, 180), open(150, 165), open(120, 360), open(60, 150), open(240, 300)],
+            [0..60, 30..45, 0..180, -60..30, 60..120]
+        );
+    }
+
+    #[test]
+    fn a_window_opens_once_and_as_announced_when_an_hour_is_repeated() {
+        let open = |from, until| open_around_change(from, until, [2, 1]);
+        assert_eq!([open(120, 180), open(120, 150), open(150, 240), open(240, 300)], [-60..60, -60..-30, -30..120, 120..180]);
     }
 }

@@ -229,6 +229,8 @@ impl Price {
             return Err(format!("`{}` must not be negative", shortened(text)));
         }
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+        // Price lists of providers pad their prices with zeros.
+        let fraction = fraction.trim_end_matches('0');
         let digits = |part: &str| part.chars().all(|c| c.is_ascii_digit());
         if whole.is_empty() || whole.len() > 9 || fraction.len() > PRICE_DECIMALS || !digits(whole) || !digits(fraction) {
             return Err(wrong());
@@ -307,7 +309,7 @@ as_text!(
     Price,
     "Price",
     json_schema!({
-        "description": "A price with at most 6 decimals", "type": ["string", "number"], "pattern": "^[0-9]{1,9}(\\.[0-9]{1,6})?$", "minimum": 0
+        "description": "A price with at most 6 decimals", "type": ["string", "number"], "pattern": "^[0-9]{1,9}(\\.[0-9]{1,6}0*)?$", "minimum": 0
     })
 );
 as_text!(
@@ -370,6 +372,14 @@ mod tests {
         for text in ["-1", "2Gi", "0.0001", "1.5m", "", "m", "1.2.3", "2500 m", "99999999999999999999", "+1", "1e3"] {
             assert!(Cpu::parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_price_may_have_any_number_of_trailing_zeros() {
+        for (text, micros) in [("0.7680000000", 768_000), ("10.0000000", 10_000_000), ("100", 100_000_000), ("0.0000010", 1)] {
+            assert_eq!(Price::parse(text), Ok(Price(micros)), "{text}");
+        }
+        assert!(Price::parse("0.00000010").is_err());
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::cluster::check_cluster_limits;
 use super::{Applier, Change, CommandResult, check_egress, check_pool, in_use, invalid, not_found};
 use crate::capacity::{
-    Account, Arrival, CapacityAsk, CapacityCommand, Cloud, Failure, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, Obstacle, Order, OrderNumber,
-    OrderReport, OrderStage, Progress, RoomAtHome, Shortage, Size, obstacle,
+    Account, Arrival, BilledCurrency, CapacityAsk, CapacityCommand, Cloud, Failure, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, Obstacle,
+    Order, OrderNumber, OrderReport, OrderStage, Progress, RoomAtHome, Shortage, Size, billed_currency, obstacle,
 };
 use crate::cluster::Cluster;
 use crate::command::{FeatureLevel, Kind, Rejection};
@@ -45,6 +45,11 @@ impl Applier<'_> {
 
     /// Replaces the cloud settings of a pool. Its clusters follow the new size of a node.
     pub(super) fn keep_cloud(&mut self, pool: &Name, cloud: Option<Arc<Cloud>>) {
+        let billed = billed_currency(self.state, pool, self.time()).map(|code| Arc::new(BilledCurrency::V1(code.to_owned())));
+        match billed.filter(|_| cloud.is_none() && self.state.level() >= FeatureLevel::BILLED_CURRENCY) {
+            Some(billed) => self.state.records.billed_currencies.insert(pool.clone(), billed),
+            None => self.state.records.billed_currencies.remove(pool),
+        };
         let before = match cloud {
             Some(cloud) => self.state.records.clouds.insert(pool.clone(), cloud),
             None => self.state.records.clouds.remove(pool),
@@ -254,6 +259,14 @@ pub(super) fn check_cloud(state: &State, spec: &PoolSpec, cloud: Option<&Cloud>)
     let Some(cloud) = cloud else { return check_no_orders(state, &spec.name) };
     cloud.check(spec)?;
     check_cluster_limits(&cloud.cluster)?;
+    let billed = billed_currency(state, &spec.name, state.time()).filter(|_| state.level() >= FeatureLevel::BILLED_CURRENCY);
+    if let Some(billed) = billed.filter(|billed| *billed != cloud.prices.currency) {
+        let problem = format!(
+            "must stay {billed}, because the pool has bills in {billed}; convert the prices to {billed}, or save the output of `roadstead \
+             get spend -o json`, delete the pool with its bills, and declare it again"
+        );
+        return Err(invalid("spec.cloud.currency", problem));
+    }
     match state.clouds().find(|(pool, other)| **pool != spec.name && other.prices.currency != cloud.prices.currency) {
         Some((pool, other)) => {
             Err(invalid("spec.cloud.currency", format!("must be {}, as in pool {:?}", other.prices.currency, pool.as_str())))

@@ -84,6 +84,13 @@ impl Bill {
     }
 }
 
+/// The currency of the bills of a pool that no longer has cloud settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BilledCurrency {
+    /// The code of the currency.
+    V1(String),
+}
+
 /// An order that was given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
@@ -174,6 +181,13 @@ impl Account {
 #[must_use]
 pub fn bills(state: &State, pool: &Name, now: Timestamp) -> Vec<Bill> {
     state.account(pool).bills_until(now)
+}
+
+/// The currency in which a pool has spent money, or pays rent now; `None` if all its bills are empty.
+pub(crate) fn billed_currency<'a>(state: &'a State, pool: &Name, now: Timestamp) -> Option<&'a str> {
+    let has_spent = state.account(pool).rent.total() > 0 || bills(state, pool, now).iter().any(|bill| bill.total() > 0);
+    let former = || state.records.billed_currencies.get(pool).map(|former| &**former).map(|BilledCurrency::V1(code)| code.as_str());
+    state.cloud(pool).map(|cloud| cloud.prices.currency.as_str()).or_else(former).filter(|_| has_spent)
 }
 
 /// The cost of paying a rent for some time.

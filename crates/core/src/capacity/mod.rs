@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Incarnation, Name, Revision};
 use crate::pool::{EgressPrice, PoolSpec};
 
-pub use account::{Account, Bill, Failure, Rent, Shortage, bills};
+pub use account::{Account, Bill, BilledCurrency, Failure, Rent, Shortage, bills};
 pub use cloud::{Cloud, CloudQuota, LeadTime, MAX_CLOUD_NODES, MAX_CLOUD_TEMPLATE_BYTES, Prices, SpendingLimit};
 pub use egress::{egress_warnings, is_egress_unaffordable};
 pub use forecast::{
@@ -38,7 +38,7 @@ pub use order::{MAX_ORDER_MESSAGE_BYTES, Order, OrderReport, OrderStage, Progres
 pub use outlook::{Outlook, Pattern, surprises, transient_permille};
 pub use overrun::month_overrun;
 
-pub(crate) use account::gb_price;
+pub(crate) use account::{billed_currency, gb_price};
 pub(crate) use egress::{Egress, Overdraft, check_planned_egress};
 pub(crate) use home::home_wish;
 pub(crate) use limits::{is_over_limit, obstacle, obstacle_to_buying};

@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
 use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
-use crate::maintenance::{Closed, Schedule, closed_clusters};
+use crate::maintenance::{Closed, Schedule, closed_clusters, conflicting_clusters};
 use crate::migration::{MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, recent_obstacles};
 use crate::occupancy::{Share, places};
 use crate::schedule::{self, PlacementCache};
@@ -82,7 +82,11 @@ impl WorkingCopy {
             return Err(refused(&tenant, "a move of the tenant waits in the queue already; abort that move first"));
         }
         let to = to.map(|to| find_cluster(state, to)).transpose()?;
-        let target = self.find_target_by(state, &tenant, to, way)?;
+        let target = if options.needs_maintenance_window() {
+            self.find_timely_target(state, &tenant, to, way, now)?
+        } else {
+            self.find_target_by(state, &tenant, to, way)?
+        };
         let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
         if is_open && !self.moves.has_queue() && self.moves.counts(state).check(target.1).is_ok() {
             return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
@@ -154,7 +158,10 @@ impl WorkingCopy {
         }
         pass.searches += 1;
         let (state, now) = (pass.state, pass.now);
-        let closed = if options.needs_maintenance_window() { closed_clusters(state, now) } else { Vec::new() };
+        let mut closed = if options.needs_maintenance_window() { closed_clusters(state, now) } else { Vec::new() };
+        if options.needs_maintenance_window() && state.move_policy().window.is_some() {
+            closed.extend(conflicting_clusters(state, tenant, now));
+        }
         match self.find_target_outside(state, tenant, to, None, &closed) {
             Ok(target) if pass.counts.check(target.1).is_ok() => {
                 pass.counts.add(target.1);
@@ -321,8 +328,14 @@ impl<'a> QueueReport<'a> {
         if let Some(limit) = self.limit(tenant) {
             return QueuedBecause::Limit(limit);
         }
-        let to = self.state.queued_move(tenant.id).and_then(|queued| queued.to);
-        match self.working.find_target(self.state, tenant, to) {
+        let queued = self.state.queued_move(tenant.id);
+        let to = queued.and_then(|queued| queued.to);
+        let found = if queued.is_some_and(|queued| queued.options.needs_maintenance_window()) {
+            self.working.find_timely_target(self.state, tenant, to, None, self.state.time())
+        } else {
+            self.working.find_target(self.state, tenant, to)
+        };
+        match found {
             Err(rejection) => QueuedBecause::Refused(rejection),
             Ok((_, route)) => self.counts.check(route).err().map_or(QueuedBecause::Due, QueuedBecause::Limit),
         }

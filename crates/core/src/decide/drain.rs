@@ -106,19 +106,21 @@ pub fn forecast_drain_by(
                     format!("its last migration was aborted, and is repeated after {PAUSE_AFTER_ABORT}; `roadstead events` shows why");
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
-            Phase::Bound { .. } => match check_stop(state, &tenant).and_then(|()| working.find_target_by(state, &tenant, None, way)) {
-                Ok(target) => {
-                    forecast.without_copy += u32::from(match way.unwrap_or_else(|| way_of_next_move(state, &tenant)) {
-                        Way::Auto => needs_no_copy(state, cluster, target.1.target),
-                        Way::Copy => false,
-                        Way::Reattach => true,
-                    });
-                    forecast.targets.push((tenant.id, target.1.target));
-                    working.begin_move(&tenant, target, MoveOptions::default());
-                    forecast.movable += 1;
+            Phase::Bound { .. } => {
+                match check_stop(state, &tenant).and_then(|()| working.find_timely_target(state, &tenant, None, way, state.time())) {
+                    Ok(target) => {
+                        forecast.without_copy += u32::from(match way.unwrap_or_else(|| way_of_next_move(state, &tenant)) {
+                            Way::Auto => needs_no_copy(state, cluster, target.1.target),
+                            Way::Copy => false,
+                            Way::Reattach => true,
+                        });
+                        forecast.targets.push((tenant.id, target.1.target));
+                        working.begin_move(&tenant, target, MoveOptions::default());
+                        forecast.movable += 1;
+                    }
+                    Err(why) => forecast.stuck.push(Stuck { tenant, why }),
                 }
-                Err(why) => forecast.stuck.push(Stuck { tenant, why }),
-            },
+            }
             Phase::Moving(moving) if moving.deletion.is_some() => forecast.deleted += 1,
             Phase::Moving(moving) if moving.stage == Stage::Soak && moving.target.cluster == cluster => {
                 forecast.stuck.extend(check_movable(state, &tenant).err().map(|why| Stuck { tenant, why }));

@@ -59,6 +59,14 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
         },
     );
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });
+    // Waiting for the policy's window is in vain if the maintenance windows are never open at that time.
+    let step = step.map_err(|waits| match (&waits, state.migration_of(tenant.id)) {
+        (Waits::Window { .. }, Some(migration)) if migration.options.needs_maintenance_window() && !moving.is_return => {
+            let schedule = Schedule::of(state, Some(tenant), &[moving.source.cluster, moving.target.cluster]);
+            schedule.conflict(now).map_or(waits, Waits::Maintenance)
+        }
+        _ => waits,
+    });
     let lacks_secrets = step == Ok(Step::Copy) && !are_readable_in(state, tenant.id, moving.target.cluster);
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
 }

@@ -9,7 +9,8 @@
 //!   failure), `reports` (requests of agents), `holds` (reservations of proposals in flight).
 //! - Tenants that wait for room: `waiting`, `refused`.
 //! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `begin`, `drain`, `bandwidth` (rates of copies),
-//!   `move_forecast` (dry runs), `rebalance` (moves out of full clusters), `plans`, `plan_checks`.
+//!   `move_forecast` (dry runs), `rebalance` (moves out of full clusters), `plans`, `plan_checks`, `timely` (targets whose
+//!   windows overlap).
 //! - The next steps of running work: `migration`, `rollout`, `shared_storage`, `capacity` (what is rented).
 //! - `initiative` collects the commands that the leader proposes without a request. `what_if` tries hypothetical placements.
 
@@ -31,6 +32,7 @@ mod plans;
 mod plan_checks;
 mod migration;
 mod rollout;
+mod timely;
 mod shared_storage;
 mod capacity;
 mod initiative;

@@ -66,7 +66,9 @@ pub fn forecast_move_by(state: &State, name: &Name, to: Option<&Name>, way: Opti
     let loses_volume = apply::loses_volume_if_stopped(state, &tenant);
     let forecast =
         MoveForecast { source: source.cluster, target: to, bytes, price_micros: 0, lacks: Vec::new(), loses_volume, limit: None };
-    let route = match working.find_target_by(state, &tenant, to, way) {
+    // Whether windows apply depends on the move's options, so the caller checks them.
+    let timely = working.find_timely_target(state, &tenant, to, way, state.time());
+    let route = match timely.or_else(|_| working.find_target_by(state, &tenant, to, way)) {
         Ok((_, route)) => route,
         Err(rejection) => {
             let lacks = missing(state, &working, &tenant, source, to, &rejection);

@@ -150,7 +150,7 @@ impl Reporter<'_, '_> {
                 (None, Ok(_)) if problem.is_too_late(candidate, cluster.row()) => "in a pool that is filled later",
                 (None, Ok(_)) if examined.avoided.contains(&cluster) => "with an obstacle at the last attempt",
                 (None, Ok(_)) if problem.task.calendar.wait(&examined.tenant, examined.cluster, cluster).is_none() => {
-                    "whose maintenance windows are never open together with those of the tenant and its cluster"
+                    "whose maintenance windows are never open together with those of the tenant, its cluster and the policy"
                 }
                 (None, Ok(_)) => "as full as this plan may make them",
             };

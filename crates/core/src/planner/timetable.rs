@@ -110,7 +110,8 @@ impl Timetable {
             (limited, sends.saturating_add(rate.map_or(0, |rate| scaled(trip.bytes, 1000, rate))))
         });
         let copied = sent.iter().map(|(_, at)| *at).fold(copy_begins.saturating_add(scaled(trip.bytes, 1000, COPY_RATE)), u64::max);
-        let done = Millis(self.next_opening(trip, copied).saturating_add(trip.stop.0));
+        let stops = copied.saturating_add(trip.windows.stop_opens_in(self.start.after(Millis(copied))).unwrap_or_default().0);
+        let done = Millis(stops.saturating_add(trip.stop.0));
         let mut counted = self.counted.clone();
         counted.add(trip.soak.clone());
         counted.add(begins..done.0);

@@ -121,7 +121,10 @@ impl State {
             let is_newer =
                 replaced.level() >= FeatureLevel::COMPARED_REPORTS && !cloud.is_forecast_only && self.pool(name.as_str()).is_none();
             let is_needed = self.cloud(name).is_none() && (is_newer || replaced.orders_of(name).next().is_some());
-            let Some(pool) = replaced.pool(name.as_str()).filter(|_| is_needed) else { continue };
+            // The newer bills need the prices of their own currency.
+            let is_in_other_currency = replaced.level() >= FeatureLevel::BILLED_CURRENCY
+                && self.cloud(name).is_some_and(|restored| restored.prices.currency != cloud.prices.currency);
+            let Some(pool) = replaced.pool(name.as_str()).filter(|_| is_needed || is_in_other_currency) else { continue };
             self.put_pool(pool.clone());
             self.records.clouds.insert(name.clone(), cloud.clone());
             if let Some(price) = replaced.records.egress_prices.get(name) {

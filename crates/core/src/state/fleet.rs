@@ -87,6 +87,7 @@ impl State {
         self.records.egress_prices.remove(name);
         self.records.clouds.remove(name);
         self.records.accounts.remove(name);
+        self.records.billed_currencies.remove(name);
         self.pools.remove(name)
     }
 

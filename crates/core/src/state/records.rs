@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::AwaitedOrders;
 use super::digest_map::{DigestMap, Digested};
 use crate::approval::RemovalApproval;
-use crate::capacity::{Account, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment};
+use crate::capacity::{Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment};
 use crate::cluster::{ClusterEntry, Drain};
 use crate::codec::{self, CodecError};
 use crate::digest::{self, Tag};
@@ -139,6 +139,8 @@ records! {
     order_count: () => OrderNumber, tag 77, section 77;
     /// Bills, lead times and failures of the pools that rent clusters.
     accounts: Name => Account, tag 78, section 78;
+    /// The currencies of pools that have bills and no longer have cloud settings.
+    billed_currencies: Name => BilledCurrency, tag 131, section 131;
     /// How many tenants may return from rented clusters.
     room_at_home: () => RoomAtHome, tag 79, section 79;
     /// Arrivals and growth in the last four weeks.

@@ -4,12 +4,14 @@ use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
-use roadstead_core::decide::{closed_windows_of_drain, forecast_drain};
+use roadstead_core::decide::{closed_windows_of_drain, forecast_drain, next_step};
 use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
-use roadstead_core::migration::{Control, MoveOptions, Stage};
+use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
 use roadstead_core::plan::{Limits, Order, Plan, PlanCommand, PlanPolicy, PlanRequest, Purpose, RunState, make_at};
 use roadstead_core::planner::Goals;
+use roadstead_core::policy::MovePolicy;
 use roadstead_core::request::Ask;
+use roadstead_core::tenant::Phase;
 use roadstead_core::time::{Millis, Timestamp};
 use roadstead_core::window::Window;
 
@@ -248,4 +250,60 @@ fn a_copy_that_would_outlast_its_window_counts_until_the_next_window() {
     let order = Order::new(drain_c0());
     let time_at = |now| make_at(&fleet.state, &order, 1, Timestamp(now), |_, _| None).expect("a plan").duration.0;
     assert_eq!([time_at(3 * HOUR) / HOUR, time_at(4 * HOUR - 10_000) / HOUR], [0, 22]);
+}
+
+/// Lets tenants be stopped only between two full hours.
+fn limit_stops(fleet: &mut Fleet, hours: (u16, u16)) {
+    let (spec, window) = (Box::new(fleet.state.policy().spec.clone()), Some(daily("policy", hours).times.remove(0).hours));
+    fleet.must(Ask::PutWholePolicy { spec, moves: Box::new(MovePolicy { window, ..fleet.state.move_policy().clone() }), expected: None });
+}
+
+fn move_a(options: MoveOptions) -> Ask {
+    Ask::MoveTenant { name: name("a"), to: None, options }
+}
+
+#[test]
+fn no_move_is_planned_or_begun_if_the_policys_window_is_never_open_with_its_windows() {
+    let mut fleet = fleet_with_nights();
+    limit_stops(&mut fleet, (5, 6));
+    let conflict = "never open together: nights (2 to 4) and the policy's moves.window (05:00-06:00 Test)";
+    assert!(fleet.refused(move_a(MoveOptions::default())).to_string().contains(conflict));
+    assert!(forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None).stuck[0].why.to_string().contains(conflict));
+    assert!(plan_at(&fleet, drain_c0(), 180, None).staying[0].why.contains("never open together"));
+    fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
+    act_at(&mut fleet, 3);
+    assert!(fleet.moving().is_empty());
+    fleet.must(move_a(MoveOptions { window: fleet.state.move_policy().window.clone(), ..MoveOptions::default() }));
+    assert_eq!(fleet.moving(), ["a"], "a move's own window replaces all others");
+}
+
+#[test]
+fn moves_and_drains_avoid_targets_that_are_never_open_with_the_policys_window() {
+    for ask in [move_a(MoveOptions::default()), Ask::DrainCluster { name: name("c0"), stop: false }] {
+        let mut fleet = fleet_with(&[("a", "c0")]);
+        declare(&mut fleet, WindowSpec { clusters: [name("c1"), name("c2")].into(), ..daily("nights", (2, 4)) });
+        limit_stops(&mut fleet, (5, 6));
+        fleet.time = Timestamp(3 * HOUR);
+        fleet.must(ask);
+        act(&mut fleet);
+        assert!(matches!(fleet.tenant("a").phase, Phase::Moving(moving) if moving.target.cluster == id_of(&fleet, "c3")));
+    }
+}
+
+#[test]
+fn a_migration_whose_windows_stop_overlapping_says_so_at_any_time() {
+    let mut fleet = fleet_with_nights();
+    fleet.time = Timestamp(3 * HOUR);
+    fleet.must(move_a(MoveOptions::default()));
+    limit_stops(&mut fleet, (5, 6));
+    carry(&mut fleet, "a", Stage::Soak);
+    let waits = next_step(&fleet.state, &fleet.tenant("a"), fleet.time).expect("a migration").expect_err("a wait");
+    assert!(matches!(&waits, Waits::Maintenance(closed) if closed.opens_in.is_none()), "{waits}");
+}
+
+#[test]
+fn a_plan_counts_the_wait_for_the_policys_window() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    limit_stops(&mut fleet, (5, 6));
+    assert_eq!(plan_at(&fleet, drain_c0(), 60, None).duration.0 / HOUR, 4);
 }

@@ -208,6 +208,23 @@ fn bad_settings_are_refused_with_their_field() {
 }
 
 #[test]
+fn the_currency_of_a_pool_changes_only_while_it_has_no_bills() {
+    let dollars = || put_cloud("aws", Some(Cloud { prices: Prices { currency: "USD".to_owned(), ..cloud().prices }, ..cloud() }));
+    full_fleet(cloud()).must(dollars());
+    let mut fleet = spilled_fleet(cloud(), 1);
+    assert!(fleet.refused(dollars()).to_string().contains("must stay EUR"));
+    leave(&mut fleet, "t-0");
+    pass(&mut fleet, HOUR_S);
+    fleet.command(Command::Capacity(CapacityCommand::Release { order: name("aws-1") }));
+    fleet.must(provider_report("aws-1", Progress::Gone, 0));
+    fleet.must(put_cloud("aws", None));
+    assert!(fleet.refused(dollars()).to_string().contains("must stay EUR"), "the bills outlast the cloud settings");
+    fleet.must(Ask::DeletePool { name: name("aws") });
+    fleet.must(dollars());
+    fleet.check();
+}
+
+#[test]
 fn months_follow_the_calendar() {
     for (seconds, month) in [(0, "1970-01"), (951_868_799, "2000-02"), (951_868_800, "2000-03"), (4_107_542_400, "2100-03")] {
         assert_eq!(Month::of(Timestamp(seconds * 1000)).to_string(), month);

@@ -89,6 +89,8 @@ pub(super) async fn forecast(
     let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
     let clusters: Vec<ClusterId> = [source].into_iter().chain(target).collect();
     let closed = Schedule::of(&state, Some(&tenant), &clusters).check(now).err().filter(|_| options.needs_maintenance_window());
+    let (conflict, closed) = if closed.as_ref().is_some_and(|closed| closed.opens_in.is_none()) { (closed, None) } else { (None, closed) };
+    lacks.extend(conflict.map(|conflict| conflict.to_string()));
     let waits_for = closed.map(|closed| closed.to_string()).or(limit.map(|limit| limit.to_string())).unwrap_or_default();
     let restart = predicted_restart(&state, &tenant).map(wire_duration);
     let volumes = shared_storage::wire_choices(&choices);
