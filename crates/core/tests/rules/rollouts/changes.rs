@@ -27,6 +27,9 @@ fn tenants_that_are_deleted_or_hibernated_meanwhile_do_not_fail() {
     fleet.release(&waiting[0]);
     fleet.must(edit(&fleet, &changed[1], |spec| spec.desired = Desired::Hibernated));
     pass(&mut fleet, 3600);
+    assert_eq!((counts(&fleet).failed, state(&fleet)), (0, RolloutState::Stopped), "no canary was ready");
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
     assert_eq!(counts(&fleet), Counts { unverified: 1, changing: 1, ..Counts::default() });
     assert_eq!(having(&fleet, "1"), waiting[..1]);
 }
