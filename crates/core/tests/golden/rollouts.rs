@@ -48,13 +48,15 @@ pub(crate) fn roll_out(fleet: &mut Fleet) {
 fn retry_undone_version(fleet: &mut Fleet) {
     let control = |control| Ask::Rollout(RolloutAsk::Control { class: name("blog"), control });
     fleet.must(control(RolloutControl::Abort));
+    fleet.report_facts("blog-b", &[], None);
     let options = RolloutOptions { cohorts: ["50%", "100%"].map(|text| text.parse().expect("a cohort")).into(), ..Default::default() };
     let start = Box::new(select(&fleet.state, &name("blog"), "2", options, |_| None).expect("a selection"));
     fleet.refused(Ask::Rollout(RolloutAsk::Start(start.clone())));
     fleet.must(Ask::Rollout(RolloutAsk::Retry(start)));
     fleet.settle();
+    let [canary, other] = if fleet.tenant("blog-b").spec.version == "2" { ["blog-b", "blog-c"] } else { ["blog-c", "blog-b"] };
     for desired in [Desired::Hibernated, Desired::Running, Desired::Hibernated] {
-        let spec = Box::new(TenantSpec { desired, ..fleet.tenant("blog-c").spec });
+        let spec = Box::new(TenantSpec { desired, ..fleet.tenant(canary).spec });
         fleet.must(Ask::UpdateTenant { spec, expected: None });
         fleet.must(control(RolloutControl::Resume));
         fleet.settle();
@@ -62,5 +64,5 @@ fn retry_undone_version(fleet: &mut Fleet) {
     assert_eq!(fleet.state.rollout_of("blog").expect("a roll-out").state, RolloutState::Stopped);
     fleet.must(control(RolloutControl::Resume));
     fleet.settle();
-    assert_eq!(fleet.tenant("blog-b").spec.version, "2");
+    assert_eq!(fleet.tenant(other).spec.version, "2");
 }
