@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
+use crate::plan::{Move, MoveState, RunState};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::Tenant;
@@ -235,6 +236,17 @@ pub(crate) fn conflicting_clusters(state: &State, tenant: &Tenant, now: Timestam
         (*verdicts.entry(windows).or_insert_with(examine)).then_some(cluster)
     };
     windows.into_iter().filter_map(conflicts).collect()
+}
+
+/// The number of moves in running plans that cannot begin, because their windows are never open together.
+#[must_use]
+pub fn conflicting_planned_moves(state: &State, now: Timestamp) -> usize {
+    let running = state.plans().filter(|(_, run)| run.state == RunState::Running && state.maintenance_windows().next().is_some());
+    let moves = running.flat_map(|(stored, run)| stored.plan.moves.iter().zip(&run.moves).filter(|_| !stored.plan.purpose.is_failover()));
+    let conflicts = |planned: &Move| {
+        Schedule::of(state, state.tenant_by_id(planned.id).as_ref(), &[planned.source, planned.target]).conflict(now).is_some()
+    };
+    moves.filter(|(planned, progress)| **progress == MoveState::Waiting && conflicts(planned)).count()
 }
 
 /// The lag of replicated time, if any window is in use and the recorded lag is wrong. `now` and `wall_clock` must be the same moment.

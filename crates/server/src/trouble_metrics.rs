@@ -1,9 +1,12 @@
 //! The Prometheus metrics of tenants and migrations that are in trouble.
 
+use std::collections::BTreeSet;
+
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use roadstead_core::decide::is_migration_in_trouble;
+use roadstead_core::maintenance::conflicting_planned_moves;
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::state::State;
 
@@ -37,7 +40,9 @@ impl TroubleMetrics {
         for (label, kinds) in KINDS {
             self.tenants.get_or_create(&[("kind", label)]).set(found.iter().map(|kind| i64::from(kinds.contains(kind))).sum());
         }
-        let moving = state.migrations().filter_map(|(id, _)| state.tenant_by_id(id));
-        self.migrations.set(moving.map(|tenant| i64::from(is_migration_in_trouble(state, &tenant, state.time()))).sum());
+        let ids: BTreeSet<_> = state.migrations().map(|(id, _)| id).chain(state.queued_moves().map(|(id, _)| id)).collect();
+        let moving = ids.into_iter().filter_map(|id| state.tenant_by_id(id));
+        let troubled = moving.filter(|tenant| is_migration_in_trouble(state, tenant, state.time())).count();
+        self.migrations.set(i64::try_from(troubled + conflicting_planned_moves(state, state.time())).unwrap_or(i64::MAX));
     }
 }

@@ -71,10 +71,15 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
 }
 
-/// Whether a tenant's migration has a trouble, or waits for something that an operator must repair or decide.
+/// Whether a tenant's migration has a trouble, or waits for something that an operator must repair or decide. A queued move is in trouble
+/// if its windows are never open together.
 #[must_use]
 pub fn is_migration_in_trouble(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    let Phase::Moving(moving) = tenant.phase else { return false };
+    let Phase::Moving(moving) = tenant.phase else {
+        let queued = state.queued_move(tenant.id).filter(|queued| queued.options.needs_maintenance_window());
+        let clusters = queued.zip(tenant.phase.binding()).map(|(queued, at)| [at.cluster, queued.to.unwrap_or(at.cluster)]);
+        return clusters.is_some_and(|clusters| Schedule::of(state, Some(tenant), &clusters).conflict(now).is_some());
+    };
     !troubles(state, tenant.id, &moving).is_empty() || matches!(next_step(state, tenant, now), Some(Err(waits)) if waits.needs_operator())
 }
 

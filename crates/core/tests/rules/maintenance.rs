@@ -4,8 +4,8 @@ use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
-use roadstead_core::decide::{closed_windows_of_drain, forecast_drain, next_step};
-use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
+use roadstead_core::decide::{closed_windows_of_drain, forecast_drain, is_migration_in_trouble, next_step};
+use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, conflicting_planned_moves, is_open, lag_to_record};
 use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
 use roadstead_core::plan::{Limits, Order, Plan, PlanCommand, PlanPolicy, PlanRequest, Purpose, RunState, make_at};
 use roadstead_core::planner::Goals;
@@ -299,6 +299,20 @@ fn a_migration_whose_windows_stop_overlapping_says_so_at_any_time() {
     carry(&mut fleet, "a", Stage::Soak);
     let waits = next_step(&fleet.state, &fleet.tenant("a"), fleet.time).expect("a migration").expect_err("a wait");
     assert!(matches!(&waits, Waits::Maintenance(closed) if closed.opens_in.is_none()), "{waits}");
+}
+
+#[test]
+fn queued_and_planned_moves_are_in_trouble_when_their_windows_stop_overlapping() {
+    let (mut queued, mut planned) = (fleet_with_nights(), fleet_with_nights());
+    queued.must(move_a(MoveOptions::default()));
+    let plan = plan_of(&planned, "p", &[("a", "c1")]);
+    apply(&mut planned, plan);
+    for (hours, conflicts) in [((3, 6), false), ((5, 6), true)] {
+        limit_stops(&mut queued, hours);
+        limit_stops(&mut planned, hours);
+        assert_eq!(is_migration_in_trouble(&queued.state, &queued.tenant("a"), queued.time), conflicts);
+        assert_eq!(conflicting_planned_moves(&planned.state, planned.time), usize::from(conflicts));
+    }
 }
 
 #[test]

@@ -281,6 +281,7 @@ pub fn wire_queued(
         waited: Some(wire_duration(now.since(queued.since))),
         hibernated: tenant.spec.desired != Desired::Running,
         waits_for,
+        in_trouble: decide::is_migration_in_trouble(state, tenant, now),
         ..v1::Migration::default()
     })
 }

@@ -201,7 +201,7 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
         }
         RolloutState::Running => {
             let awaited = || match evidence(state, rollout) {
-                Evidence::Awaited(id) => Some(awaited_canary(state, id)),
+                Evidence::Awaited(id) => (progress.begun.waiting == 0).then(|| awaited_canary(state, id)),
                 Evidence::Sufficient | Evidence::Missing => None,
             };
             first_delay(state, rollout).or_else(awaited).unwrap_or_else(|| "the next step follows within seconds".to_owned())

@@ -52,12 +52,13 @@ fn minute(text: &str) -> Option<u16> {
     Some(number(hour, 24)? * 60 + number(minute, 60)?)
 }
 
-/// The offset now, and its changes within [`HORIZON`].
+/// The offset two days ago, and its changes within [`HORIZON`]. A period that is open now may have begun before the last change.
 fn offsets(rules: &TimeZone, now: jiff::Timestamp) -> Vec<(Timestamp, i32)> {
+    let first = now.checked_sub(jiff::SignedDuration::from_hours(48)).unwrap_or(now);
     let millis = |time: jiff::Timestamp| Timestamp(u64::try_from(time.as_millisecond()).unwrap_or(0));
     let end = millis(now).after(HORIZON);
-    let changes = rules.following(now).map(|change| (millis(change.timestamp()), change.offset().seconds()));
-    let present = (millis(now), rules.to_offset(now).seconds());
+    let changes = rules.following(first).map(|change| (millis(change.timestamp()), change.offset().seconds()));
+    let present = (millis(first), rules.to_offset(first).seconds());
     std::iter::once(present).chain(changes.take_while(|(time, _)| *time < end)).take(MAX_OFFSETS).collect()
 }
 
@@ -76,6 +77,8 @@ mod tests {
         assert!(window.is_open(at("2026-02-01T21:30:00Z")) && !window.is_open(at("2026-02-01T20:30:00Z")));
         assert!(window.is_open(at("2026-07-01T20:30:00Z")), "summer time");
         assert_eq!(parse("09:00-17:00 UTC", now).unwrap().offsets.len(), 1);
+        let skipped = parse("02:00-03:00 Europe/Berlin", "2026-03-29T01:05:00Z".parse().unwrap()).unwrap();
+        assert!(skipped.is_open(at("2026-03-29T01:05:00Z")), "a window that is declared just after the change");
     }
 
     #[test]
