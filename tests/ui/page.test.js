@@ -327,6 +327,9 @@ test("a roll-out that has stopped is resumed only after a question", async () =>
   const version = async () => (await fleet.get("tenant", "cobalt-ledger")).spec.class;
   await visit(page, "/rollouts/ledger");
   await untilState(page, "Stopped");
+  await visit(page, "/");
+  await card("Needs attention").getByText("roll-out has stopped").waitFor();
+  await visit(page, "/rollouts/ledger");
   await press(page, "Resume…");
   await page.getByRole("dialog").getByText("changes 1 further tenant to version 2.0.0").waitFor();
   await page.getByRole("dialog").getByText("acme-ledger", { exact: true }).waitFor();
@@ -339,6 +342,22 @@ test("a roll-out that has stopped is resumed only after a question", async () =>
     () => "the roll-out does not go on",
   );
   await fleet.run("rollout", "undo", "ledger", "--watch");
+});
+
+test("a tenant in trouble stands first on the overview, and can be filtered", async () => {
+  const local = { web: { run: ["/no/such/program"] } };
+  const requests = { cpu: 1, memory: "1Gi", pods: 1, largestPod: { cpu: 1, memory: "1Gi" } };
+  await fleet.apply([
+    documentOf("Class", "broken", { version: "1", requests, manifests: ["settings.yaml"], local }),
+    documentOf("Tenant", "ill", { owner: "acme", class: "broken@1" }),
+  ]);
+  await visit(page, "/");
+  await card("Needs attention").getByRole("listitem").first().getByText("Blocked: process web cannot be started").waitFor();
+  assert.equal(await page.locator("main h2").first().innerText(), "Needs attention");
+  await visit(page, "/tenants");
+  await page.getByLabel("Trouble").selectOption("Blocked");
+  assert.deepEqual(await untilRows(page, 1), ["ill"]);
+  await fleet.run("delete", "tenant/ill", "--purge", "--wait");
 });
 
 test("removals beyond the agent's limit are allowed", async () => {
