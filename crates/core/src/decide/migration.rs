@@ -5,7 +5,7 @@ use crate::apply;
 use crate::command::Command;
 use crate::id::TenantId;
 use crate::maintenance::Schedule;
-use crate::migration::{Moving, Side, Situation, Step, Waits, needs_old_volumes, next, troubles};
+use crate::migration::{Moving, Side, Situation, Step, Waits, is_overdue, needs_old_volumes, next, troubles};
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
@@ -71,8 +71,8 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
 }
 
-/// Whether a tenant's migration has a trouble, or waits for something that an operator must repair or decide. A queued move is in trouble
-/// if its windows are never open together.
+/// Whether a tenant's migration has a trouble, is overdue, or waits for something that an operator must repair or decide. A queued move is
+/// in trouble if its windows are never open together.
 #[must_use]
 pub fn is_migration_in_trouble(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
     let Phase::Moving(moving) = tenant.phase else {
@@ -80,7 +80,9 @@ pub fn is_migration_in_trouble(state: &State, tenant: &Tenant, now: Timestamp) -
         let clusters = queued.zip(tenant.phase.binding()).map(|(queued, at)| [at.cluster, queued.to.unwrap_or(at.cluster)]);
         return clusters.is_some_and(|clusters| Schedule::of(state, Some(tenant), &clusters).conflict(now).is_some());
     };
-    !troubles(state, tenant.id, &moving).is_empty() || matches!(next_step(state, tenant, now), Some(Err(waits)) if waits.needs_operator())
+    state.migration_of(tenant.id).is_some_and(|record| is_overdue(&moving, record, now))
+        || !troubles(state, tenant.id, &moving).is_empty()
+        || matches!(next_step(state, tenant, now), Some(Err(waits)) if waits.needs_operator())
 }
 
 /// When the leader aborts a tenant's migration if its troubles stay; `None` if the leader keeps waiting.

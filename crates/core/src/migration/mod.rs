@@ -44,6 +44,7 @@ pub use record::{
 pub use stage::{After, Deletion, IllegalStep, Moving, Stage, Step};
 pub(crate) use stop_time::Restarts;
 pub use stop_time::{predicted_restart, predicted_stop};
+pub(crate) use trouble::is_overdue;
 pub use trouble::{MoveTrouble, troubles};
 pub(crate) use update::changes_shape;
 pub use update::{UpdateWait, update_wait, version_wait};

@@ -97,6 +97,15 @@ fn blocked(side: Side, trouble: Option<&Trouble>) -> Option<MoveTrouble> {
     Some(MoveTrouble { side, why: trouble.why.clone(), since: trouble.since, outlook: Outlook::NeedsOperator })
 }
 
+/// Whether a stage that should be short has lasted so long that an operator must look at it, even if no agent reports a trouble.
+pub(crate) fn is_overdue(moving: &Moving, record: &Migration, now: Timestamp) -> bool {
+    match moving.stage {
+        Stage::Activate => record.is_start_overdue(now),
+        Stage::Reserve | Stage::Cleanup | Stage::RollBack => now.since(record.stage_since) > TIME_TO_REPAIR,
+        Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy | Stage::Soak => false,
+    }
+}
+
 impl MoveTrouble {
     /// When the leader aborts the migration if this trouble stays; `None` if the leader keeps waiting. `has_lost_data` means that the
     /// tenant has lost data in its source, or is about to.

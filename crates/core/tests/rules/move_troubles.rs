@@ -151,6 +151,16 @@ fn a_target_that_cannot_create_the_namespace_gives_up_its_place() {
 }
 
 #[test]
+fn a_short_stage_that_does_not_end_counts_as_a_trouble() {
+    for (stage, is_short) in [(Stage::Reserve, true), (Stage::PreCopy, false), (Stage::Cleanup, true)] {
+        let mut fleet = at_stage(stage);
+        let is_in_trouble = |fleet: &Fleet| is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time);
+        assert!(!is_in_trouble(&fleet));
+        assert_eq!((stage_after(&mut fleet, 901), is_in_trouble(&fleet)), (stage, is_short));
+    }
+}
+
+#[test]
 fn a_repaired_move_continues() {
     let mut fleet = ready_to_stop();
     fail(&mut fleet, Side::Target, Outlook::NeedsOperator);

@@ -210,7 +210,11 @@ impl MigrationService for Migrations {
         if let Some(tenant) = state.tenant(name.as_str()).filter(|tenant| state.queued_move(tenant.id).is_some()) {
             let report = QueueReport::new(&state);
             let closed = report.closed_windows(&tenant, now).map(|closed| closed.to_string());
-            migration.waits_for = closed.unwrap_or_else(|| why_queued(&state, report.because(&tenant)));
+            migration.waits_for = closed.unwrap_or_else(|| {
+                let because = report.because(&tenant);
+                migration.in_trouble = matches!(because, QueuedBecause::Refused(_));
+                why_queued(&state, because)
+            });
         }
         Ok(Response::new(v1::GetMigrationResponse { migration: Some(migration) }))
     }
