@@ -90,6 +90,8 @@ impl FeatureLevel {
     pub const CANCELLED_ORDERS: Self = Self(11);
     /// Tenants have secrets of their own, encrypted for the agent of their cluster.
     pub const TENANT_SECRETS: Self = Self(10);
+    /// `apply` rejects a hostname of another owner, and an affinity term can be limited to a tenant of one owner.
+    pub const OWNERS: Self = Self(12);
     /// A pool that crosses a spending limit takes no further tenants, and `apply` checks the egress of planned moves.
     pub const SPENDING_CHECKS: Self = Self(11);
     /// After a restore, the service also waits for rented and newly declared clusters, and compares all reports before it binds a tenant.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Name, Owner};
+use crate::tenant::TenantSpec;
 
 /// Limits on the sizes of constraints, so that one tenant cannot make every placement slow.
 pub mod limits {
@@ -108,6 +109,35 @@ pub enum AffinityTarget {
     Tenant(Name),
     /// Every tenant of an owner.
     Owner(Owner),
+    /// The tenant with this name, but only if it belongs to this owner. Clients that are limited to owners get this target instead of
+    /// [`Self::Tenant`], and the API shows only the name. Requires [`crate::command::FeatureLevel::OWNERS`].
+    TenantOf(Name, Owner),
+}
+
+impl AffinityTarget {
+    /// Whether a tenant is the target, or one of the targets.
+    #[must_use]
+    pub fn includes(&self, tenant: &TenantSpec) -> bool {
+        self.tenant().is_none_or(|name| *name == tenant.name) && self.owner().is_none_or(|owner| *owner == tenant.owner)
+    }
+
+    /// The name that the target must have.
+    #[must_use]
+    pub fn tenant(&self) -> Option<&Name> {
+        match self {
+            Self::Tenant(name) | Self::TenantOf(name, _) => Some(name),
+            Self::Owner(_) => None,
+        }
+    }
+
+    /// The owner that the target must have.
+    #[must_use]
+    pub fn owner(&self) -> Option<&Owner> {
+        match self {
+            Self::Owner(owner) | Self::TenantOf(_, owner) => Some(owner),
+            Self::Tenant(_) => None,
+        }
+    }
 }
 
 /// Affinity or anti-affinity.
@@ -201,4 +231,40 @@ pub struct Constraints {
     pub owner_limits: Vec<OwnerLimit>,
     /// Soft constraints, which rank the clusters that satisfy all other fields.
     pub preferences: Vec<Preference>,
+}
+
+impl Constraints {
+    /// All affinity terms: the terms that must hold, then the preferred terms.
+    pub fn terms(&self) -> impl Iterator<Item = &AffinityTerm> {
+        let preferred = self.preferences.iter().filter_map(|preference| match &preference.term {
+            PreferenceTerm::Affinity(term) => Some(term),
+            PreferenceTerm::Label(_) | PreferenceTerm::Region(_) | PreferenceTerm::Zone(_) | PreferenceTerm::Provider(_) => None,
+        });
+        self.affinity.iter().chain(preferred)
+    }
+
+    /// Like [`Self::terms`], for changes.
+    pub fn terms_mut(&mut self) -> impl Iterator<Item = &mut AffinityTerm> {
+        let preferred = self.preferences.iter_mut().filter_map(|preference| match &mut preference.term {
+            PreferenceTerm::Affinity(term) => Some(term),
+            PreferenceTerm::Label(_) | PreferenceTerm::Region(_) | PreferenceTerm::Zone(_) | PreferenceTerm::Provider(_) => None,
+        });
+        self.affinity.iter_mut().chain(preferred)
+    }
+
+    /// Gives each term that `stored` has too its stored target. The API does not show whether a tenant's name is limited to an owner, so
+    /// an update by another caller must neither add nor remove this limit.
+    pub(crate) fn keep_targets_of(&mut self, stored: &Self) {
+        let required = self.affinity.len();
+        for (position, term) in self.terms_mut().enumerate().filter(|(_, term)| term.target.tenant().is_some()) {
+            // A term that must hold never gets the target of a preference.
+            let candidates = if position < required { stored.affinity.len() } else { usize::MAX };
+            let wanted = (term.kind, &term.topology, term.target.tenant());
+            let same = stored.terms().take(candidates).filter(|old| (old.kind, &old.topology, old.target.tenant()) == wanted);
+            // Preferences come last, so a preference gets its own target if a required term has the same name.
+            if let Some(target) = same.last().map(|old| old.target.clone()) {
+                term.target = target;
+            }
+        }
+    }
 }

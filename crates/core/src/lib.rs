@@ -12,7 +12,7 @@
 //! 3. State: [`request`], [`observed`], [`notice`], [`static_volumes`], [`join`], [`secret`] and [`approval`] (what operators and agents send),
 //!    [`command`], [`state`], [`apply`], [`history`], [`spec_change`], [`codec`].
 //! 4. Agents: [`intent`] (what should exist in a cluster), [`reconcile`] (what an agent does next), [`spill`] (what happens next to a rented cluster).
-//! 5. Traffic: [`routes`] (which cluster serves a hostname).
+//! 5. Traffic: [`routes`] (which cluster serves a hostname), [`hostnames`] (which owner may use it).
 //! 6. Rented clusters: [`capacity`] (orders, the bill, and the history for the forecast).
 //! 7. Plans: [`plan`] (stored plans and their progress), [`maintenance`] (when tenants may move).
 //! 8. [`sabotage`]: deliberate faults that the simulator must find.
@@ -59,6 +59,7 @@ pub mod codec;
 
 pub mod intent;
 pub mod routes;
+pub mod hostnames;
 pub mod reconcile;
 pub mod spill;
 

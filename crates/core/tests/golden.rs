@@ -7,6 +7,8 @@
 mod common;
 #[path = "golden/capacity.rs"]
 mod capacity;
+#[path = "golden/owners.rs"]
+mod owners;
 #[path = "golden/plans.rs"]
 mod plans;
 #[path = "golden/rollouts.rs"]
@@ -173,6 +175,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     fleet.must(Ask::WaiveFence { cluster: None });
     fleet.must(Ask::DeleteCluster { name: name("c1"), forget: true });
+    if level >= FeatureLevel::OWNERS {
+        owners::compete_for_a_hostname(&mut fleet);
+    }
     fleet.check();
     fleet.log
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use roadstead_core::command::Kind;
-use roadstead_core::constraint::{AffinityTarget, PreferenceTerm};
+use roadstead_core::hostnames::is_wildcard;
 use roadstead_core::id::{Name, Owner};
 use roadstead_core::occupancy::places;
 use roadstead_core::state::State;
@@ -215,17 +215,13 @@ impl Access {
     /// `PERMISSION_DENIED`.
     pub fn check_spec(&self, spec: &TenantSpec) -> Result<(), ApiError> {
         self.check_owner(&spec.owner)?;
-        let preferred = spec.constraints.preferences.iter().filter_map(|preference| match &preference.term {
-            PreferenceTerm::Affinity(term) => Some(term),
-            PreferenceTerm::Label(_) | PreferenceTerm::Region(_) | PreferenceTerm::Zone(_) | PreferenceTerm::Provider(_) => None,
-        });
-        for term in spec.constraints.affinity.iter().chain(preferred) {
-            match &term.target {
-                AffinityTarget::Owner(owner) => self.check_owner(owner)?,
-                AffinityTarget::Tenant(_) => {}
-            }
-        }
-        Ok(())
+        spec.constraints.terms().filter_map(|term| term.target.owner()).try_for_each(|owner| self.check_owner(owner))
+    }
+
+    /// Whether the caller may give a tenant all wildcards among these hostnames. Clients may add none.
+    #[must_use]
+    pub fn may_add_wildcards(&self, hostnames: &[String]) -> bool {
+        OPERATORS.contains(&self.caller.role) || !hostnames.iter().any(|hostname| is_wildcard(hostname))
     }
 
     /// Whether the caller has access to tenants of this owner in this cluster. `cluster` is `None` for pending tenants.
@@ -254,7 +250,7 @@ impl Access {
         tenant.ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))
     }
 
-    fn denied(&self, reason: &'static str, message: String) -> ApiError {
+    pub(crate) fn denied(&self, reason: &'static str, message: String) -> ApiError {
         ApiError::new(Code::PermissionDenied, reason, message).with("caller", &self.caller.principal).with("role", self.caller.role)
     }
 }

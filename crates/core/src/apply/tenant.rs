@@ -6,6 +6,7 @@ use super::{Applier, CommandResult, expect, in_use, invalid, not_found};
 use crate::cluster::Cluster;
 use crate::command::{Done, FeatureLevel, Kind, Placement, Rejection};
 use crate::history::EventKind;
+use crate::hostnames;
 use crate::id::{ClusterId, Name, Owner, Revision, ShardId, TenantId};
 use crate::ledger::{Ledger, Refusal};
 use crate::migration::{Deletion, Moving, changes_shape, update_wait};
@@ -19,6 +20,7 @@ use crate::tenant::{Binding, MAX_REASON_BYTES, Phase, Tenant, TenantSpec};
 impl Applier<'_> {
     pub(super) fn create_tenant(&mut self, spec: &TenantSpec, placement: &Result<Placement, Vec<u8>>) -> CommandResult {
         check_new(self.state, spec)?;
+        self.check_hostnames(spec, None)?;
         check_quota(self.state, &spec.owner, None, placement.is_ok().then_some(spec.requests.total))?;
         let (phase, reason, event) = match placement {
             Ok(placement) => {
@@ -83,6 +85,7 @@ impl Applier<'_> {
             return Ok(Done::Changed { revision: tenant.changed });
         }
         check_update(self.state, self.state.ledger(), &tenant, spec)?;
+        self.check_hostnames(spec, Some(&tenant.spec))?;
         let mut after = Tenant::clone(&tenant);
         after.spec = spec.clone();
         if changes_shape(&tenant.spec, spec) {
@@ -130,13 +133,14 @@ impl Applier<'_> {
         if let Phase::Moving(moving) = tenant.phase
             && moving.deletion.is_some()
         {
+            let tenant = self.drop_duplicate_hostnames(tenant);
             return Ok(answer_for(&self.undelete_moving(tenant, moving)));
         }
         let Some(binding) = binding else {
             return Ok(Done::Changed { revision: tenant.changed });
         };
         self.open_shard(binding.cluster, binding.shard)?;
-        let mut after = tenant;
+        let mut after = self.drop_duplicate_hostnames(tenant);
         after.phase = Phase::Bound { binding: Binding { epoch: self.revision(), ..binding }, running: false };
         let done = answer_for(&after);
         self.keep_tenant(after, Some(EventKind::Undeleted));
@@ -145,6 +149,7 @@ impl Applier<'_> {
 
     pub(super) fn adopt_tenant(&mut self, spec: &TenantSpec, cluster: ClusterId, shard: ShardId) -> CommandResult {
         check_adopt(self.state, spec, cluster, shard)?;
+        self.check_hostnames(spec, None)?;
         while self.state.cluster_by_id(cluster).is_some_and(|cluster| shard.0 >= cluster.shards) {
             let next = self.state.cluster_by_id(cluster).map_or(0, |cluster| cluster.shards);
             self.open_shard(cluster, ShardId(next))?;
@@ -155,6 +160,25 @@ impl Applier<'_> {
         let done = answer_for(&tenant);
         self.keep_tenant(tenant, Some(EventKind::Adopted { cluster, shard }));
         Ok(done)
+    }
+
+    /// Repeats the leader's check, which does not include proposals in flight.
+    fn check_hostnames(&self, spec: &TenantSpec, stored: Option<&TenantSpec>) -> Result<(), Rejection> {
+        if self.state.level() >= FeatureLevel::OWNERS { hostnames::check(self.state, spec, stored) } else { Ok(()) }
+    }
+
+    /// Removes the hostnames that another owner uses from a deleted tenant, before it gets routes again. Rejecting the undeletion instead
+    /// would lock the data in, because a deleted tenant cannot be changed.
+    fn drop_duplicate_hostnames(&mut self, tenant: Tenant) -> Tenant {
+        let taken: Vec<&String> = hostnames::duplicates(self.state, &tenant.spec).map(|(hostname, _)| hostname).collect();
+        if taken.is_empty() || self.state.level() < FeatureLevel::OWNERS {
+            return tenant;
+        }
+        let mut after = tenant.clone();
+        after.spec.hostnames.retain(|hostname| !taken.contains(&hostname));
+        let event = self.update_event(&tenant.spec, &after.spec);
+        self.keep_tenant(after.clone(), Some(event));
+        after
     }
 
     /// Rejects a placement if the policy or the cluster changed since the leader decided, or if there is no room.

@@ -4,7 +4,7 @@
 
 use crate::command::Placement;
 use crate::headroom::{Survive, WhenShort, is_used_up_by, protected};
-use crate::id::{ClusterId, Name, ShardId};
+use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::pool::PoolKind;
 use crate::schedule::{self, Explanation, PlacementCache, Unplaceable};
@@ -67,6 +67,10 @@ impl<'a> ShortFleet<'a> {
 impl Residents for ShortFleet<'_> {
     fn for_each_shard_of(&self, tenant: &Name, visit: &mut dyn FnMut(ClusterId, ShardId)) {
         self.residents.for_each_shard_of(tenant, visit);
+    }
+
+    fn owner_of(&self, tenant: &Name) -> Option<Owner> {
+        self.residents.owner_of(tenant)
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {

@@ -1,10 +1,13 @@
 //! Turns each kind of request into a command.
 
+use std::sync::Arc;
+
 use super::holds::Counted;
 use super::{Decision, WorkingCopy, reports, resolve};
 use crate::apply;
 use crate::approval;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
+use crate::hostnames;
 use crate::id::{ClusterId, Incarnation, Name, Revision, ShardId};
 use crate::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
 use crate::migration::{Control, MoveOptions, Stage};
@@ -130,6 +133,7 @@ impl WorkingCopy {
         if state.has_tenant(spec.name.as_str()) {
             return Err(Rejection::AlreadyExists { kind: Kind::Tenant, name: spec.name.to_string() });
         }
+        hostnames::check(state, &spec, None)?;
         let used = self.ledger.owner_use(&spec.owner);
         let (found, yields) = self.place_newcomer(state, &spec, wait);
         let wanted = found.is_ok().then_some(spec.requests.total);
@@ -177,12 +181,16 @@ impl WorkingCopy {
         resolve(state, &mut spec)?;
         let tenant = apply::find_tenant(state, &spec.name)?;
         apply::expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
+        if spec.constraints.terms().next().is_some() {
+            Arc::make_mut(&mut spec.constraints).keep_targets_of(&tenant.spec.constraints);
+        }
         if tenant.spec == *spec {
             return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: tenant.changed })));
         }
         if matches!(tenant.phase, Phase::Pending { .. }) && !tenant.waits_again() {
             check_deadline(&spec, now)?;
         }
+        hostnames::check(state, &spec, Some(&tenant.spec))?;
         if !self.holds.contains_key(&tenant.id) {
             apply::check_update(state, &self.ledger, &tenant, &spec)?;
             self.hold_growth(&tenant, &spec);
@@ -218,6 +226,7 @@ impl WorkingCopy {
         let cluster = find_cluster(state, cluster)?;
         let shard = shard.unwrap_or_else(|| self.shard_to_adopt_into(state, cluster));
         apply::check_adopt(state, &spec, cluster, shard)?;
+        hostnames::check(state, &spec, None)?;
         self.reserve_new(&spec, cluster, shard);
         Ok(Decision::Propose(Command::AdoptTenant { spec, cluster, shard }))
     }

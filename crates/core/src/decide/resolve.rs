@@ -50,7 +50,11 @@ fn requests_of(class: &ClassVersion, spec: &TenantSpec) -> Result<Requests, Reje
             return Err(invalid(&field, problem));
         };
         if *size < volume.size {
-            return Err(invalid(&field, format!("has {} bytes, at least the {} bytes of the class are needed", size.0, volume.size.0)));
+            let (size, least) = (size.0, volume.size.0);
+            return Err(invalid(
+                &field,
+                format!("volume {:?} has {size} bytes, at least the {least} bytes of the class are needed", name.as_str()),
+            ));
         }
     }
     let mut requests = class.requests;

@@ -3,7 +3,8 @@
 use super::{WorkingCopy, explain_admission, resolve};
 use crate::apply;
 use crate::command::Rejection;
-use crate::schedule::Explanation;
+use crate::hostnames;
+use crate::schedule::{Explanation, name_refusing_rules};
 use crate::state::State;
 use crate::tenant::TenantSpec;
 
@@ -24,11 +25,13 @@ impl<'a> WhatIf<'a> {
     /// Where the next tenant would be placed. The second value is the rejection if the owner's quota does not allow the tenant.
     ///
     /// # Errors
-    /// The rejection, if the spec is invalid.
+    /// The rejection, if the spec is invalid or has a hostname of another owner.
     pub fn place(&mut self, mut spec: TenantSpec) -> Result<(Explanation, Option<Rejection>), Rejection> {
         resolve(self.state, &mut spec)?;
+        hostnames::check(self.state, &spec, self.state.tenant(spec.name.as_str()).as_ref().map(|tenant| &tenant.spec))?;
         let WorkingCopy { ledger, proposed, .. } = &self.working;
-        let explanation = explain_admission(ledger, &proposed.combined_with(self.state), &spec, self.state.survive());
+        let mut explanation = explain_admission(ledger, &proposed.combined_with(self.state), &spec, self.state.survive());
+        name_refusing_rules(self.state, &spec, &mut explanation, &|_| true);
         let wanted = explanation.decision.is_ok().then_some(spec.requests.total);
         let quota = apply::check_quota_with(self.state, ledger.owner_use(&spec.owner), &spec.owner, None, wanted).err();
         if let (Ok(placement), None) = (&explanation.decision, &quota) {

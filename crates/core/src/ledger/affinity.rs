@@ -17,16 +17,16 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use crate::constraint::{AffinityKind, AffinityTarget, AffinityTerm, OwnerLimit, OwnerLimitScope, PreferenceTerm, TopologyKey};
-use crate::id::{ClusterId, ShardId};
+use crate::id::{ClusterId, Owner, ShardId};
 use crate::ledger::shard_counts::ShardCounts;
 use crate::ledger::site::Site;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::tenant::TenantSpec;
 
 /// Affinity terms of residents that target one tenant or one owner. Each term has the shards of the residents whose specs contain it.
-/// Sorted by term.
+/// Sorted by term. The owner is the owner that the target must have.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ResidentTerms(Vec<(AffinityKind, TopologyKey, ShardCounts)>);
+pub(crate) struct ResidentTerms(Vec<(AffinityKind, TopologyKey, Option<Owner>, ShardCounts)>);
 
 impl ResidentTerms {
     pub(crate) fn is_empty(&self) -> bool {
@@ -34,10 +34,12 @@ impl ResidentTerms {
     }
 
     /// Counts one affinity term of a tenant that is placed in `shard` of `cluster`.
-    pub(super) fn add(&mut self, (kind, topology): (AffinityKind, &TopologyKey), cluster: ClusterId, shard: ShardId) {
-        match self.find(kind, topology) {
-            Ok(found) => self.0[found].2.add(cluster, shard),
-            Err(position) => self.0.insert(position, (kind, topology.clone(), ShardCounts::one(cluster, shard))),
+    pub(super) fn add(&mut self, term: &AffinityTerm, cluster: ClusterId, shard: ShardId) {
+        match self.find(term) {
+            Ok(found) => self.0[found].3.add(cluster, shard),
+            Err(position) => {
+                self.0.insert(position, (term.kind, term.topology.clone(), term.target.owner().cloned(), ShardCounts::one(cluster, shard)));
+            }
         }
     }
 
@@ -45,16 +47,37 @@ impl ResidentTerms {
     ///
     /// # Panics
     /// If the term was not added.
-    pub(super) fn remove(&mut self, (kind, topology): (AffinityKind, &TopologyKey), cluster: ClusterId, shard: ShardId) {
-        let found = self.find(kind, topology).expect("only a term that was added is removed");
-        self.0[found].2.remove(cluster, shard);
-        if self.0[found].2.is_empty() {
+    pub(super) fn remove(&mut self, term: &AffinityTerm, cluster: ClusterId, shard: ShardId) {
+        let found = self.find(term).expect("only a term that was added is removed");
+        self.0[found].3.remove(cluster, shard);
+        if self.0[found].3.is_empty() {
             self.0.remove(found);
         }
     }
 
-    fn find(&self, kind: AffinityKind, topology: &TopologyKey) -> Result<usize, usize> {
-        self.0.binary_search_by(|(other, at, _)| (*other, at).cmp(&(kind, topology)))
+    fn find(&self, term: &AffinityTerm) -> Result<usize, usize> {
+        let wanted = (term.kind, &term.topology, term.target.owner());
+        self.0.binary_search_by(|(kind, topology, owner, _)| (*kind, topology, owner.as_ref()).cmp(&wanted))
+    }
+
+    /// The terms that hold for a target of this owner.
+    fn for_owner<'a>(&'a self, owner: &Owner) -> impl Iterator<Item = (AffinityKind, &'a TopologyKey, &'a ShardCounts)> {
+        let terms = self.0.iter().filter(move |(_, _, only, _)| only.as_ref().is_none_or(|only| only == owner));
+        terms.map(|(kind, topology, _, shards)| (*kind, topology, shards))
+    }
+}
+
+impl Ledger {
+    /// The clusters with residents whose terms target a tenant.
+    pub(crate) fn clusters_with_terms_for(&self, spec: &TenantSpec) -> BTreeSet<ClusterId> {
+        let terms = self.terms_for_tenant(&spec.name).into_iter().chain(self.terms_for_owner(&spec.owner).map(|(terms, _)| terms));
+        let shards = terms.flat_map(|terms| terms.for_owner(&spec.owner)).flat_map(|(_, _, shards)| shards.iter());
+        shards.map(|(cluster, ..)| cluster).collect()
+    }
+
+    /// Whether two clusters have shards in the same domain.
+    pub(crate) fn share_a_domain(&self, topology: &TopologyKey, one: ClusterId, other: ClusterId) -> bool {
+        domain(topology, self.site(one), one, ShardId(0)) == domain(topology, self.site(other), other, ShardId(0))
     }
 }
 
@@ -154,24 +177,14 @@ impl Condition<'_> {
     }
 
     fn refusal(&self) -> Refusal {
-        let topology = match self.domains.topology {
-            TopologyKey::Shard => "shard".to_owned(),
-            TopologyKey::Cluster => "cluster".to_owned(),
-            TopologyKey::Region => "region".to_owned(),
-            TopologyKey::Provider => "provider".to_owned(),
-            TopologyKey::Label(key) => format!("label {key}"),
-        };
+        let (with, topology) = words(self.kind, self.domains.topology);
         let name = |target: &AffinityTarget| match target {
-            AffinityTarget::Tenant(name) => format!("tenant {name}"),
+            AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => format!("tenant {name}"),
             AffinityTarget::Owner(owner) => format!("owner {owner}"),
-        };
-        let with = match self.kind {
-            AffinityKind::Together => "together with",
-            AffinityKind::Apart => "apart from",
         };
         let detail = match self.stated_by {
             StatedBy::NewTenant(target) => format!("the tenant must be {with} {} (by {topology})", name(target)),
-            StatedBy::Residents => format!("tenants that are placed already must be {with} this tenant or its owner (by {topology})"),
+            StatedBy::Residents => resident_detail(self.kind, self.domains.topology),
         };
         Refusal::Constraint { which: self.which(), detail }
     }
@@ -182,6 +195,28 @@ impl Condition<'_> {
             AffinityKind::Apart => "apart",
         }
     }
+}
+
+/// The kind and the topology key of a term, for messages.
+fn words(kind: AffinityKind, topology: &TopologyKey) -> (&'static str, String) {
+    let with = match kind {
+        AffinityKind::Together => "together with",
+        AffinityKind::Apart => "apart from",
+    };
+    let topology = match topology {
+        TopologyKey::Shard => "shard".to_owned(),
+        TopologyKey::Cluster => "cluster".to_owned(),
+        TopologyKey::Region => "region".to_owned(),
+        TopologyKey::Provider => "provider".to_owned(),
+        TopologyKey::Label(key) => format!("label {key}"),
+    };
+    (with, topology)
+}
+
+/// The detail of a refusal that a term of residents causes.
+pub(crate) fn resident_detail(kind: AffinityKind, topology: &TopologyKey) -> String {
+    let (with, topology) = words(kind, topology);
+    format!("tenants that are placed already must be {with} this tenant or its owner (by {topology})")
 }
 
 /// The value of `Refusal::Constraint::which` for an owner limit.
@@ -214,20 +249,21 @@ impl<'a> Neighbours<'a> {
             }
         }
         if let Some(terms) = ledger.terms_for_tenant(&spec.name) {
-            found.add_resident_terms(ledger, terms, None);
+            found.add_resident_terms(terms, &spec.owner, None);
         }
         if let Some((terms, shards)) = ledger.terms_for_owner(&spec.owner) {
             found.owner = shards;
-            found.add_resident_terms(ledger, terms, shards);
+            found.add_resident_terms(terms, &spec.owner, shards);
         }
         found
     }
 
     /// Adds terms of residents. `targets` are the shards that already contain a target of these terms.
-    fn add_resident_terms(&mut self, ledger: &'a Ledger, terms: &'a ResidentTerms, targets: Option<&'a ShardCounts>) {
-        for (kind, topology, shards) in &terms.0 {
+    fn add_resident_terms(&mut self, terms: &'a ResidentTerms, owner: &Owner, targets: Option<&'a ShardCounts>) {
+        let ledger = self.ledger;
+        for (kind, topology, shards) in terms.for_owner(owner) {
             let mut domains = Domains::of(ledger, topology, Cow::Borrowed(shards));
-            if *kind == AffinityKind::Together {
+            if kind == AffinityKind::Together {
                 if let Some(targets) = targets {
                     domains = domains.without(&Domains::of(ledger, topology, Cow::Borrowed(targets)));
                 }
@@ -235,7 +271,7 @@ impl<'a> Neighbours<'a> {
                     continue;
                 }
             }
-            self.conditions.push(Condition { kind: *kind, domains, stated_by: StatedBy::Residents, weight: 0 });
+            self.conditions.push(Condition { kind, domains, stated_by: StatedBy::Residents, weight: 0 });
         }
     }
 
@@ -326,8 +362,9 @@ fn own_condition<'a>(
 ) -> Option<Condition<'a>> {
     let shards = match &term.target {
         AffinityTarget::Owner(owner) => Cow::Borrowed(ledger.shards_of_owner(owner)?),
-        AffinityTarget::Tenant(name) if *name == spec.name => return None,
-        AffinityTarget::Tenant(name) => {
+        AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) if *name == spec.name => return None,
+        AffinityTarget::TenantOf(name, owner) if residents.owner_of(name).is_some_and(|other| other != *owner) => return None,
+        AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => {
             let mut shards = ShardCounts::default();
             residents.for_each_shard_of(name, &mut |cluster, shard| shards.add(cluster, shard));
             (!shards.is_empty()).then_some(Cow::Owned(shards))?

@@ -164,9 +164,11 @@ impl Ledger {
         }
         if full {
             for term in claim.affinity {
-                let add = |terms: &mut ResidentTerms| terms.add((term.kind, &term.topology), cluster, shard);
+                let add = |terms: &mut ResidentTerms| terms.add(term, cluster, shard);
                 match &term.target {
-                    AffinityTarget::Tenant(name) => add(self.terms_by_tenant.entry(name.clone()).or_default()),
+                    AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => {
+                        add(self.terms_by_tenant.entry(name.clone()).or_default())
+                    }
                     AffinityTarget::Owner(owner) => with_owner(&mut self.owners, owner, |owner| add(&mut owner.terms)),
                 }
             }
@@ -203,18 +205,17 @@ impl Ledger {
     }
 
     fn remove_term(&mut self, term: &AffinityTerm, cluster: ClusterId, shard: ShardId) {
-        let key = (term.kind, &term.topology);
         match &term.target {
-            AffinityTarget::Tenant(name) => {
+            AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => {
                 let terms = self.terms_by_tenant.get_mut(name).expect(ADDED);
-                terms.remove(key, cluster, shard);
+                terms.remove(term, cluster, shard);
                 if terms.is_empty() {
                     self.terms_by_tenant.remove(name);
                 }
             }
             AffinityTarget::Owner(name) => {
                 let owner = self.owners.get_mut(name).expect(ADDED);
-                owner.terms.remove(key, cluster, shard);
+                owner.terms.remove(term, cluster, shard);
                 if owner.is_empty() {
                     self.owners.remove(name);
                 }

@@ -39,7 +39,7 @@ use self::counting::OwnerUse;
 use self::counts::{Counts, ShardLimits};
 use self::shard_counts::ShardCounts;
 
-pub(crate) use self::affinity::Neighbours;
+pub(crate) use self::affinity::{Neighbours, resident_detail};
 pub(crate) use self::columns::{BLOCK, Block, COLUMN_COUNT, Closed, SHARE_STEP_PPM, is_vague, steps_of_key, wanted_steps};
 pub(crate) use self::counting::Claim;
 pub(crate) use self::hash::{BuildFold, FoldHasher, mix};

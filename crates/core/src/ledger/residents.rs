@@ -3,7 +3,7 @@
 
 use hashbrown::HashMap;
 
-use crate::id::{ClusterId, Name, ShardId};
+use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::Refusal;
 use crate::ledger::hash::BuildFold;
 use crate::ledger::shard_counts::ShardCounts;
@@ -14,6 +14,11 @@ use crate::tenant::TenantSpec;
 pub trait Residents {
     /// Calls `visit` for every shard that a tenant is in: no shard while the tenant waits, two shards while it moves between clusters.
     fn for_each_shard_of(&self, tenant: &Name, visit: &mut dyn FnMut(ClusterId, ShardId));
+
+    /// The owner of a tenant; `None` if it is unknown, as for a tenant that a proposal in flight creates.
+    fn owner_of(&self, _tenant: &Name) -> Option<Owner> {
+        None
+    }
 
     /// A refusal that the ledger's sums do not show: a new tenant would find no static volume in the cluster, would use up the headroom,
     /// or the cluster's pool crosses a spending limit. May read every tenant of the cluster, so call this after all other checks. Proposals
@@ -70,6 +75,10 @@ impl Residents for CombinedResidents<'_> {
     fn for_each_shard_of(&self, tenant: &Name, visit: &mut dyn FnMut(ClusterId, ShardId)) {
         self.placed.for_each_shard_of(tenant, visit);
         self.others.for_each_shard_of(tenant, visit);
+    }
+
+    fn owner_of(&self, tenant: &Name) -> Option<Owner> {
+        self.others.owner_of(tenant)
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{ClusterId, Name, ShardId};
+use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
 use crate::occupancy::Share;
 use crate::schedule::{choose_shard, shard_refusals};
@@ -118,6 +118,10 @@ impl Residents for MovedResidents<'_> {
                 visit(cluster, shard);
             }
         });
+    }
+
+    fn owner_of(&self, tenant: &Name) -> Option<Owner> {
+        self.state.owner_of(tenant)
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {

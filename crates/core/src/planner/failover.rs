@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::proposal::{Casualty, ClusterChange, Data, Error, Proposal};
 use super::report::fullness;
 use crate::decide::volume_bytes;
-use crate::id::{ClusterId, Name, ShardId};
+use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
 use crate::occupancy::{Role, Share, places};
 use crate::schedule::{self, PlacementCache, describe_reason};
@@ -90,6 +90,10 @@ impl Residents for Survivors<'_> {
                 visit(cluster, shard);
             }
         });
+    }
+
+    fn owner_of(&self, tenant: &Name) -> Option<Owner> {
+        self.state.owner_of(tenant)
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {

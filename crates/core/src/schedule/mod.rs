@@ -2,7 +2,7 @@
 //!
 //! [`place`] decides, and [`explain`] gives the details of the same decision. Modules in reading order: `score` (which cluster is best),
 //! `reason` (the stored reason of a decision), `scan` (a fast search for the best cluster), `cache` (the input of the scan), `why_not` (why
-//! no cluster fits), `report` (refusals by cause).
+//! no cluster fits), `report` (refusals by cause), `refusing_rules` (whose affinity rules refuse a tenant).
 
 mod reason;
 mod report;
@@ -10,6 +10,7 @@ mod scan;
 mod score;
 mod cache;
 mod why_not;
+mod refusing_rules;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ pub use self::cache::PlacementCache;
 use self::cache::{Ranking, node_of};
 use self::reason::Tally;
 pub use self::reason::{Cause, Reason, Shortfall, describe_reason};
+pub use self::refusing_rules::name_refusing_rules;
 pub use self::report::{MAX_EXAMPLES, RefusalGroup, describe_refusal, group};
 use self::scan::{Found, Ranks};
 use self::score::{Candidate, Score, judge, pools, share_of_key};

@@ -42,7 +42,7 @@ pub(super) struct SpecFacts<'a> {
     pub(super) version: &'a str,
     values: &'a str,
     #[serde(borrow)]
-    hostnames: Skipped<&'a str>,
+    pub(super) hostnames: Vec<&'a str>,
     volumes: Skipped<(Name, Bytes)>,
     pub(super) desired: Desired,
     priority: i32,

@@ -5,13 +5,14 @@
 //!
 //! Modules in reading order:
 //!
-//! - Stored data: `tenants` and `packed` (tenants and their indexes), `facts` (reading parts of a packed tenant), `fleet` (clusters and
+//! - Stored data: `tenants`, `by_hostname` and `packed` (tenants and their indexes), `facts` (reading parts of a packed tenant), `fleet` (clusters and
 //!   pools), `classes`, `records` (small maps), `requests` (request ids), `principals`.
 //! - Queries of other modules and crates: `read`, `rollouts`, `capacity`.
 //! - The whole state: `build` (from a snapshot), `restore` (from a backup), `check` (invariants).
 //! - The types of the maps: `digest_map`, `sorted`.
 
 mod tenants;
+mod by_hostname;
 mod packed;
 mod facts;
 mod fleet;

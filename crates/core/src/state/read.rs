@@ -108,6 +108,12 @@ impl State {
         Box::new(self.tenants.of_owner(owner).filter_map(|id| self.tenant_by_id(id)))
     }
 
+    /// A tenant that lists a hostname, and does not belong to the owner `except`. Replicas may choose different tenants among several.
+    #[must_use]
+    pub fn tenant_with_hostname(&self, hostname: &str, except: Option<&Owner>) -> Option<Tenant> {
+        self.tenants.with_hostname(hostname, except).next()
+    }
+
     /// Waiting tenants, in the order in which the leader tries to place them.
     #[must_use]
     pub fn pending_tenants<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<Tenant>> + 'a> {
@@ -434,6 +440,10 @@ impl Residents for State {
         for place in places.iter().filter(|place| place.share == Share::Full) {
             visit(place.binding.cluster, place.binding.shard);
         }
+    }
+
+    fn owner_of(&self, tenant: &Name) -> Option<Owner> {
+        self.tenant(tenant.as_str()).map(|tenant| tenant.spec.owner)
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {

@@ -1,4 +1,4 @@
-//! All tenants, and the indexes over them: by uid, name, cluster and owner, the queue of waiting tenants, expiries.
+//! All tenants, and the indexes over them: by uid, name, cluster, owner and hostname, the queue of waiting tenants, expiries.
 //!
 //! Every index is derived from `by_id`.
 
@@ -15,6 +15,7 @@ use crate::occupancy::{MAX_PLACES, Places, places};
 use crate::tenant::{Phase, Tenant};
 use crate::time::Timestamp;
 
+use super::by_hostname::{ByHostname, HostnameHash};
 use super::facts::Facts;
 use super::packed::Packed;
 use super::sorted::Sorted;
@@ -25,7 +26,7 @@ pub(crate) type PendingKey = (Reverse<i32>, Timestamp, TenantId);
 
 /// The number of an owner. The index uses numbers instead of names, to need less memory. An owner may have different numbers on different
 /// replicas.
-type OwnerNumber = u64;
+pub(super) type OwnerNumber = u64;
 
 /// Counts of an owner that the ledger does not have.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,13 +43,14 @@ pub(crate) struct Loaded {
     kept: Kept,
 }
 
-/// The data for the indexes by name and owner.
+/// The data for the indexes by name, owner and hostname.
 #[derive(Debug)]
 struct Named {
     name: Name,
     owner: Owner,
     id: TenantId,
     pending: bool,
+    hostnames: Vec<HostnameHash>,
 }
 
 /// The data for the other indexes.
@@ -68,7 +70,8 @@ impl Loaded {
     pub(super) fn new(facts: &Facts<'_>, places: &Places, packed: Packed) -> Self {
         let (id, spec, phase) = (facts.id, &facts.spec, &facts.phase);
         let pending = matches!(phase, Phase::Pending { .. }).then(|| Arc::new(packed.tenant()));
-        let named = Named { name: spec.name.clone(), owner: spec.owner.clone(), id, pending: pending.is_some() };
+        let hostnames = spec.hostnames.iter().map(|hostname| HostnameHash::of(hostname)).collect();
+        let named = Named { name: spec.name.clone(), owner: spec.owner.clone(), id, pending: pending.is_some(), hostnames };
         let digest = packed.digest();
         Self {
             named,
@@ -119,8 +122,8 @@ impl Collected {
         let (mut named, mut all, mut kept) = (Ok(Tenants::default()), Tenants::default(), Ok(()));
         both(Box::new(|| named = index_names(self.named)), Box::new(|| kept = all.keep_all(self.kept)));
         kept?;
-        let Tenants { by_name, by_owner, owners, next_owner, .. } = named?;
-        Ok(Tenants { by_name, by_owner, owners, next_owner, ..all })
+        let Tenants { by_name, by_owner, by_hostname, owners, next_owner, .. } = named?;
+        Ok(Tenants { by_name, by_owner, by_hostname, owners, next_owner, ..all })
     }
 }
 
@@ -139,10 +142,13 @@ fn ids_of<G: Ord + Copy>(index: &Sorted<(G, TenantId), ()>, group: G) -> impl It
 /// A job that may run on any thread.
 pub type Job<'a> = Box<dyn FnOnce() + Send + 'a>;
 
-/// Builds the indexes by name and owner only.
+/// Builds the indexes by name, owner and hostname only.
 fn index_names(named: Vec<Named>) -> Result<Tenants, String> {
     let mut all = Tenants::default();
-    let by_owner = named.iter().map(|named| ((all.enter_owner(&named.owner, named.pending), named.id), ())).collect();
+    let by_owner: Vec<_> = named.iter().map(|named| ((all.enter_owner(&named.owner, named.pending), named.id), ())).collect();
+    let hostnames =
+        named.iter().zip(&by_owner).flat_map(|(named, ((owner, id), ()))| named.hostnames.iter().map(|hash| (*hash, *owner, *id)));
+    all.by_hostname = ByHostname::build(hostnames.collect());
     all.by_owner = build(by_owner)?;
     let by_name = named.into_iter().map(|named| (named.name, named.id)).collect();
     all.by_name = Sorted::build(by_name).map_err(|name| format!("tenant {name} comes twice or out of order"))?;
@@ -156,6 +162,7 @@ pub(crate) struct Tenants {
     by_name: Sorted<Name, TenantId>,
     by_cluster: Sorted<(ClusterId, TenantId), ()>,
     by_owner: Sorted<(OwnerNumber, TenantId), ()>,
+    by_hostname: ByHostname,
     owners: OrdMap<Owner, OwnerEntry>,
     next_owner: OwnerNumber,
     /// Waiting tenants. They are not packed, because they are read often.
@@ -227,6 +234,13 @@ impl Tenants {
         self.owners.get(owner).into_iter().flat_map(|entry| ids_of(&self.by_owner, entry.number))
     }
 
+    /// The tenants that list a hostname, and do not belong to the owner `except`.
+    pub(crate) fn with_hostname<'a>(&'a self, hostname: &'a str, except: Option<&Owner>) -> impl Iterator<Item = Tenant> + use<'a> {
+        let except = except.and_then(|owner| self.owners.get(owner)).map(|entry| entry.number);
+        let candidates = self.by_hostname.candidates(hostname, except).filter_map(|id| self.tenant(id));
+        candidates.filter(move |tenant| tenant.spec.hostnames.iter().any(|listed| listed == hostname))
+    }
+
     /// Waiting tenants, in the order of [`PendingKey`].
     pub(crate) fn pending(&self) -> &OrdMap<PendingKey, Arc<Tenant>> {
         &self.pending
@@ -273,6 +287,7 @@ impl Tenants {
         self.by_name.insert(tenant.spec.name.clone(), tenant.id);
         let number = self.enter_owner(&tenant.spec.owner, pending_key(tenant).is_some());
         self.by_owner.insert((number, tenant.id), ());
+        self.by_hostname.add(&tenant.spec.hostnames, number, tenant.id);
         self.index_phase(tenant);
     }
 
@@ -285,14 +300,15 @@ impl Tenants {
         entry.pending -= u32::from(pending_key(tenant).is_some());
         let (number, left) = (entry.number, entry.tenants);
         self.by_owner.remove(&(number, tenant.id));
+        self.by_hostname.remove(&tenant.spec.hostnames, number, tenant.id);
         if left == 0 {
             self.owners.remove(owner);
         }
     }
 
-    /// Updates the indexes after a change. Usually a tenant's name and owner stay the same.
+    /// Updates the indexes after a change. Usually a tenant's name, owner and hostnames stay the same.
     fn reindex(&mut self, before: &Tenant, after: &Arc<Tenant>) {
-        if before.spec.name != after.spec.name || before.spec.owner != after.spec.owner {
+        if before.spec.name != after.spec.name || before.spec.owner != after.spec.owner || before.spec.hostnames != after.spec.hostnames {
             self.unindex(before);
             self.index(after);
             return;
@@ -351,7 +367,7 @@ impl Tenants {
         number
     }
 
-    /// Builds all indexes except for the indexes by name and by owner.
+    /// Builds all indexes except for the indexes by name, owner and hostname.
     fn keep_all(&mut self, kept: Vec<Kept>) -> Result<(), String> {
         let by_cluster = kept.iter().flat_map(|kept| kept.clusters.iter().map(|cluster| ((*cluster, kept.id), ())));
         self.by_cluster = build(by_cluster.collect())?;
@@ -384,12 +400,15 @@ impl Tenants {
         same("by cluster", fresh.by_cluster == self.by_cluster);
         same("that wait", fresh.pending == self.pending);
         same("that expire", fresh.expiries == self.expiries);
+        same("by hostname", fresh.by_hostname.len() == self.by_hostname.len());
         same("digest", fresh.digest == self.digest);
         same("by owner", fresh.by_owner.len() == self.by_owner.len() && fresh.owners.len() == self.owners.len());
         for (owner, entry) in &self.owners {
             let mine: Vec<_> = self.of_owner(owner).filter_map(|id| self.tenant(id)).collect();
             let counted = mine.len() == entry.tenants as usize && mine.iter().all(|tenant| tenant.spec.owner == *owner);
             let pending = mine.iter().filter(|tenant| pending_key(tenant).is_some()).count();
+            let is_indexed = |tenant: &Tenant| self.by_hostname.contains(&tenant.spec.hostnames, entry.number, tenant.id);
+            same("by hostname, of an owner", mine.iter().all(is_indexed));
             same("of an owner", counted && pending == entry.pending as usize);
         }
     }

@@ -24,6 +24,7 @@ mod move_updates;
 mod move_troubles;
 mod last_copy;
 mod notices;
+mod owners;
 mod plan_fleet;
 mod plans;
 mod plan_kinds;

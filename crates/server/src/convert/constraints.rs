@@ -205,7 +205,7 @@ fn wire_affinity_term(term: &AffinityTerm) -> v1::CompanyTerm {
         }
         .into(),
         company: Some(match &term.target {
-            AffinityTarget::Tenant(name) => company_term::Company::Tenant(name.to_string()),
+            AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => company_term::Company::Tenant(name.to_string()),
             AffinityTarget::Owner(owner) => company_term::Company::Owner(owner.to_string()),
         }),
         topology_key: match &term.topology {

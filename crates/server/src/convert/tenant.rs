@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roadstead_api::v1;
+use roadstead_core::hostnames::duplicates;
 use roadstead_core::id::{ClusterId, Name, VolumeUid};
 use roadstead_core::observed::{TenantFacts, Trouble, TroubleKind};
 use roadstead_core::resources::{Bytes, Requests};
@@ -155,7 +156,21 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     if matches!(tenant.phase, Phase::Pending { .. }) {
         wire.status.get_or_insert_default().reason.extend(super::capacity::shortage_messages(state).map(|message| format!("; {message}")));
     }
+    let status = wire.status.get_or_insert_default();
+    // Clients take any trouble of a tenant that should be stopped as a sign that it has not stopped yet.
+    let should_run = tenant.spec.desired == Desired::Running && matches!(status.phase(), v1::Phase::Placed | v1::Phase::Running);
+    if should_run && status.trouble.is_none() {
+        status.trouble = duplicate_warning(state, tenant).as_ref().map(wire_trouble);
+    }
     wire
+}
+
+/// The warning for a tenant that shares a hostname with another owner. It does not name the other tenant, which the caller may not see.
+fn duplicate_warning(state: &State, tenant: &Tenant) -> Option<Trouble> {
+    let (hostname, other) = duplicates(state, &tenant.spec).next()?;
+    let why =
+        format!("a tenant of another owner also has the hostname {hostname}, and may get its requests: remove it from one of the two");
+    Some(Trouble { kind: TroubleKind::Warning, why, since: tenant.created_at.max(other.created_at) })
 }
 
 fn wire_trouble(trouble: &Trouble) -> v1::Trouble {

@@ -4,7 +4,7 @@
 //! Modules in reading order:
 //! - for all services: [`gate`] (authorisation, concurrency limits, deadlines), [`context`] (shared data), `change` (the first steps of calls that
 //!   change something), [`dry_run`], [`listing`] (pages), `schema_cache` and `class_checks`,
-//! - `PlacementService`: [`placement`], `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
+//! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
 //! - `SecretService`: [`secret`],
 //! - `FleetService`: [`fleet`], `fleet_requests`, `cluster_facts`, `try_changes`,
 //! - `AgentService`: [`agent`], `intents`,
@@ -23,6 +23,7 @@ mod schema_cache;
 mod class_checks;
 
 pub mod placement;
+mod owners;
 mod tenant_changes;
 mod place_request;
 pub mod place_stream;

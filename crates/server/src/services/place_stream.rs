@@ -19,6 +19,7 @@ use tonic::{Status, Streaming};
 use super::change::ChangeCall;
 use super::class_checks::{check_values, check_values_from_cache};
 use super::context::{Context, submit_error};
+use super::owners::confine;
 use super::place_request::PlaceRequest;
 use crate::auth::Access;
 use crate::convert::{tenant, wire_revision};
@@ -146,7 +147,8 @@ impl PlaceStream {
         if place.dry_run {
             return Err(ApiError::invalid("place.dry_run", "is not allowed in a stream; use PlaceTenant or SimulatePlacement"));
         }
-        let PlaceRequest { retry, spec, wait } = PlaceRequest::check(&ChangeCall::new(self.access.clone(), place))?;
+        let PlaceRequest { retry, mut spec, wait } = PlaceRequest::check(&ChangeCall::new(self.access.clone(), place))?;
+        confine(&self.context, &self.access, &mut spec).await?;
         match check_values_from_cache(&self.context, &spec) {
             Some(checked) => checked?,
             None => check_values(&self.context, &spec).await?,

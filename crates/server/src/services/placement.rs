@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::change::ChangeCall;
 use super::context::Context;
+use super::owners::name_holder;
 use super::{diff, place_stream, tenant_changes, tenant_reads, watch_route};
 use crate::auth::Access;
 use crate::errors::ApiError;
@@ -32,7 +33,9 @@ impl Placement {
 #[tonic::async_trait]
 impl PlacementService for Placement {
     async fn place_tenant(&self, request: Request<v1::PlaceTenantRequest>) -> Result<Response<v1::PlaceTenantResponse>, Status> {
-        Ok(Response::new(tenant_changes::place(&self.context, &ChangeCall::receive(request)?).await?))
+        let call = ChangeCall::receive(request)?;
+        let answer = tenant_changes::place(&self.context, &call).await;
+        Ok(Response::new(name_holder(&self.context, &call.access, answer).await?))
     }
 
     type PlaceTenantsStream = BoxStream<'static, Result<v1::PlaceTenantsResponse, Status>>;
@@ -56,7 +59,9 @@ impl PlacementService for Placement {
     }
 
     async fn update_tenant(&self, request: Request<v1::UpdateTenantRequest>) -> Result<Response<v1::UpdateTenantResponse>, Status> {
-        Ok(Response::new(tenant_changes::update(&self.context, &ChangeCall::receive(request)?).await?))
+        let call = ChangeCall::receive(request)?;
+        let answer = tenant_changes::update(&self.context, &call).await;
+        Ok(Response::new(name_holder(&self.context, &call.access, answer).await?))
     }
 
     async fn release_tenant(&self, request: Request<v1::ReleaseTenantRequest>) -> Result<Response<v1::ReleaseTenantResponse>, Status> {
@@ -68,7 +73,9 @@ impl PlacementService for Placement {
     }
 
     async fn adopt_tenant(&self, request: Request<v1::AdoptTenantRequest>) -> Result<Response<v1::AdoptTenantResponse>, Status> {
-        Ok(Response::new(tenant_changes::adopt(&self.context, &ChangeCall::receive(request)?).await?))
+        let call = ChangeCall::receive(request)?;
+        let answer = tenant_changes::adopt(&self.context, &call).await;
+        Ok(Response::new(name_holder(&self.context, &call.access, answer).await?))
     }
 
     async fn diff_tenant(&self, request: Request<v1::DiffTenantRequest>) -> Result<Response<v1::DiffTenantResponse>, Status> {

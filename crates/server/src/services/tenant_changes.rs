@@ -9,11 +9,13 @@ use roadstead_core::id::{Name, Revision, ShardId};
 use roadstead_core::request::{Ask, Retry};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Binding, TenantSpec};
+use tonic::Code;
 
 use super::change::ChangeCall;
 use super::class_checks::check_values;
 use super::context::Context;
 use super::dry_run::try_request;
+use super::owners::confine;
 use super::place_request::PlaceRequest;
 use super::rollout::with_override;
 use crate::auth::Access;
@@ -25,7 +27,8 @@ use crate::errors::{ApiError, RETRY_SOON, rejection_error};
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn place(context: &Context, call: &ChangeCall<v1::PlaceTenantRequest>) -> Result<v1::PlaceTenantResponse, ApiError> {
-    let PlaceRequest { retry, spec, wait } = PlaceRequest::check(call)?;
+    let PlaceRequest { retry, mut spec, wait } = PlaceRequest::check(call)?;
+    confine(context, &call.access, &mut spec).await?;
     check_values(context, &spec).await?;
     let ask = Ask::PlaceTenant { spec: spec.clone(), wait };
     if call.message.dry_run {
@@ -57,14 +60,15 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
         }
         Some((expected?, name?, spec?))
     })?;
-    let needs_current = !paths.is_empty() || call.access.only_owners().is_some();
-    let (spec, current) = if needs_current {
+    let needs_current = !paths.is_empty() || call.access.only_owners().is_some() || !call.access.may_add_wildcards(&wanted.hostnames);
+    let (mut spec, current) = if needs_current {
         let (spec, changed) = merged_spec(context, &call.access, &name, wanted, paths).await?;
         (spec, Some(changed))
     } else {
         (checked_spec(&name, wanted)?, None)
     };
     call.access.check_spec(&spec)?;
+    confine(context, &call.access, &mut spec).await?;
     check_values(context, &spec).await?;
     let ask = Ask::UpdateTenant { spec: Box::new(spec.clone()), expected: expected.or(current) };
     let ask = context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
@@ -137,10 +141,25 @@ pub(super) async fn adopt(context: &Context, call: &ChangeCall<v1::AdoptTenantRe
         Some((spec?, cluster?, shard?))
     })?;
     check_values(context, &spec).await?;
+    check_without_agent(&*context.state(true).await?, &call.access, &retry, &cluster)?;
     let name = spec.name.clone();
     let ask = Ask::AdoptTenant { spec: Box::new(spec), cluster, shard };
     context.submit(&call.access.caller().principal, Some(retry), ask).await?;
     Ok(v1::AdoptTenantResponse { tenant: Some(current_tenant(context, &name).await?) })
+}
+
+/// Refuses to adopt a tenant in a cluster with an agent. A retry is not refused, because the agent may have joined after the first attempt.
+fn check_without_agent(state: &State, access: &Access, retry: &Retry, cluster: &Name) -> Result<(), ApiError> {
+    let has_agent = state.cluster(cluster.as_str()).is_some_and(|cluster| cluster.has_agent);
+    if !has_agent || state.answered(&access.caller().principal, retry).is_some() {
+        return Ok(());
+    }
+    let message = format!(
+        "cluster {cluster} has an agent, which cannot take over a running application and would start a second instance with empty \
+         volumes; create the tenant with `roadstead apply` and `constraints.cluster: {cluster}`, copy the data into its volumes, then \
+         remove the old instance"
+    );
+    Err(ApiError::new(Code::FailedPrecondition, "HAS_AGENT", message).with("cluster", cluster))
 }
 
 /// Tries a request. Returns the tenant after the request, and the revision of the state before the request.

@@ -57,7 +57,8 @@ pub(super) async fn explain(
         let names = cluster_names(&state);
         let mut ledger = state.ledger().clone();
         ledger.remove_places(&tenant.spec, &occupancy::places(&tenant));
-        let now = explain_admission(&ledger, &*state, &tenant.spec, headroom_to_keep(&state, &tenant));
+        let mut now = explain_admission(&ledger, &*state, &tenant.spec, headroom_to_keep(&state, &tenant));
+        schedule::name_refusing_rules(&state, &tenant.spec, &mut now, &|owner| access.sees(owner, None));
         let mut now = convert::explain::wire(&now, message.every_cluster, &names);
         if let (Phase::Pending { .. }, Some(_)) = (tenant.phase, &now.would_bind)
             && let Some(reason) = quota_reason(&state, &ledger, &tenant)

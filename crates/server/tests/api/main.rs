@@ -15,6 +15,7 @@ mod fleet;
 mod joining;
 mod listing;
 mod malformed;
+mod owners;
 mod moving;
 mod shared_storage;
 mod placing;

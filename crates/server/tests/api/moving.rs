@@ -14,17 +14,17 @@ pub(crate) async fn world() -> (World, MigrationServiceClient<RetryingChannel>) 
     let mut world = World::with_clusters(1, 3).await;
     let moves = v1::MovePolicy { at_once: Some(v1::MovesAtOnce { fleet: Some(1), ..Default::default() }), ..Default::default() };
     world.tolerate_silence(Some(moves)).await;
+    for name in ["a", "b", "c"] {
+        let spec = v1::TenantSpec { hostnames: vec![format!("{name}.example.com")], ..crate::world::spec("acme") };
+        let adopt = v1::AdoptTenantRequest { name: name.into(), spec: Some(spec), cluster: "c0".into(), ..Default::default() };
+        world.placement.adopt_tenant(adopt).await.unwrap();
+    }
     for cluster in ["c0", "c1", "c2"] {
         let mut agent = AgentServiceClient::new(world.connect("agent", cluster, &[]).await);
         let entry = Some(v1::ClusterEntry { addresses: vec![format!("{cluster}.example.com")] });
         let support = Some(v1::MoverSupport::default());
         let report = v1::ObserveRequest { uid: format!("uid-{cluster}"), mover_support: support, entry, ..Default::default() };
         agent.observe(report).await.unwrap();
-    }
-    for name in ["a", "b", "c"] {
-        let spec = v1::TenantSpec { hostnames: vec![format!("{name}.example.com")], ..crate::world::spec("acme") };
-        let adopt = v1::AdoptTenantRequest { name: name.into(), spec: Some(spec), cluster: "c0".into(), ..Default::default() };
-        world.placement.adopt_tenant(adopt).await.unwrap();
     }
     let client = MigrationServiceClient::new(world.connect("operator", "o", &[]).await);
     (world, client)
@@ -48,22 +48,20 @@ async fn list(client: &mut MigrationServiceClient<RetryingChannel>, page_size: u
 }
 
 /// Adds a tenant to `c0` whose class has one volume of 2 GB with this mode. Tenant and class have the same name.
-async fn adopt_with_volume(world: &mut World, name: &str, mode: &str) {
+async fn place_with_volume(world: &mut World, name: &str, mode: &str) {
     let mut request = put_class(name, "1.0.0");
     let class = request.class.as_mut().unwrap();
     class.volumes = vec![v1::VolumeSpec { name: "data".into(), size_bytes: 2_000_000_000, ..Default::default() }];
     class.requests.as_mut().unwrap().total.as_mut().unwrap().storage_bytes = 2_000_000_000;
     class.template_json = format!(r#"{{"volumes": {{"data": {{"volumeMode": "{mode}"}}}}}}"#);
     world.fleet.put_class(request).await.unwrap();
-    let spec = Some(v1::TenantSpec { class: name.into(), ..spec("acme") });
-    let adopt = v1::AdoptTenantRequest { name: name.into(), spec, cluster: "c0".into(), ..Default::default() };
-    world.placement.adopt_tenant(adopt).await.unwrap();
+    world.place_in("c0", name, v1::TenantSpec { class: name.into(), ..spec("acme") }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_with_a_block_device_does_not_move() {
     let (mut world, mut client) = world().await;
-    adopt_with_volume(&mut world, "disk", "Block").await;
+    place_with_volume(&mut world, "disk", "Block").await;
     for dry_run in [true, false] {
         let refused = client.move_tenant(v1::MoveTenantRequest { dry_run, ..to("disk", "c1") }).await.unwrap_err();
         assert!(refused.message().contains("volume data is a block device"), "{refused}");
@@ -106,7 +104,7 @@ async fn a_dry_run_says_what_a_move_costs_and_what_the_target_lacks() {
     let mut far = put_cluster("c2", "home");
     far.cluster.as_mut().unwrap().spec.as_mut().unwrap().region = "us-1".into();
     world.fleet.put_cluster(far).await.unwrap();
-    adopt_with_volume(&mut world, "files", "Filesystem").await;
+    place_with_volume(&mut world, "files", "Filesystem").await;
     let dry = |target: &str| v1::MoveTenantRequest { dry_run: true, ..to("files", target) };
     let near = client.move_tenant(dry("c1")).await.unwrap().into_inner();
     assert_eq!(near.migration.unwrap().target, "c1");

@@ -41,7 +41,7 @@ async fn world() -> (World, Spill) {
     (world, spill)
 }
 
-async fn connect_at_newest_level(world: &World) -> Spill {
+pub(crate) async fn connect_at_newest_level(world: &World) -> Spill {
     until("the newest feature level", || async {
         let status = world.admin.clone().get_status(v1::GetStatusRequest::default()).await.unwrap().into_inner();
         (status.feature_level == u32::from(SUPPORTED_LEVEL.0)).then_some(())
@@ -111,10 +111,10 @@ async fn a_move_and_a_drain_warn_of_egress_beyond_the_monthly_limit() {
     world.fleet.put_pool(pool).await.unwrap();
     let found = v1::OrderReport { progress: v1::OrderProgress::Joining.into(), nodes: 1, ..Default::default() };
     spill.report_order(v1::ReportOrderRequest { name: "aws-1".into(), pool: "aws".into(), report: Some(found) }).await.unwrap();
-    let support = v1::ObserveRequest { uid: "uid-aws-1".into(), mover_support: Some(v1::MoverSupport::default()), ..Default::default() };
-    AgentServiceClient::new(world.connect("agent", "aws-1", &[]).await).observe(support).await.unwrap();
     let adopt = v1::AdoptTenantRequest { name: "far".into(), spec: Some(spec("acme")), cluster: "aws-1".into(), ..Default::default() };
     world.placement.adopt_tenant(adopt).await.unwrap();
+    let support = v1::ObserveRequest { uid: "uid-aws-1".into(), mover_support: Some(v1::MoverSupport::default()), ..Default::default() };
+    AgentServiceClient::new(world.connect("agent", "aws-1", &[]).await).observe(support).await.unwrap();
 
     let expected = ["the egress costs 0.01 EUR, but spendingLimit.month of pool aws leaves only 0.00 EUR after rent and other moves"];
     let drain = moves.get_drain(v1::GetDrainRequest { name: "aws-1".into(), ..Default::default() }).await.unwrap().into_inner().drain;

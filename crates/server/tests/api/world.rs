@@ -69,6 +69,14 @@ impl World {
         self.placement.place_tenant(place(name, owner)).await.unwrap().into_inner().tenant.unwrap()
     }
 
+    /// Places a tenant in a cluster, without a constraint that keeps the tenant there.
+    pub(crate) async fn place_in(&mut self, cluster: &str, name: &str, spec: v1::TenantSpec) {
+        let constraints = Some(v1::Constraints { cluster: cluster.into(), ..Default::default() });
+        let pinned = Some(v1::TenantSpec { constraints, ..spec.clone() });
+        self.placement.place_tenant(v1::PlaceTenantRequest { spec: pinned, ..place(name, "") }).await.unwrap();
+        self.placement.update_tenant(v1::UpdateTenantRequest { name: name.into(), spec: Some(spec), ..Default::default() }).await.unwrap();
+    }
+
     pub(crate) async fn get(&mut self, name: &str) -> v1::Tenant {
         let request = v1::GetTenantRequest { name: name.into(), ..Default::default() };
         self.placement.get_tenant(request).await.unwrap().into_inner().tenant.unwrap()

@@ -152,7 +152,7 @@ impl Books {
         let own = spec.constraints.affinity.iter().all(|term: &AffinityTerm| {
             assert_eq!(term.kind, AffinityKind::Apart, "tenants of this benchmark have only anti-affinity");
             match &term.target {
-                AffinityTarget::Tenant(name) => {
+                AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => {
                     self.names.get(name.as_str()).is_none_or(|(at, in_shard)| !self.same(&term.topology, (*at, *in_shard), (row, shard)))
                 }
                 AffinityTarget::Owner(owner) => {

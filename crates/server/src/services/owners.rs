@@ -1,0 +1,68 @@
+//! Keeps clients from affecting tenants of other owners. The checks here depend on the caller; [`roadstead_core::hostnames`] holds for all
+//! callers.
+
+use std::sync::Arc;
+
+use roadstead_core::command::FeatureLevel;
+use roadstead_core::constraint::{AffinityTarget, AffinityTerm};
+use roadstead_core::hostnames::{TAKEN, is_wildcard};
+use roadstead_core::state::State;
+use roadstead_core::tenant::TenantSpec;
+
+use super::context::Context;
+use crate::auth::Access;
+use crate::errors::ApiError;
+
+/// Refuses a wildcard that a client adds. If the client is limited to owners, limits its affinity terms to tenants of these owners.
+///
+/// # Errors
+/// `PERMISSION_DENIED`, or `UNAVAILABLE`.
+pub(super) async fn confine(context: &Context, access: &Access, spec: &mut TenantSpec) -> Result<(), ApiError> {
+    let names_tenants = access.only_owners().is_some() && spec.constraints.terms().any(names_any_tenant);
+    if !names_tenants && access.may_add_wildcards(&spec.hostnames) {
+        return Ok(());
+    }
+    let state = context.state(true).await?;
+    let stored = access.find_tenant(&state, &spec.name).ok().map(|tenant| tenant.spec);
+    let is_new = |hostname: &&String| stored.as_ref().is_none_or(|stored| !stored.hostnames.contains(hostname));
+    if let Some(wildcard) = spec.hostnames.iter().filter(is_new).find(|hostname| is_wildcard(hostname)) {
+        let message = format!("only operators give out wildcards such as {wildcard:?}: list exact hostnames, or ask an operator");
+        return Err(access.denied("WILDCARD_NOT_ALLOWED", message));
+    }
+    if names_tenants { confine_terms(&state, access, spec, stored.as_ref()) } else { Ok(()) }
+}
+
+fn names_any_tenant(term: &AffinityTerm) -> bool {
+    matches!(term.target, AffinityTarget::Tenant(_))
+}
+
+/// A hidden tenant is treated like a missing tenant, so the answer does not reveal names. When the leader decides an update, terms that
+/// the tenant has already get their stored targets back.
+fn confine_terms(state: &State, access: &Access, spec: &mut TenantSpec, stored: Option<&TenantSpec>) -> Result<(), ApiError> {
+    for term in Arc::make_mut(&mut spec.constraints).terms_mut() {
+        let AffinityTarget::Tenant(name) = &term.target else { continue };
+        let owner = access.find_tenant(state, name).ok().map(|tenant| tenant.spec.owner);
+        if state.level() >= FeatureLevel::OWNERS {
+            term.target = AffinityTarget::TenantOf(name.clone(), owner.unwrap_or_else(|| spec.owner.clone()));
+        } else if owner.is_none() && stored.is_none_or(|stored| !stored.constraints.affinity.contains(term)) {
+            let message =
+                format!("until all replicas are upgraded, `together` and `apart` can name only existing tenants: create {name} first");
+            return Err(access.denied("OWNER_NOT_ALLOWED", message));
+        }
+    }
+    Ok(())
+}
+
+/// If a hostname was refused because another owner has it, names that owner's tenant to callers that have access to all tenants.
+pub(super) async fn name_holder<T>(context: &Context, access: &Access, answer: Result<T, ApiError>) -> Result<T, ApiError> {
+    let error = match answer {
+        Err(error) if access.only_owners().is_none() && error.message().ends_with(TAKEN) => error,
+        answer => return answer,
+    };
+    let (hostname, state) = (error.message().split('"').nth(1), context.state(false).await.ok());
+    let Some(holder) = hostname.zip(state).and_then(|(hostname, state)| state.tenant_with_hostname(hostname, None)) else {
+        return Err(error);
+    };
+    let message = format!("{} (tenant {} of owner {})", error.message(), holder.spec.name, holder.spec.owner);
+    Err(error.with_message(message))
+}
