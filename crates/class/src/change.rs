@@ -263,6 +263,7 @@ mod tests {
             class_digest: String::new(),
             namespace: object("v1", "Namespace", &json!({})),
             parts: BTreeMap::from([(Part::Workloads, vec![manifest])]),
+            unescaped: BTreeMap::new(),
             secrets: Vec::new(),
             volumes: BTreeMap::new(),
             certificates: Vec::new(),

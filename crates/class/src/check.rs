@@ -12,6 +12,7 @@ use crate::change::FirstRendered;
 use crate::class::Class;
 use crate::field_types;
 use crate::finding::{Finding, Findings};
+use crate::interpreted_values;
 use crate::kinds;
 use crate::manifest_text;
 use crate::manifests::{FILE_LIMITS, VERBATIM, named};
@@ -101,6 +102,7 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
         Findings([overlapping_updates(class, &rendered), unresolved(class, &rendered).warnings, foreign_braces(class)].concat());
     secrets::warnings(&class.template.secrets, &mut findings);
     operator_volumes::warnings(class, &rendered, &mut findings);
+    interpreted_values::warnings(class, &mut findings);
     pods::warnings(&rendered, &mut findings);
     reachability::warnings(class, &rendered, &mut findings);
     reachability::services_without_pods(&rendered, &mut findings);

@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use minijinja::value::Kwargs;
@@ -259,18 +260,45 @@ pub(crate) fn check(engine: &Engine, text: &str) -> Result<(), ExpressionError> 
     Ok(())
 }
 
+/// The result of an expression that reads the tenant's values. No other name has a text with `$` or parentheses.
+#[derive(Clone, Debug)]
+pub(crate) struct Insertion {
+    /// The bytes of the result in the evaluated text. Empty if the result is a list or a map.
+    pub(crate) range: Range<usize>,
+    /// The expression without its braces.
+    pub(crate) expression: String,
+}
+
 /// Replaces the expressions in a string by their values. If the whole string is one expression, the result keeps the type of its value.
 pub(crate) fn evaluate(engine: &Engine, text: &str, context: &minijinja::Value) -> Result<Value, Failure> {
+    evaluate_with_insertions(engine, text, context, &mut Vec::new())
+}
+
+/// Like [`evaluate`], and adds the results that depend on the tenant's values to `insertions`.
+pub(crate) fn evaluate_with_insertions(
+    engine: &Engine,
+    text: &str,
+    context: &minijinja::Value,
+    insertions: &mut Vec<Insertion>,
+) -> Result<Value, Failure> {
+    let mut insert = |expression: &str, range| {
+        if expression.contains("values") {
+            insertions.push(Insertion { range, expression: expression.to_owned() });
+        }
+    };
     if is_plain(text) {
         engine.grow(text.len())?;
         return Ok(Value::String(text.to_owned()));
     }
     let pieces = pieces(text)?;
     if let [Piece::Expression(expression)] = pieces[..] {
-        return value_of(engine, expression, context);
+        let value = value_of(engine, expression, context)?;
+        insert(expression, 0..value.as_str().map_or(0, str::len));
+        return Ok(value);
     }
     let mut out = String::new();
     for piece in pieces {
+        let start = out.len();
         match piece {
             Piece::Text(text) => {
                 engine.grow(text.len())?;
@@ -284,6 +312,9 @@ pub(crate) fn evaluate(engine: &Engine, text: &str, context: &minijinja::Value) 
                     return Err(wrong(expression, "gives a list or a map, which cannot be part of a text: use the filter `tojson`").into());
                 }
             },
+        }
+        if let Piece::Expression(expression) = piece {
+            insert(expression, start..out.len());
         }
     }
     Ok(Value::String(out))

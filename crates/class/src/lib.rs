@@ -11,7 +11,7 @@
 //! 3. `render`, with the result in `rendered`, `secret_text` and `given_secret`, and the cluster's settings in `site`; `pod_requests` (the sum of
 //!    what pods request);
 //! 4. refusing a class before it is stored: `check`, with `pods`, `pod_security`, `pod_limits`, `field_types`, `references`,
-//!    `services`, `reachability` and `volume_use`, and `change` (from an earlier version);
+//!    `services`, `reachability`, `volume_use` and `interpreted_values`, and `change` (from an earlier version);
 //! 5. `import`, which writes a class for the manifests of an application.
 //!
 //! **Messages.** An agent that cannot render a tenant reports the text of the finding or [`RenderError`], and the placement service stores
@@ -37,6 +37,7 @@ mod expose;
 mod open_ports;
 mod cede;
 mod template;
+mod yaml_limits;
 mod manifest_text;
 mod manifests;
 mod class;
@@ -50,6 +51,7 @@ mod references;
 mod services;
 mod reachability;
 mod volume_use;
+mod interpreted_values;
 mod check;
 mod change;
 pub mod import;
@@ -68,6 +70,7 @@ pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
 pub use render::certificates::{ISSUED_LABEL, certificate_name};
+pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};
 pub use render::{
     EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, RenderError, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, may_be_namespace_of, namespace_of, render,
@@ -81,3 +84,4 @@ pub use site::{LISTENER_SET, METADATA_ADDRESSES, Site, TrafficEntry};
 pub use template::{MAX_ENTRIES, PodSecurity};
 pub use units::{quantity_factor, suffix_factor};
 pub use volumes::{AccessMode, MAX_REPLICA_VOLUMES, VolumeMode, replica_volume};
+pub use yaml_limits::{YamlLimits, exceeded_yaml_limit};

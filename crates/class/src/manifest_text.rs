@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::fields::text;
 use crate::kinds;
+use crate::yaml_limits::{YamlLimits, exceeded_yaml_limit};
 
 /// The message for a file that Helm has not rendered.
 pub(crate) const HELM_TEMPLATE: &str = "is a Helm template: give the output of `helm template` to `roadstead class import`";
@@ -19,16 +20,8 @@ pub(crate) enum Booleans {
     LikeKubectl,
 }
 
-/// Limits of one file.
-#[derive(Clone, Copy)]
-pub(crate) struct Limits {
-    pub(crate) documents: usize,
-    pub(crate) nodes: usize,
-    pub(crate) depth: usize,
-}
-
 /// Reads all documents of a file.
-pub(crate) fn read(content: &str, booleans: Booleans, limits: Limits) -> Result<Vec<Value>, String> {
+pub(crate) fn read(content: &str, booleans: Booleans, limits: YamlLimits) -> Result<Vec<Value>, String> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_documents: limits.documents,
@@ -44,7 +37,7 @@ pub(crate) fn read(content: &str, booleans: Booleans, limits: Limits) -> Result<
     serde_saphyr::from_multiple_with_options(content, options).map_err(|error| {
         // Remove the YAML library's advice, which is meant for programmers and not for authors of classes.
         let text = error.to_string().replace(", set DuplicateKeyPolicy in Options if acceptable", "");
-        format!("is not valid YAML: {}", text.lines().next().unwrap_or_default())
+        exceeded_yaml_limit(&text, limits).unwrap_or_else(|| format!("is not valid YAML: {}", text.lines().next().unwrap_or_default()))
     })
 }
 
@@ -55,7 +48,7 @@ pub(crate) fn is_helm_template(content: &str) -> bool {
 }
 
 /// The reasons why a new class may not contain a file that is valid YAML.
-pub(crate) fn refusals(content: &str, limits: Limits) -> Vec<String> {
+pub(crate) fn refusals(content: &str, limits: YamlLimits) -> Vec<String> {
     let mut documents = read(content, Booleans::Strict, limits).unwrap_or_default();
     if documents.iter().all(Value::is_null) {
         return vec!["contains no object: check the command that wrote the file, or remove the file".to_owned()];

@@ -9,8 +9,9 @@ use serde_json::{Map, Value};
 use crate::expression;
 use crate::finding::Findings;
 use crate::kinds::{self, RULES, Verdict};
-use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, Limits, is_helm_template};
+use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, is_helm_template};
 use crate::template::File;
+use crate::yaml_limits::YamlLimits;
 
 /// Maximum number of objects in a class. A typical tenant has a dozen objects, and up to a thousand tenants share an API server.
 pub const MAX_OBJECTS: usize = 128;
@@ -23,7 +24,7 @@ pub const MAX_DEPTH: usize = 40;
 /// Maximum number of values in all objects of a class together.
 pub const MAX_NODES: usize = 100_000;
 /// Limits of one manifest file.
-pub(crate) const FILE_LIMITS: Limits = Limits { documents: MAX_OBJECTS * 2, nodes: MAX_NODES, depth: MAX_DEPTH };
+pub(crate) const FILE_LIMITS: YamlLimits = YamlLimits { documents: MAX_OBJECTS * 2, nodes: MAX_NODES, depth: MAX_DEPTH };
 /// Annotation of an object in which `{{ }}` is plain text. Rendered objects do not have the annotation.
 pub(crate) const VERBATIM: &str = "roadstead.dev/verbatim";
 /// Annotation of a ConfigMap, with its only value: a change of the data restarts the pods that use the ConfigMap. Rendered objects do not have

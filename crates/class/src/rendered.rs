@@ -139,6 +139,9 @@ pub struct Rendered {
     pub namespace: Manifest,
     /// Objects by part, in the order in which they are created, without secrets and volumes.
     pub parts: BTreeMap<Part, Vec<Manifest>>,
+    /// For each object in which a value of the tenant is escaped: the body that earlier releases rendered. An agent keeps this body until
+    /// the object's pods restart anyway. It follows from the object, so it is not part of the digest.
+    pub unescaped: BTreeMap<ObjectId, Value>,
     /// Secrets.
     pub secrets: Vec<SecretPlan>,
     /// Names of the Secrets with the certificates of the hostnames. Another controller writes these Secrets, unless they are in `secrets`.

@@ -343,6 +343,7 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         class_digest: String::new(),
         namespace: space,
         parts: BTreeMap::from([(Part::Bounds, bounds), (Part::Workloads, workloads), (Part::Routes, routes)]),
+        unescaped: BTreeMap::new(),
         secrets: vec![smtp, secret(namespace, id)],
         volumes: BTreeMap::from([(name("data"), of("v1", "PersistentVolumeClaim", "data", claim))]),
         certificates: Vec::new(),

@@ -8,15 +8,16 @@ use super::draft::Object;
 use crate::field_types::is_boolean;
 use crate::fields::text;
 use crate::kinds;
-use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, Limits, ambiguous_words, is_helm_template};
+use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, ambiguous_words, is_helm_template};
 use crate::manifests::scalars;
+use crate::yaml_limits::YamlLimits;
 
 /// Size limit of all files together. The input may be much larger than a class, because charts often contain CustomResourceDefinitions.
 pub const MAX_INPUT_BYTES: usize = 16 << 20;
 /// Maximum number of objects in all files, including the objects that are left out.
 const MAX_INPUT_OBJECTS: usize = 1024;
 /// Limits of one file. Helm also prints empty documents.
-const FILE_LIMITS: Limits = Limits { documents: MAX_INPUT_OBJECTS * 2, nodes: 1_000_000, depth: 64 };
+const FILE_LIMITS: YamlLimits = YamlLimits { documents: MAX_INPUT_OBJECTS * 2, nodes: 1_000_000, depth: 64 };
 /// Maps in which Kubernetes reads a null as an empty text.
 const TEXT_MAPS: [&str; 4] = ["data", "stringData", "labels", "matchLabels"];
 

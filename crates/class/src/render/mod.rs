@@ -1,12 +1,14 @@
 //! Renders all objects of one tenant in one cluster.
 //!
 //! Modules in reading order: this module (expressions, volumes), `secrets`, `workloads` (settings that Roadstead adds to a class's objects),
-//! `restarts` (after a change of a ConfigMap), `bounds` (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved),
+//! `restarts` (after a change of a ConfigMap), `escapes` (values stay text),
+//! `bounds` (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved),
 //! `certificates`, `route_settings`, `routes` (hostnames).
 
 mod secrets;
 mod workloads;
 mod restarts;
+pub(crate) mod escapes;
 mod bounds;
 mod open_ports;
 pub(crate) mod forwarder;
@@ -22,6 +24,7 @@ use roadstead_core::reconcile::Part;
 use roadstead_core::time::Millis;
 use serde_json::{Map, Value, json};
 
+use self::escapes::{Insertions, ValueTexts};
 use crate::budget::{Exceeded, IN_USE_FACTOR, VALUE_BYTES};
 use crate::class::{Class, hex};
 use crate::expression::{self, Engine, ExpressionError, Failure};
@@ -208,12 +211,13 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
     let renderer = Renderer { class, tenant, site, namespace: namespace_of(&tenant.name, tenant.id), uid: tenant.id.to_string() };
     let engine = expression::engine(budget_factor);
     let context = renderer.context(&engine, &values, |volume| volume.name.to_string());
-    let objects = renderer.objects(&engine, &context)?;
+    let mut objects = renderer.objects(&engine, &context)?;
     let mut rendered = Rendered {
         digest: String::new(),
         class_digest: class.digest.clone(),
         namespace: renderer.namespace(),
         parts: BTreeMap::new(),
+        unescaped: BTreeMap::new(),
         secrets: renderer.secrets(&engine, &context)?,
         certificates: renderer.certificate_secrets(),
         moving_secrets: renderer.moving_secrets(&objects),
@@ -229,7 +233,16 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
     };
     rendered.parts.insert(Part::Bounds, [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat());
     rendered.parts.insert(Part::Routes, renderer.routes(&objects)?);
-    rendered.parts.insert(Part::Workloads, renderer.workloads(objects));
+    let insertions: Vec<Insertions> = objects.iter_mut().map(|object| std::mem::take(&mut object.insertions)).collect();
+    let mut workloads = renderer.workloads(objects);
+    // The class's objects come first, in their order.
+    for (manifest, insertions) in workloads.iter_mut().zip(&insertions).filter(|(_, insertions)| !insertions.is_empty()) {
+        let texts = ValueTexts { own: &tenant.values, filled: &values.to_string() };
+        if let Some(escaped) = escapes::escaped(&manifest.body, insertions, &texts) {
+            rendered.unescaped.insert(manifest.id.clone(), std::mem::replace(&mut manifest.body, escaped));
+        }
+    }
+    rendered.parts.insert(Part::Workloads, workloads);
     rendered.digest = digest_of(&rendered);
     Ok(rendered)
 }
@@ -253,6 +266,8 @@ struct RenderedObject {
     body: Value,
     /// See [`Object::restarts_pods`].
     restarts_pods: bool,
+    /// Only for fields that may contain `$`.
+    insertions: Insertions,
 }
 
 /// The input for rendering one tenant.
@@ -289,7 +304,8 @@ impl Renderer<'_> {
         let (mut made, mut seen) = (Vec::with_capacity(self.class.objects.len()), BTreeSet::new());
         for object in &self.class.objects {
             let evaluation = Evaluation { engine, context, object };
-            let body = evaluation.values(&object.body, &mut String::new())?;
+            let mut insertions = Insertions::new();
+            let body = evaluation.values(&object.body, &mut String::new(), &mut insertions)?;
             let wrong = |object_name: &str, problem: &str| RenderError::Object {
                 file: object.file.clone(),
                 object: format!("{}/{object_name}", object.kind),
@@ -310,7 +326,7 @@ impl Renderer<'_> {
             if !seen.insert(id.clone()) {
                 return Err(wrong(&id.name, "exists twice"));
             }
-            made.push(RenderedObject { id, body, restarts_pods: object.restarts_pods });
+            made.push(RenderedObject { id, body, restarts_pods: object.restarts_pods, insertions });
         }
         restarts::add_hashes(&mut made);
         Ok(made)
@@ -421,19 +437,27 @@ struct Evaluation<'a> {
 
 impl Evaluation<'_> {
     /// Evaluates all expressions in a value. Keys of maps are never expressions.
-    fn values(&self, value: &Value, path: &mut String) -> Result<Value, RenderError> {
+    fn values(&self, value: &Value, path: &mut String, insertions: &mut Insertions) -> Result<Value, RenderError> {
         let length = path.len();
         let room = |text: usize| self.engine.grow(text).map_err(|exceeded| self.failed(path, Failure::Exceeded(exceeded)));
         match value {
             Value::Null | Value::Bool(_) | Value::Number(_) => room(0).map(|()| value.clone()),
             Value::String(text) if self.object.is_verbatim => room(text.len()).map(|()| value.clone()),
-            Value::String(text) => expression::evaluate(self.engine, text, self.context).map_err(|failure| self.failed(path, failure)),
+            Value::String(text) => {
+                let mut inserted = Vec::new();
+                let made = expression::evaluate_with_insertions(self.engine, text, self.context, &mut inserted);
+                let made = made.map_err(|failure| self.failed(path, failure))?;
+                if !inserted.is_empty() && (made.is_array() || made.is_object() || made.as_str().is_some_and(|text| text.contains('$'))) {
+                    insertions.insert(path.clone(), inserted);
+                }
+                Ok(made)
+            }
             Value::Array(items) => {
                 room(0)?;
                 let mut made = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
                     path.push_str(&format!("[{index}]"));
-                    made.push(self.values(item, path)?);
+                    made.push(self.values(item, path, insertions)?);
                     path.truncate(length);
                 }
                 Ok(Value::Array(made))
@@ -444,7 +468,7 @@ impl Evaluation<'_> {
                 for (name, field) in fields {
                     path.push_str(if length == 0 { "" } else { "." });
                     path.push_str(name);
-                    made.insert(name.clone(), self.values(field, path)?);
+                    made.insert(name.clone(), self.values(field, path, insertions)?);
                     path.truncate(length);
                 }
                 Ok(Value::Object(made))

@@ -185,7 +185,7 @@ fn too_much_input_is_refused() {
     refused(vec![b' '; MAX_INPUT_BYTES + 1], "the input has more than 16777216 bytes");
     refused(maps(129), "the class would have 129 objects");
     refused(maps(1025), "the input has more than 1024 objects");
-    refused("[".repeat(10_000), "is not valid YAML");
+    refused("[".repeat(10_000), "levels deep");
     refused(application("store").replace("replicas: 3", "replicas: 4000000000"), "at most 32 are allowed");
 }
 

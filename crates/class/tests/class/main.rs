@@ -10,6 +10,7 @@ mod secrets;
 mod open_ports;
 mod operator_volumes;
 mod restarts;
+mod escapes;
 mod routes;
 mod given_secrets;
 mod https;

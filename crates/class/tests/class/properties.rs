@@ -1,6 +1,7 @@
 //! Tests with random input: no input makes this crate panic, and all rendered objects belong to the tenant.
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use roadstead_class::{Class, check, render, total_requests};
 use serde_json::{Value, json};
 
@@ -138,5 +139,51 @@ proptest! {
             version.template = json!({field: template}).to_string();
             let _ = Class::parse(&version);
         }
+    }
+}
+
+/// Valid texts, which together use every filter and operator.
+const VALID: [&str; 6] = [
+    "https://{{ hostnames[0] | default('localhost') }}/{{ values.text | urlencode }}",
+    "{{ (values.number | times(2) + 1) // 3 % 5 - values.list | length }}",
+    "{{ values.list | sort | join(',') | upper | replace('A', '$(') | split(',') | last | trim | lower }}",
+    "{{ values | tojson if values.text is defined and not values.number in [1, 2] else tenant.name ~ '}}' }}",
+    "$({{ values.list[1:] | first | string }}) $$ {{ [values.list | min, values.list | max] | tojson }}",
+    "{{ {'a': {'b': values.text[:2]}}.a.b }}{{ '7' | int / 2 }}",
+];
+
+/// A valid text in which some characters were replaced by a piece of an expression, or by any character.
+fn mutated() -> impl Strategy<Value = String> {
+    let piece = prop_oneof![prop::sample::select(PIECES.to_vec()).prop_map(str::to_owned), "(?s).?"];
+    let edits = prop::collection::vec((any::<prop::sample::Index>(), 0..4_usize, piece), 0..4);
+    (prop::sample::select(VALID.to_vec()), edits).prop_map(|(text, edits)| {
+        let mut letters: Vec<char> = text.chars().collect();
+        for (at, removed, piece) in edits {
+            let at = at.index(letters.len());
+            letters.splice(at..letters.len().min(at + removed), piece.chars());
+        }
+        letters.into_iter().collect()
+    })
+}
+
+/// Whether a text is accepted as the argument of a container.
+fn renders(text: &str) -> bool {
+    let manifest = format!("{}        args: [{}]\n", fixtures::workload("Deployment", ""), json!(text));
+    let Ok(class) = fixtures::class_of(json!({"values": {}}), &manifest) else { return false };
+    let tenant = fixtures::tenant(&class, &json!({"text": "é$(a)", "number": 7, "list": ["b$", "(a)"]}));
+    render(&class, &tenant, &fixtures::site()).is_ok()
+}
+
+#[test]
+fn the_texts_that_are_mutated_are_valid() {
+    VALID.iter().for_each(|text| assert!(renders(text), "{text}"));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 512, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_mutated_or_arbitrary_text_makes_rendering_panic(text in prop_oneof![3 => mutated(), 1 => "(?s)\\{\\{.{0,40}\\}\\}"]) {
+        renders(&text);
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use roadstead_class::{Manifest, Rendered};
 use serde_json::Value;
 
+use super::unescaped::kept_body;
 use crate::kube::copies::room::Room;
 use crate::kube::object::Extra;
 use crate::kube::object::LiveObject;
@@ -18,9 +19,14 @@ use crate::kube::store::{ClusterState, NamespaceState};
 const NANO: i128 = 1_000_000_000;
 
 /// Returns the body of a tenant's object.
-pub(crate) fn desired_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, manifest: &'a Manifest) -> Cow<'a, Value> {
+pub(crate) fn desired_body<'a>(
+    cluster: &ClusterState,
+    ns: &NamespaceState,
+    rendered: &'a Rendered,
+    manifest: &'a Manifest,
+) -> Cow<'a, Value> {
     let hashes = |name: &str| secret_hashes(cluster, ns, name);
-    let mut body = secrets::with_restarts(&manifest.body, rendered, &hashes);
+    let mut body = secrets::with_restarts(kept_body(cluster, ns, rendered, manifest).unwrap_or(&manifest.body), rendered, &hashes);
     if manifest.id.kind == "ResourceQuota" {
         let (claims, bytes) = detached(cluster, ns, rendered);
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });

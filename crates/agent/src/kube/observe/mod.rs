@@ -4,6 +4,7 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `desired` (the desired objects),
+//! `unescaped`,
 //! `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `parts`, this module (the whole tenant).
 
 pub(crate) mod kinds;
@@ -14,6 +15,7 @@ pub(crate) mod differences;
 pub(crate) mod given;
 pub(crate) mod stop_blockers;
 pub(crate) mod repairs;
+mod unescaped;
 mod routes;
 mod parts;
 
@@ -99,6 +101,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.warning = rendered.iter().flat_map(|rendered| &rendered.secrets).find_map(|plan| differences::kept_copy(cluster, ns, plan));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
+    seen.warning = seen.warning.take().or_else(|| unescaped::warning(cluster, ns, rendered?));
     seen.warning = seen.warning.take().or_else(|| routes::missing_https(cluster, ns, rendered?).or(rendered?.warnings.first().cloned()));
     for part in Part::ALL {
         let part_seen = match rendered {

@@ -32,6 +32,7 @@ fn desired() -> DesiredTenant {
         class_digest: String::new(),
         namespace: manifest(core_object("Namespace", NAMESPACE)),
         parts: [(Part::Workloads, vec![manifest(web())])].into(),
+        unescaped: BTreeMap::new(),
         secrets: Vec::new(),
         volumes: BTreeMap::new(),
         certificates: Vec::new(),
