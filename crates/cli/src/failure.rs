@@ -4,8 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use tonic::{Code, Status};
-use tonic_types::StatusExt;
+use tonic_types::{FieldViolation, StatusExt};
 
+use crate::document::api_fields::in_document;
 use crate::document::files::BadInput;
 
 /// Exit codes, as docs/cli.md lists them.
@@ -85,15 +86,20 @@ impl Failure {
         let details = status.get_error_details();
         // Servers other than Roadstead's may send no message.
         let message = if status.message().is_empty() { status.code().description() } else { status.message() };
-        let mut failure = Self::new(exit_of(status.code()), format!("{what}: {message}"));
         let violations = details.bad_request().map(|bad| bad.field_violations.as_slice()).unwrap_or_default();
+        // The message contains the first violation.
+        let message = match violations.first() {
+            Some(first) => message.replacen(&format!("{}: ", first.field), &field_prefix(first), 1),
+            None => message.to_owned(),
+        };
+        let mut failure = Self::new(exit_of(status.code()), format!("{what}: {message}"));
         if let [one] = violations
             && status.message().contains(&one.description)
         {
             // The message contains the description already.
         } else {
             for violation in violations {
-                failure.message.push_str(&format!("\n  {}: {}", violation.field, violation.description));
+                failure.message.push_str(&format!("\n  {}{}", field_prefix(violation), violation.description));
             }
         }
         let info = details.error_info();
@@ -102,6 +108,14 @@ impl Failure {
         failure.hints.extend(next_step(status.code(), reason, kind).map(str::to_owned));
         failure
     }
+}
+
+/// The text before the description of a violation: its field as documents name it. Descriptions of a class's problems begin with the field.
+fn field_prefix(violation: &FieldViolation) -> String {
+    if violation.field.starts_with("class.") && violation.description.starts_with("spec") {
+        return String::new();
+    }
+    format!("{}: ", in_document(&violation.field).as_ref().unwrap_or(&violation.field))
 }
 
 /// Merges two failures. Keeps both messages, and the exit code and hints of the first failure.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use roadstead_api::v1;
 use roadstead_cli::document::Spec;
 use roadstead_cli::document::files::{BadInput, Known, check_references, load, load_text};
@@ -233,4 +235,76 @@ fn problems_in_a_list_have_their_own_line() {
     for items in ["", "items: 3\n"] {
         assert_eq!(read(list(items)).expect_err("no items").0[0].field, "items");
     }
+}
+
+#[test]
+fn rules_of_affinity_are_refused_under_their_own_names() {
+    let rules =
+        |count: usize, step: usize| (0..count).map(|at| format!("{{tenant: t{}, topologyKey: shard}}, ", at * step)).collect::<String>();
+    for (constraints, field) in [
+        (format!("together: [{}], apart: [{}]", rules(16, 1), rules(17, 1)), "spec.constraints.apart"),
+        (format!("together: [{}]", rules(2, 0)), "spec.constraints.together[1]"),
+        ("apart: [{owner: o, topologyKey: ''}]".to_owned(), "spec.constraints.apart[0].topologyKey"),
+    ] {
+        let text = document("Tenant", "acme", &format!("  owner: o\n  class: shop@1\n  constraints: {{{constraints}}}\n"));
+        assert_eq!(refused(text.as_bytes()).0[0].field, field);
+    }
+}
+
+/// Texts with a meaning in YAML or in documents.
+const PIECES: [&str; 24] = [
+    "\n",
+    "\n---\n",
+    ": ",
+    "- ",
+    "[",
+    "]",
+    "{",
+    "}",
+    ",",
+    "'",
+    "\"",
+    "&a ",
+    "*a",
+    "<<: ",
+    "!!binary ",
+    "|\n",
+    "#",
+    "\t",
+    "~",
+    "-1",
+    "1e400",
+    "99999999999999999999999",
+    "Ei",
+    "é",
+];
+
+/// Reads any bytes. A refusal must have a problem, in the words of documents.
+fn is_accepted(bytes: &[u8]) -> bool {
+    let Err(bad) = load_text("in.yaml", Path::new("tests"), bytes) else { return true };
+    let message = bad.to_string();
+    assert!(!bad.0.is_empty() && ["budget breached", "Options", "Option<"].iter().all(|word| !message.contains(word)), "{message}");
+    false
+}
+
+#[test]
+fn no_mutated_or_arbitrary_input_makes_the_reader_panic() {
+    let documents: Vec<&str> = EVERYTHING.split("\n---\n").collect();
+    let mut accepted = 0;
+    for seed in 0..500 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut bytes = documents[random.random_range(0..documents.len())].as_bytes().to_vec();
+        let piece = |random: &mut StdRng| match random.random_range(0..=PIECES.len()) {
+            at if at < PIECES.len() => PIECES[at].as_bytes().to_vec(),
+            _ => vec![random.random()],
+        };
+        for _ in 0..random.random_range(1..4) {
+            let at = random.random_range(0..bytes.len());
+            let end = bytes.len().min(at + random.random_range(0..6));
+            bytes.splice(at..end, piece(&mut random));
+        }
+        accepted += usize::from(is_accepted(&bytes));
+        is_accepted(&(0..seed % 24).flat_map(|_| piece(&mut random)).collect::<Vec<u8>>());
+    }
+    assert!((1..500).contains(&accepted), "some mutations are valid and some are not: {accepted}");
 }

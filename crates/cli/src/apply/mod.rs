@@ -23,7 +23,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::print_note;
 
 /// How many documents of one kind are applied concurrently: enough to fill the leader's batches without overloading the leader.
-const CONCURRENCY: usize = 128;
+pub(crate) const CONCURRENCY: usize = 128;
 
 /// The result of a document that equals the server's object.
 const UNCHANGED: (Difference, String) = (Difference::Unchanged, String::new());

@@ -1,6 +1,7 @@
 //! Constraints in documents, and their conversion to and from the API's messages.
 
 use roadstead_api::v1;
+use roadstead_core::constraint::limits::{MAX_LABEL_LEN, MAX_TERMS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -186,9 +187,18 @@ impl Constraints {
             requirement.check(&format!("{path}.labels[{index}]"), findings);
         }
         for (list, terms) in [("together", &self.together), ("apart", &self.apart)] {
-            for (index, term) in terms.iter().enumerate() {
+            for (index, term) in terms.iter().enumerate().take(MAX_TERMS) {
                 term.check(&format!("{path}.{list}[{index}]"), findings);
+                if terms[..index].contains(term) {
+                    findings.add(format!("{path}.{list}[{index}]"), "is listed twice");
+                }
             }
+        }
+        // The API has one list for both kinds, so the service could not name the field.
+        let rules = self.together.len() + self.apart.len();
+        if rules > MAX_TERMS {
+            let list = if self.together.len() > self.apart.len() { "together" } else { "apart" };
+            findings.add(format!("{path}.{list}"), format!("`together` and `apart` have {rules} rules; at most {MAX_TERMS} are allowed"));
         }
         for (index, limit) in self.owner_limits.iter().enumerate() {
             if limit.max == 0 {
@@ -219,6 +229,9 @@ impl AffinityTerm {
     fn check(&self, path: &str, findings: &mut Findings) {
         if self.tenant.is_some() == self.owner.is_some() {
             findings.add(path.to_owned(), "set either `tenant` or `owner`");
+        }
+        if !(1..=MAX_LABEL_LEN).contains(&self.topology_key.len()) || self.topology_key.contains(char::is_control) {
+            findings.add(format!("{path}.topologyKey"), "must be shard, cluster, region, provider or a label key of clusters");
         }
     }
 

@@ -1,7 +1,7 @@
 //! Documents: the YAML and JSON files that users write. A command checks its complete input before it sends anything.
 //!
 //! In reading order: [`tree`] (YAML with positions), [`read`] (converts YAML to types), [`quantity`], one module for each kind, [`files`]
-//! (reads a complete input), [`schema`]. This module does not connect to a server.
+//! (reads a complete input), [`schema`], [`api_fields`] (for refusals of the service). This module does not connect to a server.
 
 pub mod tree;
 pub mod read;
@@ -18,6 +18,7 @@ pub mod plans;
 pub mod window;
 pub mod files;
 pub mod schema;
+pub mod api_fields;
 
 use std::fmt;
 

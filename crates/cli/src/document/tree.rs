@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use roadstead_class::{YamlLimits, exceeded_yaml_limit};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Location, Spanned};
@@ -17,6 +18,10 @@ pub const MAX_NODES: usize = 20_000_000;
 pub const MAX_SCALAR_BYTES: usize = 256 << 20;
 /// Maximum nesting of a document.
 pub const MAX_DEPTH: usize = 64;
+/// Maximum number of values in one document: enough for a policy with the most quotas. Each item of a `List` is a document.
+pub const MAX_DOCUMENT_VALUES: usize = 1_000_000;
+/// Maximum size of the keys and texts of one document, in bytes: four times the size of a request to the service.
+pub const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 
 /// A position in a file. Lines and columns start at 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -148,6 +153,9 @@ pub fn parse(source: &str) -> Result<Vec<Node>, (Place, String)> {
 /// The parser's message without the position, which [`parse`] returns separately.
 fn plain_message(error: &serde_saphyr::Error) -> String {
     let text = error.to_string();
+    if let Some(limit) = exceeded_yaml_limit(&text, YamlLimits { documents: MAX_DOCUMENTS, nodes: MAX_NODES, depth: MAX_DEPTH }) {
+        return limit;
+    }
     let first = text.lines().next().unwrap_or("not YAML");
     let first = first.split(" at line ").next().unwrap_or(first);
     // The parser's message ends with the name of an option that would allow the input. Remove this part.
@@ -175,8 +183,36 @@ enum Raw {
     Integer(i128),
     Decimal(f64),
     Text(String),
-    List(Vec<Spanned<Raw>>),
-    Map(Vec<(Spanned<String>, Spanned<Raw>)>),
+    List(Vec<Spanned<Raw>>, Size),
+    Map(Vec<(Spanned<String>, Spanned<Raw>)>, Size),
+}
+
+/// The contents of a list or map. They are counted while they are parsed, so that a large document is refused before it fills the memory.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    values: usize,
+    bytes: usize,
+}
+
+impl Size {
+    fn add<E: serde::de::Error>(&mut self, key: &str, value: &Raw) -> Result<(), E> {
+        let inner = match value {
+            Raw::Null | Raw::Bool(_) | Raw::Integer(_) | Raw::Decimal(_) => Self::default(),
+            Raw::Text(text) => Self { values: 0, bytes: text.len() },
+            // An item of a `List` has its own limits.
+            Raw::Map(entries, _) if key.is_empty() && entries.iter().any(|(key, _)| key.value == "apiVersion") => Self::default(),
+            Raw::List(_, size) | Raw::Map(_, size) => *size,
+        };
+        self.values += inner.values + 1;
+        self.bytes += inner.bytes + key.len();
+        if self.values > MAX_DOCUMENT_VALUES {
+            return Err(E::custom(format_args!("the document is too large: at most {MAX_DOCUMENT_VALUES} values are allowed")));
+        }
+        if self.bytes > MAX_DOCUMENT_BYTES {
+            return Err(E::custom(format_args!("the document is too large: at most {} MiB of text are allowed", MAX_DOCUMENT_BYTES >> 20)));
+        }
+        Ok(())
+    }
 }
 
 trait IntoNode {
@@ -197,8 +233,8 @@ impl IntoNode for Spanned<Raw> {
                 Value::Scalar(Scalar { text: written().unwrap_or_else(|| number.to_string()), kind: ScalarKind::Decimal(number) })
             }
             Raw::Text(text) => Value::Scalar(Scalar { text, kind: ScalarKind::Text }),
-            Raw::List(items) => Value::List(items.into_iter().map(|item| item.into_node(source)).collect()),
-            Raw::Map(entries) => Value::Map(
+            Raw::List(items, _) => Value::List(items.into_iter().map(|item| item.into_node(source)).collect()),
+            Raw::Map(entries, _) => Value::Map(
                 entries
                     .into_iter()
                     .map(|(key, value)| Entry { place: place(key.referenced), key: key.value, value: value.into_node(source) })
@@ -267,18 +303,20 @@ impl<'de> Visitor<'de> for RawVisitor {
         Ok(Raw::Text(text))
     }
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Raw, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = seq.next_element()? {
+        let (mut items, mut size) = (Vec::new(), Size::default());
+        while let Some(item) = seq.next_element::<Spanned<Raw>>()? {
+            size.add::<A::Error>("", &item.value)?;
             items.push(item);
         }
-        Ok(Raw::List(items))
+        Ok(Raw::List(items, size))
     }
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Raw, A::Error> {
-        let mut entries = Vec::new();
-        while let Some(entry) = map.next_entry()? {
+        let (mut entries, mut size) = (Vec::new(), Size::default());
+        while let Some(entry) = map.next_entry::<Spanned<String>, Spanned<Raw>>()? {
+            size.add::<A::Error>(&entry.0.value, &entry.1.value)?;
             entries.push(entry);
         }
-        Ok(Raw::Map(entries))
+        Ok(Raw::Map(entries, size))
     }
 }
 
@@ -309,6 +347,26 @@ mod tests {
         assert!(message("a: b\nc:d\ne: f\n").ends_with("a space may be missing after the colon"));
         assert!(message("a:\n\tb: c\n").ends_with("use spaces"));
         assert!(message("a:\n  b: \"c\n  d: e\n").ends_with("a quotation mark may be missing on a line before"));
+    }
+
+    #[test]
+    fn limits_of_the_parser_are_stated_in_plain_words() {
+        let message = |source: &str| parse(source).expect_err("beyond a limit").1;
+        assert!(message(&format!("{}{}", "[".repeat(70), "]".repeat(70))).contains("more than 64 levels"));
+        assert!(message(&"[".repeat(10_000)).contains("more than 64 levels"));
+        assert!(message(&format!("a: &a x\nb: [{}]", "*a, ".repeat(200))).contains("aliases (`*name`)"));
+    }
+
+    #[test]
+    fn a_document_has_limits_but_each_item_of_a_list_has_its_own() {
+        let key = |text: &str| Spanned::new(text.to_owned(), Location::UNKNOWN, Location::UNKNOWN);
+        let null = || Spanned::new(Raw::Null, Location::UNKNOWN, Location::UNKNOWN);
+        for half in [Size { values: MAX_DOCUMENT_VALUES / 2, bytes: 0 }, Size { values: 0, bytes: MAX_DOCUMENT_BYTES / 2 + 1 }] {
+            for (first_key, fits) in [("apiVersion", true), ("other", false)] {
+                let (item, mut size) = (Raw::Map(vec![(key(first_key), null())], half), Size::default());
+                assert_eq!((0..2).try_for_each(|_| size.add::<serde::de::value::Error>("", &item)).is_ok(), fits, "{first_key}");
+            }
+        }
     }
 
     #[test]

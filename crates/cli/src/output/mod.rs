@@ -12,11 +12,13 @@ pub mod diff;
 pub mod explanation;
 pub mod next_steps;
 pub mod usage;
+pub mod terminal;
 
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
 
 pub use table::{Cells, Table};
+pub use terminal::printable;
 
 use crate::failure::Failure;
 
@@ -67,20 +69,28 @@ pub enum Paint {
     Bold,
 }
 
+impl Paint {
+    const ALL: [Self; 5] = [Self::Green, Self::Yellow, Self::Red, Self::Dim, Self::Bold];
+
+    /// The sequence that begins the colour.
+    fn sequence(self) -> &'static str {
+        match self {
+            Self::Green => "\u{1b}[32m",
+            Self::Yellow => "\u{1b}[33m",
+            Self::Red => "\u{1b}[31m",
+            Self::Dim => "\u{1b}[2m",
+            Self::Bold => "\u{1b}[1m",
+        }
+    }
+}
+
 /// Returns the text in a colour, or unchanged if `colour` is false.
 #[must_use]
 pub fn paint(text: &str, paint: Paint, colour: bool) -> String {
     if !colour {
         return text.to_owned();
     }
-    let code = match paint {
-        Paint::Green => "32",
-        Paint::Yellow => "33",
-        Paint::Red => "31",
-        Paint::Dim => "2",
-        Paint::Bold => "1",
-    };
-    format!("\u{1b}[{code}m{text}\u{1b}[0m")
+    format!("{}{text}{}", paint.sequence(), terminal::RESET)
 }
 
 /// The first error of a write to stdout.
@@ -93,6 +103,7 @@ pub fn out(text: &str) {
 
 /// Writes to stdout. Returns false if this write or an earlier write has failed.
 pub fn write_stdout(text: &str) -> bool {
+    let text = printable(text, text.contains('\u{1b}') && colour());
     let mut stdout = std::io::stdout().lock();
     if STDOUT_ERROR.get().is_none()
         && let Err(error) = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
@@ -125,7 +136,7 @@ pub(crate) use print_line;
 macro_rules! print_note {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        let _closed = writeln!(std::io::stderr(), $($text)*);
+        let _closed = writeln!(std::io::stderr(), "{}", crate::output::printable(&format!($($text)*), false));
     }};
 }
 pub(crate) use print_note;

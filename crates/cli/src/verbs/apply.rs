@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
+use futures::{StreamExt, TryStreamExt};
 use roadstead_api::v1;
 
 use crate::apply::put::{place_of, send};
 use crate::apply::volumes::ClassVolumes;
-use crate::apply::{ApplyOptions, Change, Difference, apply_all, outdated};
+use crate::apply::{ApplyOptions, CONCURRENCY, Change, Difference, apply_all, outdated};
 use crate::client::{Client, Connection, Services, request_id};
 use crate::document::class::ClassSpec;
 use crate::document::files::{BadInput, Known, Loaded, check_references, load};
@@ -54,6 +55,7 @@ impl Input {
             check_changes(&client, &loaded, &known).await?;
         }
         loaded.iter().for_each(warn_of_doubtful_pool);
+        loaded.iter().for_each(warn_of_missing_retention);
         Ok((client, loaded))
     }
 }
@@ -70,6 +72,17 @@ fn warn_of_doubtful_pool(item: &Loaded) {
     let blank = blank.map(|field| (field, "is blank, so the pool spends without this limit"));
     for (field, doubt) in blank.chain(pool.cloud.iter().flat_map(|cloud| cloud.doubts())) {
         print_note!("warning: {}", item.problem(&format!("spec.cloud.{field}"), doubt));
+    }
+}
+
+/// Prints a warning if a class has volumes, and its document does not state how long they are kept.
+fn warn_of_missing_retention(item: &Loaded) {
+    let Spec::Class(class) = &item.document.spec else { return };
+    let has_volumes = !class.volumes.is_empty() || class.operator_volumes.as_ref().is_some_and(|volumes| !volumes[0].is_null());
+    if has_volumes && item.node.get("spec").is_some_and(|spec| spec.get("retain").is_none()) {
+        let problem = "is missing, so deleting a tenant deletes its data at once, and `undelete` cannot bring it back: write a time such as \
+                       `retain: 7d` in a new version, or `retain: 0s` to confirm";
+        print_note!("warning: {}", item.problem("spec.retain", problem));
     }
 }
 
@@ -108,12 +121,12 @@ async fn check_versions(client: &Client, loaded: &[Loaded], known: &Known) -> Re
                 print_note!("note: {}", item.problem(&note.field, note.problem));
             }
             let warnings = accepted.map(|class| roadstead_class::warnings(&class)).unwrap_or_default();
-            warnings.into_iter().for_each(|warning| eprintln!("warning: {}", item.problem(&warning.field, warning.problem)));
+            warnings.into_iter().for_each(|warning| print_note!("warning: {}", item.problem(&warning.field, warning.problem)));
         } else if !item.refusals.is_empty() {
             let stored = ClassSpec::from(&client.class(&class, false).await?);
             if stored == ClassSpec::from(&spec.to_wire(&class.name)) {
                 let note = format!("{class} exists already and stays valid; as a new version, it would be refused");
-                item.refusals.iter().for_each(|problem| eprintln!("warning: {problem} ({note})"));
+                item.refusals.iter().for_each(|problem| print_note!("warning: {problem} ({note})"));
             } else {
                 problems.extend(item.refusals.iter().cloned());
             }
@@ -276,14 +289,13 @@ impl Diff {
         let (client, loaded) = self.input.load_checked(&self.connection).await?;
         let volumes = ClassVolumes::read(&client, &loaded).await?;
         let (mut differing, mut refused) = (0, Vec::new());
-        for item in loaded {
-            let change = match Change::compute(&client, &item.document).await {
-                Ok(change) => change,
-                Err(failure) if failure.exit == Exit::Failed => {
+        for (item, compared) in loaded.iter().zip(compare_all(&client, &loaded).await?) {
+            let (change, replaced) = match compared {
+                Ok(found) => found,
+                Err(failure) => {
                     refused.push(failure.at(&item.place()));
                     continue;
                 }
-                Err(failure) => return Err(failure),
             };
             let differs = change.difference() != Difference::Unchanged;
             if differs {
@@ -293,10 +305,10 @@ impl Diff {
                 if let Some(warning) = volumes.warning(&change) {
                     print_note!("warning: {warning}");
                 }
-                if let Err(failure) = outdated::check(&item, &change) {
+                if let Err(failure) = outdated::check(item, &change) {
                     refused.push(Failure { exit: Exit::Failed, ..failure.at(&item.place()) });
                 }
-                refused.extend(outdated::replaced_version(&client, &change).await?.map(|failure| failure.at(&item.place())));
+                refused.extend(replaced.map(|failure| failure.at(&item.place())));
                 if change.report.is_some() {
                     out("  its capacity would be reported again\n");
                 }
@@ -343,6 +355,23 @@ impl Diff {
         }
         Ok(found)
     }
+}
+
+/// A change, with the failure that `apply` would report if a roll-out has replaced the document's version.
+type Compared = (Change, Option<Failure>);
+
+/// Compares all documents concurrently. This ends before anything is printed, because calls would time out while a pager blocks the output.
+async fn compare_all(client: &Client, loaded: &[Loaded]) -> Result<Vec<Result<Compared, Failure>>, Failure> {
+    let compared = loaded.iter().map(|item| async move {
+        let change = match Change::compute(client, &item.document).await {
+            Ok(change) => change,
+            Err(failure) if failure.exit == Exit::Failed => return Ok(Err(failure)),
+            Err(failure) => return Err(failure),
+        };
+        let replaced = outdated::replaced_version(client, &change).await?;
+        Ok(Ok((change, replaced)))
+    });
+    futures::stream::iter(compared).buffered(CONCURRENCY).try_collect().await
 }
 
 /// Maximum number of a class's tenants that are read in the search for a placed tenant.
@@ -395,7 +424,7 @@ fn spec_text(object: &Object) -> Result<String, Failure> {
 /// Arguments of `roadstead adopt`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  roadstead adopt -f legacy-tenants.yaml --cluster eu-1\n  roadstead adopt -f acme.yaml --cluster eu-1 --shard 3"
+    after_help = "Examples:\n  roadstead adopt -f legacy-tenants.yaml --cluster eu-1\n  roadstead adopt -f acme.yaml --cluster eu-1 --shard 3\n\nOnly for clusters without an agent. An agent cannot take over a running application: it would start a second\ninstance with empty volumes, also if it joins later."
 )]
 pub struct Adopt {
     #[command(flatten)]

@@ -34,7 +34,6 @@ pub mod config;
 pub mod meta;
 pub mod man_pages;
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -258,8 +257,7 @@ pub fn main() -> ExitCode {
         None => ExitCode::SUCCESS,
         Some(failure) => {
             if !failure.message.is_empty() {
-                // `eprintln!` panics if stderr is closed, which would change the exit code.
-                let _ = writeln!(std::io::stderr(), "error: {failure}");
+                crate::output::print_note!("error: {failure}");
             }
             ExitCode::from(failure.exit as u8)
         }

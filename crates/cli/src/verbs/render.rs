@@ -92,7 +92,7 @@ impl Render {
         let mut classes = BTreeMap::new();
         for item in &loaded {
             if let Spec::Class(spec) = &item.document.spec {
-                item.refusals.iter().for_each(|problem| eprintln!("warning: `apply` refuses this class as a new version: {problem}"));
+                item.refusals.iter().for_each(|problem| print_note!("warning: `apply` refuses this class as a new version: {problem}"));
                 let class = parsed(spec, &item.document.name)?;
                 for (level, found) in [("note", roadstead_class::notes(&class)), ("warning", roadstead_class::warnings(&class))] {
                     found.into_iter().for_each(|finding| print_note!("{level}: {}", item.problem(&finding.field, finding.problem)));

@@ -27,3 +27,18 @@ async fn a_replica_cannot_join_with_the_certificate_of_another_role() {
     assert!(!data.exists(), "the certificate is checked before the first attempt");
     service.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_warns_of_volumes_without_retention_and_names_fields_as_documents_do() {
+    let service = Service::start_with(0, |_| {}).await;
+    let class = |more: &str| {
+        let requests = "{cpu: 1, memory: 1Gi, pods: 1, largestPod: {cpu: 1, memory: 1Gi}}";
+        let spec = format!("{{version: 1.0.0, requests: {requests}, volumes: [{{name: data, size: 1Gi}}]{more}}}");
+        format!("apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {{name: brief}}\nspec: {spec}\n")
+    };
+    service.with_input("apply", &class("")).await.exits(0).says("deletes its data at once");
+    assert!(!service.with_input("apply", &class(", retain: 0s")).await.exits(0).err.contains("warning"));
+    let policy = "apiVersion: roadstead.dev/v1\nkind: Policy\nmetadata: {name: default}\nspec: {silentAfter: 10ms}\n";
+    service.with_input("apply", policy).await.exits(2).says(": spec.silentAfter: must be at least 1 s");
+    service.stop().await;
+}
