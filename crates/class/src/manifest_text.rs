@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::fields::text;
 use crate::kinds;
-use crate::yaml_limits::{YamlLimits, exceeded_yaml_limit};
+use crate::yaml_problems::{YamlLimits, exceeded_yaml_limit, plain_yaml_problem};
 
 /// The message for a file that Helm has not rendered.
 pub(crate) const HELM_TEMPLATE: &str = "is a Helm template: give the output of `helm template` to `roadstead class import`";
@@ -37,7 +37,10 @@ pub(crate) fn read(content: &str, booleans: Booleans, limits: YamlLimits) -> Res
     serde_saphyr::from_multiple_with_options(content, options).map_err(|error| {
         // Remove the YAML library's advice, which is meant for programmers and not for authors of classes.
         let text = error.to_string().replace(", set DuplicateKeyPolicy in Options if acceptable", "");
-        exceeded_yaml_limit(&text, limits).unwrap_or_else(|| format!("is not valid YAML: {}", text.lines().next().unwrap_or_default()))
+        let first = text.lines().next().unwrap_or_default();
+        let place = first.rfind(" at line ").map_or("", |at| &first[at..]);
+        let problem = plain_yaml_problem(first).map_or_else(|| first.to_owned(), |plain| format!("{plain}{place}"));
+        exceeded_yaml_limit(first, limits).unwrap_or_else(|| format!("is not valid YAML: {problem}"))
     })
 }
 

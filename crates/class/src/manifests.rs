@@ -11,7 +11,7 @@ use crate::finding::Findings;
 use crate::kinds::{self, RULES, Verdict};
 use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, is_helm_template};
 use crate::template::File;
-use crate::yaml_limits::YamlLimits;
+use crate::yaml_problems::YamlLimits;
 
 /// Maximum number of objects in a class. A typical tenant has a dozen objects, and up to a thousand tenants share an API server.
 pub const MAX_OBJECTS: usize = 128;

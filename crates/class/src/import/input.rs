@@ -10,7 +10,7 @@ use crate::fields::text;
 use crate::kinds;
 use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, ambiguous_words, is_helm_template};
 use crate::manifests::scalars;
-use crate::yaml_limits::YamlLimits;
+use crate::yaml_problems::YamlLimits;
 
 /// Size limit of all files together. The input may be much larger than a class, because charts often contain CustomResourceDefinitions.
 pub const MAX_INPUT_BYTES: usize = 16 << 20;

@@ -27,16 +27,27 @@ const CONTAINER_FIELDS: [&str; 6] = [
 /// The expressions of an object that have read the tenant's values, by the path of their field, as in `spec.args[0]`.
 pub(super) type Insertions = BTreeMap<String, Vec<Insertion>>;
 
-/// A tenant's values as JSON texts.
-pub(super) struct ValueTexts<'a> {
-    /// The values that the tenant has set.
+/// A tenant's values.
+pub(super) struct TenantValues<'a> {
+    /// The values that the tenant has set, as JSON text.
     pub(super) own: &'a str,
     /// The same values, with the defaults of the class.
-    pub(super) filled: &'a str,
+    pub(super) filled: &'a Value,
+}
+
+impl TenantValues<'_> {
+    /// Whether a token is part of a default that an expression reads as `values.NAME`.
+    fn is_in_default(&self, token: &str, expression: &str) -> bool {
+        let read = expression.split("values.").skip(1).filter_map(|rest| {
+            let path = rest.split(|letter: char| !letter.is_alphanumeric() && !"_.".contains(letter)).next()?;
+            path.split('.').try_fold(self.filled, |value, name| value.get(name))
+        });
+        !self.own.contains(token) && read.into_iter().any(|value| value.to_string().contains(token))
+    }
 }
 
 /// Returns the object with escaped values; `None` if no value needs an escape.
-pub(super) fn escaped(body: &Value, insertions: &Insertions, values: &ValueTexts<'_>) -> Option<Value> {
+pub(super) fn escaped(body: &Value, insertions: &Insertions, values: &TenantValues<'_>) -> Option<Value> {
     let mut escaped = body.clone();
     Walk { insertions, values }.visit(&mut escaped, &mut String::new(), None);
     if escaped == *body {
@@ -49,7 +60,7 @@ pub(super) fn escaped(body: &Value, insertions: &Insertions, values: &ValueTexts
 
 struct Walk<'a> {
     insertions: &'a Insertions,
-    values: &'a ValueTexts<'a>,
+    values: &'a TenantValues<'a>,
 }
 
 impl<'a> Walk<'a> {
@@ -92,7 +103,7 @@ fn is_expanded(path: &str) -> bool {
 }
 
 /// Doubles each `$` that would begin a token that is not the class's.
-fn escape(text: &str, insertions: &[Insertion], values: &ValueTexts<'_>) -> String {
+fn escape(text: &str, insertions: &[Insertion], values: &TenantValues<'_>) -> String {
     let is_written = |range: Range<usize>| is_of_class(text, range, insertions, values);
     let (mut out, mut at) = (String::with_capacity(text.len()), 0);
     let last_close = text.rfind(')');
@@ -120,11 +131,10 @@ fn escape(text: &str, insertions: &[Insertion], values: &ValueTexts<'_>) -> Stri
 
 /// Whether the class contains a token: in its text, or within one expression, as in `{{ values.url | default('$(URL)') }}`, or as a default
 /// of its schema.
-fn is_of_class(text: &str, token: Range<usize>, insertions: &[Insertion], values: &ValueTexts<'_>) -> bool {
+fn is_of_class(text: &str, token: Range<usize>, insertions: &[Insertion], values: &TenantValues<'_>) -> bool {
     let overlaps = |insertion: &&Insertion| insertion.range.start < token.end && token.start < insertion.range.end;
     let Some(Insertion { range, expression }) = insertions.iter().find(overlaps) else { return true };
     let is_within = range.start <= token.start && token.end <= range.end;
     let token = &text[token];
-    is_within
-        && ((expression.contains(token) && !values.own.contains(token)) || (!values.own.contains('$') && values.filled.contains(token)))
+    is_within && ((expression.contains(token) && !values.own.contains(token)) || values.is_in_default(token, expression))
 }

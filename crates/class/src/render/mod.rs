@@ -24,7 +24,7 @@ use roadstead_core::reconcile::Part;
 use roadstead_core::time::Millis;
 use serde_json::{Map, Value, json};
 
-use self::escapes::{Insertions, ValueTexts};
+use self::escapes::{Insertions, TenantValues};
 use crate::budget::{Exceeded, IN_USE_FACTOR, VALUE_BYTES};
 use crate::class::{Class, hex};
 use crate::expression::{self, Engine, ExpressionError, Failure};
@@ -237,8 +237,8 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
     let mut workloads = renderer.workloads(objects);
     // The class's objects come first, in their order.
     for (manifest, insertions) in workloads.iter_mut().zip(&insertions).filter(|(_, insertions)| !insertions.is_empty()) {
-        let texts = ValueTexts { own: &tenant.values, filled: &values.to_string() };
-        if let Some(escaped) = escapes::escaped(&manifest.body, insertions, &texts) {
+        let given = TenantValues { own: &tenant.values, filled: &values };
+        if let Some(escaped) = escapes::escaped(&manifest.body, insertions, &given) {
             rendered.unescaped.insert(manifest.id.clone(), std::mem::replace(&mut manifest.body, escaped));
         }
     }

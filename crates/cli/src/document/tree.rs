@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use roadstead_class::{YamlLimits, exceeded_yaml_limit};
+use roadstead_class::{YamlLimits, exceeded_yaml_limit, plain_yaml_problem};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Location, Spanned};
@@ -156,7 +156,7 @@ fn plain_message(error: &serde_saphyr::Error) -> String {
     if let Some(limit) = exceeded_yaml_limit(&text, YamlLimits { documents: MAX_DOCUMENTS, nodes: MAX_NODES, depth: MAX_DEPTH }) {
         return limit;
     }
-    let first = text.lines().next().unwrap_or("not YAML");
+    let first = plain_yaml_problem(&text).or(text.lines().next()).unwrap_or("not YAML");
     let first = first.split(" at line ").next().unwrap_or(first);
     // The parser's message ends with the name of an option that would allow the input. Remove this part.
     let message = first.split(", set ").next().unwrap_or(first).trim_end_matches(':');

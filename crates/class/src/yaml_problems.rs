@@ -1,4 +1,4 @@
-//! Limits of a YAML file, and messages about them for people. The parser's own messages name its internal counters.
+//! Limits of a YAML file, and messages for people. The parser's own messages name its counters, its options and types of Rust.
 
 /// Limits of one file.
 #[derive(Clone, Copy, Debug)]
@@ -29,4 +29,21 @@ pub fn exceeded_yaml_limit(message: &str, limits: YamlLimits) -> Option<String> 
         "Aliases" | "Anchors" | "MergeKeys" | "AliasAnchorRatio" | "RecordedAnchorEvents" | "RecordedAnchorBytes" => ALIASES.to_owned(),
         _ => "has too much text: split the file".to_owned(),
     })
+}
+
+/// Beginnings of the parser's messages, each with its replacement.
+const REWORDED: [(&str, &str); 7] = [
+    ("cannot deserialize null", "a key is missing before the colon"),
+    ("expected string scalar", "a key must be text, not a list or a map"),
+    ("cannot deserialize tagged", "a key must be text: remove its tag (`!!`)"),
+    ("!!binary scalar", "a value with the tag `!!binary` must be UTF-8 text"),
+    ("invalid u64", "a value with the tag `!!int` must be a whole number"),
+    ("non-finite float", "the number is infinite or too large: put it in quotes if it is text"),
+    ("recursive references", "an alias (`*name`) is inside the value that it refers to"),
+];
+
+/// Rewords a message of the parser about invalid YAML; `None` if the message is plain already.
+#[must_use]
+pub fn plain_yaml_problem(message: &str) -> Option<&'static str> {
+    REWORDED.into_iter().find(|(beginning, _)| message.starts_with(beginning)).map(|(_, plain)| plain)
 }
