@@ -4,7 +4,7 @@
 use std::future::Future;
 
 use roadstead_core::migration::Side;
-use roadstead_mover::{CopyKey, Error, Fingerprint, Identity, Progress, Round, RoundReport, Source, Target};
+use roadstead_mover::{CopyKey, Error, Fingerprint, Identity, Outlook, Progress, Round, RoundReport, Source, Target};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -42,17 +42,22 @@ pub struct CopyError {
     pub why: String,
     /// Whether the next round may succeed without restarting this side.
     pub is_retryable: bool,
+    /// Whether the error passes by itself.
+    #[serde(default)]
+    pub outlook: Outlook,
 }
 
 impl From<Error> for CopyError {
     fn from(error: Error) -> Self {
-        Self { is_retryable: error.is_retryable(), why: error.to_string() }
+        Self { is_retryable: error.is_retryable(), outlook: error.outlook(), why: error.to_string() }
     }
 }
 
 impl From<Failed> for CopyError {
     fn from(failed: Failed) -> Self {
-        Self { why: failed.to_string(), is_retryable: false }
+        // Kubernetes needs a moment to enforce a raised quota, so even a refusal may pass.
+        let outlook = if matches!(failed, Failed::Refused(_)) { Outlook::PassingOnce } else { Outlook::Passing };
+        Self { why: failed.to_string(), is_retryable: false, outlook }
     }
 }
 

@@ -12,6 +12,10 @@ const LAG_NS: i64 = 20_000_000;
 /// Safety margin for file systems whose times come from another machine's clock.
 const REMOTE_LAG_NS: i64 = 60_000_000_000;
 
+/// Types of file systems, as `statfs` reports them.
+const BCACHEFS: u64 = 0xCA45_1A4E;
+pub(crate) const FUSE: u64 = 0x6573_5546;
+
 /// Where a file system's times come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileTimes {
@@ -36,7 +40,7 @@ impl FileTimes {
             0xF2F5_2010, // f2fs
             0x2FC1_2FC1, // zfs
             0x794C_7630, // overlay
-            0xCA45_1A4E, // bcachefs
+            BCACHEFS,
         ];
         match file_system {
             TMPFS | RAMFS | HUGETLBFS => Self::Unreliable,
@@ -44,6 +48,12 @@ impl FileTimes {
             _ => Self::Remote,
         }
     }
+}
+
+/// Whether device and inode number identify a file on a file system of this type. Subvolumes of bcachefs share both numbers, and file
+/// servers can export such storage.
+pub(crate) fn has_unique_inodes(file_system: u64) -> bool {
+    FileTimes::of(file_system) != FileTimes::Remote && file_system != BCACHEFS
 }
 
 /// Records when a round began, and by how much the system clock was set back since then.

@@ -4,7 +4,7 @@
 //! segment covers the hashes of its blocks. Threads can therefore read the segments of a file in parallel.
 
 use std::ops::Range;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
@@ -92,7 +92,7 @@ pub(crate) fn read_full(file: &OwnedFd, buffer: &mut [u8], offset: u64) -> Resul
 }
 
 /// The parts of a range that are allocated on the disk. The other parts are holes.
-pub(crate) fn extents(file: &OwnedFd, range: Range<u64>) -> Result<Vec<Range<u64>>, Errno> {
+pub(crate) fn extents(file: &impl AsFd, range: Range<u64>) -> Result<Vec<Range<u64>>, Errno> {
     let mut extents = Vec::new();
     let mut offset = range.start;
     while offset < range.end {
@@ -116,6 +116,40 @@ pub(crate) fn extents(file: &OwnedFd, range: Range<u64>) -> Result<Vec<Range<u64
         offset = end;
     }
     Ok(extents)
+}
+
+/// Divides a range of a file into segments of `segment_bytes`, and returns the numbers of the segments that are not only holes, in ascending
+/// order. The time depends on the amount of data, and not on the size of the holes.
+pub(crate) fn data_segments(file: &impl AsFd, range: Range<u64>, segment_bytes: u64) -> Result<Vec<Range<u64>>, Errno> {
+    let (mut found, mut offset) = (Vec::new(), range.start);
+    while offset < range.end {
+        let data =
+            rustix::fs::seek(file, SeekFrom::Data(offset)).and_then(|start| Ok(start..rustix::fs::seek(file, SeekFrom::Hole(start))?));
+        let data = match data {
+            Ok(data) if data.start < range.end => data.start.max(offset)..data.end.clamp(data.start.max(offset) + 1, range.end),
+            Ok(_) | Err(Errno::NXIO) => break,
+            // The file system does not report holes.
+            Err(Errno::INVAL | Errno::OPNOTSUPP) => offset..range.end,
+            Err(errno) => return Err(errno),
+        };
+        let end = (data.end - range.start).div_ceil(segment_bytes);
+        found.push((data.start - range.start) / segment_bytes..end);
+        offset = range.start + end * segment_bytes;
+    }
+    Ok(joined(found))
+}
+
+/// Sorts ranges, and joins those that touch or overlap.
+pub(crate) fn joined(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let is_touching = next.start <= last.end;
+        if is_touching {
+            last.end = last.end.max(next.end);
+        }
+        is_touching
+    });
+    ranges
 }
 
 /// Extends ranges to whole blocks, and joins ranges that touch. No range extends beyond `limit`.

@@ -11,13 +11,25 @@ const MAX_NAME_BYTES: usize = 255;
 pub(crate) const STASH: &[u8] = b".roadstead-mover";
 /// File that identifies a volume of a local cluster.
 pub(crate) const MARKER: &[u8] = b".roadstead-volume";
-/// Names at the top of a volume that are never copied: the marker file of local clusters, the stash, and the folder for files that `fsck`
-/// has recovered.
-const PRIVATE: [&[u8]; 3] = [MARKER, STASH, b"lost+found"];
+/// Folder for the files that `fsck` has recovered. File systems create it themselves, so it is copied only if it has content.
+pub(crate) const RECOVERED: &[u8] = b"lost+found";
+/// Names at the top of a volume that are never copied.
+const PRIVATE: [&[u8]; 2] = [MARKER, STASH];
 
 /// Whether a path is excluded from the copy, on both sides.
 pub(crate) fn is_private(path: &[u8]) -> bool {
     PRIVATE.contains(&path)
+}
+
+/// A path as messages show it. The middle of a long path is left out, so that the cause still fits into a report.
+pub(crate) fn shown(path: &[u8]) -> String {
+    const END_BYTES: usize = 60;
+    let text = String::from_utf8_lossy;
+    match path.len() {
+        0 => ".".to_owned(),
+        length if length <= 2 * END_BYTES => text(path).into_owned(),
+        length => format!("{}...{}", text(&path[..END_BYTES]), text(&path[length - END_BYTES..])),
+    }
 }
 
 /// Whether a path from the other side is inside the volume and not excluded from the copy. The empty path is the volume's top folder.
@@ -97,10 +109,12 @@ mod tests {
 
     #[test]
     fn paths_that_leave_the_volume_are_invalid() {
-        for path in [&b".."[..], b"a/../b", b"/etc", b"a//b", b"a/", b"./a", b"a\0b", b"lost+found/a", b".roadstead-volume", &[b'a'; 256]] {
+        for path in
+            [&b".."[..], b"a/../b", b"/etc", b"a//b", b"a/", b"./a", b"a\0b", b".roadstead-mover/a", b".roadstead-volume", &[b'a'; 256]]
+        {
             assert!(!is_valid_path(path), "{path:?}");
         }
-        for path in [&b""[..], b"a", b"a/b\n", b"..a", b"\xff\xfe", b"a/lost+found", b"lost+found.old", &[b'a'; 255]] {
+        for path in [&b""[..], b"a", b"a/b\n", b"..a", b"\xff\xfe", b"a/.roadstead-volume", b"lost+found/a", &[b'a'; 255]] {
             assert!(is_valid_path(path), "{path:?}");
         }
     }

@@ -2,6 +2,23 @@
 
 use std::io;
 
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+/// Whether an error passes by itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Outlook {
+    /// A later round may succeed, however often this one fails.
+    #[default]
+    Passing,
+    /// The next round usually succeeds. If the error occurs again, an operator is needed.
+    PassingOnce,
+    /// No round succeeds until an operator repairs something, for example a full or missing volume.
+    NeedsOperator,
+    /// These volumes cannot be copied to this target.
+    Lasting,
+}
+
 /// Why a copy cannot start, or a round failed. After an error, the next round continues with the data that the target already has.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -25,6 +42,13 @@ pub enum Error {
         /// The system's error.
         cause: io::Error,
     },
+    /// The target's storage cannot hold an entry, and its operator has not accepted the difference. The source finds the entry, but the
+    /// error is the target's, because another target may hold the entry.
+    #[error("{0}")]
+    Unstorable(String),
+    /// The target has read back something other than the source has sent.
+    #[error("the copy differs from the original: {0}")]
+    Differs(String),
     /// The folder for working files cannot be used.
     #[error("cannot use {path} for working files: {cause}")]
     Scratch {
@@ -61,6 +85,26 @@ pub enum Error {
 impl Error {
     /// Whether the same round may succeed if it is repeated without any other change.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Connection(_) | Self::Unreachable(_) | Self::Peer(_))
+        matches!(self, Self::Connection(_) | Self::Unreachable(_) | Self::Peer(_) | Self::Differs(_))
+    }
+
+    /// Whether the error passes by itself. A failure of the other side counts as passing, because that side reports its own error.
+    pub fn outlook(&self) -> Outlook {
+        match self {
+            Self::Unstorable(_) | Self::Identity(_) => Outlook::Lasting,
+            Self::Volume { .. } => Outlook::NeedsOperator,
+            // The threads of an aborted round still hold the lock.
+            Self::Scratch { cause, .. } if cause.kind() == io::ErrorKind::WouldBlock => Outlook::Passing,
+            Self::File { cause, .. } | Self::Scratch { cause, .. } => match Errno::from_io_error(cause) {
+                Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS | Errno::PERM | Errno::ACCESS) => Outlook::NeedsOperator,
+                Some(Errno::NAMETOOLONG | Errno::FBIG | Errno::MLINK | Errno::TOOBIG | Errno::RANGE | Errno::ILSEQ | Errno::NOTSUP) => {
+                    Outlook::Lasting
+                }
+                Some(Errno::AGAIN | Errno::INTR | Errno::TIMEDOUT | Errno::NOMEM | Errno::MFILE | Errno::NFILE) => Outlook::Passing,
+                _ => Outlook::PassingOnce,
+            },
+            Self::Changed { .. } | Self::Differs(_) | Self::Mismatch(_) => Outlook::PassingOnce,
+            Self::Peer(_) | Self::Connection(_) | Self::Unreachable(_) => Outlook::Passing,
+        }
     }
 }

@@ -2,33 +2,35 @@
 //! the volume.
 
 use std::collections::HashSet;
-use std::ffi::{CStr, CString};
+use std::ffi::CStr;
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, RawDir, ResolveFlags, Stat, StatxFlags, Timespec, Timestamps, UTIME_OMIT, Uid, XattrFlags,
-};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, RawDir, ResolveFlags, Stat, StatxFlags};
 use rustix::io::Errno;
 
-use crate::clock::FileTimes;
+use crate::clock::{FUSE, FileTimes, has_unique_inodes};
 use crate::content::read_full;
-use crate::entry::{self, Attribute, Kind, MARKER, MAX_PATH_BYTES, Metadata, STASH};
+use crate::entry::{self, Kind, MARKER, MAX_PATH_BYTES, Metadata, RECOVERED, STASH, shown};
+use crate::manifest::Stamp;
+use crate::metadata::{self, keep_time_and_mode};
+use crate::storable::Storable;
 use crate::{Error, VolumePath};
-
-/// Extended attributes that are not copied, because their values depend on the security policy of each cluster.
-const PRIVATE_ATTRIBUTES: [&[u8]; 1] = [b"security.selinux"];
-
-/// Time stamp that leaves the present time of a file unchanged.
-const OMITTED: Timespec = Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT };
 
 /// A volume whose top folder is open.
 #[derive(Debug)]
 pub(crate) struct Volume {
     pub(crate) name: String,
     top: OwnedFd,
+    /// Device number of the top folder.
+    pub(crate) device: u64,
     pub(crate) file_times: FileTimes,
+    /// Whether device and inode number identify a file.
+    pub(crate) has_unique_inodes: bool,
+    pub(crate) is_fuse: bool,
+    /// What the target can store of this volume. Both sides have the same value.
+    pub(crate) storable: Storable,
 }
 
 /// An entry that [`Volume::walk`] found.
@@ -58,8 +60,16 @@ impl Volume {
     pub(crate) fn open(volume: &VolumePath) -> Result<Self, Error> {
         let refused = |problem: String| Error::Volume { volume: volume.name.clone(), problem };
         let top = rustix::fs::open(&volume.path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
-        match top.and_then(|top| Ok((rustix::fs::fstatfs(&top)?, top))) {
-            Ok((stat, top)) => Ok(Self { name: volume.name.clone(), top, file_times: FileTimes::of(stat.f_type as u64) }),
+        match top.and_then(|top| Ok((rustix::fs::fstatfs(&top)?.f_type as u64, rustix::fs::fstat(&top)?.st_dev, top))) {
+            Ok((file_system, device, top)) => Ok(Self {
+                name: volume.name.clone(),
+                top,
+                device,
+                file_times: FileTimes::of(file_system),
+                has_unique_inodes: has_unique_inodes(file_system),
+                is_fuse: file_system == FUSE,
+                storable: Storable::UNTRIED,
+            }),
             Err(Errno::NOENT) => Err(refused(format!("{} does not exist; mount the volume there", volume.path.display()))),
             Err(Errno::NOTDIR) => Err(refused(format!("{} is not a folder", volume.path.display()))),
             Err(errno) => Err(refused(format!("cannot open {}: {}", volume.path.display(), io::Error::from(errno)))),
@@ -68,11 +78,31 @@ impl Volume {
 
     /// An error about a path in this volume.
     pub(crate) fn failed(&self, action: &'static str, path: &[u8], cause: impl Into<io::Error>) -> Error {
-        Error::File { volume: self.name.clone(), path: String::from_utf8_lossy(path).into_owned(), action, cause: cause.into() }
+        let cause = cause.into();
+        if action == "open" && Errno::from_io_error(&cause) == Some(Errno::XDEV) {
+            let problem = format!("another file system is mounted at {:?}, and would not be copied; unmount it", shown(path));
+            return Error::Volume { volume: self.name.clone(), problem };
+        }
+        Error::File { volume: self.name.clone(), path: shown(path), action, cause }
     }
 
     pub(crate) fn changed(&self, path: &[u8]) -> Error {
-        Error::Changed { volume: self.name.clone(), path: String::from_utf8_lossy(path).into_owned() }
+        Error::Changed { volume: self.name.clone(), path: shown(path) }
+    }
+
+    pub(crate) fn unstorable(&self, path: &[u8], problem: String) -> Error {
+        Error::Unstorable(format!("volume {}: cannot store {:?}: {problem}", self.name, shown(path)))
+    }
+
+    /// The stamp of an entry. In a subvolume, its inode is a hash that includes the device number. Elsewhere the device number is left out,
+    /// because it can change when the volume is mounted again.
+    pub(crate) fn stamp(&self, stat: &Stat) -> Stamp {
+        let mut stamp = Stamp::new(stat);
+        if stat.st_dev != self.device {
+            let hash = blake3::Hasher::new().update(&stat.st_dev.to_le_bytes()).update(&stat.st_ino.to_le_bytes()).finalize();
+            stamp.inode = u64::from_le_bytes(hash.as_bytes().as_chunks().0[0]);
+        }
+        stamp
     }
 
     /// An error about this side's working files.
@@ -84,7 +114,7 @@ impl Volume {
     /// Private entries, and entries that vanish during the walk, are skipped.
     pub(crate) fn walk(&self, visit: &mut dyn FnMut(&Found<'_>) -> Result<(), Error>) -> Result<(), Error> {
         let top = self.open_folder(b"")?;
-        let (names, stat) = list(&top).map_err(|errno| self.failed("list", b"", errno))?;
+        let (names, stat) = self.stat(top.as_fd(), c".").and_then(|_| list(&top)).map_err(|errno| self.failed("list", b"", errno))?;
         visit(&Found { parent: top.as_fd(), name: c".", path: b"", stat })?;
         self.walk_folder(top.as_fd(), &names, &mut Vec::new(), visit)
     }
@@ -103,11 +133,12 @@ impl Volume {
                 path.push(b'/');
             }
             path.extend_from_slice(name.to_bytes());
-            if entry::is_private(path) {
+            if entry::is_private(path) || (path == RECOVERED && !self.copies_recovered()) {
                 continue;
             }
             if path.len() > MAX_PATH_BYTES {
-                return Err(self.failed("read", path, Errno::NAMETOOLONG));
+                let problem = format!("the path {:?} is longer than {MAX_PATH_BYTES} bytes; shorten it", shown(path));
+                return Err(Error::Volume { volume: self.name.clone(), problem });
             }
             let stat = match self.stat(folder, name) {
                 Ok(stat) => stat,
@@ -132,6 +163,29 @@ impl Volume {
         Ok(())
     }
 
+    /// Whether `lost+found` is anything other than an empty folder. `None` if this process may not read it.
+    fn has_recovered(&self) -> Option<bool> {
+        let opened = open_beneath(self.top.as_fd(), RECOVERED, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
+        match opened.and_then(|folder| Names::read(folder.as_fd())) {
+            Ok(names) => Some(!names.spans.is_empty()),
+            Err(Errno::ACCESS) => None,
+            Err(errno) => Some(errno != Errno::NOENT),
+        }
+    }
+
+    fn copies_recovered(&self) -> bool {
+        self.storable.takes_recovered && self.has_recovered() == Some(true)
+    }
+
+    /// The names that [`walk`](Self::walk) skips although they may hold the tenant's data. `is_marked` tells whether the target has a marker
+    /// file: then both clusters are local, and the marker is not the tenant's.
+    pub(crate) fn left_out(&self, is_marked: bool) -> impl Iterator<Item = &'static [u8]> {
+        let exists = |name| file_type(&self.top, name) != Ok(None);
+        let is_recovered_lost = self.has_recovered() != Some(false) && !self.copies_recovered();
+        let names = [(RECOVERED, is_recovered_lost), (STASH, exists(STASH)), (MARKER, !is_marked && exists(MARKER))];
+        names.into_iter().filter_map(|(name, is_lost)| is_lost.then_some(name))
+    }
+
     pub(crate) fn open_folder(&self, path: &[u8]) -> Result<OwnedFd, Error> {
         let relative = if path.is_empty() { &b"."[..] } else { path };
         open_beneath(self.top.as_fd(), relative, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())
@@ -146,11 +200,10 @@ impl Volume {
 
     /// Opens the folder for stashed files, and creates it if it is missing. The modification time of the top folder does not change.
     pub(crate) fn stash_folder(&self) -> Result<OwnedFd, Error> {
-        keep_time(&self.top, || match rustix::fs::mkdirat(&self.top, STASH, Mode::RWXU) {
-            Err(Errno::EXIST) => Ok(()),
-            result => result,
-        })
-        .map_err(|errno| self.failed("make", STASH, errno))?;
+        if file_type(&self.top, STASH) == Ok(None) {
+            let make = || rustix::fs::mkdirat(&self.top, STASH, Mode::RWXU);
+            keep_time_and_mode(&self.top, make).map_err(|errno| self.failed("make", STASH, errno))?;
+        }
         self.open_folder(STASH)
     }
 
@@ -179,7 +232,7 @@ impl Volume {
         let mut synced = HashSet::new();
         for volume in volumes {
             let failed = |errno| volume.failed("write to disk", b"", errno);
-            if synced.insert(rustix::fs::fstat(&volume.top).map_err(failed)?.st_dev) {
+            if synced.insert(volume.device) {
                 rustix::fs::syncfs(&volume.top).map_err(failed)?;
             }
         }
@@ -207,14 +260,21 @@ impl Found<'_> {
     }
 
     pub(crate) fn metadata(&self) -> Result<Metadata, Errno> {
-        Ok(Metadata {
-            mode: self.stat.st_mode & 0o7777,
-            user: self.stat.st_uid,
-            group: self.stat.st_gid,
-            modified_s: self.stat.st_mtime,
-            modified_ns: u32::try_from(self.stat.st_mtime_nsec).unwrap_or(0),
-            attributes: attributes(&through_proc(self.parent, self.name.to_bytes()), Follow::No)?,
-        })
+        metadata::read(self.parent, self.name, &self.stat)
+    }
+
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.stat.st_blocks.unsigned_abs().saturating_mul(512)
+    }
+
+    /// Whether the entry is a file that may have holes.
+    pub(crate) fn is_sparse(&self) -> bool {
+        !self.is_folder() && self.allocated_bytes() < self.stat.st_size.unsigned_abs()
+    }
+
+    /// Opens a regular file or a folder for reading.
+    pub(crate) fn open(&self) -> Result<OwnedFd, Errno> {
+        open_beneath(self.parent, self.name.to_bytes(), OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY, Mode::empty())
     }
 }
 
@@ -232,8 +292,8 @@ pub(crate) fn open_beneath(folder: BorrowedFd<'_>, path: &[u8], flags: OFlags, m
     }
 }
 
-/// Opens a regular file for reading, and returns it with its inode. `None` if the file has vanished or is no longer a regular file.
-pub(crate) fn open_file(folder: &OwnedFd, name: &[u8]) -> Result<Option<(OwnedFd, u64)>, Errno> {
+/// Opens a regular file for reading, and returns it with its status. `None` if the file has vanished or is no longer a regular file.
+pub(crate) fn open_file(folder: &OwnedFd, name: &[u8]) -> Result<Option<(OwnedFd, Stat)>, Errno> {
     /// With these flags, opening a pipe does not wait for the other end, and reading does not change the access time.
     const READ: OFlags = OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::NOCTTY).union(OFlags::NOATIME);
     let opened = match open_beneath(folder.as_fd(), name, READ, Mode::empty()) {
@@ -244,7 +304,7 @@ pub(crate) fn open_file(folder: &OwnedFd, name: &[u8]) -> Result<Option<(OwnedFd
     match opened {
         Ok(file) => {
             let stat = rustix::fs::fstat(&file)?;
-            Ok((FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile).then_some((file, stat.st_ino)))
+            Ok((FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile).then_some((file, stat)))
         }
         Err(Errno::NOENT | Errno::LOOP | Errno::NXIO) => Ok(None),
         Err(errno) => Err(errno),
@@ -271,104 +331,6 @@ pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
         Some(slash) => (&path[..slash], &path[slash + 1..]),
         None => (&[], if path.is_empty() { &b"."[..] } else { path }),
     }
-}
-
-/// Calls `change`, and then restores the modification time of the folder.
-pub(crate) fn keep_time<T>(folder: &OwnedFd, change: impl FnOnce() -> Result<T, Errno>) -> Result<T, Errno> {
-    let stat = rustix::fs::fstat(folder)?;
-    let result = change()?;
-    let modified = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec as _ };
-    rustix::fs::futimens(folder, &Timestamps { last_access: OMITTED, last_modification: modified })?;
-    Ok(result)
-}
-
-/// Path of an entry below an open folder, for system calls that accept only a path. Such a call must not follow a symbolic link in the last
-/// component.
-fn through_proc(folder: BorrowedFd<'_>, name: &[u8]) -> CString {
-    let path = [format!("/proc/self/fd/{}/", folder.as_raw_fd()).as_bytes(), name].concat();
-    CString::new(path).expect("names from a folder or a checked path have no zero byte")
-}
-
-/// Whether a system call follows a symbolic link in the last component of a path. The path `/proc/self/fd/N` must be followed, because it
-/// is a link to the open entry. This also works if the open entry is a symbolic link.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Follow {
-    Yes,
-    No,
-}
-
-/// Extended attributes that are copied, sorted by name.
-fn attributes(path: &CStr, follow: Follow) -> Result<Vec<Attribute>, Errno> {
-    let list =
-        |buffer: &mut [u8]| if follow == Follow::Yes { rustix::fs::listxattr(path, buffer) } else { rustix::fs::llistxattr(path, buffer) };
-    let get = |name: &[u8], buffer: &mut [u8]| {
-        if follow == Follow::Yes { rustix::fs::getxattr(path, name, buffer) } else { rustix::fs::lgetxattr(path, name, buffer) }
-    };
-    let names = grown(list).or_else(|errno| match errno {
-        // The file system does not support extended attributes.
-        Errno::NOTSUP => Ok(Vec::new()),
-        errno => Err(errno),
-    })?;
-    let mut attributes = Vec::new();
-    for name in names.split(|byte| *byte == 0).filter(|name| !name.is_empty() && !PRIVATE_ATTRIBUTES.contains(name)) {
-        match grown(|buffer| get(name, buffer)) {
-            Ok(value) => attributes.push((name.to_vec(), value)),
-            Err(Errno::NODATA) => {}
-            Err(errno) => return Err(errno),
-        }
-    }
-    attributes.sort();
-    Ok(attributes)
-}
-
-/// Calls `read` again with a larger buffer if the result does not fit.
-fn grown(mut read: impl FnMut(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Errno> {
-    /// Linux limits both a value and a list of names to 64 KiB.
-    const MOST: usize = 64 << 10;
-    let mut buffer = vec![0; 256];
-    loop {
-        match read(&mut buffer) {
-            Ok(length) => {
-                buffer.truncate(length);
-                return Ok(buffer);
-            }
-            Err(Errno::RANGE) if buffer.len() < MOST => buffer.resize(MOST, 0),
-            Err(errno) => return Err(errno),
-        }
-    }
-}
-
-/// Sets the owner, mode, extended attributes and modification time of an open entry. The order matters: a change of the owner resets other
-/// metadata, such as the set-user-id bit. `entry` may be opened with `O_PATH`.
-pub(crate) fn set_metadata(entry: BorrowedFd<'_>, wanted: &Metadata) -> Result<(), Errno> {
-    let path = CString::new(format!("/proc/self/fd/{}", entry.as_raw_fd())).expect("a number has no zero byte");
-    let is_symlink = FileType::from_raw_mode(rustix::fs::fstat(entry)?.st_mode) == FileType::Symlink;
-    rustix::fs::chownat(entry, c"", Some(Uid::from_raw(wanted.user)), Some(Gid::from_raw(wanted.group)), AtFlags::EMPTY_PATH)?;
-    if !is_symlink {
-        rustix::fs::chmod(&*path, Mode::from_raw_mode(wanted.mode))?;
-    }
-    for (name, _) in attributes(&path, Follow::Yes)? {
-        if !wanted.attributes.iter().any(|(wanted, _)| *wanted == name) {
-            rustix::fs::removexattr(&*path, &*name)?;
-        }
-    }
-    for (name, value) in &wanted.attributes {
-        rustix::fs::setxattr(&*path, &**name, value, XattrFlags::empty())?;
-    }
-    let modified = Timespec { tv_sec: wanted.modified_s, tv_nsec: wanted.modified_ns.into() };
-    rustix::fs::utimensat(entry, c"", &Timestamps { last_access: OMITTED, last_modification: modified }, AtFlags::EMPTY_PATH)
-}
-
-/// Like [`set_metadata`], for a file that is open for writing. Faster for files without extended attributes, because it resolves no path.
-pub(crate) fn set_file_metadata(file: &OwnedFd, wanted: &Metadata) -> Result<(), Errno> {
-    // Pass a buffer of one byte, because rustix always returns the length 0 for an empty buffer.
-    if !wanted.attributes.is_empty() || rustix::fs::flistxattr(file, &mut [0u8; 1][..]) != Ok(0) {
-        return set_metadata(file.as_fd(), wanted);
-    }
-    rustix::fs::fchown(file, Some(Uid::from_raw(wanted.user)), Some(Gid::from_raw(wanted.group)))?;
-    rustix::fs::fchmod(file, Mode::from_raw_mode(wanted.mode))?;
-    let modified = Timespec { tv_sec: wanted.modified_s, tv_nsec: wanted.modified_ns.into() };
-    rustix::fs::futimens(file, &Timestamps { last_access: OMITTED, last_modification: modified })
 }
 
 /// Returns the names in a folder, and what `stat` reports for the folder. If the folder changes in the meantime, it is listed again, so

@@ -9,10 +9,16 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::entry::{Entry, Metadata};
+use crate::storable::Storable;
 use crate::{CopyKey, Root, Round};
 
 /// Version of the protocol. Source and target must have the same version.
 pub(crate) const VERSION: u32 = 1;
+/// Revision of this version, which adds to the protocol without changing it. The revision is the data of the frame with `Hello`; a mover of
+/// revision 0 sends no data and ignores it. Both sides use the lower revision. Revision 1 adds `Storage`, `Confirm`, and the answer to `Done`.
+pub(crate) const REVISION: u8 = 1;
+/// Marks a failure as [`Error::Unstorable`](crate::Error::Unstorable).
+pub(crate) const UNSTORABLE: &[u8] = &[1];
 /// Maximum size of a message. Most of this size is for the extended attributes of a file.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// Maximum size of the data in one frame.
@@ -24,7 +30,7 @@ pub(crate) enum Message {
     /// The first message on each connection, sent by both sides. `session` identifies the round; the source chooses it. A lane is an
     /// additional connection of a round, which carries only file content.
     Hello { version: u32, key: CopyKey, is_source: bool, session: Uuid, is_lane: bool, volumes: Vec<String> },
-    /// Either side: the round has failed for this reason.
+    /// Either side: the round has failed for this reason. The frame's data is [`UNSTORABLE`] or empty.
     Failed { reason: String },
 
     /// Source: a round begins.
@@ -74,7 +80,22 @@ pub(crate) enum Message {
     /// Either side: still working. Sent regularly, so that the other side does not time out. Also the target's answer to `Sync`.
     Working,
     /// Target: the round is complete. `root` is the root of the data on the target's disk.
+    /// The source answers with `Finish` if its own root is the same. Otherwise it requests the inventory, and reports the first difference.
     Done { root: Root },
+    /// Target: what each volume can store. Precedes `State`.
+    Storage { volumes: Vec<Offer> },
+    /// Source: asks the target to answer with `Working` when it has processed all earlier messages.
+    Confirm,
+}
+
+/// What the target reports about one of its volumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) storable: Storable,
+    /// Whether every file can be hard-linked into the stash. A hard link cannot leave its subvolume.
+    pub(crate) can_stash: bool,
+    /// Whether the volume has a marker file of its own.
+    pub(crate) is_marked: bool,
 }
 
 /// The file on the target that the new content is written to.

@@ -1,16 +1,19 @@
 //! Copies the target's manifest to the source if the source's manifest does not match the target's volumes. This happens in the first
 //! round, and after a failed round.
 //!
-//! If both sides have equal records of an entry, the source keeps its own stamp for the entry, and does not read the file again.
+//! If both sides have equal records of an entry, the source keeps its own stamp for the entry, and does not read the file again. The first
+//! record that is not equal explains why the roots differ.
 
 use std::io;
 
+use crate::blocks::BlockStore;
 use crate::content::{BLOCK_BYTES, BlockHash, SEGMENT_BLOCKS};
-use crate::entry::{Entry, Kind, compare_paths, is_valid_path};
+use crate::entry::{Entry, Kind, compare_paths, is_valid_path, shown};
 use crate::folder::Volume;
 use crate::frames::Message;
 use crate::link::{Connection, unexpected};
-use crate::manifest::{BlockStore, Content, Known, Manifest, Record, Records, Stamp};
+use crate::loss::Losses;
+use crate::manifest::{Content, Known, Manifest, Record, Records, Stamp};
 use crate::scan::{decode_body, encode_body};
 use crate::{Error, Root};
 
@@ -37,7 +40,8 @@ pub(crate) fn send(connection: &mut Connection, manifest: &Manifest, volumes: &[
 
 fn send_hashes(connection: &mut Connection, store: &BlockStore, known: Known, volume: &Volume) -> Result<(), Error> {
     let count = known.size.div_ceil(BLOCK_BYTES);
-    for first_block in (0..count).step_by(SEGMENT_BLOCKS as usize) {
+    let segments = store.data_segments(known).map_err(|error| volume.scratch_failed(error))?;
+    for first_block in segments.into_iter().flatten().map(|segment| segment * SEGMENT_BLOCKS) {
         let mut hashes = vec![BlockHash::HOLE; (count - first_block).min(SEGMENT_BLOCKS) as usize];
         store.read(known, first_block, &mut hashes).map_err(|error| volume.scratch_failed(error))?;
         if hashes.iter().any(|hash| *hash != BlockHash::HOLE) {
@@ -49,16 +53,16 @@ fn send_hashes(connection: &mut Connection, store: &BlockStore, known: Known, vo
 }
 
 /// Replaces the source's manifest with the target's manifest. `root` is the root that the target has reported, and the new manifest must
-/// have the same root.
-pub(crate) fn fetch(connection: &mut Connection, manifest: &mut Manifest, volumes: &[Volume], root: Root) -> Result<(), Error> {
+/// have the same root. Returns the first difference between the two manifests.
+pub(crate) fn fetch(connection: &mut Connection, manifest: &mut Manifest, volumes: &[Volume], root: Root) -> Result<Option<String>, Error> {
     connection.send(&Message::SendInventory, &[])?;
     connection.flush()?;
-    let mut states = Vec::new();
+    let (mut states, mut first_difference) = (Vec::new(), None);
     let mut data = Vec::new();
     let mut message = connection.receive(&mut data)?;
     for (index, volume) in volumes.iter().enumerate() {
         let broken = |error| volume.scratch_failed(error);
-        let mut own = manifest.records(index).map_err(broken)?;
+        let mut own = Own { records: manifest.records(index).map_err(broken)?, difference: None };
         let mut writer = manifest.writer(index, manifest.volume(index).settled_ns).map_err(broken)?;
         let store = &manifest.blocks[index];
         let mut last: Option<Vec<u8>> = None;
@@ -83,31 +87,64 @@ pub(crate) fn fetch(connection: &mut Connection, manifest: &mut Manifest, volume
                 message = connection.receive(&mut data)?;
             }
             let body = encode_body(&entry);
-            let stamp = own_stamp(&mut own, &entry.path, &body, links, hash).map_err(broken)?;
-            let stamp = stamp.unwrap_or(Stamp { inode: 0, links, size, changed_ns: i64::MAX, modified_ns: 0 });
-            writer.put(&Record { stamp, content: Content { hash, blocks }, path: &entry.path, body: &body }).map_err(broken)?;
+            let (stamp, losses) = match own.find_equal(&entry, &body, hash).map_err(broken)? {
+                Some((stamp, losses)) if stamp.links == links => (stamp, losses),
+                _ => (Stamp { inode: 0, links, size, changed_ns: i64::MAX, modified_ns: 0 }, Losses::default()),
+            };
+            writer.put(&Record { stamp, content: Content { hash, blocks }, losses, path: &entry.path, body: &body }).map_err(broken)?;
             last = Some(entry.path);
         }
+        let difference = own.difference.or_else(|| own.records.current().map(|record| (shown(record.path), MISSING)));
+        first_difference = first_difference.or(difference.map(|(path, what)| format!("volume {}: {path:?} {what}", volume.name)));
         states.push(Some(writer.finish().map_err(broken)?));
     }
     if message != Message::InventoryEnd {
         return Err(unexpected());
     }
     manifest.commit(states).map_err(|error| volumes[0].scratch_failed(error))?;
-    if manifest.root() == Some(root) { Ok(()) } else { Err(unexpected()) }
+    if manifest.root() == Some(root) { Ok(first_difference) } else { Err(unexpected()) }
 }
 
-/// The stamp of the source's own record, if this record is equal to the target's record. Paths must be passed in ascending order.
-fn own_stamp(own: &mut Records, path: &[u8], body: &[u8], links: u64, hash: [u8; 32]) -> io::Result<Option<Stamp>> {
-    while let Some(record) = own.current() {
-        match compare_paths(record.path, path) {
-            std::cmp::Ordering::Less => own.advance()?,
-            std::cmp::Ordering::Equal => {
-                let is_equal = (record.body, record.stamp.links, record.content.hash) == (body, links, hash);
-                return Ok(is_equal.then_some(record.stamp));
-            }
-            std::cmp::Ordering::Greater => break,
+const MISSING: &str = "is missing in the target";
+
+/// The source's own records, which are compared with the target's records in order.
+struct Own {
+    records: Records,
+    /// The first path that differs, and how.
+    difference: Option<(String, &'static str)>,
+}
+
+impl Own {
+    /// The stamp and the losses of the source's record, if this record is equal to the target's. Entries must be passed in ascending order.
+    fn find_equal(&mut self, entry: &Entry, body: &[u8], hash: [u8; 32]) -> io::Result<Option<(Stamp, Losses)>> {
+        while let Some(record) = self.records.current().filter(|record| compare_paths(record.path, &entry.path).is_lt()) {
+            self.difference.get_or_insert_with(|| (shown(record.path), MISSING));
+            self.records.advance()?;
         }
+        let Some(record) = self.records.current().filter(|record| record.path == entry.path) else {
+            self.difference.get_or_insert_with(|| (shown(&entry.path), "exists only in the target"));
+            return Ok(None);
+        };
+        let equal = ((record.body, record.content.hash) == (body, hash)).then_some((record.stamp, record.losses));
+        if equal.is_none() {
+            self.difference.get_or_insert_with(|| (shown(&entry.path), describe(&record, entry)));
+        }
+        self.records.advance()?;
+        Ok(equal)
     }
-    Ok(None)
+}
+
+/// How the target's entry differs from the source's record with the same path.
+fn describe(record: &Record<'_>, entry: &Entry) -> &'static str {
+    let ((kind, own), other) = (decode_body(record), &entry.metadata);
+    match (&kind, &entry.kind) {
+        (Kind::File { size }, Kind::File { size: other }) if size != other => "has another size in the target",
+        (Kind::HardLink { .. }, _) | (_, Kind::HardLink { .. }) => "has other hard links in the target",
+        (own, other) if own != other => "has another type or destination in the target",
+        _ if (own.user, own.group) != (other.user, other.group) => "has another owner in the target",
+        _ if own.mode != other.mode => "has another mode in the target",
+        _ if own.attributes != other.attributes => "has other extended attributes or ACLs in the target",
+        _ if own != *other => "has another modification time in the target",
+        _ => "has other content in the target",
+    }
 }

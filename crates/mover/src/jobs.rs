@@ -1,11 +1,13 @@
 //! Distributes the files of a scan over threads. The source's threads send the files, and the target's threads read the files back.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
-use crate::content::{BLOCK_BYTES, FileHasher, SEGMENT_BLOCKS, SEGMENT_BYTES, segments};
+use crate::blocks::BlockStore;
+use crate::content::{BLOCK_BYTES, BlockHash, FileHasher, SEGMENT_BLOCKS, SEGMENT_BYTES, data_segments, joined, segments};
 use crate::folder::Volume;
 use crate::frames::Base;
 use crate::manifest::{Content, Known};
@@ -49,7 +51,10 @@ pub(crate) struct Large {
     pub(crate) size: u64,
     /// Position of the file's block hashes in the block store, plus one.
     pub(crate) blocks: u64,
-    hashes: Mutex<Vec<Option<[u8; 32]>>>,
+    /// The segments that are processed. All other segments are holes, and were holes before.
+    segments: Vec<Range<u64>>,
+    /// Hashes of the finished segments that contain more than zeros.
+    hashes: Mutex<BTreeMap<u64, [u8; 32]>>,
     left: AtomicU64,
     /// On the target: the ranges that must be read back, in ascending order and without overlaps. `None` means the whole file.
     written: Option<Vec<Range<u64>>>,
@@ -60,10 +65,32 @@ pub(crate) struct Large {
 }
 
 impl Large {
-    pub(crate) fn new(size: u64, blocks: u64, written: Option<Vec<Range<u64>>>) -> Self {
-        let count = segments(size);
-        let hashes = vec![None; usize::try_from(count).unwrap_or(usize::MAX)];
-        Self { size, blocks, hashes: Mutex::new(hashes), left: count.into(), written, is_patched: false.into(), is_replaced: false.into() }
+    /// Reserves room for the block hashes of a file, and chooses the segments to process. `known` is the earlier content.
+    pub(crate) fn new(
+        volume: &Volume,
+        store: &BlockStore,
+        put: &Put,
+        known: Option<Known>,
+        written: Option<Vec<Range<u64>>>,
+    ) -> Result<Self, Error> {
+        let (size, broken) = (put.stamp.size, |error| volume.scratch_failed(error));
+        let mut chosen = present_data(volume, put).unwrap_or_else(|| std::iter::once(0..segments(size)).collect());
+        if let Some(known) = known.filter(|_| put.is_sparse) {
+            chosen.extend(store.data_segments(Known { size: known.size.min(size), ..known }).map_err(broken)?);
+        }
+        // The last job of a file records its outcome, so even a file without data needs a job.
+        chosen.push(0..1);
+        let segments = joined(chosen);
+        Ok(Self {
+            size,
+            blocks: store.place(size, known).map_err(broken)?,
+            left: segments.iter().map(|range| range.end - range.start).sum::<u64>().into(),
+            segments,
+            hashes: Mutex::default(),
+            written,
+            is_patched: false.into(),
+            is_replaced: false.into(),
+        })
     }
 
     /// The parts of a segment that must be read back.
@@ -74,14 +101,14 @@ impl Large {
         inside.map(|range| range.start.max(segment.start)..range.end.min(segment.end)).filter(|range| !range.is_empty()).collect()
     }
 
-    /// Whether the block store already has the hashes of unchanged segments. After a change of size, the store may still contain hashes of
-    /// blocks that were cut off earlier.
-    pub(crate) fn has_hashes_of(&self, known: Option<Known>) -> bool {
-        known.is_some_and(|known| (known.content.blocks, known.size) == (self.blocks, self.size))
+    /// Whether the new hashes of a segment must be written to the block store. A new position in the store contains only holes.
+    pub(crate) fn must_store(&self, known: Option<Known>, old: &[BlockHash], new: &[BlockHash]) -> bool {
+        let has_same_position = known.is_some_and(|known| known.content.blocks == self.blocks);
+        if has_same_position { old != new } else { new.iter().any(|hash| *hash != BlockHash::HOLE) }
     }
 
-    pub(crate) fn segments(&self) -> u64 {
-        segments(self.size)
+    pub(crate) fn segments(&self) -> impl Iterator<Item = u64> {
+        self.segments.iter().cloned().flatten()
     }
 
     /// First block of a segment, and number of blocks in this segment.
@@ -96,7 +123,7 @@ impl Large {
 
     /// Records the hash of a segment. After the last segment, returns the outcome of the file.
     pub(crate) fn finish_segment(&self, segment: u64, hash: Option<[u8; 32]>) -> Option<Outcome> {
-        lock(&self.hashes)[segment as usize] = hash;
+        lock(&self.hashes).extend(hash.map(|hash| (segment, hash)));
         (self.left.fetch_sub(1, Ordering::AcqRel) == 1).then(|| Outcome {
             content: Content { hash: self.hash(), blocks: self.blocks },
             is_patched: self.is_patched.load(Ordering::Relaxed),
@@ -106,11 +133,19 @@ impl Large {
 
     fn hash(&self) -> [u8; 32] {
         let mut hasher = FileHasher::default();
-        for (segment, hash) in (0..).zip(lock(&self.hashes).iter()) {
-            hasher.add(segment, *hash);
+        for (segment, hash) in lock(&self.hashes).iter() {
+            hasher.add(*segment, Some(*hash));
         }
         hasher.finish()
     }
+}
+
+/// The segments of a sparse file that contain data. `None` if all segments must be read: the file has no holes, or is not the file that
+/// the scan has found. The jobs report why a file cannot be opened.
+fn present_data(volume: &Volume, put: &Put) -> Option<Vec<Range<u64>>> {
+    let (folder, name) = put.is_sparse.then(|| volume.parent(&put.entry.path))?.ok()?;
+    let (file, stat) = folder::open_file(&folder, name).ok()??;
+    (volume.stamp(&stat).inode == put.stamp.inode).then(|| data_segments(&file, 0..put.stamp.size, SEGMENT_BYTES))?.ok()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -226,7 +261,8 @@ impl<'v> Opener<'v> {
             result => result?,
         };
         let opened = folder::open_file(parent, name);
-        opened.map_err(|errno| self.volume(volume).failed("open", path, errno))
+        let volume = self.volume(volume);
+        Ok(opened.map_err(|errno| volume.failed("open", path, errno))?.map(|(file, stat)| (file, volume.stamp(&stat).inode)))
     }
 
     /// Closes the folder that was kept open. This is necessary after folders were deleted or replaced.

@@ -5,12 +5,13 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::Error;
+use crate::blocks::BlockStore;
 use crate::content::{BLOCK_BYTES, BlockHash, FileHasher, READ_BYTES, extents, read_full, segment_hash, whole_blocks};
 use crate::folder::Volume;
 use crate::frames::{Base, Fill, Message, Piece};
 use crate::jobs::{Job, Large, Opener, Worker};
 use crate::link::Connection;
-use crate::manifest::{BlockStore, Stamp};
+use crate::manifest::Stamp;
 use crate::outcome::{Contents, Outcome};
 use crate::report::Meter;
 use crate::scan::Put;
@@ -47,7 +48,10 @@ impl<'r> Lane<'r> {
         }
         let volume = self.opener.volume(job.volume);
         let stat = rustix::fs::fstat(file).map_err(|errno| volume.failed("read", &job.put.entry.path, errno))?;
-        if Stamp::new(&stat) == job.put.stamp { Ok(()) } else { Err(volume.changed(&job.put.entry.path)) }
+        // A FUSE program may give a file another inode number at any time.
+        let now = volume.stamp(&stat);
+        let now = if volume.has_unique_inodes { now } else { Stamp { inode: job.put.stamp.inode, ..now } };
+        if now == job.put.stamp { Ok(()) } else { Err(volume.changed(&job.put.entry.path)) }
     }
 
     fn send_small(&mut self, job: &Job, file: &OwnedFd, is_replaced: bool) -> Result<(), Error> {
@@ -86,7 +90,7 @@ impl<'r> Lane<'r> {
             store.read(known, first, &mut old).map_err(|error| self.failed(job, error))?;
         }
         let mut new = vec![BlockHash::HOLE; count];
-        // File systems report space that was reserved with `fallocate` as holes. The target must reserve this space, too.
+        // File systems report space that was reserved with `fallocate` as holes. In a file without real holes, the target reserves it too.
         let data =
             if job.put.is_sparse { extents(file, range.clone()).map_err(|errno| self.failed(job, errno))? } else { vec![range.clone()] };
         self.buffer.resize(READ_BYTES, 0);
@@ -106,14 +110,14 @@ impl<'r> Lane<'r> {
         }
         self.send_holes(job, &range, &old, &new, large)?;
         self.check_unchanged(job, file)?;
-        if old != new || !large.has_hashes_of(job.known) {
+        if large.must_store(job.known, &old, &new) {
             store.write(large.blocks, first, &new).map_err(|error| self.failed(job, error))?;
         }
         if let Some(outcome) = large.finish_segment(segment, segment_hash(&new)) {
             self.shared.contents[usize::from(job.volume)].set(job.index, outcome);
             self.shared.meter.add(1, 0);
         }
-        self.shared.meter.add(0, range.end - range.start);
+        self.shared.meter.add(0, data.iter().map(|extent| extent.end - extent.start).sum());
         Ok(())
     }
 

@@ -20,17 +20,19 @@
 //!   next round completes or corrects what the aborted round has written.
 //! - Source and target authenticate each other with certificates that are created for one copy ([`Identity`]). The placement service
 //!   transfers only the fingerprints of these certificates.
-//! - Each volume's top folder may contain `.roadstead-volume` and `lost+found`. These two entries are never copied, changed or deleted, on
-//!   either side.
+//! - Each volume's top folder may contain `.roadstead-volume` and an empty `lost+found`. These two entries are never copied, changed or
+//!   deleted, on either side. [`RoundReport::differences`] names everything else that the copy lacks.
 //!
 //! Modules in reading order:
 //! - `settings`, `report`, `error` and `identity` define the interface, together with `source` and `target` at the end of the list.
-//! - `entry` and `content` define which data is compared. `clock` decides when the change time of a file can be trusted. `folder` opens the
-//!   files and folders of volumes.
-//! - `manifest` stores the state of a side's volumes after the last round. `scan` compares the volumes with this state. `jobs` distributes
-//!   files to threads, and `outcome` collects their results.
-//! - `frames`, `pack` (compression), `pace` (rate limit), `tcp`, `relay` and `link` connect the sides.
-//! - `sender` and `lane` are the source's part of a round. `receiver`, `writer`, `read_back` and `verify` are the target's part.
+//! - `entry` and `content` define which data is compared. `storable` reduces it to what the target can hold, and `loss` names the rest.
+//!   `clock` decides when the change time of a file can be trusted. `folder` opens the files and folders of volumes, `metadata` reads and
+//!   writes their metadata, and `mount` recognises a volume that is not mounted.
+//! - `manifest` and `blocks` store the state of a side's volumes after the last round. `scan` compares the volumes with this state, with
+//!   `links`, `extras` and `spool`. `jobs` distributes files to threads, and `outcome` collects their results.
+//! - `frames`, `pack` (compression), `pace` (rate limit), `tcp`, `relay` and `link` connect the sides. `decode` is for fuzzers.
+//! - `sender`, `base`, `lane` and `audit` are the source's part of a round. `receiver`, `probe`, `touched`, `writer`, `read_back` and
+//!   `verify` are the target's part.
 //!   `inventory` copies the target's manifest to the source if the source's manifest is missing or outdated. `work` runs a round in a thread.
 
 mod settings;
@@ -39,22 +41,35 @@ mod error;
 mod identity;
 mod entry;
 mod content;
+mod loss;
+mod storable;
 mod clock;
+mod metadata;
 mod folder;
+mod mount;
 mod manifest;
+mod blocks;
 mod outcome;
+mod links;
+mod extras;
+mod spool;
 mod scan;
 mod jobs;
 mod frames;
 mod pack;
+mod decode;
 mod pace;
 mod tcp;
 mod relay;
 mod link;
 mod inventory;
 mod sender;
+mod base;
 mod lane;
+mod audit;
 mod receiver;
+mod probe;
+mod touched;
 mod writer;
 mod read_back;
 mod verify;
@@ -64,11 +79,13 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-pub use error::Error;
+pub use decode::decode_frames;
+pub use error::{Error, Outlook};
 pub use identity::{Fingerprint, Identity};
 pub use pace::RateLimit;
 pub use relay::serve_relay;
 pub use report::{Progress, Root, Round, RoundReport, Stage};
 pub use settings::{CopyKey, Limits, Link, Settings, VolumePath};
 pub use source::Source;
+pub use storable::{ACCEPT_ANNOTATION, ACCEPT_FILE, Accepted};
 pub use target::Target;

@@ -17,7 +17,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tracing::debug;
 use uuid::Uuid;
 
-use crate::frames::{self, Message, VERSION};
+use crate::frames::{self, Message, REVISION, UNSTORABLE, VERSION};
 use crate::pace::Pace;
 use crate::pack::{Packer, Unpacker};
 use crate::relay::{self, Meeting};
@@ -42,6 +42,8 @@ const CHECK_BYTES: u64 = 4 << 20;
 pub(crate) struct Endpoint {
     route: Route,
     party: Party,
+    /// The highest revision of the protocol that this side offers.
+    pub(crate) revision: u8,
 }
 
 /// How TCP connections to the other side begin.
@@ -65,16 +67,16 @@ impl Endpoint {
             let name = ServerName::try_from(key.server_name()).map_err(|error| Error::Identity(error.to_string()))?;
             Ok::<_, Error>(Party::Client(Arc::new(identity.client(*peer)?).into(), name))
         };
-        Ok(match link {
-            Link::Listen { address } => Self { party: server()?, route: Route::Listen(TcpListener::bind(address).await?) },
-            Link::Dial { address } => Self { party: client()?, route: Route::Dial(address.clone()) },
+        let (party, route) = match link {
+            Link::Listen { address } => (server()?, Route::Listen(TcpListener::bind(address).await?)),
+            Link::Dial { address } => (client()?, Route::Dial(address.clone())),
             Link::Relay { address } => {
                 let (own, peer) = (identity.fingerprint(), *peer);
                 let (source, target) = if is_source { (own, peer) } else { (peer, own) };
-                let route = Route::Relay(address.clone(), Meeting::new(key, source, target));
-                Self { party: if is_source { client()? } else { server()? }, route }
+                (if is_source { client()? } else { server()? }, Route::Relay(address.clone(), Meeting::new(key, source, target)))
             }
-        })
+        };
+        Ok(Self { route, party, revision: REVISION })
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
@@ -122,7 +124,7 @@ impl Endpoint {
         let tcp = tcp.into_std()?;
         tcp.set_nonblocking(false)?;
         cuts.add(tcp.try_clone()?);
-        Connection::new(tcp, tls)
+        Connection::new(tcp, tls, self.revision)
     }
 }
 
@@ -223,10 +225,12 @@ pub(crate) struct Connection {
     next_check: u64,
     /// When the last packet was sent.
     sent_at: Instant,
+    /// The [revision](REVISION) that both sides use, after [`greet`](Self::greet).
+    pub(crate) revision: u8,
 }
 
 impl Connection {
-    fn new(tcp: TcpStream, tls: Tls) -> io::Result<Self> {
+    fn new(tcp: TcpStream, tls: Tls, revision: u8) -> io::Result<Self> {
         let stream = match tls {
             Tls::Client(tls) => Stream::Client(StreamOwned::new(tls, tcp)),
             Tls::Server(tls) => Stream::Server(StreamOwned::new(tls, tcp)),
@@ -240,6 +244,7 @@ impl Connection {
             pace: None,
             next_check: CHECK_BYTES,
             sent_at: Instant::now(),
+            revision,
         })
     }
 
@@ -251,13 +256,16 @@ impl Connection {
         volumes.sort();
         self.set_timeout(Some(HANDSHAKE_TIMEOUT))?;
         let (session, is_lane) = (lane_of.unwrap_or(own), lane_of.is_some());
-        self.send(&Message::Hello { version: VERSION, key: settings.key, is_source, session, is_lane, volumes: volumes.clone() }, &[])?;
+        let hello = Message::Hello { version: VERSION, key: settings.key, is_source, session, is_lane, volumes: volumes.clone() };
+        self.send(&hello, &[self.revision])?;
         self.flush()?;
+        let mut revision = Vec::new();
         let Message::Hello { version, key, is_source: other_is_source, session: other, is_lane: other_is_lane, volumes: other_volumes } =
-            self.receive(&mut Vec::new())?
+            self.receive(&mut revision)?
         else {
             return Err(unexpected());
         };
+        self.revision = self.revision.min(revision.first().copied().unwrap_or(0));
         let mismatch = |problem: String| Err(Error::Mismatch(problem));
         if version != VERSION {
             return mismatch(format!("it has version {version} of the protocol, this side has {VERSION}"));
@@ -272,7 +280,7 @@ impl Connection {
             return mismatch(format!("it has the volumes {other_volumes:?}, this side {volumes:?}"));
         }
         if is_lane != other_is_lane || (is_lane && session != other) {
-            return mismatch("the connection belongs to another round".to_owned());
+            return Err(io::Error::other("the connection belongs to another round").into());
         }
         self.set_timeout(Some(SILENCE_TIMEOUT))?;
         Ok(if is_source { session } else { other })
@@ -368,6 +376,7 @@ impl Connection {
     /// Receives the next message. If the other side reports a failure, returns this failure as an error.
     pub(crate) fn receive(&mut self, data: &mut Vec<u8>) -> Result<Message, Error> {
         match frames::read(&mut self.stream, data)? {
+            Message::Failed { reason } if data.as_slice() == UNSTORABLE => Err(Error::Unstorable(reason)),
             Message::Failed { reason } => Err(Error::Peer(reason)),
             message => Ok(message),
         }
@@ -411,7 +420,8 @@ impl Connection {
             return;
         }
         self.unsent.clear();
-        let reported = frames::write(&mut self.unsent, &Message::Failed { reason: error.to_string() }, &[]);
+        let mark = if matches!(error, Error::Unstorable(_)) { UNSTORABLE } else { &[] };
+        let reported = frames::write(&mut self.unsent, &Message::Failed { reason: error.to_string() }, mark);
         let reported = reported.and_then(|_| self.send_buffer()).and_then(|()| self.stream.stream.flush());
         let mut data = Vec::new();
         while reported.is_ok() && !matches!(frames::read(&mut self.stream, &mut data), Err(_) | Ok(Message::Failed { .. })) {}

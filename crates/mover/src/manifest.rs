@@ -6,18 +6,19 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use rustix::fs::{FlockOperation, Stat};
 use serde::{Deserialize, Serialize};
 
-use crate::content::{BLOCK_BYTES, BlockHash};
+use crate::blocks::BlockStore;
+use crate::loss::Losses;
+use crate::mount::TopFolder;
+use crate::storable::Storable;
 use crate::{CopyKey, Root};
 
 /// Version of the file format. A manifest with another version is ignored, and the next round reads all files.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 const BUFFER_BYTES: usize = 256 << 10;
 /// Maximum size of a record. A large record consists mostly of extended attributes, which must also fit into a message ([`crate::frames`]).
 const MAX_RECORD_BYTES: usize = 2 << 20;
@@ -36,6 +37,7 @@ pub(crate) struct Stamp {
 impl Stamp {
     const BYTES: usize = 40;
 
+    /// Use [`Volume::stamp`](crate::folder::Volume::stamp), which tells the inodes of subvolumes apart.
     pub(crate) fn new(stat: &Stat) -> Self {
         let time = |seconds: i64, nanoseconds: u64| seconds.wrapping_mul(1_000_000_000).wrapping_add_unsigned(nanoseconds);
         // The type of `st_nlink` depends on the processor architecture.
@@ -84,13 +86,15 @@ pub(crate) struct Known {
 pub(crate) struct Record<'a> {
     pub(crate) stamp: Stamp,
     pub(crate) content: Content,
+    /// What the body lacks of the entry. The root does not cover this.
+    pub(crate) losses: Losses,
     pub(crate) path: &'a [u8],
     /// [`Kind`](crate::entry::Kind) and [`Metadata`](crate::entry::Metadata) as postcard.
     pub(crate) body: &'a [u8],
 }
 
 impl<'a> Record<'a> {
-    const FIXED_BYTES: usize = Stamp::BYTES + 32 + 8 + 2;
+    const FIXED_BYTES: usize = Stamp::BYTES + 32 + 8 + 2 + 2;
 
     fn encode(&self, to: &mut Vec<u8>) {
         to.clear();
@@ -99,6 +103,7 @@ impl<'a> Record<'a> {
         self.stamp.encode(to);
         to.extend_from_slice(&self.content.hash);
         to.extend_from_slice(&self.content.blocks.to_le_bytes());
+        to.extend_from_slice(&self.losses.0.to_le_bytes());
         to.extend_from_slice(&(self.path.len() as u16).to_le_bytes());
         to.extend_from_slice(self.path);
         to.extend_from_slice(self.body);
@@ -109,10 +114,12 @@ impl<'a> Record<'a> {
         let (fixed, rest) = bytes.split_at_checked(Self::FIXED_BYTES)?;
         let (stamp, fixed) = fixed.split_at(Stamp::BYTES);
         let (hash, fixed) = fixed.split_at(32);
-        let (blocks, path_bytes) = fixed.split_at(8);
+        let (blocks, fixed) = fixed.split_at(8);
+        let (losses, path_bytes) = fixed.split_at(2);
         let (path, body) = rest.split_at_checked(u16::from_le_bytes(path_bytes.try_into().ok()?).into())?;
         let content = Content { hash: hash.try_into().ok()?, blocks: u64::from_le_bytes(blocks.try_into().ok()?) };
-        Some(Self { stamp: Stamp::decode(stamp), content, path, body })
+        let losses = Losses(u16::from_le_bytes(losses.try_into().ok()?));
+        Some(Self { stamp: Stamp::decode(stamp), content, losses, path, body })
     }
 }
 
@@ -175,7 +182,7 @@ impl RecordWriter {
         // The path's length, the path and the body are the end of the encoded record.
         self.hasher.update(&self.buffer[4 + Record::FIXED_BYTES - 2..]).update(&record.content.hash);
         self.state.entries += 1;
-        self.state.bytes += record.stamp.size * u64::from(record.content != Content::default());
+        self.state.bytes = self.state.bytes.saturating_add(record.stamp.size * u64::from(record.content != Content::default()));
         Ok(())
     }
 
@@ -196,6 +203,10 @@ pub(crate) struct VolumeState {
     pub(crate) bytes: u64,
     /// A file that changed at this time or later is read again, even if its stamp is the same.
     pub(crate) settled_ns: i64,
+    /// On the source: the top folder that was copied.
+    pub(crate) top: Option<TopFolder>,
+    /// On the target: whether the volume contains subvolumes.
+    pub(crate) has_subvolumes: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -206,6 +217,8 @@ struct State {
     /// Part of the names of the record files. Each commit uses a new generation, so that it never overwrites files that are in use.
     generation: u64,
     volumes: Vec<(String, VolumeState)>,
+    /// The limits to which the records of each volume are reduced.
+    storable: Vec<Storable>,
 }
 
 /// The manifest of all volumes of one side.
@@ -217,6 +230,7 @@ pub(crate) struct Manifest {
     boot: String,
     names: Vec<String>,
     state: Option<State>,
+    storable: Vec<Storable>,
     /// Whether the target's volumes may have changed since the state was written.
     is_dirty: bool,
     generation: u64,
@@ -236,11 +250,22 @@ impl Manifest {
         let state = state.filter(|state| {
             (state.format, state.key, &state.boot) == (FORMAT, key, &boot) && state.volumes.iter().map(|(name, _)| name).eq(&names)
         });
+        if state.is_none() {
+            // The block hashes that this state refers to are deleted next.
+            remove_if_there(&folder.join("state"))?;
+        }
         let blocks = (0..names.len()).map(|index| BlockStore::open(&folder.join(format!("blocks-{index}")), state.is_some()));
         let blocks = blocks.collect::<io::Result<_>>()?;
         let generation = state.as_ref().map_or(0, |state| state.generation);
         let is_dirty = folder.join("dirty").exists();
-        Ok(Self { folder: folder.to_owned(), _lock: lock, key, boot, names, state, is_dirty, generation, blocks })
+        Ok(Self { folder: folder.to_owned(), _lock: lock, key, boot, names, state, storable: Vec::new(), is_dirty, generation, blocks })
+    }
+
+    /// Sets the limits to which records are reduced. Records that were reduced to other limits are dropped. Returns whether records remain.
+    pub(crate) fn reduce_to(&mut self, storable: Vec<Storable>) -> bool {
+        self.state.take_if(|state| state.storable != storable);
+        self.storable = storable;
+        self.state.is_some()
     }
 
     fn records_path(&self, volume: usize, generation: u64) -> PathBuf {
@@ -271,13 +296,21 @@ impl Manifest {
         if self.state.is_some() { Records::open(&self.records_path(volume, self.generation)) } else { Ok(Records::default()) }
     }
 
+    /// The records that were written since the last [`commit`](Self::commit).
+    pub(crate) fn new_records(&self, volume: usize) -> io::Result<Records> {
+        Records::open(&self.records_path(volume, self.generation + 1))
+    }
+
     /// Starts writing the new records of a volume. The current records stay valid until [`commit`](Self::commit).
     pub(crate) fn writer(&self, volume: usize, settled_ns: i64) -> io::Result<RecordWriter> {
+        // After an interrupted commit, this name may be a hard link to the current records.
+        let path = self.records_path(volume, self.generation + 1);
+        remove_if_there(&path)?;
         Ok(RecordWriter {
-            file: BufWriter::with_capacity(BUFFER_BYTES, File::create(self.records_path(volume, self.generation + 1))?),
+            file: BufWriter::with_capacity(BUFFER_BYTES, File::create(path)?),
             buffer: Vec::new(),
             hasher: blake3::Hasher::new(),
-            state: VolumeState { settled_ns, ..VolumeState::default() },
+            state: VolumeState { settled_ns, top: self.volume(volume).top, ..VolumeState::default() },
         })
     }
 
@@ -306,6 +339,7 @@ impl Manifest {
             boot: self.boot.clone(),
             generation: self.generation,
             volumes: self.names.iter().cloned().zip(states).collect(),
+            storable: self.storable.clone(),
         };
         std::fs::write(self.folder.join("state.new"), postcard::to_allocvec(&state).map_err(io::Error::other)?)?;
         std::fs::rename(self.folder.join("state.new"), self.folder.join("state"))?;
@@ -318,7 +352,7 @@ impl Manifest {
     /// Number of entries and total size of all volumes.
     pub(crate) fn totals(&self) -> (u64, u64) {
         let volumes = self.state.iter().flat_map(|state| &state.volumes);
-        volumes.fold((0, 0), |(entries, bytes), (_, volume)| (entries + volume.entries, bytes + volume.bytes))
+        volumes.fold((0, 0), |(entries, bytes), (_, volume)| (entries + volume.entries, volume.bytes.saturating_add(bytes)))
     }
 }
 
@@ -326,65 +360,5 @@ fn remove_if_there(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
-    }
-}
-
-/// The block hashes of large files, 32 bytes for each block. A hash that was never written marks its block as a hole.
-#[derive(Debug)]
-pub(crate) struct BlockStore {
-    file: File,
-    end: Mutex<u64>,
-}
-
-impl BlockStore {
-    fn open(path: &Path, keep: bool) -> io::Result<Self> {
-        let file = File::options().create(true).read(true).write(true).truncate(!keep).open(path)?;
-        let end = file.metadata()?.len().next_multiple_of(4096);
-        Ok(Self { file, end: end.into() })
-    }
-
-    /// Number of bytes to reserve for the block hashes of a file with this size. The number is rounded up, so that most files can grow
-    /// without a new position.
-    fn room(size: u64) -> u64 {
-        (size.div_ceil(BLOCK_BYTES) * 32).next_power_of_two().max(256)
-    }
-
-    /// Returns the position for a file's block hashes, plus one. A file keeps its old position if the reserved number of bytes is the same.
-    pub(crate) fn place(&self, size: u64, old: Option<Known>) -> io::Result<u64> {
-        let room = Self::room(size);
-        if let Some(old) = old.filter(|old| old.content.blocks != 0 && Self::room(old.size) == room) {
-            return Ok(old.content.blocks);
-        }
-        let mut end = self.end.lock().expect("never poisoned");
-        let at = *end;
-        *end += room;
-        self.file.set_len(*end)?;
-        Ok(at + 1)
-    }
-
-    /// Reads block hashes, beginning with the block `first`. Blocks after the end of the file are holes.
-    pub(crate) fn read(&self, of: Known, first: u64, hashes: &mut [BlockHash]) -> io::Result<()> {
-        hashes.fill(BlockHash::HOLE);
-        let known = of.size.div_ceil(BLOCK_BYTES).saturating_sub(first).min(hashes.len() as u64) as usize;
-        if of.content.blocks == 0 || known == 0 {
-            return Ok(());
-        }
-        let mut bytes = vec![0; known * 32];
-        let (mut length, at) = (0, of.content.blocks - 1 + first * 32);
-        while length < bytes.len() {
-            match self.file.read_at(&mut bytes[length..], at + length as u64)? {
-                0 => break,
-                read => length += read,
-            }
-        }
-        for (hash, bytes) in hashes.iter_mut().zip(bytes.as_chunks::<32>().0) {
-            *hash = BlockHash(*bytes);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn write(&self, blocks: u64, first: u64, hashes: &[BlockHash]) -> io::Result<()> {
-        let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.0).collect();
-        self.file.write_all_at(&bytes, blocks - 1 + first * 32)
     }
 }

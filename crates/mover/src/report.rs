@@ -19,7 +19,7 @@ pub struct Round {
 /// Hash over the data and metadata of all volumes of one side.
 ///
 /// The hash covers names, content, types, modes, numeric owners, modification times, extended attributes including ACLs, and hard links. It
-/// does not cover holes, `lost+found`, `.roadstead-volume` and `security.selinux`.
+/// does not cover holes, `.roadstead-volume`, and what [`RoundReport::differences`] names.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Root(pub [u8; 32]);
 
@@ -59,6 +59,9 @@ pub struct RoundReport {
     /// The rate at which the tenant has changed data since the previous round, in bytes per second. `None` in the first round and on the
     /// target.
     pub dirty_rate: Option<u64>,
+    /// What the volumes hold and the copy lacks: one sentence for each volume and kind, with the first path.
+    #[serde(default)]
+    pub differences: Vec<String>,
 }
 
 /// What a round is doing.

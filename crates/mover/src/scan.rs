@@ -4,22 +4,24 @@
 //! The result is a list of [`Step`]s that turns the old records into the new records. The list is stored in a file, because it contains a
 //! step for each entry in the first round.
 
-use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
-use std::marker::PhantomData;
+use std::collections::{HashMap, HashSet};
+use std::io;
 use std::path::Path;
 
+use rustix::fs::FileType;
 use rustix::io::Errno;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::clock::is_settled;
 use crate::entry::{Entry, Kind, Metadata, compare_paths};
+use crate::extras;
 use crate::folder::{Found, Volume};
+use crate::links::Links;
+use crate::loss::{Loss, Losses, Tally};
 use crate::manifest::{Content, Known, Record, RecordWriter, Records, Stamp};
 use crate::outcome::Contents;
+use crate::spool::Spool;
 
 /// Maximum number of files whose old path is kept in memory to detect renames. Each needs about 100 bytes. Further renamed files are copied
 /// again.
@@ -46,6 +48,7 @@ pub(crate) struct Put {
     pub(crate) stamp: Stamp,
     /// Whether the file has holes.
     pub(crate) is_sparse: bool,
+    pub(crate) losses: Losses,
     /// The old record with the same path, if it exists.
     pub(crate) old: Option<Old>,
 }
@@ -70,6 +73,9 @@ impl Old {
 pub(crate) struct Moved {
     pub(crate) path: Vec<u8>,
     pub(crate) known: Known,
+    /// See [`Stamp`].
+    pub(crate) links: u64,
+    pub(crate) modified_ns: i64,
 }
 
 /// What [`scan`] found in a volume.
@@ -82,9 +88,21 @@ pub(crate) struct Scan {
     pub(crate) entries: u64,
     /// Number of regular files in steps of the kind `Put`.
     pub(crate) changed_files: usize,
-    /// Number of entries in steps other than `Keep`, and the total size of the files in steps of the kind `Put`.
+    /// Number of entries in steps other than `Keep`, and the bytes outside of holes of the files in steps of the kind `Put`.
     pub(crate) changed_entries: u64,
     pub(crate) changed_bytes: u64,
+    /// What the records lack of the volume.
+    pub(crate) tally: Tally,
+    pub(crate) has_subvolumes: bool,
+    /// Whether the storage keeps change times. Many FUSE programs report the modification time instead, which a program can set back.
+    has_change_times: bool,
+}
+
+impl Scan {
+    /// The value of [`Trust::settled_ns`] for the next scan: `wanted`, unless stamps prove nothing on this storage.
+    pub(crate) fn settled_ns(&self, wanted: i64) -> i64 {
+        if self.has_change_times { wanted } else { i64::MIN }
+    }
 }
 
 /// The conditions under which an unchanged stamp proves that a file has not changed.
@@ -94,6 +112,8 @@ pub(crate) struct Trust {
     pub(crate) settled_ns: i64,
     /// Whether the tenant is stopped. In this case, an entry that vanishes during the scan is an error.
     pub(crate) is_final: bool,
+    /// Whether this side is the source, which refuses the entries that the target cannot store.
+    pub(crate) is_source: bool,
 }
 
 pub(crate) fn scan(volume: &Volume, old: Records, trust: Trust, spool: &Path, count: &mut dyn FnMut(u64)) -> Result<Scan, Error> {
@@ -106,8 +126,12 @@ pub(crate) fn scan(volume: &Volume, old: Records, trust: Trust, spool: &Path, co
         changed_files: 0,
         changed_entries: 0,
         changed_bytes: 0,
+        tally: Tally::default(),
+        has_subvolumes: false,
+        has_change_times: !volume.is_fuse,
     };
-    let mut scanner = Scanner { volume, old, trust, scan, kept: 0, links: HashMap::new() };
+    let (links, devices) = (Links::new(volume.has_unique_inodes), HashSet::from([volume.device]));
+    let mut scanner = Scanner { volume, old, trust, scan, kept: 0, links, devices };
     let mut counted = 0;
     volume.walk(&mut |found| {
         counted += 1;
@@ -119,6 +143,7 @@ pub(crate) fn scan(volume: &Volume, old: Records, trust: Trust, spool: &Path, co
     count(counted % COUNT_ENTRIES);
     scanner.drop_until(None).map_err(broken)?;
     scanner.flush_kept().map_err(broken)?;
+    scanner.links.incomplete().into_iter().for_each(|path| scanner.scan.tally.add(Loss::OutsideLink, path));
     Ok(scanner.scan)
 }
 
@@ -129,8 +154,9 @@ struct Scanner<'v> {
     scan: Scan,
     /// Number of unchanged records that the next `Keep` step will cover.
     kept: u64,
-    /// First names of files with several names, by inode.
-    links: HashMap<u64, Vec<u8>>,
+    links: Links,
+    /// Device numbers of the folders that were visited.
+    devices: HashSet<u64>,
 }
 
 impl Scanner<'_> {
@@ -138,19 +164,29 @@ impl Scanner<'_> {
         let volume = self.volume;
         let broken = |error| volume.scratch_failed(error);
         self.drop_until(Some(found.path)).map_err(broken)?;
-        let stamp = Stamp::new(&found.stat);
-        let first_name = self.first_name(found, stamp);
+        if self.trust.is_source && !volume.storable.has_sockets && FileType::from_raw_mode(found.stat.st_mode) == FileType::Socket {
+            self.scan.tally.add(Loss::Socket, found.path);
+            return Ok(());
+        }
+        if found.is_folder() && self.devices.insert(found.stat.st_dev) {
+            self.scan.has_subvolumes = true;
+            self.scan.tally.add(Loss::Subvolume, found.path);
+        }
+        let stamp = volume.stamp(&found.stat);
+        self.scan.has_change_times |= stamp.changed_ns != stamp.modified_ns;
+        let first_name = self.first_name(found, stamp)?;
         let old = self.old.current().filter(|old| old.path == found.path);
         if let Some(old) = &old
             && old.stamp == stamp
             && is_settled(stamp.changed_ns, self.trust.settled_ns)
             && (stamp.links == 1 || old_links_to(old, first_name.as_deref()))
         {
+            self.scan.tally.add_all(old.losses, found.path);
             self.kept += 1;
             self.scan.entries += 1;
             return self.old.advance().map_err(broken);
         }
-        let (kind, metadata) = match (found.kind(), found.metadata()) {
+        let (kind, mut metadata) = match (found.kind(), found.metadata()) {
             (Ok(_), Ok(_)) if first_name.is_some() => (Kind::HardLink { of: first_name.unwrap_or_default() }, Metadata::default()),
             (Ok(kind), Ok(metadata)) => (kind, metadata),
             // The old record stays current, and is dropped when the next entry is visited. `INVAL` means that a symbolic link was replaced.
@@ -158,34 +194,57 @@ impl Scanner<'_> {
             (Err(Errno::NOENT), _) | (_, Err(Errno::NOENT)) => return Err(volume.changed(found.path)),
             (Err(errno), _) | (_, Err(errno)) => return Err(volume.failed("read", found.path, errno)),
         };
+        let is_link = matches!(kind, Kind::HardLink { .. });
+        let mut losses = if is_link { Losses::default() } else { volume.storable.reduce(found.path, &kind, &mut metadata) };
+        if self.trust.is_source && !is_link {
+            volume.storable.check(found.path, &kind, &metadata).map_err(|problem| volume.unstorable(found.path, problem))?;
+        }
+        let data_bytes = match kind {
+            Kind::File { .. } | Kind::Folder if self.trust.is_source => extras::inspect(volume, found, &mut losses),
+            Kind::File { size } => size.min(found.allocated_bytes()),
+            _ => 0,
+        };
+        self.scan.tally.add_all(losses, found.path);
         let old = old.map(|record| {
             let (kind, old_metadata) = decode_body(&record);
             Old { kind, has_same_metadata: old_metadata == metadata, stamp: record.stamp, content: record.content }
         });
         if let Some(old) = &old {
-            if old.stamp.inode != stamp.inode || stamp.links > 1 {
-                remember(&mut self.scan.moved, found.path, old.stamp.inode, old.known());
+            if old.stamp.inode != stamp.inode || (stamp.links > 1 && has_unique_files(volume)) {
+                self.remember(found.path, old);
             }
             self.old.advance().map_err(broken)?;
         }
         self.scan.entries += 1;
         self.scan.changed_entries += 1;
-        if let Kind::File { size } = kind {
-            self.scan.changed_files += 1;
-            self.scan.changed_bytes += size;
-        }
-        let is_sparse = found.stat.st_blocks.unsigned_abs() * 512 < stamp.size;
+        self.scan.changed_files += usize::from(matches!(kind, Kind::File { .. }));
+        self.scan.changed_bytes = self.scan.changed_bytes.saturating_add(data_bytes);
         let entry = Entry { path: found.path.to_vec(), kind, metadata };
-        self.step(&Step::Put(Put { entry, stamp, is_sparse, old })).map_err(broken)
+        self.step(&Step::Put(Put { entry, stamp, is_sparse: found.is_sparse(), losses, old })).map_err(broken)
     }
 
-    /// If `found` is an additional name of a file that was already visited, returns the first name of this file.
-    fn first_name(&mut self, found: &Found<'_>, stamp: Stamp) -> Option<Vec<u8>> {
-        if stamp.links < 2 || found.is_folder() {
-            return None;
+    /// If `found` should be a hard link in the copy, returns the first name of its file.
+    fn first_name(&mut self, found: &Found<'_>, stamp: Stamp) -> Result<Option<Vec<u8>>, Error> {
+        let Some(first) = self.links.first_name(found, stamp) else { return Ok(None) };
+        if self.trust.is_source {
+            if !self.volume.storable.keeps_hard_links() {
+                self.scan.tally.add(Loss::HardLink, found.path);
+                return Ok(None);
+            }
+            self.volume.storable.check_hard_link().map_err(|problem| self.volume.unstorable(found.path, problem))?;
         }
-        let first = self.links.entry(stamp.inode).or_insert_with(|| found.path.to_vec());
-        (first != found.path).then(|| first.clone())
+        Ok(Some(first))
+    }
+
+    /// Keeps the old path of a file that may have another path now.
+    fn remember(&mut self, path: &[u8], old: &Old) {
+        let Stamp { inode, links, modified_ns, .. } = old.stamp;
+        // Records that came from the other side have no inode. A file that has further names must not become the base of another file that
+        // has the same inode by chance.
+        let is_useful = inode != 0 && (links == 1 || has_unique_files(self.volume)) && self.scan.moved.len() < MAX_MOVED;
+        if let Some(known) = old.known().filter(|_| is_useful) {
+            self.scan.moved.entry(inode).or_insert_with(|| Moved { path: path.to_vec(), known, links, modified_ns });
+        }
     }
 
     /// Drops all old records before `path`. If `path` is `None`, drops all remaining records.
@@ -196,7 +255,7 @@ impl Scanner<'_> {
             }
             let (path, kind) = (old.path.to_vec(), decode_body(&old).0);
             let old = Old { kind, has_same_metadata: true, stamp: old.stamp, content: old.content };
-            remember(&mut self.scan.moved, &path, old.stamp.inode, old.known());
+            self.remember(&path, &old);
             self.old.advance()?;
             self.scan.changed_entries += 1;
             self.step(&Step::Drop { path })?;
@@ -216,11 +275,9 @@ impl Scanner<'_> {
     }
 }
 
-fn remember(moved: &mut HashMap<u64, Moved>, path: &[u8], inode: u64, known: Option<Known>) {
-    // Records that came from the other side have no inode.
-    if let Some(known) = known.filter(|_| inode != 0 && moved.len() < MAX_MOVED) {
-        moved.entry(inode).or_insert_with(|| Moved { path: path.to_vec(), known });
-    }
+/// Whether no two files of the copy have the same inode in their stamps.
+pub(crate) fn has_unique_files(volume: &Volume) -> bool {
+    volume.has_unique_inodes && volume.storable.keeps_hard_links()
 }
 
 /// Whether the old record is a hard link to `first`. If `first` is `None`, returns true for any record other than a hard link.
@@ -277,7 +334,7 @@ pub(crate) fn merge(
                     (!is_vanished(&put)).then(Content::default)
                 };
                 if let Some(content) = content {
-                    new.put(&Record { stamp, content, path: &put.entry.path, body: &encode_body(&put.entry) })?;
+                    new.put(&Record { stamp, content, losses: put.losses, path: &put.entry.path, body: &encode_body(&put.entry) })?;
                 }
             }
         }
@@ -311,63 +368,4 @@ pub(crate) fn for_each_file(
         number += 1;
         visit(number - 1, put, moved)
     })
-}
-
-/// A list in a temporary file. The list is written once, and can then be read several times.
-pub(crate) struct Spool<T> {
-    file: Direction,
-    buffer: Vec<u8>,
-    items: PhantomData<T>,
-}
-
-enum Direction {
-    Write(BufWriter<File>),
-    Read(BufReader<File>),
-    /// Temporary value while the file changes from writing to reading.
-    Neither,
-}
-
-impl<T: Serialize + DeserializeOwned> Spool<T> {
-    /// Creates the file and removes its name at once, so that the file is deleted when the process ends.
-    pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        let file = File::options().create(true).truncate(true).read(true).write(true).open(path)?;
-        std::fs::remove_file(path)?;
-        Ok(Self { file: Direction::Write(BufWriter::with_capacity(64 << 10, file)), buffer: Vec::new(), items: PhantomData })
-    }
-
-    pub(crate) fn write(&mut self, item: &T) -> io::Result<()> {
-        let Direction::Write(file) = &mut self.file else { return Err(io::ErrorKind::Unsupported.into()) };
-        self.buffer = postcard::to_extend(item, std::mem::take(&mut self.buffer)).map_err(io::Error::other)?;
-        file.write_all(&(self.buffer.len() as u32).to_le_bytes())?;
-        file.write_all(&self.buffer)?;
-        self.buffer.clear();
-        Ok(())
-    }
-
-    /// Returns to the first item. Afterwards nothing can be written.
-    pub(crate) fn rewind(&mut self) -> io::Result<()> {
-        self.file = match std::mem::replace(&mut self.file, Direction::Neither) {
-            Direction::Write(file) => Direction::Read(BufReader::with_capacity(64 << 10, file.into_inner().map_err(io::Error::from)?)),
-            other => other,
-        };
-        if let Direction::Read(file) = &mut self.file {
-            file.rewind()?;
-        }
-        Ok(())
-    }
-
-    /// The next item; `None` after the last item.
-    pub(crate) fn read(&mut self) -> io::Result<Option<T>> {
-        let Direction::Read(file) = &mut self.file else { return Err(io::ErrorKind::Unsupported.into()) };
-        let mut length = [0; 4];
-        match file.read_exact(&mut length) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-            result => result?,
-        }
-        self.buffer.resize(u32::from_le_bytes(length) as usize, 0);
-        file.read_exact(&mut self.buffer)?;
-        let item = postcard::from_bytes(&self.buffer).map_err(io::Error::other);
-        self.buffer.clear();
-        item.map(Some)
-    }
 }

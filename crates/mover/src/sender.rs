@@ -1,28 +1,33 @@
 //! The source's part of a round: finds the differences from the target's data, and sends them.
 //!
-//! The order of the messages ensures that the target never deletes data that it still needs: stash files whose names change, create
-//! folders, write content, create hard links, delete entries, and set the metadata of folders. The metadata of folders comes last, because
-//! each change in a folder updates the folder's modification time.
+//! The order of the messages ensures that the target never deletes data that it still needs, and frees space before it needs more: stash
+//! files whose names change, delete entries, create folders, write content, create hard links, and set the metadata of folders. The metadata
+//! of folders comes last, because each change in a folder updates the folder's modification time.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use uuid::Uuid;
 
+use crate::audit::audit;
+use crate::base::{Taken, base, take_renamed};
 use crate::clock::RoundClock;
 use crate::entry::{Kind, is_below};
 use crate::folder::Volume;
-use crate::frames::{Base, Message};
+use crate::frames::{Base, Message, Offer};
 use crate::inventory;
-use crate::jobs::{self, Job, Large, is_small};
+use crate::jobs::{self, Job, Large, SMALL_BYTES, is_small};
 use crate::lane::{Lane, Shared};
 use crate::link::{Connection, Lanes, unexpected};
-use crate::manifest::{Known, Manifest, VolumeState};
+use crate::loss::Loss;
+use crate::manifest::{Manifest, VolumeState};
+use crate::mount::{TopFolder, check_emptied};
 use crate::outcome::Contents;
 use crate::report::Meter;
-use crate::scan::{self, Moved, Put, Scan, Step, Trust, for_each_file, for_each_put};
-use crate::{Error, Round, RoundReport, Settings, Stage};
+use crate::scan::{self, Put, Scan, Step, Trust, for_each_file, for_each_put};
+use crate::storable::Storable;
+use crate::{Error, Root, Round, RoundReport, Settings, Stage};
 
 /// Minimum number of bytes or files for additional connections. For less data, opening the connections takes longer than it saves.
 const LANES_FROM_BYTES: u64 = 8 << 20;
@@ -42,24 +47,25 @@ pub(crate) struct Sender<'r> {
 /// The scan of a volume, and the decisions about its files.
 struct Plan {
     scan: Scan,
-    /// Inodes of the files that get another name on the target.
-    taken: HashSet<u64>,
+    taken: Taken,
 }
 
 impl Sender<'_> {
     pub(crate) fn run(mut self) -> Result<RoundReport, Error> {
-        let volumes = Volume::open_all(&self.settings.volumes, self.markers)?;
+        let mut volumes = Volume::open_all(&self.settings.volumes, self.markers)?;
         self.control.send(&Message::Begin { round: self.round }, &[])?;
         self.control.flush()?;
         self.meter.begin(Stage::Scan, 0, 0);
         let mut clock = RoundClock::start();
         Volume::sync_all(&volumes)?;
+        let offers = self.receive_offers(&mut volumes)?;
         let Message::State { root } = self.control.receive_result()? else { return Err(unexpected()) };
         if self.manifest.root() != Some(root) {
             inventory::fetch(self.control, self.manifest, &volumes, root)?;
         }
         let mut plans = self.control.while_busy(|_| {
-            let plan = |(index, volume)| Self::scan(self.manifest, self.meter, self.round, index, volume, &mut clock);
+            let plan =
+                |(index, volume): (usize, _)| Self::scan(self.manifest, self.meter, self.round, index, volume, offers[index], &mut clock);
             volumes.iter().enumerate().map(plan).collect::<Result<Vec<_>, _>>()
         })?;
 
@@ -72,11 +78,11 @@ impl Sender<'_> {
             self.meter.begin(Stage::Send, files, bytes);
             let lanes = if files >= LANES_FROM_FILES || bytes >= LANES_FROM_BYTES { self.settings.limits.streams } else { 0 };
             self.control.send(&Message::Plan { lanes, files, bytes }, &[])?;
-            self.stash(&mut plans, &volumes)?;
+            self.stash(&plans)?;
+            self.remove(&mut plans, &volumes)?;
             self.structure(&mut plans, &volumes)?;
             self.contents(&mut plans, &volumes, &contents, lanes, &bytes_changed)?;
             self.links(&mut plans, &volumes, &contents)?;
-            self.remove(&mut plans, &volumes, &contents)?;
             self.metadata(&mut plans, &volumes, &contents)?;
         }
         self.control.send(&Message::Finish, &[])?;
@@ -85,16 +91,17 @@ impl Sender<'_> {
 
         clock.observe();
         let merged = self.merge(&mut plans, &volumes, &contents, &clock)?;
-        let Message::Done { .. } = self.control.receive_result()? else { return Err(unexpected()) };
+        let target_root = self.audit_until_done(&volumes, &merged)?;
         let files_changed = plans.iter().map(|plan| plan.scan.changed_entries).sum();
         if !is_unchanged {
             self.manifest.commit(merged).map_err(|error| volumes[0].scratch_failed(error))?;
         }
+        self.compare(&volumes, target_root)?;
         let (files, bytes) = self.manifest.totals();
         Ok(RoundReport {
             round: self.round.number,
             is_final: self.round.is_final,
-            root: self.manifest.root().ok_or_else(unexpected)?,
+            root: target_root,
             files,
             files_changed,
             bytes,
@@ -102,7 +109,52 @@ impl Sender<'_> {
             bytes_sent: self.control.sent(),
             duration: std::time::Duration::ZERO,
             dirty_rate: None,
+            differences: plans.iter().zip(&volumes).flat_map(|(plan, volume)| plan.scan.tally.texts(&volume.name)).collect(),
         })
+    }
+
+    /// Learns what the target can store.
+    fn receive_offers(&mut self, volumes: &mut [Volume]) -> Result<Vec<Offer>, Error> {
+        let offers = if self.control.revision == 0 {
+            vec![Offer { storable: Storable::UNTRIED, can_stash: true, is_marked: true }; volumes.len()]
+        } else {
+            match self.control.receive_result()? {
+                Message::Storage { volumes: offers } if offers.len() == volumes.len() => offers,
+                _ => return Err(unexpected()),
+            }
+        };
+        volumes.iter_mut().zip(&offers).for_each(|(volume, offer)| volume.storable = offer.storable);
+        self.manifest.reduce_to(offers.iter().map(|offer| offer.storable).collect());
+        Ok(offers)
+    }
+
+    /// Waits for the target's root. In a final round, checks the source's records in the meantime.
+    fn audit_until_done(&mut self, volumes: &[Volume], merged: &[Option<VolumeState>]) -> Result<Root, Error> {
+        let (manifest, is_cancelled) = (&*self.manifest, AtomicBool::new(false));
+        let audit_all = || {
+            volumes.iter().enumerate().try_for_each(|(index, volume)| {
+                let records = if merged[index].is_some() { manifest.new_records(index) } else { manifest.records(index) };
+                audit(volume, records.map_err(|error| volume.scratch_failed(error))?, &is_cancelled)
+            })
+        };
+        std::thread::scope(|scope| {
+            let auditor = self.round.is_final.then(|| scope.spawn(audit_all));
+            let done = self.control.receive_result().inspect_err(|_| is_cancelled.store(true, Ordering::Relaxed));
+            let Message::Done { root } = done? else { return Err(unexpected()) };
+            let join = || auditor.map_or(Ok(()), |auditor| auditor.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+            // A target of revision 0 has closed the connection by now.
+            if self.control.revision == 0 { join() } else { self.control.while_busy(|_| join()) }.map(|()| root)
+        })
+    }
+
+    /// Ends the round. If the target's root is not the source's, the error names the first path that differs.
+    fn compare(&mut self, volumes: &[Volume], target_root: Root) -> Result<(), Error> {
+        match (self.manifest.root() == Some(target_root), self.control.revision) {
+            (true, 0) => Ok(()),
+            (true, _) => self.control.send(&Message::Finish, &[]).and_then(|()| self.control.flush()),
+            (false, 0) => Err(Error::Differs("upgrade the target's agent, which then tries its storage and names the file".to_owned())),
+            (false, _) => Err(inventory::fetch(self.control, self.manifest, volumes, target_root)?.map_or_else(unexpected, Error::Differs)),
+        }
     }
 
     fn scan(
@@ -111,38 +163,30 @@ impl Sender<'_> {
         round: Round,
         index: usize,
         volume: &Volume,
+        offer: Offer,
         clock: &mut RoundClock,
     ) -> Result<Plan, Error> {
         let last = manifest.volume(index);
         let records = manifest.records(index).map_err(|error| volume.scratch_failed(error))?;
-        let trust = Trust { settled_ns: last.settled_ns, is_final: round.is_final };
-        let scan = scan::scan(volume, records, trust, &manifest.spool_path(index), &mut |entries| {
+        let trust = Trust { settled_ns: last.settled_ns, is_final: round.is_final, is_source: true };
+        let mut scan = scan::scan(volume, records, trust, &manifest.spool_path(index), &mut |entries| {
             meter.add(entries, 0);
             clock.observe();
         })?;
-        // The scan always finds the top folder. If it finds nothing else, the volume is probably not mounted, and the target's data must
-        // not be deleted.
+        // The scan always finds the top folder.
         if scan.entries == 1 && last.entries > 1 {
-            let problem = "is empty, but had files before; check that it is mounted. If everything was deleted on purpose, create a file";
-            return Err(Error::Volume { volume: volume.name.clone(), problem: problem.to_owned() });
+            check_emptied(volume, last.top)?;
         }
-        Ok(Plan { scan, taken: HashSet::new() })
+        volume.left_out(offer.is_marked).for_each(|name| scan.tally.add(Loss::Private, name));
+        let taken = if offer.can_stash { take_renamed(&mut scan, volume)? } else { Taken::new() };
+        Ok(Plan { scan, taken })
     }
 
     /// Asks the target to stash the files that are renamed.
-    fn stash(&mut self, plans: &mut [Plan], volumes: &[Volume]) -> Result<(), Error> {
-        for (index, plan) in (0u16..).zip(plans).filter(|(_, plan)| !plan.scan.moved.is_empty()) {
-            let Plan { scan, taken, .. } = plan;
-            for_each_file(scan, &volumes[usize::from(index)], |_, put, moved| {
-                let inode = put.stamp.inode;
-                if put.old.as_ref().is_none_or(|old| old.stamp.inode != inode) && moved.contains_key(&inode) {
-                    taken.insert(inode);
-                }
-                Ok(())
-            })?;
-            for inode in &*taken {
-                let path = scan.moved[inode].path.clone();
-                self.control.send(&Message::Stash { volume: index, path, slot: *inode }, &[])?;
+    fn stash(&mut self, plans: &[Plan]) -> Result<(), Error> {
+        for (index, Plan { scan, taken }) in (0u16..).zip(plans) {
+            for inode in taken.keys() {
+                self.control.send(&Message::Stash { volume: index, path: scan.moved[inode].path.clone(), slot: *inode }, &[])?;
             }
         }
         Ok(())
@@ -164,11 +208,15 @@ impl Sender<'_> {
                         }
                     }
                     Kind::File { .. } => {
-                        if !is_small(&put) {
-                            let (base, known) = base(&put, moved, taken);
-                            if base != Base::Current || known.is_none_or(|known| known.size != stamp.size) {
-                                self.control.send(&Message::Prepare { volume: index, path, base, size: stamp.size }, &[])?;
-                            }
+                        let (base, known) = base(&put, moved, taken);
+                        let is_needed = if is_small(&put) {
+                            // A large file that has become small frees its space before any content arrives.
+                            base == Base::Current && known.is_some_and(|known| known.size > SMALL_BYTES)
+                        } else {
+                            base != Base::Current || known.is_none_or(|known| known.size != stamp.size)
+                        };
+                        if is_needed {
+                            self.control.send(&Message::Prepare { volume: index, path, base, size: stamp.size }, &[])?;
                         }
                     }
                     Kind::HardLink { .. } => {}
@@ -196,6 +244,12 @@ impl Sender<'_> {
         let blocks = &self.manifest.blocks[..];
         let shared = Shared { volumes, blocks, contents, meter: self.meter, is_final: self.round.is_final, bytes_changed };
         let mut connections = Vec::new();
+        if lanes > 0 && self.control.revision > 0 {
+            // A target that has failed accepts no further connections. Without this step, both sides would wait for them for a minute.
+            self.control.send(&Message::Confirm, &[])?;
+            self.control.flush()?;
+            let Message::Working = self.control.receive(&mut Vec::new())? else { return Err(unexpected()) };
+        }
         if lanes > 0 {
             // The additional connections write into folders that were created over this connection, so these folders must exist first.
             self.control.send(&Message::Sync, &[])?;
@@ -213,10 +267,8 @@ impl Sender<'_> {
                     if is_small(&put) {
                         return submit(job(None));
                     }
-                    let position = blocks[usize::from(index)].place(put.stamp.size, known);
-                    let position = position.map_err(|error| volumes[usize::from(index)].scratch_failed(error))?;
-                    let large = Arc::new(Large::new(put.stamp.size, position, None));
-                    (0..large.segments()).try_for_each(|segment| submit(job(Some((segment, large.clone())))))
+                    let large = Arc::new(Large::new(&volumes[usize::from(index)], &blocks[usize::from(index)], &put, known, None)?);
+                    large.segments().try_for_each(|segment| submit(job(Some((segment, large.clone())))))
                 })?;
             }
             Ok(())
@@ -232,32 +284,28 @@ impl Sender<'_> {
         Ok(())
     }
 
+    /// Creates the hard links, and deletes the files that have vanished since the scan.
     fn links(&mut self, plans: &mut [Plan], volumes: &[Volume], contents: &[Contents]) -> Result<(), Error> {
         for (index, plan) in (0u16..).zip(plans) {
             let vanished = vanished(&mut plan.scan, &volumes[usize::from(index)], &contents[usize::from(index)])?;
             for_each_put(&mut plan.scan.steps, &volumes[usize::from(index)], |put| match put.entry.kind {
-                Kind::HardLink { of } if !vanished.contains(&of) => {
-                    self.control.send(&Message::Link { volume: index, path: put.entry.path, of }, &[])
-                }
+                _ if is_vanished(&put, &vanished) => self.control.send(&Message::Remove { volume: index, path: put.entry.path }, &[]),
+                Kind::HardLink { of } => self.control.send(&Message::Link { volume: index, path: put.entry.path, of }, &[]),
                 _ => Ok(()),
             })?;
         }
         Ok(())
     }
 
-    fn remove(&mut self, plans: &mut [Plan], volumes: &[Volume], contents: &[Contents]) -> Result<(), Error> {
+    /// Deletes the entries that the source no longer has.
+    fn remove(&mut self, plans: &mut [Plan], volumes: &[Volume]) -> Result<(), Error> {
         for (index, plan) in (0u16..).zip(plans) {
             let volume = &volumes[usize::from(index)];
-            let vanished = vanished(&mut plan.scan, volume, &contents[usize::from(index)])?;
             let broken = |error| volume.scratch_failed(error);
             plan.scan.steps.rewind().map_err(broken)?;
             let mut last: Option<Vec<u8>> = None;
             while let Some(step) = plan.scan.steps.read().map_err(broken)? {
-                let path = match step {
-                    Step::Drop { path } => path,
-                    Step::Put(put) if is_vanished(&put, &vanished) => put.entry.path,
-                    Step::Put(_) | Step::Keep { .. } => continue,
-                };
+                let Step::Drop { path } = step else { continue };
                 // The target removes a folder with everything in it.
                 if last.as_ref().is_none_or(|last| !is_below(&path, last)) {
                     self.control.send(&Message::Remove { volume: index, path: path.clone() }, &[])?;
@@ -313,7 +361,7 @@ impl Sender<'_> {
                 continue;
             }
             let volume = &volumes[index];
-            let settled_ns = clock.settled_ns(volume.file_times);
+            let settled_ns = plan.scan.settled_ns(clock.settled_ns(volume.file_times));
             let vanished = vanished(&mut plan.scan, volume, &contents[index])?;
             let state = (|| {
                 let mut writer = self.manifest.writer(index, settled_ns)?;
@@ -321,7 +369,9 @@ impl Sender<'_> {
                 scan::merge(&mut plan.scan.steps, old, &mut writer, &contents[index], |put| is_vanished(put, &vanished))?;
                 writer.finish()
             })();
-            merged.push(Some(state.map_err(|error| volume.scratch_failed(error))?));
+            let mut state: VolumeState = state.map_err(|error| volume.scratch_failed(error))?;
+            state.top = Some(TopFolder::of(volume)?);
+            merged.push(Some(state));
         }
         Ok(merged)
     }
@@ -329,7 +379,7 @@ impl Sender<'_> {
 
 /// Number of entries and bytes that may have to be sent.
 fn totals(plans: &[Plan]) -> (u64, u64) {
-    plans.iter().fold((0, 0), |(files, bytes), plan| (files + plan.scan.changed_entries, bytes + plan.scan.changed_bytes))
+    plans.iter().fold((0, 0), |(files, bytes), plan| (files + plan.scan.changed_entries, plan.scan.changed_bytes.saturating_add(bytes)))
 }
 
 /// Files that vanished after the scan, so that they were not sent. In a final round there are none.
@@ -352,25 +402,4 @@ fn is_vanished(put: &Put, vanished: &HashSet<Vec<u8>>) -> bool {
             Kind::HardLink { of } => vanished.contains(of),
             _ => vanished.contains(&put.entry.path),
         }
-}
-
-/// Chooses the file on the target that the new content is written to, and returns the known content of that file.
-fn base(put: &Put, moved: &HashMap<u64, Moved>, taken: &HashSet<u64>) -> (Base, Option<Known>) {
-    let inode = put.stamp.inode;
-    let stashed = || moved.get(&inode).map(|moved| moved.known);
-    let (base, known) = match &put.old {
-        // The file still has the same name. If the old record was a hard link, the record of the file's first name has the content.
-        Some(old) if old.stamp.inode == inode => (Base::Current, old.known().or_else(stashed)),
-        _ if taken.contains(&inode) => (Base::Stashed(inode), stashed()),
-        // A new file has replaced the old file, often with similar content. Overwrite the old file if it has only one name. Inode 0 means
-        // that the record came from the target. In this case, the old file is overwritten even if it has several names, because all names
-        // are compared and corrected in this round.
-        Some(old) if (old.stamp.links == 1 || old.stamp.inode == 0) && !taken.contains(&old.stamp.inode) => (Base::Current, old.known()),
-        _ => (Base::New, None),
-    };
-    match known {
-        // A large file can reuse an existing file only if the block hashes of the existing file are known.
-        Some(known) if is_small(put) || known.content.blocks != 0 || known.size == 0 => (base, Some(known)),
-        _ => (Base::New, None),
-    }
 }

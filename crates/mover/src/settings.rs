@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Fingerprint, Identity};
+use crate::{Accepted, Fingerprint, Identity};
 
 /// Identifies a copy. Source and target must have the same key. Otherwise they refuse the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -94,4 +94,6 @@ pub struct Settings {
     pub scratch: PathBuf,
     /// Limits on what this side uses.
     pub limits: Limits,
+    /// The differences that the operator of the target's storage accepts. A source ignores this value.
+    pub accepted: Accepted,
 }

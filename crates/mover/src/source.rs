@@ -52,7 +52,7 @@ impl Source {
         RateLimit(self.pace.clone())
     }
 
-    /// Copies all differences, and returns after the target has verified them. Dropping the future aborts the round.
+    /// Copies all differences, and returns after the target has verified them and reported the same root. Dropping the future aborts the round.
     pub async fn round(&mut self, round: Round) -> Result<RoundReport, Error> {
         let start = Instant::now();
         let meter = Meter::new(self.progress.clone(), round.number);
@@ -76,7 +76,11 @@ impl Source {
             if let Err(error) = &result {
                 control.fail(error);
             }
-            (manifest, result)
+            match result {
+                // The target reports this error as its own.
+                Err(Error::Unstorable(why)) if control.revision > 0 => (manifest, Err(Error::Peer(why))),
+                result => (manifest, result),
+            }
         };
         let mut report = self.manifest.run(work).await?;
         report.duration = start.elapsed();

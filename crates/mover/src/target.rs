@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::sync::watch;
 
@@ -9,15 +10,15 @@ use crate::link::{CutOnDrop, Cuts, Endpoint, Lanes};
 use crate::receiver::{Receiver, TargetState};
 use crate::report::Meter;
 use crate::source::{open_manifest, prepare};
+use crate::touched::Touched;
 use crate::work::Work;
-use crate::writer::Touched;
 use crate::{Error, Progress, RoundReport, Settings};
 
 /// The side that receives the tenant's data.
 pub struct Target {
     pub(crate) settings: Arc<Settings>,
     markers: Vec<Vec<u8>>,
-    endpoint: Arc<Endpoint>,
+    pub(crate) endpoint: Arc<Endpoint>,
     progress: watch::Sender<Progress>,
     state: Work<TargetState>,
 }
@@ -66,5 +67,11 @@ impl Target {
 }
 
 fn open_state(settings: &Settings) -> Result<TargetState, Error> {
-    Ok(TargetState { manifest: open_manifest(settings)?, touched: Touched::default(), is_current: false })
+    Ok(TargetState {
+        manifest: open_manifest(settings)?,
+        touched: Touched::default(),
+        is_current: false,
+        storable: vec![None; settings.volumes.len()],
+        surveyed_at: Instant::now(),
+    })
 }

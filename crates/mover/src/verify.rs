@@ -11,22 +11,24 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
+use crate::blocks::BlockStore;
 use crate::content::{BLOCK_BYTES, BlockHash, extents, segment_hash, whole_blocks};
+use crate::entry::Kind;
 use crate::folder::Volume;
 use crate::frames::Base;
 use crate::jobs::{self, Job, Large, Opener, Worker, is_small};
 use crate::lane::hash_small;
-use crate::manifest::{BlockStore, Known, Manifest};
+use crate::manifest::{Known, Manifest, VolumeState};
 use crate::outcome::{Contents, Outcome};
 use crate::read_back::{READ_BACK_BYTES, ReadBack};
 use crate::report::Meter;
-use crate::scan::{self, Moved, Put, Trust, for_each_file};
-use crate::writer::Touched;
+use crate::scan::{self, Moved, Put, Trust, for_each_file, for_each_put};
+use crate::touched::Touched;
 use crate::{Error, Root};
 
-/// An unchanged stamp always proves that a file has not changed, because only this process writes to the target's volumes, and the volumes
-/// are synced before the scan.
-const TRUST: Trust = Trust { settled_ns: i64::MAX, is_final: true };
+/// An unchanged stamp proves that a file has not changed, because only this process writes to the target's volumes, and the volumes are
+/// synced before the scan.
+const SETTLED_NS: i64 = i64::MAX;
 
 /// Number of reading threads for each stream. These threads mostly wait for the disk, which is faster with many requests at a time.
 const READERS_PER_STREAM: u64 = 4;
@@ -51,12 +53,16 @@ impl Survey<'_> {
             alive()?;
             let number = usize::from(index);
             let records = manifest.records(number).map_err(broken)?;
-            let mut scan = scan::scan(volume, records, TRUST, &manifest.spool_path(number), &mut |_| {})?;
+            let trust = Trust { settled_ns: manifest.volume(number).settled_ns, is_final: true, is_source: false };
+            let mut scan = scan::scan(volume, records, trust, &manifest.spool_path(number), &mut |_| {})?;
             if scan.is_unchanged {
                 states.push(None);
                 continue;
             }
             is_unchanged = false;
+            if volume.is_fuse {
+                sync_folders(&mut scan, volume)?;
+            }
             let contents = Contents::new(scan.changed_files);
             let store = &manifest.blocks[number];
             let reader = || Reader { opener: Opener::new(volumes), store, contents: &contents, meter, disk: ReadBack::default() };
@@ -72,24 +78,40 @@ impl Survey<'_> {
                         return submit(job(None, None));
                     }
                     let (known, written) = known.map_or((None, None), |(known, written)| (Some(known), Some(written)));
-                    let blocks = store.place(put.stamp.size, known).map_err(broken)?;
-                    let file_blocks = Arc::new(Large::new(put.stamp.size, blocks, written));
-                    (0..file_blocks.segments()).try_for_each(|segment| submit(job(known, Some((segment, file_blocks.clone())))))
+                    let large = Arc::new(Large::new(volume, store, &put, known, written)?);
+                    large.segments().try_for_each(|segment| submit(job(known, Some((segment, large.clone())))))
                 })
             })?;
             drop(readers);
             let state = (|| {
-                let mut writer = manifest.writer(number, TRUST.settled_ns)?;
+                let mut writer = manifest.writer(number, scan.settled_ns(SETTLED_NS))?;
                 scan::merge(&mut scan.steps, manifest.records(number)?, &mut writer, &contents, |_| false)?;
                 writer.finish()
             })();
-            states.push(Some(state.map_err(broken)?));
+            let mut state: VolumeState = state.map_err(broken)?;
+            state.has_subvolumes = scan.has_subvolumes;
+            states.push(Some(state));
         }
         if !is_unchanged || manifest.root().is_none() {
             manifest.commit(states).map_err(|error| volumes[0].scratch_failed(error))?;
         }
         touched.clear();
         manifest.root().ok_or_else(|| volumes[0].scratch_failed(std::io::ErrorKind::NotFound.into()))
+    }
+}
+
+/// Syncs the folders that have changed. `syncfs` does not reach a FUSE program, so each file and folder must be synced by itself.
+fn sync_folders(scan: &mut scan::Scan, volume: &Volume) -> Result<(), Error> {
+    for_each_put(&mut scan.steps, volume, |Put { entry, .. }| match entry.kind {
+        Kind::Folder => sync(&volume.open_folder(&entry.path)?).map_err(|errno| volume.failed("write to disk", &entry.path, errno)),
+        _ => Ok(()),
+    })
+}
+
+fn sync(entry: &OwnedFd) -> Result<(), Errno> {
+    match rustix::fs::fsync(entry) {
+        Err(Errno::INVAL | Errno::NOTSUP) => Ok(()),
+        result => result,
     }
 }
 
@@ -131,6 +153,7 @@ impl Reader<'_> {
         if let Some(known) = known {
             self.store.read(known, first, &mut hashes)?;
         }
+        let old = hashes.clone();
         let wanted = whole_blocks(&large.written_in(&range), range.end);
         if !wanted.is_empty() {
             let data = whole_blocks(&extents(file, range.clone())?, range.end);
@@ -142,7 +165,7 @@ impl Reader<'_> {
                 }
             }
         }
-        if !wanted.is_empty() || !large.has_hashes_of(known) {
+        if large.must_store(known, &old, &hashes) {
             self.store.write(large.blocks, first, &hashes)?;
         }
         Ok(segment_hash(&hashes))
@@ -167,6 +190,9 @@ impl Worker for Reader<'_> {
         let volume = self.opener.volume(job.volume);
         let (file, _) = self.opener.file(job.volume, path)?.ok_or_else(|| volume.failed("verify", path, Errno::NOENT))?;
         let failed = |error: std::io::Error| volume.failed("verify", path, error);
+        if volume.is_fuse {
+            sync(&file).map_err(|errno| volume.failed("write to disk", path, errno))?;
+        }
         let size = job.put.stamp.size;
         match &job.segment {
             None => {

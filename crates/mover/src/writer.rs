@@ -4,7 +4,7 @@
 //! source, the target may have to replace the entry. This changes the folder only on the target. In this case, the target restores the
 //! folder's modification time.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Mutex;
 
@@ -13,67 +13,41 @@ use rustix::io::Errno;
 
 use crate::Error;
 use crate::content::SEGMENT_BYTES;
-use crate::entry::{Entry, Kind, Metadata, STASH, is_valid_path};
-use crate::folder::{self, Volume, open_beneath, set_metadata};
+use crate::entry::{Entry, Kind, Metadata, RECOVERED, STASH, is_valid_path};
+use crate::folder::{self, Volume, open_beneath};
 use crate::frames::{Base, Fill, Message, Piece};
-use crate::jobs::{Opener, SMALL_BYTES};
+use crate::jobs::Opener;
 use crate::link::unexpected;
-use crate::manifest::Stamp;
+use crate::metadata::{self, Failure, keep_time, keep_time_and_mode};
+use crate::touched::{Touched, Tracker};
 
-/// Maximum number of files whose written ranges are kept in memory, with about 150 bytes each. Further files are read back as a whole.
-const MAX_TOUCHED: usize = 100_000;
+/// Flags for opening a file that is written. Opening a pipe with them does not wait.
+const WRITE: OFlags = OFlags::RDWR.union(OFlags::NONBLOCK);
 
 /// Held while a file is replaced. Otherwise one lane could restore a folder's time that another lane has just changed.
 static REPLACING: Mutex<()> = Mutex::new(());
 
-/// Ranges of existing files that were written since the last verified round, by volume and inode. The rest of such a file is not read back.
+/// The read-only folders that a round has made writable, by volume and path, with their modes.
 #[derive(Debug, Default)]
-pub(crate) struct Touched(Mutex<HashMap<(u16, u64), Written>>);
+pub(crate) struct Unlocked(Mutex<BTreeMap<(u16, Vec<u8>), Mode>>);
 
-#[derive(Clone, Debug)]
-pub(crate) struct Written {
-    /// Change time of the file before the first write.
-    pub(crate) before_ns: i64,
-    /// Offset and length.
-    pub(crate) ranges: Vec<(u64, u64)>,
-}
-
-impl Touched {
-    /// Records that a file is about to change. `stamp` is the stamp of the file before the change.
-    fn begin(&self, volume: u16, stamp: Stamp) {
-        let written = || Written { before_ns: stamp.changed_ns, ranges: Vec::new() };
-        let mut touched = self.0.lock().expect("never poisoned");
-        if stamp.size > SMALL_BYTES && touched.len() < MAX_TOUCHED {
-            touched.entry((volume, stamp.inode)).or_insert_with(written);
+impl Unlocked {
+    fn unlock(&self, volume: u16, path: &[u8], folder: &OwnedFd) {
+        if let Some(mode) = metadata::unlock(folder.as_fd()) {
+            self.0.lock().expect("never poisoned").entry((volume, path.to_vec())).or_insert(mode);
         }
     }
 
-    /// Forgets the ranges for the inode of a new file. These ranges belong to a deleted file that had the same inode.
-    fn forget(&self, volume: u16, file: &OwnedFd) -> Result<(), Errno> {
-        let mut touched = self.0.lock().expect("never poisoned");
-        if !touched.is_empty() {
-            touched.remove(&(volume, rustix::fs::fstat(file)?.st_ino));
-        }
-        Ok(())
-    }
-
-    fn add(&self, volume: u16, inode: u64, pieces: &[Piece]) {
-        if let Some(written) = self.0.lock().expect("never poisoned").get_mut(&(volume, inode)) {
-            for piece in pieces {
-                match written.ranges.last_mut() {
-                    Some((offset, length)) if offset.saturating_add(*length) == piece.offset => *length += u64::from(piece.length),
-                    _ => written.ranges.push((piece.offset, piece.length.into())),
-                }
+    /// Restores the modes of the folders for which the source has sent no metadata. After a failed round, the next round corrects the modes.
+    pub(crate) fn restore(&self, volumes: &[Volume]) -> Result<(), Error> {
+        for ((index, path), mode) in self.0.lock().expect("never poisoned").iter().rev() {
+            let volume = &volumes[usize::from(*index)];
+            match volume.open_folder(path) {
+                Err(Error::File { cause, .. }) if folder::is_absent(&cause) => {}
+                folder => rustix::fs::fchmod(folder?, *mode).map_err(|errno| volume.failed("set the mode of", path, errno))?,
             }
         }
-    }
-
-    pub(crate) fn get(&self, volume: u16, inode: u64) -> Option<Written> {
-        self.0.lock().expect("never poisoned").get(&(volume, inode)).cloned()
-    }
-
-    pub(crate) fn clear(&self) {
-        self.0.lock().expect("never poisoned").clear();
+        Ok(())
     }
 }
 
@@ -81,13 +55,14 @@ pub(crate) struct Writer<'v> {
     volumes: &'v [Volume],
     opener: Opener<'v>,
     touched: &'v Touched,
+    unlocked: &'v Unlocked,
     /// The file that the last patch wrote to.
     file: Option<(u16, Vec<u8>, OwnedFd, u64)>,
 }
 
 impl<'v> Writer<'v> {
-    pub(crate) fn new(volumes: &'v [Volume], touched: &'v Touched) -> Self {
-        Self { volumes, opener: Opener::new(volumes), touched, file: None }
+    pub(crate) fn new(volumes: &'v [Volume], touched: &'v Touched, unlocked: &'v Unlocked) -> Self {
+        Self { volumes, opener: Opener::new(volumes), touched, unlocked, file: None }
     }
 
     /// Carries out a message, and returns the number of bytes that were written. Returns an error for messages that change no volume.
@@ -112,10 +87,15 @@ impl<'v> Writer<'v> {
                 let checked = self.checked(volume, &path)?;
                 let file = self.place(checked, volume, &path, base)?;
                 if has_content && base != Base::New {
-                    let inode = rustix::fs::fstat(&file).map_err(|errno| checked.failed("write", &path, errno))?.st_ino;
-                    self.touched.add(volume, inode, &[Piece { offset: 0, length: data.len() as u32, fill: Fill::Data }]);
+                    let stat = rustix::fs::fstat(&file).map_err(|errno| checked.failed("write", &path, errno))?;
+                    self.touched.add(
+                        volume,
+                        checked.stamp(&stat).inode,
+                        &[Piece { offset: 0, length: data.len() as u32, fill: Fill::Data }],
+                    );
                 }
-                write_whole(&file, data, base, has_content, &metadata).map_err(|errno| checked.failed("write", &path, errno))?;
+                let written = if has_content { write_whole(&file, data, base).map_err(|errno| ("write", errno)) } else { Ok(()) };
+                written.and_then(|()| metadata::set_of_file(&file, &metadata, &checked.storable)).map_err(failure(checked, &path))?;
                 Ok(data.len() as u64)
             }
             Message::Patch { volume, path, pieces } => self.patch(self.checked(volume, &path)?, volume, path, &pieces, data),
@@ -134,24 +114,33 @@ impl<'v> Writer<'v> {
         if is_valid_path(path) { Ok(volume) } else { Err(volume.failed("accept", path, Errno::INVAL)) }
     }
 
+    /// Opens the folder that contains `path`, so that entries can be created and deleted in it. Also returns the last component of `path`.
+    fn writable_parent<'p>(&mut self, index: u16, path: &'p [u8]) -> Result<(&OwnedFd, &'p [u8]), Error> {
+        let (parent, name) = self.opener.parent(index, path)?;
+        self.unlocked.unlock(index, folder::split(path).0, parent);
+        Ok((parent, name))
+    }
+
     /// Hard-links a file into the stash, so that the file still exists after its original name was replaced.
     fn stash(&mut self, volume: &Volume, index: u16, path: &[u8], slot: u64) -> Result<u64, Error> {
         let failed = |errno| volume.failed("keep", path, errno);
         let stash = volume.stash_folder()?;
-        let touched = self.touched;
+        let touched = self.touched.of(volume, index);
         let (parent, name) = self.opener.parent(index, path)?;
-        note(touched, index, parent, name).map_err(failed)?;
+        touched.note(parent, name).map_err(failed)?;
         rustix::fs::linkat(parent, name, &stash, slot.to_string(), AtFlags::empty()).map_err(failed)?;
         Ok(0)
     }
 
     fn folder(&mut self, volume: &Volume, index: u16, path: &[u8]) -> Result<u64, Error> {
-        let touched = self.touched;
-        let (parent, name) = self.opener.parent(index, path)?;
-        let made = match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
+        let touched = self.touched.of(volume, index);
+        let (parent, name) = self.writable_parent(index, path)?;
+        let make = || rustix::fs::mkdirat(parent, name, Mode::RWXU);
+        // `lost+found` becomes a part of the copy when it gets content, which does not change the source's top folder.
+        let made = match if path == RECOVERED { keep_time(parent, make) } else { make() } {
             Err(Errno::EXIST) => match folder::file_type(parent, name) {
                 Ok(Some(FileType::Directory)) => Ok(()),
-                Ok(_) => remove(touched, index, parent, name).and_then(|()| rustix::fs::mkdirat(parent, name, Mode::RWXU)),
+                Ok(_) => remove(touched, parent, name).and_then(|()| make()),
                 Err(errno) => Err(errno),
             },
             result => result,
@@ -162,8 +151,8 @@ impl<'v> Writer<'v> {
 
     fn node(&mut self, volume: &Volume, index: u16, entry: &Entry) -> Result<u64, Error> {
         let failed = |errno| volume.failed("make", &entry.path, errno);
-        let touched = self.touched;
-        let (parent, name) = self.opener.parent(index, &entry.path)?;
+        let touched = self.touched.of(volume, index);
+        let (parent, name) = self.writable_parent(index, &entry.path)?;
         let node = |file_type, device| rustix::fs::mknodat(parent, name, file_type, Mode::RUSR | Mode::WUSR, device);
         let make = || match &entry.kind {
             Kind::Symlink { to } => rustix::fs::symlinkat(&**to, parent, name),
@@ -173,47 +162,38 @@ impl<'v> Writer<'v> {
             Kind::BlockDevice { device } => node(FileType::BlockDevice, *device),
             Kind::Folder | Kind::File { .. } | Kind::HardLink { .. } => Err(Errno::INVAL),
         };
-        folder::keep_time(parent, || remove(touched, index, parent, name).and_then(|()| make()))
+        let made = keep_time(parent, || remove(touched, parent, name).and_then(|()| make()))
             .and_then(|()| open_beneath(parent.as_fd(), name, OFlags::PATH, Mode::empty()))
-            .and_then(|made| set_metadata(made.as_fd(), &entry.metadata))
             .map_err(failed)?;
+        metadata::set(made.as_fd(), &entry.metadata, &volume.storable).map_err(failure(volume, &entry.path))?;
         Ok(0)
     }
 
     /// Puts the base file at `path`, and opens it for writing.
     fn place(&mut self, volume: &Volume, index: u16, path: &[u8], base: Base) -> Result<OwnedFd, Error> {
         let failed = |errno| volume.failed("write", path, errno);
-        let touched = self.touched;
-        let (parent, name) = self.opener.parent(index, path)?;
-        let open = |flags: OFlags| {
-            // The kernel returns an error if a mode is given without `O_CREAT`.
-            let mode = if flags.contains(OFlags::CREATE) { Mode::RUSR | Mode::WUSR } else { Mode::empty() };
-            open_beneath(parent.as_fd(), name, OFlags::RDWR | OFlags::NONBLOCK | flags, mode)
-        };
+        let touched = self.touched.of(volume, index);
+        let (parent, name) = if base == Base::Current { self.opener.parent(index, path)? } else { self.writable_parent(index, path)? };
+        let create = || open_beneath(parent.as_fd(), name, WRITE | OFlags::CREATE | OFlags::EXCL, Mode::RUSR | Mode::WUSR);
         match base {
-            Base::Current => {
-                let file = open(OFlags::empty()).map_err(failed)?;
-                let stat = rustix::fs::fstat(&file).map_err(failed)?;
-                touched.begin(index, Stamp::new(&stat));
-                Ok(file)
-            }
+            Base::Current => open_to_change(touched, parent, name).map(|(file, _)| file).map_err(failed),
             Base::Stashed(slot) => {
                 let stash = volume.stash_folder()?;
                 // If both names are hard links to the same file, `renameat` does nothing. Therefore the old name is removed first.
-                remove(touched, index, parent, name).map_err(failed)?;
+                remove(touched, parent, name).map_err(failed)?;
                 rustix::fs::renameat(&stash, slot.to_string(), parent, name).map_err(failed)?;
-                open(OFlags::empty()).map_err(failed)
+                open_to_change(touched, parent, name).map(|(file, _)| file).map_err(failed)
             }
             Base::New => {
-                let created = match open(OFlags::CREATE | OFlags::EXCL) {
+                let created = match create() {
                     Err(Errno::EXIST) => {
-                        let replace = || remove(touched, index, parent, name).and_then(|()| open(OFlags::CREATE | OFlags::EXCL));
+                        let replace = || remove(touched, parent, name).and_then(|()| create());
                         let _alone = REPLACING.lock().expect("never poisoned");
-                        folder::keep_time(parent, replace)
+                        keep_time(parent, replace)
                     }
                     result => result,
                 };
-                created.and_then(|file| touched.forget(index, &file).map(|()| file)).map_err(failed)
+                created.and_then(|file| touched.forget(&file).map(|()| file)).map_err(failed)
             }
         }
     }
@@ -222,11 +202,9 @@ impl<'v> Writer<'v> {
         let is_open = self.file.as_ref().is_some_and(|(open, open_path, ..)| (*open, open_path) == (index, &path));
         if !is_open {
             let (parent, name) = self.opener.parent(index, &path)?;
-            let opened = open_beneath(parent.as_fd(), name, OFlags::RDWR | OFlags::NONBLOCK, Mode::empty());
-            let file = opened.map_err(|errno| volume.failed("write", &path, errno))?;
-            let stat = rustix::fs::fstat(&file).map_err(|errno| volume.failed("write", &path, errno))?;
-            self.touched.begin(index, Stamp::new(&stat));
-            self.file = Some((index, path, file, stat.st_ino));
+            let opened = open_to_change(self.touched.of(volume, index), parent, name);
+            let (file, inode) = opened.map_err(|errno| volume.failed("write", &path, errno))?;
+            self.file = Some((index, path, file, inode));
         }
         let (_, path, file, inode) = self.file.as_ref().expect("it was opened above");
         // Record the ranges before the write, because a write that fails may still change the file.
@@ -248,13 +226,13 @@ impl<'v> Writer<'v> {
     fn link(&mut self, volume: &Volume, index: u16, path: &[u8], of: &[u8]) -> Result<u64, Error> {
         let failed = |errno| volume.failed("link", path, errno);
         let (first_parent, first_name) = volume.parent(of)?;
-        let touched = self.touched;
-        let (parent, name) = self.opener.parent(index, path)?;
-        let wanted = note(touched, index, &first_parent, first_name).map_err(failed)?;
+        let touched = self.touched.of(volume, index);
+        let (parent, name) = self.writable_parent(index, path)?;
+        let wanted = touched.note(&first_parent, first_name).map_err(failed)?;
         let link = || rustix::fs::linkat(&first_parent, first_name, parent, name, AtFlags::empty());
         match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Ok(stat) if stat.st_ino == wanted => Ok(()),
-            Ok(_) => folder::keep_time(parent, || remove(touched, index, parent, name).and_then(|()| link())),
+            Ok(stat) if volume.stamp(&stat).inode == wanted => Ok(()),
+            Ok(_) => keep_time(parent, || remove(touched, parent, name).and_then(|()| link())),
             Err(Errno::NOENT) => link(),
             Err(errno) => Err(errno),
         }
@@ -263,7 +241,7 @@ impl<'v> Writer<'v> {
     }
 
     fn remove(&mut self, volume: &Volume, index: u16, path: &[u8]) -> Result<u64, Error> {
-        let touched = self.touched;
+        let touched = self.touched.of(volume, index);
         let parent = match volume.parent(path) {
             Ok((parent, _)) => parent,
             // The folder was deleted or replaced, so the entry no longer exists.
@@ -271,39 +249,53 @@ impl<'v> Writer<'v> {
             Err(error) => return Err(error),
         };
         self.opener.forget();
+        self.unlocked.unlock(index, folder::split(path).0, &parent);
         // If the entry vanished after the scan, the source sends the folder's new modification time only in the next round. Until then, the
         // folder keeps its present time.
-        let removed = folder::keep_time(&parent, || remove(touched, index, &parent, folder::split(path).1));
+        let removed = keep_time(&parent, || remove(touched, &parent, folder::split(path).1));
         removed.map_err(|errno| volume.failed("delete", path, errno))?;
         Ok(0)
     }
 
     fn metadata(&mut self, volume: &Volume, index: u16, path: &[u8], metadata: &Metadata) -> Result<u64, Error> {
+        if path.is_empty() && !volume.storable.keeps_top() {
+            return Ok(0);
+        }
         let failed = |errno| volume.failed("write the metadata of", path, errno);
-        let touched = self.touched;
         let (parent, name) = self.opener.parent(index, path)?;
         let entry = open_beneath(parent.as_fd(), name, OFlags::PATH, Mode::empty()).map_err(failed)?;
-        touched.begin(index, Stamp::new(&rustix::fs::fstat(&entry).map_err(failed)?));
-        set_metadata(entry.as_fd(), metadata).map_err(failed)?;
+        self.touched.of(volume, index).begin(&rustix::fs::fstat(&entry).map_err(failed)?);
+        metadata::set(entry.as_fd(), metadata, &volume.storable).map_err(failure(volume, path))?;
+        self.unlocked.0.lock().expect("never poisoned").remove(&(index, path.to_vec()));
         Ok(0)
     }
 }
 
-/// Records that the metadata of a file is about to change, and returns the file's inode.
-fn note(touched: &Touched, volume: u16, parent: &OwnedFd, name: &[u8]) -> Result<u64, Errno> {
-    let stamp = Stamp::new(&rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?);
-    touched.begin(volume, stamp);
-    Ok(stamp.inode)
+fn failure<'a>(volume: &'a Volume, path: &'a [u8]) -> impl Fn(Failure) -> Error + 'a {
+    move |(action, errno)| volume.failed(action, path, errno)
 }
 
-fn write_whole(file: &OwnedFd, data: &[u8], base: Base, has_content: bool, metadata: &Metadata) -> Result<(), Errno> {
-    if has_content {
-        if base != Base::New && rustix::fs::fstat(file)?.st_size.unsigned_abs() != data.len() as u64 {
-            rustix::fs::ftruncate(file, data.len() as u64)?;
+/// Opens an existing file for writing, and returns it with its inode. A read-only file is made writable: the source sends the metadata of
+/// every file that it has changed.
+fn open_to_change(touched: Tracker<'_>, parent: &OwnedFd, name: &[u8]) -> Result<(OwnedFd, u64), Errno> {
+    let open = |flags| open_beneath(parent.as_fd(), name, flags, Mode::empty());
+    let file = match open(WRITE) {
+        Err(Errno::ACCESS) => {
+            touched.note(parent, name)?;
+            metadata::unlock(open(OFlags::PATH)?.as_fd());
+            open(WRITE)
         }
-        write_all(file, data, 0)?;
+        result => result,
+    }?;
+    let inode = touched.begin(&rustix::fs::fstat(&file)?);
+    Ok((file, inode))
+}
+
+fn write_whole(file: &OwnedFd, data: &[u8], base: Base) -> Result<(), Errno> {
+    if base != Base::New && rustix::fs::fstat(file)?.st_size.unsigned_abs() != data.len() as u64 {
+        rustix::fs::ftruncate(file, data.len() as u64)?;
     }
-    folder::set_file_metadata(file, metadata)
+    write_all(file, data, 0)
 }
 
 fn write_piece(file: &OwnedFd, piece: &Piece, data: &[u8]) -> Result<(), Errno> {
@@ -355,25 +347,25 @@ fn write_all(file: &OwnedFd, mut data: &[u8], mut offset: u64) -> Result<(), Err
 }
 
 /// Removes an entry with everything below it, if it exists.
-fn remove(touched: &Touched, volume: u16, parent: &OwnedFd, name: &[u8]) -> Result<(), Errno> {
-    match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
-        // The file has further hard links, which are kept. Removing one of the links updates the file's change time.
-        Ok(stat) if stat.st_nlink > 1 && FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile => {
-            touched.begin(volume, Stamp::new(&stat));
-        }
-        Ok(_) => {}
+fn remove(touched: Tracker<'_>, parent: &OwnedFd, name: &[u8]) -> Result<(), Errno> {
+    let stat = match rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => return Ok(()),
-        Err(errno) => return Err(errno),
+        result => result?,
+    };
+    if FileType::from_raw_mode(stat.st_mode) != FileType::Directory {
+        // The file has further hard links, which are kept. Removing one of the links updates the file's change time.
+        if stat.st_nlink > 1 {
+            touched.begin(&stat);
+        }
+        return rustix::fs::unlinkat(parent, name, AtFlags::empty());
     }
-    match rustix::fs::unlinkat(parent, name, AtFlags::empty()) {
-        Err(Errno::ISDIR) => {}
-        result => return result,
-    }
-    let folder = open_beneath(parent.as_fd(), name, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
+    let open = |flags| open_beneath(parent.as_fd(), name, flags | OFlags::DIRECTORY, Mode::empty());
+    metadata::unlock(open(OFlags::PATH)?.as_fd());
+    let folder = open(OFlags::RDONLY)?;
     for entry in rustix::fs::Dir::read_from(&folder)? {
         let entry = entry?;
         if entry.file_name() != c"." && entry.file_name() != c".." {
-            remove(touched, volume, &folder, entry.file_name().to_bytes())?;
+            remove(touched, &folder, entry.file_name().to_bytes())?;
         }
     }
     rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)
@@ -387,5 +379,5 @@ pub(crate) fn clear_stash(volume: &Volume, index: u16, touched: &Touched) -> Res
     if folder::file_type(&top, STASH).map_err(failed)?.is_none() {
         return Ok(());
     }
-    folder::keep_time(&top, || remove(touched, index, &top, STASH)).map_err(failed)
+    keep_time_and_mode(&top, || remove(touched.of(volume, index), &top, STASH)).map_err(failed)
 }

@@ -3,9 +3,10 @@
 //! decides when each stage begins.
 
 mod progress;
+mod failures;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use roadstead_core::id::{Revision, TenantId};
 use roadstead_core::intent::CopyIntent;
@@ -19,8 +20,9 @@ use tokio::task::JoinHandle;
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use self::failures::Failures;
 use super::move_check;
-use crate::copier::{Copier, CopyPart, Reach};
+use crate::copier::{Copier, CopyError, CopyPart, Reach};
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
 use crate::wire::truncate_why;
 
@@ -45,6 +47,7 @@ struct Task {
     tenant: watch::Sender<DesiredTenant>,
     handle: JoinHandle<()>,
     state: MoverState,
+    findings: Findings,
     volumes: Option<Vec<VolumeFacts>>,
     progress: CopyProgress,
 }
@@ -69,12 +72,20 @@ pub(super) struct MoverReport {
     pub(super) volumes: Option<Vec<VolumeFacts>>,
 }
 
+/// The fields of a [`MoverReport`] with the same names.
+#[derive(Clone, Debug, Default)]
+struct Findings {
+    outlook: Outlook,
+    differences: Vec<String>,
+}
+
 /// A new state of a tenant's mover.
 #[derive(Debug)]
 struct Update {
     id: TenantId,
     migration: Revision,
     state: MoverState,
+    findings: Findings,
     volumes: Option<Vec<VolumeFacts>>,
     progress: CopyProgress,
 }
@@ -100,6 +111,8 @@ impl Movers {
                 interpreter: interpreter.clone(),
                 tenant: receiver,
                 state: MoverState::default(),
+                findings: Findings::default(),
+                failures: Failures::default(),
                 volumes: None,
                 progress: CopyProgress::default(),
                 sender: self.sender.clone(),
@@ -110,8 +123,8 @@ impl Movers {
             let (migration, side) = (copy.migration, copy.side);
             info!(tenant = %tenant.intent.name, %migration, ?side, "starting to copy the tenant's volumes");
             let handle = tokio::spawn(mover.run());
-            let (state, progress) = (MoverState::default(), CopyProgress::default());
-            self.tasks.insert(*id, Task { migration, side, tenant: orders, handle, state, volumes: None, progress });
+            let (state, findings, progress) = Default::default();
+            self.tasks.insert(*id, Task { migration, side, tenant: orders, handle, state, findings, volumes: None, progress });
         }
         interpreter.set_copies(self.tasks.iter().map(|(id, task)| (*id, task.migration)).collect());
     }
@@ -119,9 +132,9 @@ impl Movers {
     /// Waits for a new state of any mover.
     pub(super) async fn changed(&mut self) {
         // `self` holds a sender, so the channel is never closed.
-        let Some(Update { id, migration, state, volumes, progress }) = self.updates.recv().await else { return };
+        let Some(Update { id, migration, state, findings, volumes, progress }) = self.updates.recv().await else { return };
         if let Some(task) = self.tasks.get_mut(&id).filter(|task| task.migration == migration) {
-            (task.state, task.volumes, task.progress) = (state, volumes, progress);
+            (task.state, task.findings, task.volumes, task.progress) = (state, findings, volumes, progress);
         }
     }
 
@@ -132,8 +145,8 @@ impl Movers {
             let mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.state.clone() };
             MoverReport {
                 mover,
-                outlook: Outlook::MayPass,
-                differences: Vec::new(),
+                outlook: if task.state.trouble.is_empty() { Outlook::MayPass } else { task.findings.outlook },
+                differences: task.findings.differences.clone(),
                 volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned(),
             }
         })
@@ -184,8 +197,10 @@ struct Mover<I> {
     side: Side,
     tenant: watch::Receiver<DesiredTenant>,
     state: MoverState,
+    findings: Findings,
     volumes: Option<Vec<VolumeFacts>>,
     progress: CopyProgress,
+    failures: Failures,
     sender: mpsc::UnboundedSender<Update>,
 }
 
@@ -216,10 +231,10 @@ impl<I: Interpreter> Mover<I> {
                 match result {
                     Ok(report) => self.complete(&tenant, &report).await,
                     Err(error) => {
-                        self.fail(&error.why);
                         if !error.is_retryable {
                             running = None;
                         }
+                        self.fail(error);
                     }
                 }
             }
@@ -234,10 +249,11 @@ impl<I: Interpreter> Mover<I> {
             let _ended = self.tenant.wait_for(|tenant| !tenant.intent.awaits_choice()).await.map(drop);
         }
         while let Err(error) = self.check_once().await {
-            self.fail(&error.to_string());
+            self.fail(error);
             tokio::time::sleep(PAUSE).await;
         }
         self.state.trouble.clear();
+        self.failures = Failures::default();
     }
 
     async fn check_once(&mut self) -> Result<(), Failed> {
@@ -253,7 +269,7 @@ impl<I: Interpreter> Mover<I> {
         let identity = loop {
             match Identity::new(&copy_key(self.id, self.migration)) {
                 Ok(identity) => break identity,
-                Err(error) => self.fail(&error.to_string()),
+                Err(error) => self.fail(error),
             }
             tokio::time::sleep(PAUSE).await;
         };
@@ -282,7 +298,7 @@ impl<I: Interpreter> Mover<I> {
                 Some(copier)
             }
             Err(error) => {
-                self.fail(&error.to_string());
+                self.fail(error);
                 None
             }
         }
@@ -307,9 +323,11 @@ impl<I: Interpreter> Mover<I> {
             && self.side == Side::Source
             && let Err(error) = self.interpreter.hand_over(tenant).await
         {
-            return self.fail(&error.to_string());
+            return self.fail(error);
         }
         self.state.trouble = String::new();
+        self.failures = Failures::default();
+        self.findings.differences.clone_from(&report.differences);
         self.state.round = Some(Round {
             number: report.round,
             is_final: report.is_final,
@@ -323,11 +341,12 @@ impl<I: Interpreter> Mover<I> {
     }
 
     /// Reports why the copy cannot continue. The caller tries again.
-    fn fail(&mut self, why: &str) {
-        let why = truncate_why(why);
-        if self.state.trouble != why {
+    fn fail(&mut self, error: impl Into<CopyError>) {
+        let CopyError { why, outlook, .. } = error.into();
+        let (why, outlook) = (truncate_why(&why), self.failures.add(outlook, Instant::now()));
+        if (&self.state.trouble, self.findings.outlook) != (&why, outlook) {
             warn!(tenant = %self.tenant.borrow().intent.name, why, "the tenant's volumes cannot be copied; trying again");
-            self.state.trouble = why;
+            (self.state.trouble, self.findings.outlook) = (why, outlook);
             self.publish();
         }
     }
@@ -338,6 +357,7 @@ impl<I: Interpreter> Mover<I> {
             id: self.id,
             migration: self.migration,
             state: self.state.clone(),
+            findings: self.findings.clone(),
             volumes: self.volumes.clone(),
             progress: self.progress,
         });

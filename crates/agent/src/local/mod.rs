@@ -179,6 +179,16 @@ impl LocalInterpreter {
         Arc::clone(tenant)
     }
 
+    /// The differences that copies into this cluster may have.
+    fn accepted_differences(&self) -> Result<roadstead_mover::Accepted, Failed> {
+        let path = self.folder.join(roadstead_mover::ACCEPT_FILE);
+        let text = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+            result => result.map_err(|error| error.to_string()),
+        };
+        text.and_then(|text| text.parse()).map_err(|why| Failed::Refused(format!("{}: {why}", path.display())))
+    }
+
     /// The folder for the working files of a tenant's copy.
     fn scratch(&self, id: TenantId) -> PathBuf {
         self.folder.join("copies").join(id.to_string())
@@ -369,13 +379,16 @@ impl Interpreter for LocalInterpreter {
         };
         let volumes = lock(&self.tenant(desired)).data_folders(&desired.intent)?;
         let scratch = self.scratch(desired.intent.id);
-        let settings =
-            roadstead_mover::Settings { key, identity, peer, link, volumes, scratch, limits: roadstead_mover::Limits::default() };
+        let (limits, accepted) = (roadstead_mover::Limits::default(), self.accepted_differences()?);
+        let settings = roadstead_mover::Settings { key, identity, peer, link, volumes, scratch, limits, accepted };
         let started = match side {
             Side::Source => Source::start(settings).await.map(LocalCopier::Source),
             Side::Target => Target::start(settings).await.map(LocalCopier::Target),
         };
-        started.map_err(|error| Failed::Transient { why: error.to_string(), retry_after: None })
+        started.map_err(|error| match error.outlook() {
+            roadstead_mover::Outlook::Passing => Failed::Transient { why: error.to_string(), retry_after: None },
+            _ => Failed::Refused(error.to_string()),
+        })
     }
 
     async fn hand_over(&self, desired: &DesiredTenant) -> Result<(), Failed> {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use roadstead_api::internal::mover_service_server::{MoverService, MoverServiceServer};
 use roadstead_api::internal::{CopyRequest, CopyResponse};
-use roadstead_mover::{Identity, Link, Settings, Source, Target, VolumePath};
+use roadstead_mover::{Identity, Link, Outlook, Settings, Source, Target, VolumePath};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -102,7 +102,9 @@ impl Call {
                 }
                 // Ignore a limit that arrives just after the round has ended.
                 (Order::Limit(_), _) => continue,
-                (Order::Round { .. }, None) => Err(CopyError { why: "the copy has not been started".to_owned(), is_retryable: false }),
+                (Order::Round { .. }, None) => {
+                    Err(CopyError { why: "the copy has not been started".to_owned(), is_retryable: false, outlook: Outlook::Passing })
+                }
                 (Order::Round { round, secrets, max_rate }, Some(copier)) => {
                     (copier.monitor().limit)(max_rate);
                     match self.round(copier, round, &secrets).await {
@@ -135,8 +137,8 @@ impl Call {
     }
 
     async fn start(&mut self, start: Start) -> Result<LocalCopier, CopyError> {
-        let Start { is_source, key, identity, peer, relay, volume, limits } = start;
-        let lacks = |why: String| CopyError { why, is_retryable: false };
+        let Start { is_source, key, identity, peer, relay, volume, limits, accepted } = start;
+        let lacks = |why: String| CopyError { why, is_retryable: false, outlook: Outlook::PassingOnce };
         self.has_secrets = volume.is_none();
         let folder = match volume {
             None => VolumePath { name: SECRETS.to_owned(), path: self.folders.secrets.clone() },
@@ -152,6 +154,7 @@ impl Call {
             scratch: self.folders.scratch.join(&folder.name),
             volumes: vec![folder],
             limits,
+            accepted,
         };
         Ok(if is_source {
             LocalCopier::Source(Source::start(settings).await?)
@@ -201,5 +204,9 @@ impl Call {
 }
 
 fn secrets_failed(folder: &Path, error: &io::Error) -> CopyError {
-    CopyError { why: format!("the tenant's secrets cannot be copied: {}: {error}", folder.display()), is_retryable: true }
+    CopyError {
+        why: format!("the tenant's secrets cannot be copied: {}: {error}", folder.display()),
+        is_retryable: true,
+        outlook: Outlook::PassingOnce,
+    }
 }

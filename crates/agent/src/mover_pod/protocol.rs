@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_mover::{CopyKey, Fingerprint, Limits, Progress, Round, RoundReport};
+use roadstead_mover::{Accepted, CopyKey, Fingerprint, Limits, Progress, Round, RoundReport};
 use serde::{Deserialize, Serialize};
 
 use crate::copier::CopyError;
@@ -48,6 +48,9 @@ pub struct Start {
     pub volume: Option<MountedVolume>,
     /// Limits on what this side uses.
     pub limits: Limits,
+    /// The differences that the StorageClass of a target's volume accepts.
+    #[serde(default)]
+    pub accepted: Accepted,
 }
 
 /// A volume that is mounted in the mover's pod.

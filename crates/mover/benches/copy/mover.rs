@@ -22,6 +22,7 @@ pub(crate) fn settings(identity: &Identity, peer: Fingerprint, link: Link, path:
         volumes,
         scratch: path.with_extension("scratch"),
         limits: Limits::default(),
+        accepted: roadstead_mover::Accepted::default(),
     }
 }
 

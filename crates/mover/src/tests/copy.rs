@@ -75,15 +75,24 @@ async fn marker_files_stay_where_they_are() {
 }
 
 #[tokio::test]
-async fn a_volume_that_became_empty_is_refused() {
+async fn a_volume_that_its_tenant_empties_is_mirrored() {
     let mut pair = Pair::new().await;
     fs::write(pair.from("file"), "x").unwrap();
     pair.round(1, false).await;
     fs::remove_file(pair.from("file")).unwrap();
-    let round = Round { number: 2, is_final: false };
-    let (sent, received) = tokio::join!(pair.source.round(round), pair.target.next_round());
-    assert!(matches!(sent, Err(Error::Volume { .. })), "{sent:?}");
-    assert!(matches!(received, Err(Error::Peer(_))), "{received:?}");
+    pair.restart().await.check(2, true).await;
+}
+
+#[tokio::test]
+async fn an_empty_folder_in_place_of_the_volume_is_refused() {
+    let mut pair = Pair::new().await;
+    fs::write(pair.from("file"), "x").unwrap();
+    pair.round(1, false).await;
+    fs::rename(pair.from(""), pair.folder.path().join("not-mounted")).unwrap();
+    fs::create_dir(pair.from("")).unwrap();
+    for number in 2..4 {
+        assert!(matches!(pair.refused(number).await, Error::Volume { .. }));
+    }
     assert!(pair.to("file").exists());
 }
 

@@ -100,7 +100,7 @@ async fn a_bit_that_flips_on_the_disk_is_found_although_the_cache_is_right() {
         fs::File::options().write(true).open(&device.image).unwrap().write_all_at(&[content[0] ^ 1], block as u64 * 4096).unwrap();
         gate.open();
     };
-    let ((sent, received), ()) = tokio::join!(pair.round(1, true), flip);
-    assert_ne!(sent.root, received.root);
+    let (error, ()) = tokio::join!(pair.refused(1), flip);
+    assert!(matches!(&error, Error::Differs(why) if why.contains(r#""file-0" has other content"#)), "{error}");
     assert_eq!(pair.check(2, true).await.bytes_changed, 16 << 10);
 }

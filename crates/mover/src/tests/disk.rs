@@ -54,7 +54,7 @@ async fn outgrow(test: &str, small: &str, large: &str, files: usize, bytes: usiz
         let round = Round { number, is_final: true };
         let (sent, received) = tokio::join!(pair.source.round(round), pair.target.next_round());
         let is_full = |error: &Error| matches!(error, Error::File { cause, .. } if cause.kind() == std::io::ErrorKind::StorageFull);
-        assert!(received.as_ref().is_err_and(is_full), "{received:?}");
+        assert!(received.as_ref().is_err_and(|error| is_full(error) && error.outlook() == Outlook::NeedsOperator), "{received:?}");
         assert!(matches!(&sent, Err(Error::Peer(why)) if why.contains("No space left")), "{sent:?}");
     }
     disk.change(large);
@@ -69,4 +69,15 @@ async fn a_target_without_space_fails_the_round_and_continues_later() {
 #[tokio::test]
 async fn a_target_without_inodes_fails_the_round_and_continues_later() {
     outgrow("a_target_without_inodes_fails_the_round_and_continues_later", "nr_inodes=100", "nr_inodes=4000", 2_000, 10).await;
+}
+
+#[tokio::test]
+async fn a_target_that_fails_before_the_content_ends_the_round_on_both_sides() {
+    let mut pair = Pair::new().await;
+    let test = "a_target_that_fails_before_the_content_ends_the_round_on_both_sides";
+    let Some(_disk) = SmallDisk::mount(pair.to(""), "nr_inodes=100", test) else { return };
+    // So many entries that the source wants additional connections.
+    (0..1_000).for_each(|number| fs::create_dir(pair.from(&number.to_string())).unwrap());
+    let (sent, _) = tokio::join!(pair.source.round(Round { number: 1, is_final: true }), pair.target.next_round());
+    assert!(matches!(&sent, Err(Error::Peer(why)) if why.contains("No space left")), "{sent:?}");
 }

@@ -87,8 +87,8 @@ async fn damage_on_the_targets_disk_is_found_and_repaired() {
     write_noise(&pair, 2, 1);
     pair.check(1, false).await;
     fs::File::options().write(true).open(pair.to("file-1")).unwrap().write_all_at(b"damage", 500_000).unwrap();
-    let (sent, received) = pair.round(2, true).await;
-    assert_ne!(sent.root, received.root);
+    let error = pair.refused(2).await;
+    assert!(matches!(&error, Error::Differs(why) if why.contains("file-1")), "{error}");
     pair.check(3, true).await;
 }
 

@@ -29,12 +29,14 @@ async fn receive(pair: &mut Pair, messages: Vec<(Message, &'static [u8])>) -> Re
             connection.greet(&settings, true, None)?;
             connection.send(&Message::Begin { round: Round { number: 1, is_final: true } }, &[])?;
             connection.flush()?;
-            connection.receive_result()?;
+            while !matches!(connection.receive_result()?, Message::State { .. }) {}
             for (message, data) in messages {
                 connection.send(&message, data)?;
             }
             connection.flush()?;
-            connection.receive_result()
+            connection.receive_result()?;
+            connection.send(&Message::Finish, &[])?;
+            connection.flush()
         };
         tokio::task::spawn_blocking(work).await.unwrap()
     };

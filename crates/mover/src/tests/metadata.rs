@@ -6,11 +6,11 @@ use rustix::fs::XattrFlags;
 
 use super::*;
 
-const ACCESS_ACL: &str = "system.posix_acl_access";
+pub(super) const ACCESS_ACL: &str = "system.posix_acl_access";
 const DEFAULT_ACL: &str = "system.posix_acl_default";
 
 /// An ACL that lets one further user read, in the kernel's format: a version, then tag, permissions and id of each entry.
-fn acl(user: u32) -> Vec<u8> {
+pub(super) fn acl(user: u32) -> Vec<u8> {
     let mut bytes = 2u32.to_le_bytes().to_vec();
     for (tag, permissions, id) in [(1u16, 7u16, u32::MAX), (2, 4, user), (4, 5, u32::MAX), (0x10, 5, u32::MAX), (0x20, 0, u32::MAX)] {
         bytes.extend(tag.to_le_bytes().into_iter().chain(permissions.to_le_bytes()).chain(id.to_le_bytes()));
@@ -89,5 +89,5 @@ async fn deep_folders_arrive_until_their_path_is_too_long() {
     pair.check(1, false).await;
     fs::rename(pair.from("b"), pair.from("a").join(&deep).join("b")).unwrap();
     let (sent, _) = tokio::join!(pair.source.round(Round { number: 2, is_final: true }), pair.target.next_round());
-    assert!(matches!(&sent, Err(Error::File { cause, .. }) if cause.kind() == std::io::ErrorKind::InvalidFilename), "{sent:?}");
+    assert!(matches!(&sent, Err(Error::Volume { problem, .. }) if problem.len() < 200 && problem.contains("longer than")), "{sent:?}");
 }

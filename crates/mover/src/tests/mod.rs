@@ -10,6 +10,10 @@ mod device;
 mod metadata;
 mod process;
 mod hostile;
+mod mounts;
+mod file_systems;
+mod limits;
+mod audit;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -43,12 +47,36 @@ fn settings(folder: &Path, side: &str, identity: &Identity, peer: &Identity, lin
         volumes: vec![VolumePath { name: "data".to_owned(), path }],
         scratch: folder.join(format!("{side}-scratch")),
         limits: Limits::default(),
+        accepted: Accepted::default(),
     }
 }
 
 impl Pair {
     async fn new() -> Self {
         Self::connected(async |target| target).await
+    }
+
+    /// Creates a pair that copies between existing folders. `accepted` names the differences that the target accepts.
+    async fn between(from: &Path, to: &Path, accepted: &str) -> Self {
+        let mut pair = Self::new().await;
+        pair.point(from, "from");
+        pair.point(to, "to");
+        std::sync::Arc::make_mut(&mut pair.target.settings).accepted = accepted.parse().unwrap();
+        pair
+    }
+
+    /// Replaces the empty volume of a side by another folder.
+    fn point(&self, folder: &Path, side: &str) {
+        let volume = self.folder.path().join(side);
+        fs::remove_dir(&volume).unwrap();
+        std::os::unix::fs::symlink(folder, volume).unwrap();
+    }
+
+    /// Runs a final round that the source must refuse, and returns the source's error.
+    async fn refused(&mut self, number: u32) -> Error {
+        let (sent, received) = tokio::join!(self.source.round(Round { number, is_final: true }), self.target.next_round());
+        assert!(matches!(received, Err(Error::Peer(_))), "{sent:?}, {received:?}");
+        sent.unwrap_err()
     }
 
     /// Creates a pair with a gate that lets this number of bytes of content pass.

@@ -31,7 +31,7 @@ impl Job {
     async fn run(self) -> Result<RoundReport, Error> {
         let Self { is_source, identity, peer, address, volumes, scratch, limits, round } = self;
         let (identity, link) = (Identity::from_pem(&identity)?, Link::Dial { address });
-        let settings = Settings { key: KEY, identity, peer, link, volumes, scratch, limits };
+        let settings = Settings { key: KEY, identity, peer, link, volumes, scratch, limits, accepted: Accepted::default() };
         if is_source { Source::start(settings).await?.round(round).await } else { Target::start(settings).await?.next_round().await }
     }
 }
@@ -43,8 +43,9 @@ fn start(job: &Job, mut command: Command) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 
+/// This test program. To test two releases together, set `ROADSTEAD_MOVER_PEER` to the test program of the other release.
 fn this_program() -> Command {
-    Command::new(std::env::current_exe().unwrap())
+    Command::new(std::env::var_os("ROADSTEAD_MOVER_PEER").map_or_else(|| std::env::current_exe().unwrap(), PathBuf::from))
 }
 
 /// Waits for a child process and returns the result of its round.
@@ -177,7 +178,7 @@ async fn a_killed_target_continues_where_it_was() {
     halves.check();
 }
 
-/// The command for a source that must obey file permissions. Under root, the command drops the capabilities to read every file.
+/// The command for a side that must obey file permissions. Under root, the command drops the capabilities to read and write every file.
 fn without_rights() -> Command {
     if !rustix::process::geteuid().is_root() {
         return this_program();
@@ -203,4 +204,26 @@ async fn what_the_source_may_not_read_fails_the_round() {
             assert!(matches!(received, Err(Error::Peer(_))), "{received:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_target_without_rights_changes_read_only_files_and_folders() {
+    let mut halves = Halves::new(false);
+    let mut source = Source::start(halves.settings.clone()).await.unwrap();
+    halves.job.address = source.address().unwrap().to_string();
+    // Each step may write everywhere, and ends with read-only files and folders. Only changed modes are set.
+    let steps = [
+        "mkdir -p a/gone b; echo 1 | tee a/gone/file a/small a/name b/grows; head -c 99999 /dev/zero > a/large",
+        "chmod -R u+w a .; rm -r a/gone; touch a/small a/new; echo 2 >> a/large; mv a/name renamed; ln a/new a/link",
+        "chmod u+w b/grows; head -c 99999 /dev/zero >> b/grows",
+    ];
+    for (number, step) in (1..).zip(steps) {
+        let script = format!("{step}; find . -perm /222 -exec chmod a-w {{}} +");
+        assert!(Command::new("sh").args(["-ec", &script]).current_dir(halves.path("from")).output().unwrap().status.success());
+        settle().await;
+        let (sent, received) = tokio::join!(source.round(Round { number, is_final: true }), result(start(&halves.job, without_rights())));
+        assert_eq!(received.unwrap().root, sent.unwrap().root);
+        halves.check();
+    }
+    mounts::run("chmod -R u+w", &[halves.folder.path()]).unwrap();
 }

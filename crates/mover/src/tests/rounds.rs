@@ -118,7 +118,7 @@ async fn holes_stay_holes_and_blocks_stay_blocks() {
     let allocated = |path: PathBuf| {
         let file = fs::File::open(path).unwrap();
         let size = file.metadata().unwrap().len();
-        extents(&file.into(), 0..size).unwrap()
+        extents(&file, 0..size).unwrap()
     };
     assert_eq!(allocated(pair.from("sparse")), allocated(pair.to("sparse")));
     assert_eq!(allocated(pair.from("zeros")), allocated(pair.to("zeros")));
@@ -175,7 +175,7 @@ async fn linked_files_whose_names_rotate_in_every_round_are_not_sent_again() {
 }
 
 /// Makes a random change below a folder. Many changes fail, for example because an entry does not exist. This is intended.
-fn change(top: &Path, random: &mut Random) {
+pub(super) fn change(top: &Path, random: &mut Random) {
     const NAMES: [&str; 5] = ["a", "b", "a-b", "a.b", "c"];
     let mut path = || {
         let names: Vec<_> = (0..=random.below(3)).map(|_| NAMES[random.below(NAMES.len())]).collect();
@@ -204,7 +204,7 @@ async fn random_changes_arrive_in_each_round() {
     for seed in 0..std::env::var("ROADSTEAD_MOVER_SEEDS").map_or(8, |seeds| seeds.parse().unwrap()) {
         let mut random = Random(seed);
         let mut pair = Pair::new().await;
-        fs::write(pair.from("keep"), "so that the volume is never empty").unwrap();
+        fs::write(pair.from("keep"), "an empty volume is refused after the working files were lost").unwrap();
         for number in 1..8 {
             (0..random.below(200)).for_each(|_| change(&pair.from(""), &mut random));
             // Vary how the next round starts. Without the pause, that round reads all changed files again. A side that has lost its working

@@ -30,14 +30,17 @@ impl<I: Interpreter> Mover<I> {
     ) -> Result<RoundReport, CopyError> {
         let began = tokio::time::Instant::now();
         let Monitor { progress, limit } = copier.monitor();
+        let mut orders = self.tenant.clone();
+        let rate_of = |tenant: &DesiredTenant| tenant.intent.copy.as_ref().and_then(|copy| copy.max_rate);
+        limit(rate_of(&orders.borrow_and_update()));
         let mut report = tokio::time::interval(REPORT_EVERY);
         let sent = copier.round(tenant, round);
         tokio::pin!(sent);
         let result = loop {
             tokio::select! {
                 result = &mut sent => break result,
+                Ok(()) = orders.changed() => limit(rate_of(&orders.borrow_and_update())),
                 _ = report.tick() => {
-                    limit(self.tenant.borrow().intent.copy.as_ref().and_then(|copy| copy.max_rate));
                     let now = *progress.borrow();
                     // Clear an earlier failure as soon as data flows again, because the end of the round may be hours away.
                     if now.bytes_per_second > 0 && began.elapsed() >= REPORT_EVERY && !self.state.trouble.is_empty() {

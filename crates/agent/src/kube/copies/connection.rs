@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
 use roadstead_api::internal::mover_service_client::MoverServiceClient;
 use roadstead_api::internal::{CopyRequest, CopyResponse};
+use roadstead_mover::Outlook;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -82,5 +83,5 @@ impl MoverCall {
 }
 
 fn lost(why: &str) -> CopyError {
-    CopyError { why: format!("the connection to the mover has ended: {why}"), is_retryable: false }
+    CopyError { why: format!("the connection to the mover has ended: {why}"), is_retryable: false, outlook: Outlook::Passing }
 }

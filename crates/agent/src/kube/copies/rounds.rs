@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use roadstead_core::migration::Side;
 use roadstead_core::reconcile::{Action, Part};
-use roadstead_mover::{Limits, Round, RoundReport};
+use roadstead_mover::{Accepted, Limits, Round, RoundReport};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -21,9 +21,9 @@ use super::manifests::holder_requests;
 use super::mounter::Mounter;
 use super::pods::{CopyPods, POLL_INTERVAL};
 use super::room::{ROOM_ANNOTATION, Room};
-use super::stream::{Outcome, SECRETS, Shared, Stream};
+use super::stream::{Outcome, Shared, Stream};
 use super::totals::{Meter, combine};
-use super::volumes::{self, MovingVolume};
+use super::volumes::{self, MovingVolume, SECRETS};
 use super::{MoveSettings, choose_relay, guard};
 use crate::copier::{Copier, CopyError, CopyPart, Monitor};
 use crate::interpreter::{DesiredTenant, Failed};
@@ -77,7 +77,16 @@ impl PodCopier {
         let shared = Arc::new(Shared {
             pods: CopyPods { writer: interpreter.writer.clone(), tenant: desired.intent.id, namespace: namespace_of(desired) },
             settings: settings.clone(),
-            start: Start { is_source: side == Side::Source, key, identity, peer, relay, volume: None, limits: Limits::default() },
+            start: Start {
+                is_source: side == Side::Source,
+                key,
+                identity,
+                peer,
+                relay,
+                volume: None,
+                limits: Limits::default(),
+                accepted: Accepted::default(),
+            },
             meter: Meter::default(),
         });
         let (idle, (volumes, mounter, receiving, reports, received)) = (vec![Stream::of_secrets(shared.clone())], Default::default());
@@ -108,7 +117,10 @@ impl PodCopier {
             let secrets = if stream.name == SECRETS { std::mem::take(&mut secrets) } else { SecretData::new() };
             rounds.push(async move { stream.round(round, secrets).await.map(|(report, _)| (stream.name.clone(), report)) });
         }
-        let reports = join_all(rounds).await.into_iter().collect::<Result<_, _>>()?;
+        let mut results = join_all(rounds).await;
+        // If several streams have failed, report the error that is least likely to pass.
+        results.sort_by_key(|result| std::cmp::Reverse(result.as_ref().err().map(|error| error.outlook)));
+        let reports = results.into_iter().collect::<Result<_, _>>()?;
         Ok(combine(&reports).ok_or_else(|| errors::retry("the movers have reported different rounds"))?)
     }
 
@@ -151,8 +163,12 @@ impl PodCopier {
                     (stream, outcome)
                 });
             }
-            if let Err(error) = self.next_outcome().await {
-                while !self.receiving.is_empty() && tokio::time::timeout(FAILURE_WAIT, self.next_outcome()).await.is_ok() {}
+            if let Err(mut error) = self.next_outcome().await {
+                while !self.receiving.is_empty()
+                    && let Ok(outcome) = tokio::time::timeout(FAILURE_WAIT, self.next_outcome()).await
+                {
+                    error = outcome.err().filter(|other| other.outlook > error.outlook).unwrap_or(error);
+                }
                 return Err(error);
             }
         };

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use kube::ResourceExt;
-use roadstead_mover::{CopyKey, Round, RoundReport};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::{Api, ResourceExt};
+use roadstead_mover::{ACCEPT_ANNOTATION, Accepted, CopyKey, Round, RoundReport};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -12,13 +14,12 @@ use super::connection::MoverCall;
 use super::mounter::Mounted;
 use super::pods::CopyPods;
 use super::totals::Meter;
+use super::volumes::SECRETS;
 use super::{MoveSettings, manifests};
 use crate::copier::CopyError;
-use crate::kube::errors;
+use crate::interpreter::Failed;
+use crate::kube::{errors, requests};
 use crate::mover_pod::protocol::{Event, Order, SecretData, Start};
-
-/// Name of the stream with the secrets. No volume can have this name.
-pub(super) const SECRETS: &str = "_secrets";
 
 /// The report of a stream's round, and the secrets that this side has after the round.
 pub(super) type Outcome = Result<(RoundReport, SecretData), CopyError>;
@@ -84,11 +85,26 @@ impl Stream {
         if let Some(call) = self.call.take().filter(|(known, _)| *known == mover) {
             return Ok(call);
         }
+        let accepted = if start.is_source || volume.is_none() { Accepted::default() } else { accepted(pods, &self.name).await? };
         let mut call = MoverCall::new(&pods.writer.client, &mover).await?;
-        let start = Start { key: stream_key(start.key, &self.name), volume, ..start.clone() };
+        let start = Start { key: stream_key(start.key, &self.name), volume, accepted, ..start.clone() };
         call.order(&Order::Start(Box::new(start)), &mut meter.begin(&self.name)).await?;
         Ok((mover, call))
     }
+}
+
+/// The differences that the StorageClass of a claim accepts.
+async fn accepted(pods: &CopyPods, claim: &str) -> Result<Accepted, Failed> {
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(pods.writer.client.clone(), &pods.namespace);
+    let claim = requests::call(&format!("PersistentVolumeClaim/{claim}"), claims.get(claim)).await?;
+    let Some(name) = claim.spec.and_then(|spec| spec.storage_class_name).filter(|name| !name.is_empty()) else {
+        return Ok(Accepted::default());
+    };
+    let classes: Api<StorageClass> = Api::all(pods.writer.client.clone());
+    // The class of a static volume may be only a name.
+    let class = requests::call_opt(&format!("StorageClass/{name}"), classes.get(&name)).await?;
+    let text = class.as_ref().and_then(|class| class.annotations().get(ACCEPT_ANNOTATION)).map_or("", String::as_str);
+    text.parse().map_err(|why| Failed::Refused(format!("annotation {ACCEPT_ANNOTATION} of StorageClass {name}: {why}")))
 }
 
 /// Derives a separate key for each stream, because the relay joins connections by key. A hash of the stream's name fills the upper half of

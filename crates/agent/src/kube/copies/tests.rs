@@ -181,8 +181,19 @@ fn a_missing_or_replaced_volume_is_not_copied() {
 fn root(streams: &[(&str, u32, u8)]) -> Option<Root> {
     let report = |&(name, round, root): &(&str, u32, u8)| {
         let ([files, files_changed, bytes, bytes_changed, bytes_sent], root, duration) = ([1; 5], Root([root; 32]), Duration::ZERO);
-        let report =
-            RoundReport { round, is_final: true, root, files, files_changed, bytes, bytes_changed, bytes_sent, duration, dirty_rate: None };
+        let report = RoundReport {
+            round,
+            is_final: true,
+            root,
+            files,
+            files_changed,
+            bytes,
+            bytes_changed,
+            bytes_sent,
+            duration,
+            dirty_rate: None,
+            differences: Vec::new(),
+        };
         (name.to_owned(), report)
     };
     combine(&streams.iter().map(report).collect()).map(|report| report.root)

@@ -6,6 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use roadstead_mover::{Progress, Root, RoundReport, Stage};
 use tokio::sync::watch;
 
+use super::volumes::SECRETS;
+
 /// Combines the last reports of all streams, by name; `None` unless all reports belong to the same round. The root covers the name and the
 /// root of every stream, so the roots of the two sides differ if one side lacks a volume.
 pub(super) fn combine(reports: &BTreeMap<String, RoundReport>) -> Option<RoundReport> {
@@ -18,6 +20,10 @@ pub(super) fn combine(reports: &BTreeMap<String, RoundReport>) -> Option<RoundRe
         hasher.update(blake3::hash(name.as_bytes()).as_bytes()).update(&report.root.0);
     }
     let sum = |count: fn(&RoundReport) -> u64| reports.values().map(count).fold(0, u64::saturating_add);
+    // The files with the secrets are not the tenant's, so their metadata does not matter.
+    let of_volumes = reports.iter().filter(|(name, _)| *name != SECRETS);
+    let mut differences: Vec<String> = of_volumes.flat_map(|(_, report)| report.differences.clone()).collect();
+    differences.dedup();
     Some(RoundReport {
         round,
         is_final,
@@ -30,6 +36,7 @@ pub(super) fn combine(reports: &BTreeMap<String, RoundReport>) -> Option<RoundRe
         // The streams run at the same time.
         duration: reports.values().map(|report| report.duration).max()?,
         dirty_rate: reports.values().map(|report| report.dirty_rate).sum(),
+        differences,
     })
 }
 

@@ -18,6 +18,8 @@ use crate::kube::object::compare::nano;
 use crate::kube::record::Record;
 use crate::mover_pod::protocol::SecretData;
 
+/// Name of the stream with the secrets. No volume can have this name.
+pub(super) const SECRETS: &str = "_secrets";
 /// The entry among the secrets that contains the list. No Secret can have this name.
 const ENTRY: &str = "_volumes";
 /// The only key of [`ENTRY`].

@@ -131,6 +131,7 @@ async fn copy(from: &Path, to: &Path) -> Result<Duration> {
         volumes: vec![VolumePath { name: "all".to_owned(), path: path.to_owned() }],
         scratch: to.with_extension(scratch),
         limits: Limits::default(),
+        accepted: roadstead_mover::Accepted::default(),
     };
     let begun = Instant::now();
     let mut target = Target::start(side(&theirs, &ours, Link::Listen { address: "127.0.0.1:0".parse()? }, to, "target")).await?;
