@@ -210,6 +210,8 @@ fn advisories(step: &Step, _: &Built) -> Result<Outcome> {
 fn unit(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.binaries(step)?;
     let unit = all.iter().filter(|binary| binary.kind == Kind::Unit).cloned().collect();
+    // A test that lacks one of these programs reports itself as not run.
+    let _missing = tools::file_systems(step)?;
     rust_tests::run(step, unit, 1, |_| {})
 }
 
