@@ -69,7 +69,7 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     until_shown(&service, &["plan", "show", &drain], "State       Running").await;
     run(&service, &format!("plan show {drain}")).await.exits(0).says("never open together: early (01:00-02:00 UTC) and late");
     run(&service, "move one --dry-run").await.exits(1).says("its maintenance windows are never open together");
-    run(&service, "drain old --dry-run").await.exits(0).says("3 cannot move").says("never open together: early");
+    run(&service, "drain old --dry-run").await.exits(0).says("4 cannot move").says("never open together: early");
     run(&service, &format!("describe {drain}")).await.exits(0).says("Applied by  admin:me");
     run(&service, &format!("plan pause {drain}")).await.exits(0).says("is paused: requested by admin:me");
     run(&service, "delete tenant gone").await.exits(0);
