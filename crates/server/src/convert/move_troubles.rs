@@ -1,8 +1,11 @@
 //! Converts the findings of movers, and the troubles of migrations.
 
 use roadstead_api::v1;
-use roadstead_core::migration::{CopyReport, Findings, MoveTrouble, ObservedFindings, Outlook, bounded_differences};
+use roadstead_core::history::EventKind;
+use roadstead_core::id::TenantId;
+use roadstead_core::migration::{AbortCause, CopyReport, Findings, MoveTrouble, ObservedFindings, Outlook, bounded_differences};
 use roadstead_core::observed::{MAX_TROUBLE_BYTES, one_line};
+use roadstead_core::state::State;
 
 use super::wire_timestamp;
 
@@ -35,4 +38,16 @@ pub(super) fn wire_trouble(trouble: &MoveTrouble, cluster: String) -> v1::Migrat
         Outlook::Lasts => v1::TroubleOutlook::Lasts,
     };
     v1::MigrationTrouble { cluster, why: trouble.why.clone(), since: Some(wire_timestamp(trouble.since)), outlook: outlook.into() }
+}
+
+/// Adds the obstacle that aborted a tenant's last move to the reason why the tenant cannot move, unless the reason contains it.
+#[must_use]
+pub fn with_last_obstacle(state: &State, id: TenantId, why: String) -> String {
+    let ends_move = |kind: &EventKind| matches!(kind, EventKind::Switched { .. } | EventKind::RolledBack { .. });
+    match state.events_of(id).0.into_iter().map(|event| event.kind).rfind(ends_move) {
+        Some(EventKind::RolledBack { cause: AbortCause::Obstacle { what, .. }, .. }) if !why.contains(&what) => {
+            format!("{why} (the last attempt failed: {what})")
+        }
+        Some(_) | None => why,
+    }
 }

@@ -27,6 +27,7 @@ use super::listing::PageRequest;
 use super::move_checks::{self, class_obstacle};
 use crate::auth::Access;
 use crate::convert::check::{At, Check};
+use crate::convert::move_troubles::with_last_obstacle;
 use crate::convert::{cluster_names, migration, shared_storage, wire_duration, wire_revision, wire_timestamp};
 use crate::errors::{ApiError, rejection_error};
 
@@ -78,7 +79,10 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         by_class.entry((tenant.spec.class.clone(), tenant.spec.version.clone())).or_insert_with(|| class_obstacle(state, tenant)).clone()
     };
     let (drain, forecast) = (state.drain_of(cluster), forecast_drain_by(state, cluster, way, obstacle));
-    let stuck_tenant = |stuck: &Stuck| v1::StuckTenant { tenant: stuck.tenant.spec.name.to_string(), why: explain(state, &stuck.why) };
+    let stuck_tenant = |stuck: &Stuck| v1::StuckTenant {
+        tenant: stuck.tenant.spec.name.to_string(),
+        why: with_last_obstacle(state, stuck.tenant.id, explain(state, &stuck.why)),
+    };
     Ok(v1::Drain {
         cluster: name.to_string(),
         start_time: drain.map(|drain| wire_timestamp(drain.since)),
