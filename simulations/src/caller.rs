@@ -217,6 +217,9 @@ fn draw_move(rng: &mut Rng, moving: &[(Name, Stage)]) -> Ask {
         let (max_stop, soak) = (Some(Millis(rng.between(50, 1_000))), Millis(rng.below(longest_soak)));
         return Ask::MoveTenant { name, to, options: MoveOptions { max_stop, hold: rng.percent(20), soak, ..MoveOptions::default() } };
     };
+    if stage == Stage::Soak && rng.percent(50) {
+        return Ask::MoveTenant { name, to: None, options: MoveOptions { soak: Millis(rng.below(8_000)), ..MoveOptions::default() } };
+    }
     let control = match rng.below(100) {
         0..60 if stage.is_switched() => Control::Back,
         0..40 => Control::Switch,

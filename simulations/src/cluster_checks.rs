@@ -172,6 +172,12 @@ impl ClusterChecks {
                 decided.volumes.entry((cluster.spec.name.clone(), tenant.id, name.clone())).or_insert((*uid, at));
             }
         }
+        for copy in &tenant.old_copies {
+            decided.stopped.insert((tenant.id, copy.binding.epoch));
+            let deleted = copy.is_being_deleted.then_some((tenant.id, copy.binding.epoch));
+            decided.left_behind.extend(deleted);
+            decided.removed.extend(deleted.filter(|_| tenant.phase.is_purged()));
+        }
         let (stop, remove) = match tenant.phase {
             Phase::Pending { .. } => (false, false),
             Phase::Bound { .. } => (tenant.spec.desired != Desired::Running, false),
@@ -355,8 +361,14 @@ impl ClusterChecks {
             if bound.silent {
                 return Some(format!("cluster {} is still marked as silent although its agent reports", cluster.name));
             }
-            for tenant in state.tenants_of_cluster(bound.id) {
+            for tenant in state.tenants_with_objects_in(bound.id) {
                 let namespace = cluster.namespaces.get(&tenant.id);
+                if tenant.old_copy_in(bound.id).is_some() {
+                    if self.damaged.contains(&tenant.id) {
+                        continue;
+                    }
+                    return Some(format!("the old copy of tenant {} in cluster {} is not deleted: {tenant:?}", tenant.id, cluster.name));
+                }
                 if matches!(tenant.phase, Phase::Moving(_)) && self.damaged.contains(&tenant.id) {
                     // Objects of this tenant were deleted by hand, so its copy may never finish.
                     continue;
@@ -400,7 +412,8 @@ pub fn orphans(state: &State, clusters: &[Cluster]) -> (u64, u64) {
     let (mut all, mut running) = (0, 0);
     for cluster in clusters {
         let bound = state.cluster(cluster.name.as_str()).map(|bound| bound.id);
-        let named: BTreeSet<TenantId> = bound.into_iter().flat_map(|id| state.tenants_of_cluster(id)).map(|tenant| tenant.id).collect();
+        let named: BTreeSet<TenantId> =
+            bound.into_iter().flat_map(|id| state.tenants_with_objects_in(id)).map(|tenant| tenant.id).collect();
         for (_, namespace) in cluster.namespaces.iter().filter(|(id, namespace)| namespace.gone_at.is_none() && !named.contains(id)) {
             all += 1;
             running += u64::from(namespace.pods == Pods::Running);

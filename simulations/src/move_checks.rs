@@ -9,7 +9,7 @@ use roadstead_core::apply::{Applied, Change};
 use roadstead_core::id::{Incarnation, TenantId};
 use roadstead_core::migration::{Moving, Stage};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
+use roadstead_core::tenant::{Phase, Tenant};
 use roadstead_core::time::Timestamp;
 
 use crate::cluster::{Cluster, Data, Namespace};
@@ -94,6 +94,8 @@ impl MoveChecks {
         for change in &applied.changes {
             let Change::Tenant { before: Some(before), after: Some(after), .. } = change else { continue };
             let (id, name) = (after.id, &after.spec.name);
+            self.check_old_copies(before, after, time).map_err(|what| format!("entry {}: tenant {name} {what}", applied.revision.index))?;
+            stats.old_copies += u64::from(after.old_copies.len() > before.old_copies.len());
             let (Phase::Moving(was), is) = (before.phase, after.phase) else { continue };
             let Phase::Moving(is) = is else {
                 stats.moves += u64::from(was.stage == Stage::Cleanup);
@@ -115,6 +117,19 @@ impl MoveChecks {
                 check_soak(was, self.soaks.remove(&id), time, migration.map(|migration| migration.soak().0))
                     .map_err(|what| format!("the old volumes of tenant {name} are deleted in entry {}: {what}", applied.revision.index))?;
             }
+        }
+        Ok(())
+    }
+
+    /// Checks that an old copy is deleted only after its soak time, unless the tenant is purged.
+    fn check_old_copies(&mut self, before: &Tenant, after: &Tenant, time: Timestamp) -> Result<(), &'static str> {
+        if !matches!(after.phase, Phase::Moving(moving) if moving.stage.is_switched()) {
+            self.soaks.remove(&after.id);
+        }
+        let was_kept = |cluster| before.old_copy_in(cluster).is_some_and(|copy| !copy.is_being_deleted);
+        let mut deleted = after.old_copies.iter().filter(|copy| copy.is_being_deleted && was_kept(copy.binding.cluster));
+        if !after.phase.is_purged() && deleted.any(|copy| time < copy.until) {
+            return Err("loses an old copy before its soak time has passed");
         }
         Ok(())
     }

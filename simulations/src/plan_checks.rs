@@ -152,7 +152,13 @@ fn in_progress(state: &State) -> impl Iterator<Item = (Tenant, Moving)> {
 fn check_step(entry: &Transition<'_>, was: &Tenant, is: &Tenant, stalled: &BTreeSet<TenantId>) -> Result<(), &'static str> {
     let (Phase::Moving(moving), Some(migration)) = (is.phase, entry.after.migration_of(is.id)) else { return Ok(()) };
     let is_closed = !migration.options.hold && !moving.is_return && is_window_closed(entry, is, &moving);
-    if let Phase::Moving(was) = was.phase {
+    if matches!(was.phase, Phase::Bound { .. }) && moving.stage == Stage::Soak {
+        // An old copy has become the source again.
+        return Ok(());
+    }
+    if let Phase::Moving(was) = was.phase
+        && (moving.stage != Stage::Reserve || was.stage == Stage::Reserve)
+    {
         let stops = was.stage == Stage::PreCopy && moving.stage == Stage::Quiesce && !migration.is_switch_requested;
         return first_broken([(stops && is_closed && !migration.is_stop_confirmed, "was stopped outside of its maintenance window")]);
     }

@@ -8,7 +8,7 @@ use roadstead_core::cluster::Cluster;
 use roadstead_core::command::{Batch, Command, Envelope};
 use roadstead_core::history::{EventKind, TenantEvent};
 use roadstead_core::id::{ClusterId, Incarnation, Name, ShardId};
-use roadstead_core::migration::Control;
+use roadstead_core::migration::{Control, Stage};
 use roadstead_core::occupancy::{Place, place_in};
 use roadstead_core::plan::PlanCommand;
 use roadstead_core::request::{ObservedPhase, ObservedTenant, Principal, Report};
@@ -224,7 +224,10 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
 /// The cluster in which a change increases a tenant's share, if any. A tenant that begins to move counts in its target from then on.
 /// Adopting an existing tenant does not count: it already used that capacity.
 fn entered_cluster(index: u64, state: &State, before: Option<&Tenant>, after: &Tenant) -> Option<ClusterId> {
-    if let (Some(Phase::Bound { .. }), Phase::Moving(moving)) = (before.map(|before| before.phase), after.phase) {
+    if let (Some(was), Phase::Moving(moving)) = (before.map(|before| before.phase), after.phase)
+        && moving.stage == Stage::Reserve
+        && !matches!(was, Phase::Moving(was) if was.stage == Stage::Reserve)
+    {
         return Some(moving.target.cluster);
     }
     let (Phase::Bound { binding, .. }, requests) = (after.phase, after.spec.requests) else { return None };
@@ -317,9 +320,12 @@ struct Usage {
 impl Usage {
     fn count(state: &State, cluster: ClusterId) -> Result<Self, String> {
         let mut used = Self::default();
-        for tenant in state.tenants_of_cluster(cluster) {
+        for tenant in state.tenants_with_objects_in(cluster) {
             let total = tenant.spec.requests.total;
             let (full, counted) = match tenant.phase {
+                _ if let Some(copy) = tenant.old_copy_in(cluster) => {
+                    (false, Resources { storage: copy.spec.requests.total.storage, ..Resources::default() })
+                }
                 Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Moving(_) => (true, total),
                 Phase::Retained { .. } | Phase::Purging { .. } => (false, Resources { storage: total.storage, ..Resources::default() }),
                 Phase::Pending { .. } => return Err(format!("tenant {} is pending, but is listed in a cluster", tenant.spec.name)),

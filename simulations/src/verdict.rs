@@ -55,6 +55,8 @@ pub struct Stats {
     pub aborted_moves: u64,
     /// Migrations in the other direction, after the tenant had been switched.
     pub returns: u64,
+    /// Old copies that tenants left when they moved on in their soak time.
+    pub old_copies: u64,
     /// Migrations that went on because an operator confirmed that the tenant does not run in its source.
     pub confirmed_stops: u64,
 }
@@ -88,6 +90,7 @@ impl Stats {
             moves,
             aborted_moves,
             returns,
+            old_copies,
             confirmed_stops,
         } = *other;
         self.events += events;
@@ -115,6 +118,7 @@ impl Stats {
         self.moves += moves;
         self.aborted_moves += aborted_moves;
         self.returns += returns;
+        self.old_copies += old_copies;
         self.confirmed_stops += confirmed_stops;
     }
 }

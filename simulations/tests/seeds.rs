@@ -64,6 +64,7 @@ fn three_hundred_seeds_are_sound() {
     // Migrations end in every way.
     let Stats { moves, aborted_moves, returns, confirmed_stops, .. } = summary.stats;
     assert!(moves > SEEDS / 2 && aborted_moves > SEEDS / 4 && returns > SEEDS / 20 && confirmed_stops > 0, "{:?}", summary.stats);
+    assert!(summary.stats.old_copies > 0, "no tenant moves on in its soak time");
 }
 
 #[test]

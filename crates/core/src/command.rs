@@ -54,6 +54,8 @@ impl FeatureLevel {
     pub const MIGRATION: Self = Self(9);
     /// Class, volumes and requests of a tenant can change while it moves.
     pub const UPDATES_IN_MOVES: Self = Self(12);
+    /// A tenant can move on in its soak time, and keeps its old copies.
+    pub const OLD_COPIES: Self = Self(12);
     /// A tenant's history records what changed in its spec, when troubles began and ended, and the names of forgotten clusters.
     pub const DETAILED_EVENTS: Self = Self(9);
     /// A tenant's deadline does not apply when the tenant waits again because its cluster was forgotten.
@@ -314,7 +316,7 @@ pub enum Command {
     StepMigration {
         /// The tenant.
         id: TenantId,
-        /// Identifies the migration for which the step was decided.
+        /// Identifies the migration for which the step was decided: the present one, or one that has left an old copy.
         migration: Revision,
         /// The step.
         step: Step,

@@ -162,6 +162,13 @@ pub enum EventKind {
         /// What the movers have reported.
         differences: Vec<String>,
     },
+    /// Something happened to an old copy. Requires [`crate::command::FeatureLevel::OLD_COPIES`].
+    OldCopy {
+        /// The cluster of the copy.
+        cluster: ClusterId,
+        /// What happened.
+        event: crate::migration::OldCopyEvent,
+    },
 }
 
 impl EventKind {

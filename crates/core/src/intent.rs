@@ -6,7 +6,7 @@
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Epoch, Name, Owner, Revision, ShardId, TenantId, VolumeUid};
 use crate::join::Digest;
-use crate::migration::{Side, Stage};
+use crate::migration::{OldCopy, Side, Stage};
 use crate::occupancy::place_in;
 use crate::resources::{Bytes, Requests};
 use crate::secret::{self, SecretsIntent};
@@ -147,17 +147,19 @@ pub struct ClusterIntent {
 #[must_use]
 pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<TenantIntent> {
     let place = place_in(tenant, cluster)?;
+    let old_copy = tenant.old_copy_in(cluster);
     let role = match place.role {
         // Until all clusters have reported after a restore, changes since the backup are unknown, so nothing is removed.
         Role::Absent if state.fenced_count() > 0 => Role::Stopped,
         // A shared disk may be deleted only after the other cluster has given it up, which ends the migration.
         Role::Absent if volume_plan(state, tenant.id).shares_disks() && is_serving(tenant, cluster) => Role::Stopped,
+        Role::Absent if old_copy.is_none() && purge_waits_for_old_copies(tenant, cluster) => Role::Stopped,
         role => role,
     };
-    let spec = &tenant.spec;
+    let spec = old_copy.map_or(&tenant.spec, |copy| &copy.spec);
     let class = state.class(spec.class.as_str(), &spec.version);
     let volumes = class.map_or(&[][..], |class| &class.volumes);
-    let known = state.volumes_in(tenant, cluster);
+    let known = old_copy.map_or_else(|| state.volumes_in(tenant, cluster), |copy| &copy.facts.volumes[..]);
     // The tenant may have moved away since the restored backup was taken. The agent notices such a move only if a recorded volume is
     // missing. If no volume is recorded, the agent would create the tenant a second time.
     let is_uncertain = state.fenced_count() > 0 && place.binding.epoch.incarnation < state.incarnation();
@@ -170,7 +172,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         storage: volume.storage.clone(),
         uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid),
     };
-    let copy = copy_of(state, tenant, cluster);
+    let copy = old_copy.map(|copy| as_source(state, tenant, copy)).or_else(|| copy_of(state, tenant, cluster));
     let is_left_behind = copy.is_some() && !is_serving(tenant, cluster);
     Some(TenantIntent {
         id: tenant.id,
@@ -182,7 +184,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         class: spec.class.clone(),
         version: spec.version.clone(),
         values: spec.values.clone(),
-        hostnames: spec.hostnames.clone(),
+        hostnames: tenant.spec.hostnames.clone(),
         volumes: volumes.iter().map(volume).collect(),
         requests: spec.requests,
         // Objects and volumes that a migration leaves behind are removed without an operator's approval.
@@ -195,12 +197,36 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
             }
         },
         copy,
-        restore: RestoreGuard { awaits_reports: is_uncertain && role == Role::Run, class_set_at: state.class_set_at(tenant.id) },
+        restore: RestoreGuard {
+            awaits_reports: is_uncertain && role == Role::Run,
+            class_set_at: if old_copy.is_some() { Revision::default() } else { state.class_set_at(tenant.id) },
+        },
     })
 }
 
 fn is_serving(tenant: &Tenant, cluster: ClusterId) -> bool {
     tenant.phase.binding().is_some_and(|serving| serving.cluster == cluster)
+}
+
+/// Whether a place of a purged tenant is deleted only after the old copies. The tenant's record ends with its own place, and shared disks
+/// are given up oldest first.
+fn purge_waits_for_old_copies(tenant: &Tenant, cluster: ClusterId) -> bool {
+    tenant.phase.is_purged() && tenant.old_copies.iter().any(|copy| copy.shares_disks() || is_serving(tenant, cluster))
+}
+
+/// An old copy is still the source of the migration that left it behind.
+fn as_source(state: &State, tenant: &Tenant, copy: &OldCopy) -> CopyIntent {
+    CopyIntent {
+        migration: copy.migration,
+        side: Side::Source,
+        stage: if copy.is_being_deleted { Stage::Cleanup } else { Stage::Soak },
+        peer: None,
+        peer_address: String::new(),
+        max_rate: None,
+        leave: copy.leave.clone(),
+        forward_to: crate::routes::present_entry(state, tenant).filter(|_| !copy.is_being_deleted),
+        reattach: ReattachIntent::of_choices(copy.successor.1.clone(), &copy.choices),
+    }
 }
 
 fn copy_of(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<CopyIntent> {
@@ -257,6 +283,6 @@ pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: 
 /// The desired state of a cluster.
 #[must_use]
 pub fn for_cluster(state: &State, cluster: ClusterId) -> ClusterIntent {
-    let tenants = state.tenants_of_cluster(cluster).filter_map(|tenant| of_tenant(state, &tenant, cluster)).collect();
+    let tenants = state.tenants_with_objects_in(cluster).filter_map(|tenant| of_tenant(state, &tenant, cluster)).collect();
     ClusterIntent { generation: state.generation(cluster), tenants }
 }

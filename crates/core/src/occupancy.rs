@@ -3,16 +3,17 @@
 //!
 //! This list is the only source for all code that needs the places of a tenant: the intents of clusters, the ledger, the index of tenants
 //! by cluster, the checks of agents' reports, the identities of volumes, and quotas. A tenant that
-//! moves between clusters occupies two places, with different roles and different volumes.
+//! moves between clusters occupies two places, with different roles and different volumes. Each old copy is one more place.
 
 use arrayvec::ArrayVec;
 
 use crate::id::ClusterId;
-use crate::resources::Resources;
+use crate::migration::{MAX_OLD_COPIES, OldCopy};
+use crate::resources::{Bytes, Resources};
 use crate::tenant::{Binding, Desired, Phase, Tenant};
 
-/// The maximum number of places of a tenant: the source and the target while the tenant moves.
-pub const MAX_PLACES: usize = 2;
+/// The maximum number of places of a tenant: the source and the target while the tenant moves, and its old copies.
+pub const MAX_PLACES: usize = 2 + MAX_OLD_COPIES;
 
 /// What a cluster does for a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,6 +44,8 @@ impl Role {
 /// Which share of a tenant's requests counts in a place. The variants are in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Share {
+    /// This much storage, whatever the tenant requests now: the volumes of an old copy. The owner's quota does not count them.
+    OldCopy(Bytes),
     /// Only storage: the tenant was deleted and is stopped, but its volumes still exist.
     StorageOnly,
     /// All requests: the tenant is bound to the cluster, or was deleted but is not stopped yet.
@@ -55,6 +58,7 @@ impl Share {
     pub fn of(self, total: Resources) -> Resources {
         match self {
             Self::Full => total,
+            Self::OldCopy(storage) => Resources { storage, ..Resources::default() },
             Self::StorageOnly => Resources { storage: total.storage, ..Resources::default() },
         }
     }
@@ -71,13 +75,32 @@ pub struct Place {
     pub role: Role,
 }
 
+impl Place {
+    /// Whether the place is one of the tenant's old copies.
+    #[must_use]
+    pub fn is_old_copy(&self) -> bool {
+        matches!(self.share, Share::OldCopy(_))
+    }
+}
+
 /// The places of one tenant, each in a different cluster. The list needs no allocation.
 pub type Places = ArrayVec<Place, MAX_PLACES>;
 
-/// The places of a tenant. A pending tenant has none.
+/// The places of a tenant, with its old copies last. A pending tenant has none.
 #[must_use]
 pub fn places(tenant: &Tenant) -> Places {
-    places_in_phase(&tenant.phase, tenant.spec.desired)
+    with_old_copies(places_in_phase(&tenant.phase, tenant.spec.desired), &tenant.old_copies)
+}
+
+/// Adds the places of old copies. While a migration updates an old copy, the place belongs to that migration.
+pub(crate) fn with_old_copies(mut places: Places, copies: &[OldCopy]) -> Places {
+    for copy in copies.iter().take(MAX_OLD_COPIES) {
+        if places.iter().all(|place| place.binding.cluster != copy.binding.cluster) {
+            let role = if copy.is_being_deleted { Role::Absent } else { Role::Stopped };
+            places.push(Place { binding: copy.binding, share: Share::OldCopy(copy.spec.requests.total.storage), role });
+        }
+    }
+    places
 }
 
 /// The place of a tenant in one cluster.

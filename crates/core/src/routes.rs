@@ -50,15 +50,21 @@ pub fn route_of(tenant: &Tenant) -> Option<Route> {
 #[must_use]
 pub fn forward_to(state: &State, tenant: &Tenant, side: Side) -> Option<Vec<String>> {
     let Phase::Moving(moving) = tenant.phase else { return None };
-    let route = route_of(tenant).filter(|_| tenant.spec.desired == Desired::Running)?;
-    let entry = || state.cluster_by_id(route.cluster).map(|cluster| cluster.entry.addresses.clone()).unwrap_or_default();
+    let entry = present_entry(state, tenant)?;
+    let was_here = moving.is_return || tenant.old_copies.iter().any(|copy| copy.binding.cluster == moving.target.cluster);
     match (side, moving.stage) {
         (Side::Source, Stage::Quiesce | Stage::FinalCopy) => Some(Vec::new()),
-        (Side::Source, Stage::Activate | Stage::Soak) => Some(entry()),
+        (Side::Source, Stage::Activate | Stage::Soak) => Some(entry),
         // If the tenant returns, the target keeps forwarding: clients may still use the target's address from before the first move.
-        (Side::Target, Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy) => moving.is_return.then(entry),
+        (Side::Target, Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy) => was_here.then_some(entry),
         (Side::Source, Stage::Reserve | Stage::PreCopy)
         | (Side::Target, Stage::Activate | Stage::Soak)
         | (Side::Source | Side::Target, Stage::Cleanup | Stage::RollBack) => None,
     }
+}
+
+/// The addresses to which the clusters that a tenant has left forward its requests; `None` if the tenant has no route, or should not run.
+pub(crate) fn present_entry(state: &State, tenant: &Tenant) -> Option<Vec<String>> {
+    let route = route_of(tenant).filter(|_| tenant.spec.desired == Desired::Running)?;
+    Some(state.cluster_by_id(route.cluster).map(|cluster| cluster.entry.addresses.clone()).unwrap_or_default())
 }

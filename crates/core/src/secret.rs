@@ -244,9 +244,10 @@ fn clusters_of(tenant: &Tenant) -> impl Iterator<Item = ClusterId> + use<> {
     places(tenant).into_iter().filter(|place| place.role != Role::Absent).map(|place| place.binding.cluster)
 }
 
-/// The cluster other than `own` in which a moving tenant runs or may run.
+/// The other cluster of a migration, if the tenant runs or may run there. Old copies take no part in the migration.
 pub(crate) fn peer_of(tenant: &Tenant, own: ClusterId) -> Option<ClusterId> {
-    clusters_of(tenant).find(|cluster| *cluster != own)
+    let takes_part = |cluster: ClusterId| tenant.old_copy_in(cluster).is_none();
+    clusters_of(tenant).find(|cluster| *cluster != own && takes_part(*cluster) && takes_part(own))
 }
 
 /// Rejects requests about secrets until every replica understands them.

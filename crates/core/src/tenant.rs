@@ -1,13 +1,14 @@
 //! Tenants: their desired state, their phase, and where they are bound.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::class::VolumeSpec;
 use crate::constraint::Constraints;
 use crate::id::{ClusterId, Epoch, Name, Owner, Revision, ShardId, TenantId};
-use crate::migration::Moving;
+use crate::migration::{Moving, OldCopy};
 use crate::resources::{Bytes, Requests};
 use crate::time::Timestamp;
 
@@ -137,10 +138,22 @@ impl Phase {
             Self::Moving(moving) => Some(moving.serving()),
         }
     }
+
+    /// Whether all volumes of the tenant are deleted, without retention.
+    #[must_use]
+    pub fn is_purged(&self) -> bool {
+        match *self {
+            Self::Releasing { purge, .. } => purge,
+            Self::Purging { .. } => true,
+            Self::Moving(moving) => moving.deletion.is_some_and(|deletion| deletion.purge),
+            Self::Pending { .. } | Self::Bound { .. } | Self::Retained { .. } => false,
+        }
+    }
 }
 
 /// The stored record of a tenant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "StoredTenant")]
 pub struct Tenant {
     /// Uid.
     pub id: TenantId,
@@ -158,6 +171,52 @@ pub struct Tenant {
     pub created_at: Timestamp,
     /// The log entry that changed the tenant last. A caller's `expected_revision` is compared with this revision.
     pub changed: Revision,
+    /// Volumes that earlier migrations have left in other clusters, oldest first. A pending tenant has none.
+    pub old_copies: Vec<OldCopy>,
+}
+
+/// The fields of a [`Tenant`] in the order of their encoding.
+type StoredTenant = (TenantId, TenantSpec, Phase, Vec<u8>, Extras<'static>, Revision, Timestamp, Revision);
+
+/// The part of a stored tenant that can grow. The first two variants have the encoding of the `bool` that earlier formats have in this
+/// position, so a tenant without old copies keeps its bytes.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Extras<'a> {
+    None,
+    Misplaced,
+    V1 { misplaced: bool, old_copies: Cow<'a, [OldCopy]> },
+}
+
+impl Extras<'_> {
+    pub(crate) fn is_misplaced(&self) -> bool {
+        matches!(self, Self::Misplaced | Self::V1 { misplaced: true, .. })
+    }
+
+    pub(crate) fn old_copies(&self) -> &[OldCopy] {
+        match self {
+            Self::None | Self::Misplaced => &[],
+            Self::V1 { old_copies, .. } => old_copies,
+        }
+    }
+}
+
+impl From<StoredTenant> for Tenant {
+    fn from((id, spec, phase, reason, extras, created, created_at, changed): StoredTenant) -> Self {
+        let (misplaced, old_copies) = (extras.is_misplaced(), extras.old_copies().to_vec());
+        Self { id, spec, phase, reason, misplaced, created, created_at, changed, old_copies }
+    }
+}
+
+impl Serialize for Tenant {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { id, spec, phase, reason, misplaced, created, created_at, changed, old_copies } = self;
+        let extras = match (*misplaced, old_copies.is_empty()) {
+            (false, true) => Extras::None,
+            (true, true) => Extras::Misplaced,
+            (misplaced, false) => Extras::V1 { misplaced, old_copies: Cow::Borrowed(old_copies) },
+        };
+        (id, spec, phase, reason, extras, created, created_at, changed).serialize(serializer)
+    }
 }
 
 impl Tenant {

@@ -18,7 +18,7 @@ use roadstead_core::observed::TroubleKind;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
 use roadstead_core::shared_storage::{Backing, DiskReach, ObservedVolumes, SharedStorage, StorageAsk, VolumeFacts, Way};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, TenantSpec};
+use roadstead_core::tenant::{Phase, Tenant, TenantSpec};
 use roadstead_core::time::{Millis, Timestamp};
 
 /// One random step. The numbers select a tenant, a cluster and so on.
@@ -287,7 +287,8 @@ proptest! {
             let named: Vec<TenantId> = after.values().flat_map(|intent| intent.tenants.iter().map(|tenant| tenant.id)).collect();
             let bound = fleet.state.tenants_after(None).filter(|tenant| tenant.phase.binding().is_some());
             prop_assert_eq!(named.iter().copied().collect::<BTreeSet<_>>(), bound.map(|tenant| tenant.id).collect::<BTreeSet<_>>());
-            let moving = fleet.state.migrations().count();
+            let places = |tenant: Tenant| roadstead_core::occupancy::places(&tenant).iter().filter(|place| place.is_old_copy()).count();
+            let moving = fleet.state.migrations().count() + fleet.state.tenants_with_old_copies().map(places).sum::<usize>();
             prop_assert_eq!(named.iter().collect::<BTreeSet<_>>().len() + moving, named.len(), "only moving tenants are in two clusters");
             let running = after.values().flat_map(|intent| &intent.tenants).filter(|tenant| tenant.role == Role::Run);
             let running: Vec<TenantId> = running.map(|tenant| tenant.id).collect();

@@ -7,6 +7,7 @@ pub mod table;
 pub mod objects;
 pub mod details;
 pub mod status;
+pub mod old_copies;
 pub mod bars;
 pub mod diff;
 pub mod explanation;

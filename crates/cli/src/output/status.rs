@@ -170,6 +170,8 @@ struct TenantStatus {
     /// The UID of each volume, by the volume's name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     volumes: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    old_copies: Vec<super::old_copies::OldCopy>,
 }
 
 /// What keeps a tenant from its desired state.
@@ -209,6 +211,7 @@ pub fn tenant(tenant: &v1::Tenant) -> Option<serde_json::Value> {
             stop_loses_volume: trouble.stop_loses_volume,
         }),
         volumes: status.volumes.iter().map(|volume| (volume.name.clone(), volume.uid.clone())).collect(),
+        old_copies: super::old_copies::documents(&status.old_copies),
     }))
 }
 

@@ -83,6 +83,8 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     run(&service, &format!("plan show {drain}")).await.exits(0).says(leftovers);
     service.with_input("apply", &small_class("2")).await.exits(0);
     run(&service, "rollout job@2 --dry-run").await.exits(0).says("would change 3 of 3 tenants (dry run)\n");
+    run(&service, "describe migration one").await.exits(0).says(" in old, kept until ");
+    run(&service, "describe tenant one").await.exits(0).says("oldCopies:");
     run(&service, "migration finish one two").await.exits(0).says("tenant/one: the soak time has ended").says("tenant/two: the soak");
     run(&service, "get tenants --cluster new -o name").await.exits(0).says("tenant/one\ntenant/two\n");
     run(&service, "events two").await.exits(0).says("moves as part of plan drain-");

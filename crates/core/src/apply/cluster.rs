@@ -122,6 +122,8 @@ impl Applier<'_> {
         if self.state.level() >= FeatureLevel::DEADLINE_ENDS_WITH_PLACEMENT {
             tenant.spec.deadline = None;
         }
+        let left = if tenant.old_copies.is_empty() { Some(tenant) } else { self.forget_with_old_copies(cluster, tenant) };
+        let Some(tenant) = left else { return };
         match tenant.phase {
             Phase::Bound { .. } => {
                 let phase = Phase::Pending { since: self.time() };

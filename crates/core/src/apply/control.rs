@@ -5,11 +5,11 @@ use super::{Applier, CommandResult, find_tenant, in_use};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::Name;
-use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, needs_old_volumes};
+use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, has_lost_data, needs_old_volumes};
 use crate::observed::TroubleKind;
 use crate::request::ObservedPhase;
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Phase, Tenant};
 
 impl Applier<'_> {
     pub(super) fn control_migration(&mut self, name: &Name, control: Control, accepts_loss: bool) -> CommandResult {
@@ -17,6 +17,10 @@ impl Applier<'_> {
         if check_queue_control(self.state, &tenant, control)? {
             self.state.remove_queued_move(tenant.id);
             self.keep_tenant(tenant, Some(EventKind::MoveCancelled));
+            return Ok(self.done());
+        }
+        if finishes_only_old_copies(self.state, &tenant, control)? {
+            self.end_soak_of_old_copies(tenant);
             return Ok(self.done());
         }
         let (moving, mut record) = check_control(self.state, &tenant, control, accepts_loss)?;
@@ -45,6 +49,7 @@ impl Applier<'_> {
                 self.switch_without_copy(tenant, moving, after, record.reversed(revision, true, time));
             }
             Control::EndSoak => {
+                let tenant = self.end_soak_of_old_copies(tenant);
                 record.is_soak_ended = true;
                 if moving.stage == Stage::Activate {
                     return self.take_step(tenant, moving, record, Step::Soak, None);
@@ -69,10 +74,35 @@ impl Applier<'_> {
 /// If the move is still in the queue and the request is not an abort.
 pub(crate) fn check_queue_control(state: &State, tenant: &Tenant, control: Control) -> Result<bool, Rejection> {
     let is_queued = state.queued_move(tenant.id).is_some();
+    if control == Control::EndSoak && (matches!(tenant.phase, Phase::Moving(_)) || !tenant.old_copies.is_empty()) {
+        return Ok(false);
+    }
     if is_queued && control != Control::Abort {
         return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), "its move waits in the queue; it can only be aborted"));
     }
     Ok(is_queued)
+}
+
+/// Returns whether the request ends the soak times of old copies, and leaves the present migration, if any, as it is.
+///
+/// # Errors
+/// If the tenant needs an old copy.
+pub(crate) fn finishes_only_old_copies(state: &State, tenant: &Tenant, control: Control) -> Result<bool, Rejection> {
+    if control != Control::EndSoak || tenant.old_copies.is_empty() || check_control(state, tenant, control, false).is_ok() {
+        return Ok(false);
+    }
+    if has_lost_data(state, tenant.id) && tenant.old_copies.iter().any(|copy| copy.is_usable()) {
+        let problem = "its old copies have data that it has lost, or is about to lose; `roadstead describe tenant` shows them";
+        return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem));
+    }
+    Ok(true)
+}
+
+/// The refusal for a tenant without a migration. A return to an old copy is an ordinary move, because the tenant has no room reserved there.
+fn does_not_move(state: &State, tenant: &Tenant) -> String {
+    let last = tenant.old_copies.iter().rfind(|copy| copy.is_usable()).and_then(|copy| state.cluster_by_id(copy.binding.cluster));
+    let hint = last.map(|cluster| format!("; `roadstead move {} --to {}` returns it to its old copy", tenant.spec.name, cluster.spec.name));
+    format!("it does not move{}", hint.unwrap_or_default())
 }
 
 /// Checks that the present stage allows an operator's request. Returns the migration.
@@ -83,7 +113,7 @@ pub(crate) fn check_control(
     accepts_loss: bool,
 ) -> Result<(Moving, Migration), Rejection> {
     let refused = |problem: &str| in_use(Kind::Tenant, tenant.spec.name.as_str(), problem);
-    let (moving, record) = migration_of(state, tenant).ok_or_else(|| refused("it does not move"))?;
+    let (moving, record) = migration_of(state, tenant).ok_or_else(|| refused(&does_not_move(state, tenant)))?;
     let stage = moving.stage;
     if moving.deletion.is_some() {
         return Err(refused("it has been deleted; undelete it first"));

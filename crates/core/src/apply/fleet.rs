@@ -103,6 +103,13 @@ impl Applier<'_> {
         if tenants > 0 {
             return Err(in_use(Kind::Class, &full, format!("{tenants} tenants use it; update or delete them first")));
         }
+        let renders_it = |copy: &crate::migration::OldCopy| copy.spec.class == *name && copy.spec.version == version;
+        if let Some(tenant) = self.state.tenants_with_old_copies().find(|tenant| tenant.old_copies.iter().any(renders_it)) {
+            let tenant = &tenant.spec.name;
+            let problem =
+                format!("an old copy of tenant {tenant} uses it; wait for its soak time, or run `roadstead migration finish {tenant}`");
+            return Err(in_use(Kind::Class, &full, problem));
+        }
         super::rollout::check_no_rollout(self.state, name)?;
         let before = self.state.remove_class(name, version);
         self.state.records.failed_versions.remove(&(name.clone(), version.to_owned()));

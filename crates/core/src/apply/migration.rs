@@ -9,7 +9,8 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, Revision, TenantId};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
-    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, check, needs_old_volumes,
+    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, blocked_targets, check, needs_old_volumes,
+    settled_place, source_waits_for_old_copy, why_source_is_needed,
 };
 use crate::observed::{MAX_WHY_BYTES, TenantFacts};
 use crate::occupancy::{place_in, places};
@@ -26,9 +27,11 @@ impl Applier<'_> {
 
     /// Begins a migration. `way` is the way that the request named for the volumes, if any.
     pub(super) fn move_tenant_by(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions, way: Option<Way>) -> CommandResult {
-        let tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
-        let Phase::Bound { binding, running } = tenant.phase else { return Err(Rejection::Stale) };
-        if placement.cluster == binding.cluster {
+        let mut tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
+        let binding = settled_place(self.state, &tenant).ok_or(Rejection::Stale)?;
+        let way = way.unwrap_or_else(|| way_of_next_move(self.state, &tenant));
+        let is_blocked = blocked_targets(self.state, &tenant, way).iter().any(|(cluster, _)| *cluster == placement.cluster);
+        if placement.cluster == binding.cluster || is_blocked || why_source_is_needed(self.state, &tenant).is_some() {
             return Err(Rejection::Stale);
         }
         // The tenant leaves its present place, so this place must not count in the check.
@@ -36,12 +39,18 @@ impl Applier<'_> {
         ledger.remove_places(&tenant.spec, &places(&tenant));
         self.check_placement(&ledger, &tenant.spec, placement)?;
         self.open_shard(placement.cluster, placement.shard)?;
+        let left = self.leave_source_behind(&mut tenant);
+        let running = matches!(tenant.phase, Phase::Bound { running: true, .. });
         let moving = Moving::begin(binding, running, self.bind(placement));
         let record = Migration { is_loss_accepted: options.accepts_loss, ..Migration::new(self.revision(), options.clone(), self.time()) };
-        self.keep_migration(id, record);
-        self.offer_reattachment(id, &moving, way.unwrap_or_else(|| way_of_next_move(self.state, &tenant)));
+        if let Some(copy) = tenant.old_copy_in(placement.cluster) {
+            self.migrate_with(&tenant, copy, record);
+        } else {
+            self.keep_migration(id, record);
+            self.offer_reattachment(id, &moving, way);
+        }
         let event = EventKind::MoveStarted { from: binding.cluster, to: placement.cluster };
-        self.keep_tenant(Tenant { phase: Phase::Moving(moving), ..tenant }, Some(event));
+        self.keep_tenant(Tenant { phase: Phase::Moving(moving), ..tenant }, left.into_iter().chain([event]));
         Ok(self.done())
     }
 
@@ -50,7 +59,7 @@ impl Applier<'_> {
         for RequestedMove { id, to, options } in moves {
             let Some(tenant) = self.state.tenant_by_id(*id) else { continue };
             let is_target = to.is_none_or(|to| self.state.cluster_by_id(to).is_some());
-            if !is_target || !matches!(tenant.phase, Phase::Bound { .. }) || self.state.queued_move(*id).is_some() {
+            if !is_target || settled_place(self.state, &tenant).is_none() || self.state.queued_move(*id).is_some() {
                 continue;
             }
             let turn = Turn { revision: self.revision(), number: u32::try_from(self.changes.len()).unwrap_or(u32::MAX) };
@@ -64,6 +73,9 @@ impl Applier<'_> {
 
     pub(super) fn step_migration(&mut self, id: TenantId, migration: Revision, step: Step) -> CommandResult {
         let tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
+        if tenant.old_copies.iter().any(|copy| copy.migration == migration) {
+            return self.step_old_copy(tenant, migration, step);
+        }
         let (moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
         if record.id != migration || check(&moving, &record, tenant.spec.desired, self.time(), step).is_err() {
             return Err(Rejection::Stale);
@@ -83,7 +95,7 @@ impl Applier<'_> {
         if step == Step::Quiesce && !record.is_switch_requested && self.state.paused_plan_of(id).is_some() {
             return Err(Rejection::Stale);
         }
-        if step == Step::CleanUp && needs_old_volumes(self.state, id, &moving) {
+        if step == Step::CleanUp && (needs_old_volumes(self.state, id, &moving) || source_waits_for_old_copy(&tenant)) {
             return Err(Rejection::Stale);
         }
         if step == Step::Quiesce {
@@ -131,18 +143,23 @@ impl Applier<'_> {
                 let record = if is_reversed { record.reversed(self.revision(), after.is_return, self.time()) } else { record };
                 self.keep_moving(tenant, moving, after, record, event);
             }
-            After::Bound { binding, running } => {
-                self.state.records.migrations.remove(&tenant.id);
-                let mut after = Tenant { phase: Phase::Bound { binding, running }, ..tenant.clone() };
-                after.misplaced = self.misplaced(Some(&tenant), &after);
-                self.keep_tenant(after, Some(EventKind::MoveEnded { cluster: binding.cluster }));
-            }
-            After::Deleted { binding, deletion, seen } => {
-                self.state.records.migrations.remove(&tenant.id);
-                self.continue_deletion(tenant, binding, deletion, seen);
-            }
+            After::Bound { .. } | After::Deleted { .. } => self.end_migration(tenant, after),
         }
         Ok(self.done())
+    }
+
+    /// Stores a tenant whose migration has taken [`Step::Finish`].
+    fn end_migration(&mut self, tenant: Tenant, after: After) {
+        self.state.records.migrations.remove(&tenant.id);
+        match after {
+            After::Bound { binding, running } => {
+                let mut after = Tenant { phase: Phase::Bound { binding, running }, ..tenant };
+                after.misplaced = self.misplaced(self.state.tenant_by_id(after.id).as_ref(), &after);
+                self.keep_tenant(after, Some(EventKind::MoveEnded { cluster: binding.cluster }));
+            }
+            After::Deleted { binding, deletion, seen } => self.continue_deletion(tenant, binding, deletion, seen),
+            After::Moving(_) => debug_assert!(false, "no stage follows the step Finish"),
+        }
     }
 
     /// Adapts the migration of a tenant, if any, to the tenant's new class, volumes or requests. The caller stores the tenant.
@@ -195,7 +212,14 @@ impl Applier<'_> {
     }
 
     /// Stores a tenant that still moves. If the serving cluster changes, swaps the facts about the volumes of the two clusters.
-    pub(super) fn keep_moving(&mut self, tenant: Tenant, before: Moving, after: Moving, mut record: Migration, event: Option<EventKind>) {
+    pub(super) fn keep_moving(
+        &mut self,
+        mut tenant: Tenant,
+        before: Moving,
+        after: Moving,
+        mut record: Migration,
+        event: Option<EventKind>,
+    ) {
         if (before.stage, before.source.cluster) != (after.stage, after.source.cluster) {
             record.stage_since = self.time();
         }
@@ -208,7 +232,18 @@ impl Applier<'_> {
             self.state.set_facts(tenant.id, own);
         }
         self.keep_migration(tenant.id, record);
-        self.keep_tenant(Tenant { phase: Phase::Moving(after), ..tenant }, event);
+        tenant.phase = Phase::Moving(after);
+        if after.stage.is_switched() {
+            tenant.old_copies.retain(|copy| after.side_of(copy.binding.cluster).is_none());
+        }
+        let was_old_copy = tenant.old_copies.iter().any(|copy| copy.binding.cluster == after.target.cluster);
+        let ended = after.after(Step::Finish, self.revision()).ok().filter(|_| was_old_copy).map(|ended| (tenant.clone(), ended));
+        self.keep_tenant(tenant, event);
+        // An aborted migration deletes its target, but an old copy stays for its soak time. So the migration ends in the same entry.
+        if let Some((mut tenant, ended)) = ended {
+            self.keep_reused_copy(&mut tenant);
+            self.end_migration(tenant, ended);
+        }
     }
 
     pub(super) fn keep_migration(&mut self, id: TenantId, record: Migration) {

@@ -8,7 +8,8 @@
 //!
 //! - Tenants: `tenant`, `misplaced` (constraints that no longer hold), `events` (their histories).
 //! - Reports of agents: `report`, `restored` and `restored_orders` (after a restore), `observed`, `notices`.
-//! - Moves: `stops` (stops that destroy a volume), `migration`, `control` (what operators change about migrations), `shared_storage`.
+//! - Moves: `stops` (stops that destroy a volume), `migration`, `old_copies`, `control` (what operators change about migrations),
+//!   `shared_storage`.
 //! - Roll-outs and plans: `rollout`, `rollout_start`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`.
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
 //!   and bills, after each entry).
@@ -25,6 +26,7 @@ mod notices;
 mod stops;
 mod migration;
 mod findings;
+mod old_copies;
 mod control;
 mod shared_storage;
 mod rollout;
@@ -62,13 +64,14 @@ use crate::time::Timestamp;
 
 pub(crate) use capacity::{check_capacity_ask, is_new_order_report};
 pub(crate) use cluster::{check_cluster_spec, check_delete, check_drain};
-pub(crate) use control::{check_control, check_queue_control};
+pub(crate) use control::{check_control, check_queue_control, finishes_only_old_copies};
 pub(crate) use findings::{check_findings, side_with_news};
 pub(crate) use fleet::{check_class_version, check_egress, check_move_policy, check_policy, check_pool};
 pub(crate) use join::{check_exchange, check_token};
 pub(crate) use migration::{check_copies, is_new_progress, record_after};
 pub(crate) use notices::{changes_short_volumes, check_notices};
 pub(crate) use observed::{check_details, check_entry, check_growth, check_observation, check_volumes, facts_after};
+pub(crate) use old_copies::old_copy_ending;
 pub(crate) use plan::check_plans_supported;
 pub(crate) use report::{check_uid, has_later_epoch, is_restoring, may_be_adopted};
 pub(crate) use restored::has_moved;

@@ -26,6 +26,12 @@ impl Applier<'_> {
         let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
         for seen in &observation.tenants {
             let Some((tenant, facts)) = facts_after(self.state, cluster.id, seen) else { continue };
+            if tenant.old_copy_in(cluster.id).is_some() {
+                let mut tenant = tenant;
+                tenant.old_copies.iter_mut().filter(|copy| copy.binding.cluster == cluster.id).for_each(|copy| copy.facts = facts.clone());
+                self.keep_tenant(tenant, None);
+                continue;
+            }
             self.add_trouble_event(cluster.id, &tenant, facts.trouble.as_ref());
             self.doubt_readiness(cluster.id, &tenant, facts.trouble.as_ref());
             self.state.put_facts(cluster.id, &tenant, facts);
@@ -135,7 +141,7 @@ pub(crate) fn facts_after(state: &State, cluster: ClusterId, seen: &ObservedFact
     if place.binding.epoch != seen.epoch {
         return None;
     }
-    let before = state.facts_in(&tenant, cluster).cloned().unwrap_or_default();
+    let before = tenant.old_copy_in(cluster).map(|copy| &copy.facts).or(state.facts_in(&tenant, cluster)).cloned().unwrap_or_default();
     let mut after = before.clone();
     for (name, uid) in &seen.volumes {
         // Record a volume's UID only once. If the volume is replaced later, the agent reports the recorded volume as lost.

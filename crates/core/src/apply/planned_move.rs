@@ -7,7 +7,7 @@ use crate::capacity::check_planned_egress;
 use crate::command::{FeatureLevel, Placement, Rejection};
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
-use crate::migration::{MoveOptions, Stage};
+use crate::migration::{MoveOptions, Stage, fallback, settled_place};
 use crate::occupancy::places;
 use crate::plan::{Move, MoveState, PlannedMove, Run, RunState, Setback, Skip, has_data, is_unreachable};
 use crate::sabotage::{self, Fault};
@@ -20,8 +20,11 @@ impl Applier<'_> {
         let (plan, position) = (&stored.plan, index as usize);
         let planned =
             plan.moves.get(position).filter(|planned| (planned.id, planned.target) == (id, placement.cluster)).ok_or(Rejection::Stale)?;
-        let tenant =
-            self.state.tenant_by_id(planned.id).filter(|tenant| is_due(&run, position, planned, tenant)).ok_or(Rejection::Stale)?;
+        let tenant = self
+            .state
+            .tenant_by_id(planned.id)
+            .filter(|tenant| is_due(self.state, &run, position, planned, tenant))
+            .ok_or(Rejection::Stale)?;
         if plan.purpose.is_failover() {
             let may_lose_data = || run.accepts_loss() && plan.staying.iter().any(|listed| listed.id == tenant.id);
             if has_data(self.state, &tenant, planned.source) && !may_lose_data() && !sabotage::has(Fault::LoseDataUnasked) {
@@ -49,13 +52,19 @@ impl Applier<'_> {
         if !self.state.cluster_by_id(planned.source).is_some_and(|cluster| is_unreachable(cluster)) {
             return Err(Rejection::Stale);
         }
+        // An older copy is better than empty volumes. The tenant gets it when the plan forgets the cluster.
+        let has_older_copy = has_data(self.state, tenant, planned.source) && fallback(self.state, tenant, planned.source).is_some();
+        if has_older_copy || matches!(tenant.phase, Phase::Moving(_)) {
+            return Err(Rejection::Stale);
+        }
         let mut ledger = self.state.ledger().clone();
         ledger.remove_places(&tenant.spec, &places(tenant));
         self.check_placement(&ledger, &tenant.spec, placement)?;
         self.open_shard(placement.cluster, placement.shard)?;
         // The tenant waits for a moment, as after `forget`. This removes everything that was recorded about its old place.
         self.forget_tenant(planned.source, tenant.id);
-        let Some(waiting) = self.state.tenant_by_id(tenant.id) else { return Ok(()) };
+        let Some(mut waiting) = self.state.tenant_by_id(tenant.id) else { return Ok(()) };
+        waiting.old_copies.retain(|copy| copy.binding.cluster != placement.cluster);
         let (binding, reason) = (self.bind(placement), placement.reason.clone());
         let event = EventKind::Placed { cluster: binding.cluster, shard: binding.shard };
         self.keep_tenant(Tenant { phase: Phase::Bound { binding, running: false }, reason, ..waiting }, Some(event));
@@ -87,9 +96,9 @@ impl Applier<'_> {
 }
 
 /// Whether a move waits, its tenant is in the planned source, and all moves that it depends on are done.
-fn is_due(run: &Run, position: usize, planned: &Move, tenant: &Tenant) -> bool {
+fn is_due(state: &State, run: &Run, position: usize, planned: &Move, tenant: &Tenant) -> bool {
     run.moves.get(position) == Some(&MoveState::Waiting)
-        && matches!(tenant.phase, Phase::Bound { binding, .. } if binding.cluster == planned.source)
+        && settled_place(state, tenant).is_some_and(|binding| binding.cluster == planned.source)
         && planned.after.iter().all(|earlier| run.moves.get(*earlier as usize) == Some(&MoveState::Done))
 }
 

@@ -39,6 +39,7 @@ impl Applier<'_> {
             self.resume_removals();
         }
         for observed in &report.tenants {
+            self.observe_old_copy(cluster.id, observed);
             if !is_data_claim(self.state, &cluster, observed) {
                 self.observe_tenant(&cluster, *observed);
             } else if awaited {
@@ -57,6 +58,9 @@ impl Applier<'_> {
     /// Updates one tenant according to its reported phase. `cluster` is the cluster's record before the report.
     fn observe_tenant(&mut self, cluster: &Cluster, seen: ObservedTenant) {
         let Some(tenant) = self.state.tenant_by_id(seen.id) else { return };
+        if tenant.old_copy_in(cluster.id).is_some() {
+            return;
+        }
         if places(&tenant).is_empty() {
             if seen.phase.has_latest_data() && may_be_adopted(self.state, cluster) {
                 self.adopt_reported(cluster.id, &tenant);
@@ -112,6 +116,7 @@ impl Applier<'_> {
         self.forget_old_places(tenant.id);
         let binding = Binding { cluster, shard, epoch: self.revision() };
         let mut after = Tenant { phase: Phase::Bound { binding, running: false }, reason: Vec::new(), ..Tenant::clone(tenant) };
+        after.old_copies.retain(|copy| copy.binding.cluster != cluster && tenant.old_copy_in(copy.binding.cluster).is_some());
         after.misplaced = self.misplaced(Some(tenant), &after);
         self.keep_tenant(after, Some(EventKind::Adopted { cluster, shard }));
     }

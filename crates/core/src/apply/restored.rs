@@ -27,6 +27,9 @@ impl Applier<'_> {
     /// recorded as a claim.
     pub(super) fn record_sighting(&mut self, cluster: ClusterId, seen: &ObservedTenant) {
         let Some(tenant) = self.state.tenant_by_id(seen.id).filter(|_| self.state.level() >= FeatureLevel::MIGRATION) else { return };
+        if tenant.old_copy_in(cluster).is_some() {
+            return;
+        }
         let known = self.state.records.sightings.get(&seen.id).map(|known| **known).unwrap_or_default();
         let is_handover = seen.phase == ObservedPhase::HandedOver && is_newer_place(&tenant, seen.epoch);
         let sighting = Sighting {
@@ -125,6 +128,7 @@ pub(super) fn is_data_claim(state: &State, cluster: &Cluster, seen: &ObservedTen
     let Some(tenant) = state.tenant_by_id(seen.id) else { return false };
     match (place_in(&tenant, cluster.id), tenant.phase) {
         (None, _) => is_newer_place(&tenant, seen.epoch),
+        (Some(place), _) if place.is_old_copy() => false,
         (Some(_), Phase::Moving(moving)) => moving
             .observed(cluster.id, seen, tenant.spec.desired, true, state.revision())
             .is_some_and(|after| (after.source, after.target) != (moving.source, moving.target)),
@@ -144,7 +148,7 @@ pub(crate) fn has_moved(state: &State, cluster: &Cluster, tenant: &Tenant, seen:
 /// being purged, because a purge cannot be undone.
 fn is_newer_place(tenant: &Tenant, epoch: Epoch) -> bool {
     let places = places(tenant);
-    let is_purged = !places.is_empty() && places.iter().all(|place| place.role == Role::Absent);
+    let is_purged = !places.is_empty() && places.iter().all(|place| place.role == Role::Absent || place.is_old_copy());
     !is_purged && places.iter().all(|place| epoch > place.binding.epoch)
 }
 

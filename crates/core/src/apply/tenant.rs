@@ -9,7 +9,7 @@ use crate::history::EventKind;
 use crate::hostnames;
 use crate::id::{ClusterId, Name, Owner, Revision, ShardId, TenantId};
 use crate::ledger::{Ledger, Refusal};
-use crate::migration::{Deletion, Moving, changes_shape, update_wait};
+use crate::migration::{Deletion, Moving, changes_shape, cluster_without_room, update_wait};
 use crate::notice::short_volumes;
 use crate::occupancy::{Share, places, quota_place};
 use crate::resources::Resources;
@@ -87,13 +87,14 @@ impl Applier<'_> {
         check_update(self.state, self.state.ledger(), &tenant, spec)?;
         self.check_hostnames(spec, Some(&tenant.spec))?;
         let mut after = Tenant::clone(&tenant);
+        let left = cluster_without_room(self.state.ledger(), &tenant, spec).and_then(|_| self.leave_source_behind(&mut after));
         after.spec = spec.clone();
         if changes_shape(&tenant.spec, spec) {
             self.adapt_migration(&mut after);
         }
         after.misplaced = self.misplaced(Some(&tenant), &after);
         let event = (after.misplaced != tenant.misplaced).then(|| self.misplaced_event(after.misplaced)).flatten();
-        self.keep_tenant(after, [self.update_event(&tenant.spec, spec)].into_iter().chain(event));
+        self.keep_tenant(after, [self.update_event(&tenant.spec, spec)].into_iter().chain(left).chain(event));
         Ok(self.done())
     }
 
@@ -226,6 +227,7 @@ impl Applier<'_> {
             created: self.revision(),
             created_at: self.time(),
             changed: self.revision(),
+            old_copies: Vec::new(),
         }
     }
 }

@@ -60,7 +60,12 @@ pub(crate) fn overrun_refusal(state: &State, spec: &TenantSpec, cluster: Cluster
     let order = order_of(cluster)?;
     let limit = closing_limit(state, order, state.time())?;
     let known = state.tenant(spec.name.as_str()).map(|tenant| places(&tenant)).unwrap_or_default();
-    if known.iter().filter_map(|place| order_of(place.binding.cluster)).any(|other| other.pool == order.pool) {
+    if known
+        .iter()
+        .filter(|place| !place.is_old_copy())
+        .filter_map(|place| order_of(place.binding.cluster))
+        .any(|other| other.pool == order.pool)
+    {
         return None;
     }
     let detail = format!("pool {} crosses spendingLimit.{limit} at its present rent, so it takes no further tenants", order.pool);

@@ -15,8 +15,10 @@ use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Reje
 use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::{Closed, Schedule, closed_clusters, conflicting_clusters};
-use crate::migration::{MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, recent_obstacles};
-use crate::occupancy::{Share, places};
+use crate::migration::{
+    MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, blocked_targets, recent_obstacles, settled_place, why_source_is_needed,
+};
+use crate::occupancy::{Share, place_in, places};
 use crate::schedule::{self, PlacementCache};
 use crate::shared_storage::{StorageCommand, Way, way_of_next_move};
 use crate::state::State;
@@ -180,7 +182,9 @@ impl WorkingCopy {
     /// Reserves a tenant's new place, and counts its move, until the command that begins the move is applied.
     pub(super) fn reserve_target(&mut self, tenant: &Tenant, placement: &Placement, route: Route) {
         let reserved = Counted { spec: tenant.spec.clone(), share: Share::Full, cluster: placement.cluster, shard: placement.shard };
-        self.hold(tenant.id, None, reserved);
+        // A tenant that moves back in its soak time still counts in full in its target.
+        let held = place_in(tenant, placement.cluster).filter(|place| place.share == Share::Full);
+        self.hold(tenant.id, held.map(|place| Counted::in_place(tenant, place)), reserved);
         self.moves.proposed(tenant.id, route);
     }
 
@@ -225,7 +229,14 @@ impl WorkingCopy {
                 return Err(refused(tenant, &format!("cluster {} cannot take part: {problem}", name(cluster))));
             }
         }
-        let excluded = excluded_targets(state, tenant, source.cluster, to, way.unwrap_or_else(|| way_of_next_move(state, tenant)))?;
+        let way = way.unwrap_or_else(|| way_of_next_move(state, tenant));
+        let mut excluded = excluded_targets(state, tenant, source.cluster, to, way)?;
+        for (cluster, why) in blocked_targets(state, tenant, way) {
+            if to == Some(cluster) {
+                return Err(refused(tenant, &format!("its old copy in {} {why}", name(cluster))));
+            }
+            excluded.extend(state.cluster_by_id(cluster).map(|cluster| &**cluster));
+        }
         let mut ledger = self.ledger_without(state, tenant, source.cluster, to);
         excluded.iter().for_each(|cluster| close(&mut ledger, state, cluster));
         closed.iter().filter_map(|id| state.cluster_by_id(*id)).for_each(|cluster| close(&mut ledger, state, cluster));
@@ -344,12 +355,15 @@ impl<'a> QueueReport<'a> {
 
 /// Checks that a tenant can begin to move. Returns the tenant's present place.
 pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, Rejection> {
-    let refused = |problem| Err(refused(tenant, problem));
+    let refused = |problem: &str| Err(refused(tenant, problem));
     if state.level() < FeatureLevel::MIGRATION {
         return refused("not every replica can move tenants yet; upgrade all replicas first");
     }
     match tenant.phase {
         Phase::Bound { binding, .. } => Ok(binding),
+        Phase::Moving(_) if let Some(binding) = settled_place(state, tenant) => {
+            why_source_is_needed(state, tenant).map_or(Ok(binding), |why| refused(&why))
+        }
         Phase::Pending { .. } => refused("it waits for room and is in no cluster yet"),
         Phase::Moving(moving) if moving.deletion.is_none() && moving.stage == Stage::Soak => refused(
             "its last move is in the soak time; end that with `roadstead migration finish`, or return with `roadstead migration back`",

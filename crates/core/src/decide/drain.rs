@@ -12,7 +12,7 @@ use crate::command::Rejection;
 use crate::history::EventKind;
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
-use crate::migration::{MoveOptions, Stage, recent_obstacles};
+use crate::migration::{MoveOptions, Stage, recent_obstacles, settled_place};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -59,7 +59,7 @@ impl WorkingCopy {
                 if pass.is_over() || pass.counts.check_cluster(cluster).is_err() {
                     break;
                 }
-                let Phase::Bound { binding, .. } = tenant.phase else { continue };
+                let Some(binding) = settled_place(state, &tenant).filter(|binding| binding.cluster == cluster) else { continue };
                 let is_free = pass.counts.check_source(cluster, binding.shard).is_ok() && state.queued_move(tenant.id).is_none();
                 if is_free && self.moves.may_be_tried(tenant.id, pass.now) && !was_just_aborted(state, &tenant, pass.now) {
                     self.try_to_begin(pass, &tenant, None, MoveOptions::default());
@@ -92,21 +92,23 @@ pub fn forecast_drain_by(
     mut class_obstacle: impl FnMut(&Tenant) -> Option<String>,
 ) -> DrainForecast {
     let (mut working, mut forecast) = (WorkingCopy::new(state), DrainForecast::default());
-    for tenant in state.tenants_of_cluster(cluster) {
+    for tenant in state.tenants_with_objects_in(cluster) {
+        let is_here = settled_place(state, &tenant).is_some_and(|binding| binding.cluster == cluster);
         let reported = || {
             let (_, _, what) = recent_obstacles(state, tenant.id).filter(|(_, at, _)| *at == cluster).last()?;
             Some(format!("{what} (found at the last attempt; `roadstead move {}` tries again now)", tenant.spec.name))
         };
         match tenant.phase {
-            Phase::Bound { .. } if let Some(what) = class_obstacle(&tenant).or_else(reported) => {
+            _ if tenant.old_copy_in(cluster).is_some() => forecast.moved += 1,
+            _ if is_here && let Some(what) = class_obstacle(&tenant).or_else(reported) => {
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
-            Phase::Bound { .. } if was_just_aborted(state, &tenant, state.time()) => {
+            _ if is_here && was_just_aborted(state, &tenant, state.time()) => {
                 let what =
                     format!("its last migration was aborted, and is repeated after {PAUSE_AFTER_ABORT}; `roadstead events` shows why");
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
-            Phase::Bound { .. } => {
+            _ if is_here => {
                 match check_stop(state, &tenant).and_then(|()| working.find_timely_target(state, &tenant, None, way, state.time())) {
                     Ok(target) => {
                         forecast.without_copy += u32::from(match way.unwrap_or_else(|| way_of_next_move(state, &tenant)) {
@@ -128,7 +130,7 @@ pub fn forecast_drain_by(
             Phase::Moving(moving) if moving.serving().cluster == cluster || moving.stage.is_counted() => forecast.moving += 1,
             Phase::Moving(_) => forecast.moved += 1,
             Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => forecast.deleted += 1,
-            Phase::Pending { .. } => {}
+            Phase::Pending { .. } | Phase::Bound { .. } => {}
         }
     }
     forecast
@@ -144,9 +146,8 @@ pub fn closed_windows_of_drain(state: &State, cluster: ClusterId, forecast: &Dra
     let (working, closed) = (WorkingCopy::new(state), closed_clusters(state, now));
     let targets: BTreeMap<TenantId, ClusterId> = forecast.targets.iter().copied().collect();
     let target_of = |tenant: &Tenant| match tenant.phase {
-        Phase::Bound { .. } => {
+        _ if let Some(&best) = targets.get(&tenant.id) => {
             // The drain prefers any open cluster to the best cluster.
-            let best = *targets.get(&tenant.id)?;
             let open = closed.contains(&best).then(|| working.find_target_outside(state, tenant, None, None, &closed));
             Some(open.and_then(Result::ok).map_or(best, |(_, route)| route.target))
         }
@@ -154,7 +155,12 @@ pub fn closed_windows_of_drain(state: &State, cluster: ClusterId, forecast: &Dra
             let migration = state.migration_of(tenant.id)?;
             (migration.options.needs_maintenance_window() && !migration.is_switch_requested).then_some(moving.target.cluster)
         }
-        Phase::Moving(_) | Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
+        Phase::Bound { .. }
+        | Phase::Moving(_)
+        | Phase::Pending { .. }
+        | Phase::Releasing { .. }
+        | Phase::Retained { .. }
+        | Phase::Purging { .. } => None,
     };
     let wait_of = |tenant: Tenant| Schedule::of(state, Some(&tenant), &[cluster, target_of(&tenant)?]).check(now).err();
     let mut waits: Vec<Closed> = state.tenants_of_cluster(cluster).filter_map(wait_of).collect();

@@ -179,7 +179,8 @@ impl WorkingCopy {
     }
 
     fn hold_again(&mut self, tenant: &Tenant, holds: VecDeque<Hold>) {
-        let mut counts: Vec<Counted> = places(tenant).into_iter().map(|place| Counted::in_place(tenant, place)).collect();
+        let mut counts: Vec<Counted> =
+            places(tenant).into_iter().filter(|place| !place.is_old_copy()).map(|place| Counted::in_place(tenant, place)).collect();
         let mut kept = VecDeque::with_capacity(holds.len());
         for Hold { reserved, .. } in holds {
             // The reservation replaces only what is counted for the tenant in the same shard. The retained volumes of a deleted tenant

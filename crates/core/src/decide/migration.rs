@@ -5,7 +5,10 @@ use crate::apply;
 use crate::command::Command;
 use crate::id::TenantId;
 use crate::maintenance::Schedule;
-use crate::migration::{Moving, Side, Situation, Step, Waits, is_overdue, needs_old_volumes, next, troubles};
+use crate::migration::{
+    Missing, Moving, Side, Situation, Step, Waits, is_overdue, needs_old_volumes, next, next_old_copy_step, source_waits_for_old_copy,
+    troubles,
+};
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
@@ -28,8 +31,10 @@ impl WorkingCopy {
 }
 
 fn next_command(state: &State, id: TenantId, now: Timestamp) -> Option<Command> {
-    let step = next_step(state, &state.tenant_by_id(id)?, now)?.ok()?;
-    Some(Command::StepMigration { id, migration: state.migration_of(id)?.id, step })
+    let tenant = state.tenant_by_id(id)?;
+    let of_migration = || Some((state.migration_of(id)?.id, next_step(state, &tenant, now)?.ok()?));
+    let (migration, step) = of_migration().or_else(|| next_old_copy_step(state, &tenant, now))?;
+    Some(Command::StepMigration { id, migration, step })
 }
 
 /// The next step of a tenant's migration, or what the migration waits for; `None` if the tenant does not move.
@@ -67,6 +72,9 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
         }
         _ => waits,
     });
+    if step == Ok(Step::CleanUp) && source_waits_for_old_copy(tenant) {
+        return Some(Err(Missing::OlderCopy.into()));
+    }
     let lacks_secrets = step == Ok(Step::Copy) && !are_readable_in(state, tenant.id, moving.target.cluster);
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::move_counts::{MoveCounts, Route};
 use crate::id::{ClusterId, ShardId, TenantId};
-use crate::migration::{Moving, Stage, Turn};
+use crate::migration::{Moving, Stage, Turn, old_copies_due};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -54,7 +54,7 @@ pub(super) struct Moves {
     counted: BTreeMap<TenantId, Route>,
     /// Migrations that may take a step at any time.
     active: BTreeSet<TenantId>,
-    /// Migrations that wait until their soak time has passed. There may be thousands, so the leader examines each migration only when its
+    /// Migrations and old copies that wait until their soak time has passed. There may be thousands, so the leader examines each migration only when its
     /// soak time ends.
     soaking: Ordered<Timestamp>,
     /// The queue, with the present place of each tenant.
@@ -70,7 +70,7 @@ impl Moves {
     pub(super) fn new(state: &State) -> Self {
         let mut moves = Self::default();
         let ids = state.migrations().map(|(id, _)| id).chain(state.queued_moves().map(|(id, _)| id));
-        for tenant in ids.filter_map(|id| state.tenant_by_id(id)) {
+        for tenant in ids.filter_map(|id| state.tenant_by_id(id)).chain(state.tenants_with_old_copies()) {
             moves.follow(state, tenant.id, Some(&tenant));
         }
         if sabotage::has(Fault::ForgetMovesOfOldLeader) {
@@ -94,7 +94,8 @@ impl Moves {
         let soaks =
             moving.is_some_and(|moving| moving.stage == Stage::Soak && !is_purged(moving)) && !sabotage::has(Fault::DeleteSourceEarly);
         let record = if soaks { state.migration_of(id) } else { None };
-        self.soaking.set(id, record.map(|record| record.stage_since.after(record.soak())));
+        let soak_end = record.map(|record| record.stage_since.after(record.soak()));
+        self.soaking.set(id, soak_end.into_iter().chain(after.and_then(|after| old_copies_due(state, after))).min());
         if moving.is_some() && !soaks {
             self.active.insert(id);
         } else {
@@ -179,6 +180,6 @@ impl Moves {
     /// Migrations that may take a step now.
     pub(super) fn steppable(&self, now: Timestamp) -> impl Iterator<Item = TenantId> {
         let soaked = self.soaking.order.iter().take_while(move |(end, _)| *end <= now).map(|(_, id)| *id);
-        self.active.iter().copied().chain(soaked)
+        self.active.iter().copied().chain(soaked.filter(|id| !self.active.contains(id)))
     }
 }

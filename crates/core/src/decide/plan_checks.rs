@@ -16,9 +16,11 @@ use crate::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::command::Rejection;
 use crate::id::{ClusterId, Epoch, Name, Owner};
 use crate::maintenance::{Closed, Schedule};
+use crate::migration::{blocked_targets, fallback};
 use crate::observed::one_line;
 use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, has_data};
 use crate::sabotage::{self, Fault};
+use crate::shared_storage::way_of_next_move;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 use crate::time::Timestamp;
@@ -194,6 +196,11 @@ impl<'a> Progress<'a> {
             Phase::Bound { binding, .. } if binding.cluster == planned.source => {}
             Phase::Bound { binding, .. } => return never(format!("the tenant is in {} now", name(binding.cluster))),
             Phase::Moving(moving) if moving.deletion.is_some() => return never("the tenant was deleted"),
+            Phase::Moving(moving) if moving.target.cluster == planned.source && self.may_move_on(&tenant) => {
+                if has_newer_place(moving.target.epoch) {
+                    return never("the tenant has been moved or bound again since the restored backup");
+                }
+            }
             Phase::Moving(moving) if !moving.stage.is_counted() && moving.serving().cluster == planned.source => {
                 return Err(Turn::MuchLater(Wait::OwnSoak));
             }
@@ -210,7 +217,16 @@ impl<'a> Progress<'a> {
         if tenant.spec.requests.total.exceeds(planned.requests.total) {
             return never("the tenant requests more than when the plan was made");
         }
+        let blocked = blocked_targets(self.state, &tenant, way_of_next_move(self.state, &tenant));
+        if !self.plan.purpose.is_failover() && blocked.iter().any(|(cluster, _)| *cluster == planned.target) {
+            return Err(Turn::MuchLater(Wait::OwnSoak));
+        }
         Ok(tenant)
+    }
+
+    /// Whether a tenant whose last migration has not ended can begin a move of this plan.
+    fn may_move_on(&self, tenant: &Tenant) -> bool {
+        !self.plan.purpose.is_failover() && super::check_movable(self.state, tenant).is_ok()
     }
 
     /// No move may cost more than planned, so the whole plan stays within its budgets for bytes and money.
@@ -228,6 +244,8 @@ impl<'a> Progress<'a> {
     fn check_loss(&self, planned: &Move, tenant: Tenant) -> Result<Tenant, Turn> {
         if !has_data(self.state, &tenant, planned.source) {
             Ok(tenant)
+        } else if fallback(self.state, &tenant, planned.source).is_some() {
+            never("the tenant has an older copy, with which it starts when the cluster is forgotten")
         } else if !self.run.accepts_loss() && !sabotage::has(Fault::LoseDataUnasked) {
             never("the tenant has data only in the lost cluster, and the loss was not accepted")
         } else if self.plan.staying.iter().any(|listed| listed.id == tenant.id) {
@@ -259,7 +277,9 @@ impl<'a> Progress<'a> {
                 never(format!("{name} has more tenants than the plan expects, and would exceed its high-water mark"))
             }
             Ok(found) => Ok(found),
-            Err(Rejection::Unplaceable { .. }) if !target.spec.cordoned && self.leaving(planned.target) > 0 => {
+            Err(Rejection::Unplaceable { .. })
+                if !target.spec.cordoned && (self.leaving(planned.target) > 0 || self.has_old_copies(planned.target)) =>
+            {
                 Err(Turn::MuchLater(Wait::Room(name.clone())))
             }
             Err(why @ Rejection::Unplaceable { .. }) => {
@@ -296,6 +316,10 @@ impl<'a> Progress<'a> {
             Phase::Pending { .. } | Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => false,
         };
         self.state.tenants_of_cluster(cluster).filter(is_leaving).count() as u32
+    }
+
+    fn has_old_copies(&self, cluster: ClusterId) -> bool {
+        self.state.tenants_with_old_copies().any(|tenant| tenant.old_copy_in(cluster).is_some())
     }
 
     /// The number of the plan's waiting moves that match.

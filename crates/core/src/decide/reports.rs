@@ -154,6 +154,9 @@ fn changes_phase(state: &State, cluster: &Cluster, seen: &ObservedTenant) -> boo
         return seen.phase != ObservedPhase::Absent && apply::may_be_adopted(state, cluster);
     }
     let Some(place) = place_in(&tenant, cluster.id) else { return apply::has_moved(state, cluster, &tenant, seen) };
+    if place.is_old_copy() {
+        return apply::old_copy_ending(state, cluster.id, seen).is_some();
+    }
     if let Phase::Moving(moving) = tenant.phase {
         let is_restoring = apply::is_restoring(state, cluster);
         return moving.observed(cluster.id, seen, tenant.spec.desired, is_restoring, state.revision()).is_some();

@@ -33,6 +33,9 @@ pub enum Missing {
     /// The soak time must pass. Until then, the source keeps its volumes.
     #[error("the source keeps its volumes until the soak time has passed")]
     SoakEnd,
+    /// Only the last cluster that names a disk deletes it.
+    #[error("an older copy shares disks, and is deleted first")]
+    OlderCopy,
     /// The cluster that the tenant leaves must report that nothing of the tenant exists there.
     #[error("the volumes in the other cluster are being deleted")]
     Removal,
@@ -84,14 +87,17 @@ pub fn check(moving: &Moving, migration: &Migration, desired: Desired, now: Time
 
 /// Whether the source must keep its volumes beyond the soak time, because the tenant has lost data in its target.
 pub(crate) fn needs_old_volumes(state: &State, id: TenantId, moving: &Moving) -> bool {
-    let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref());
-    let has_lost_data = trouble.is_some_and(|trouble| match trouble.kind {
-        TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost => true,
-        TroubleKind::Waits | TroubleKind::Blocked | TroubleKind::HeldBack | TroubleKind::Warning => false,
-    });
     // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
     let is_given_up = state.migration_of(id).is_some_and(|record| record.is_soak_ended && record.has_lost_copy());
-    has_lost_data && !is_given_up && !moving.deletion.is_some_and(|deletion| deletion.purge)
+    has_lost_data(state, id) && !is_given_up && !moving.deletion.is_some_and(|deletion| deletion.purge)
+}
+
+/// Whether a tenant has lost a volume or secret in the cluster where it should run, or is about to.
+pub(crate) fn has_lost_data(state: &State, id: TenantId) -> bool {
+    state.facts_of(id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|trouble| match trouble.kind {
+        TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost => true,
+        TroubleKind::Waits | TroubleKind::Blocked | TroubleKind::HeldBack | TroubleKind::Warning => false,
+    })
 }
 
 fn is_stopped_as_desired(moving: &Moving, desired: Desired) -> bool {

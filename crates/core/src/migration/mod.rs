@@ -11,7 +11,8 @@
 //! Modules in reading order: `queue` (moves that have not begun), `stage` (stages, steps, places), `record` (what is stored about a
 //! migration), `progress` (how far the copy is), `findings` (what movers find out), `trouble` (what holds a migration up), `stop_time` (how
 //! long the tenant will be stopped), `abort` (why a migration ended early), `observe` (reports of phases), `check` (the evidence for each
-//! step), `next` (what the leader proposes), `update` (changes of the class during a move). Requires
+//! step), `next` (what the leader proposes), `update` (changes of the class during a move), `old_copy` (moving on in the soak
+//! time). Requires
 //! [`crate::command::FeatureLevel::MIGRATION`].
 
 mod queue;
@@ -26,15 +27,21 @@ mod observe;
 mod check;
 mod next;
 mod update;
+mod old_copy;
 
 pub use abort::AbortCause;
 pub(crate) use abort::recent_obstacles;
-pub(crate) use check::needs_old_volumes;
 pub use check::{Missing, check};
+pub(crate) use check::{has_lost_data, needs_old_volumes};
 pub use findings::{Findings, FindingsReport, MAX_DIFFERENCES, ObservedFindings, Outlook, bounded_differences, differences};
 pub(crate) use findings::{StoredFindings, known_findings};
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{DataClaim, Sighting};
+pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes, settled_place};
+pub(crate) use old_copy::{
+    blocked_targets, fallback, fallback_in, needed_copy, next_old_copy_step, old_copies_due, source_as_old_copy, source_waits_for_old_copy,
+    why_source_is_needed,
+};
 pub use progress::{CopyProgress, ObservedProgress, ProgressReport};
 pub use queue::{MAX_QUEUED_MOVES, QueuedMove, RequestedMove, Turn};
 pub use record::{
@@ -46,5 +53,5 @@ pub(crate) use stop_time::Restarts;
 pub use stop_time::{predicted_restart, predicted_stop};
 pub(crate) use trouble::is_overdue;
 pub use trouble::{MoveTrouble, troubles};
-pub(crate) use update::changes_shape;
 pub use update::{UpdateWait, update_wait, version_wait};
+pub(crate) use update::{changes_shape, cluster_without_room};

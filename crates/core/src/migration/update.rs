@@ -1,11 +1,12 @@
 //! When a moving tenant can get another class version, other volumes or other requests.
 //!
 //! Both clusters of a migration render the tenant's one spec, as they would for a running and a hibernated tenant. So a return takes the new
-//! version along, and the new requests must fit into both clusters. [`crate::apply`] uses this module, so its results and texts never change.
+//! version along, and the new requests must fit into both clusters. If they do not fit into the source in the soak time, the
+//! source becomes an [`super::OldCopy`]. [`crate::apply`] uses this module, so its results and texts never change.
 
-use super::Stage;
+use super::{Stage, settled_place, why_source_is_needed};
 use crate::command::FeatureLevel;
-use crate::id::Name;
+use crate::id::{ClusterId, Name};
 use crate::ledger::Ledger;
 use crate::occupancy::places;
 use crate::resources::Bytes;
@@ -48,14 +49,23 @@ pub fn update_wait(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &Tenan
         Stage::Reserve | Stage::PreCopy if volumes(state, &tenant.spec) != volumes(state, spec) => return Some(UpdateWait::Volumes),
         Stage::Reserve | Stage::PreCopy | Stage::Activate | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}
     }
+    let full = cluster_without_room(ledger, tenant, spec)?;
+    if settled_place(state, tenant).is_some() && why_source_is_needed(state, tenant).is_none() {
+        return None;
+    }
+    Some(UpdateWait::Room(state.cluster_by_id(full)?.spec.name.clone()))
+}
+
+/// The cluster of a migration in which the tenant does not run, if the requests of `spec` do not fit there.
+pub(crate) fn cluster_without_room(ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec) -> Option<ClusterId> {
+    let Phase::Moving(moving) = tenant.phase else { return None };
     if !tenant.spec.requests.grow_to(&spec.requests) {
         return None;
     }
     let other = if moving.stage.is_switched() { moving.source } else { moving.target };
     let mut without = ledger.clone();
     without.remove_places(&tenant.spec, &places(tenant));
-    without.check_limits(spec, other.cluster, other.shard).err()?;
-    Some(UpdateWait::Room(state.cluster_by_id(other.cluster)?.spec.name.clone()))
+    without.check_limits(spec, other.cluster, other.shard).is_err().then_some(other.cluster)
 }
 
 /// [`update_wait`] for another version of the tenant's class. `None` also if the tenant can never get this version.

@@ -219,7 +219,7 @@ fn add_notes(state: &State, plan: &mut Plan, proposal: &Proposal) {
     plan.notes.extend(proposal.limited_by.map(|limit| format!("the budget for {limit} {consequence}")));
     if proposal.resting > 0 && matches!(plan.purpose, Purpose::Rebalance | Purpose::Fill { .. }) {
         let (resting, rest) = (proposal.resting, state.plan_policy().budget.rest);
-        plan.notes.push(format!("tenants that move, are in their soak time, or rest after a move (plans.rest: {rest}) stay: {resting}"));
+        plan.notes.push(format!("tenants that move, or rest after a move (plans.rest: {rest}) stay: {resting}"));
     }
     if plan.purpose.cordons() && plan.purpose.version_in_place().is_none() {
         plan.notes.push("the cluster is cordoned when the plan starts, and stays cordoned when the plan is done".to_owned());
@@ -232,7 +232,8 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
     let by_id: BTreeMap<_, _> = casualties.iter().map(|casualty| (casualty.id, casualty)).collect();
     for tenant in state.tenants_of_cluster(lost) {
         let (casualty, has_data) = (by_id.get(&tenant.id), has_data(state, &tenant, lost));
-        let target = casualty.and_then(|casualty| casualty.restart_in).filter(|_| matches!(tenant.phase, Phase::Bound { .. }));
+        let starts_empty = casualty.filter(|casualty| !matches!(casualty.data, Data::OlderCopy(_)));
+        let target = starts_empty.and_then(|casualty| casualty.restart_in).filter(|_| matches!(tenant.phase, Phase::Bound { .. }));
         let why = if has_data { "starts with empty volumes, if its loss is accepted" } else { "has no volumes, and loses nothing" };
         plan.moves.extend(target.and_then(|target| plain_move(&tenant, target, why)));
         let why = match (tenant.phase, casualty.map(|casualty| casualty.data)) {

@@ -8,6 +8,7 @@ use super::report::fullness;
 use crate::decide::volume_bytes;
 use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
+use crate::migration::fallback_in;
 use crate::occupancy::{Role, Share, places};
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
@@ -57,7 +58,11 @@ struct Survivors<'a> {
 
 impl<'a> Survivors<'a> {
     fn casualty(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, tenant: &'a Tenant) -> Casualty {
-        let (bytes, copy) = (volume_bytes(self.state, tenant), copy_of(self.state, tenant));
+        let (bytes, mut copy) = (volume_bytes(self.state, tenant), copy_of(self.state, tenant));
+        if let Some((_, place)) = fallback_in(self.state, ledger, tenant, self.lost).filter(|_| copy.is_none() && bytes > 0) {
+            ledger.add(&tenant.spec, Share::Full, place.cluster, place.shard);
+            copy = Some(place.cluster);
+        }
         let is_deleted = match tenant.phase {
             Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
             Phase::Moving(moving) => moving.deletion.is_some(),

@@ -7,7 +7,8 @@ use crate::command::Rejection;
 use crate::decide::{check_movable, volume_bytes};
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
-use crate::migration::{Moving, Side, Stage, predicted_restart, recent_obstacles};
+use crate::migration::{Moving, Side, Stage, blocked_targets, predicted_restart, recent_obstacles};
+use crate::shared_storage::way_of_next_move;
 use crate::tenant::{Binding, Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 
@@ -24,7 +25,7 @@ pub(super) struct Examined {
     pub(super) bytes: u64,
     /// The expected stop, without the last copy.
     pub(super) restart: Millis,
-    /// Clusters that recently had an obstacle for this tenant.
+    /// Clusters that recently had an obstacle for this tenant, or whose old copy of it is in the way.
     pub(super) avoided: Vec<ClusterId>,
     /// Why the tenant may not move; `None` if it may.
     pub(super) stays: Option<StayReason>,
@@ -53,12 +54,13 @@ pub(super) fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Op
     let last_move = events.iter().rev().find(|event| ends_move(&event.kind)).map(|event| event.time);
     let obstacles: Vec<_> = if last_move.is_some() { recent_obstacles(state, tenant.id).collect() } else { Vec::new() };
     let reported = obstacles.iter().rfind(|(_, at, _)| *at == cluster).map(|(_, _, what)| what.as_str());
+    let blocked = blocked_targets(state, &tenant, way_of_next_move(state, &tenant)).into_iter().map(|(cluster, _)| cluster);
     Some(Examined {
         cluster,
         shard: binding.shard,
         bytes: volume_bytes(state, &tenant),
         restart: predicted_restart(state, &tenant).unwrap_or(UNKNOWN_RESTART),
-        avoided: obstacles.iter().filter(|(side, _, _)| *side == Side::Target).map(|(_, at, _)| *at).collect(),
+        avoided: obstacles.iter().filter(|(side, _, _)| *side == Side::Target).map(|(_, at, _)| *at).chain(blocked).collect(),
         stays: why_it_stays(task, &tenant, binding, last_move, reported),
         tenant,
     })

@@ -139,7 +139,8 @@ impl<'a> Task<'a> {
     /// How many of the tenants that were read so far move, or rest after a move.
     pub(super) fn resting(&self) -> u32 {
         let rests = |examined: &&Rc<Examined>| {
-            matches!(examined.stays, Some(StayReason::Rests(_))) || matches!(examined.tenant.phase, Phase::Moving(_))
+            matches!(examined.stays, Some(StayReason::Rests(_)))
+                || (examined.stays.is_some() && matches!(examined.tenant.phase, Phase::Moving(_)))
         };
         self.examined.borrow().values().map(|tenants| tenants.iter().filter(rests).count() as u32).sum()
     }

@@ -10,7 +10,7 @@ use crate::codec::{CodecError, Scalars};
 use crate::constraint::AffinityTerm;
 use crate::id::{ClusterId, Name, Revision};
 use crate::ledger::Claim;
-use crate::occupancy::{Place, Places, places_in_phase};
+use crate::occupancy::{Place, Places, places_in_phase, with_old_copies};
 use crate::pool::Pool;
 use crate::request::Principal;
 use crate::resources::Resources;
@@ -48,7 +48,7 @@ impl LoadedTenants {
         let mut all = Self::default();
         while !bytes.is_empty() {
             let (packed, facts, rest) = Packed::read_prefix(bytes)?;
-            let places = places_in_phase(&facts.phase, facts.spec.desired);
+            let places = with_old_copies(places_in_phase(&facts.phase, facts.spec.desired), facts.extras.old_copies());
             let indexed = Loaded::new(&facts, &places, packed);
             let spec = facts.spec;
             match all.classes.iter_mut().find(|(class, version, _)| *class == spec.class && *version == spec.version) {

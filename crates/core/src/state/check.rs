@@ -1,12 +1,13 @@
 //! Recomputes all derived data and compares it with the stored data. Only tests and the simulator use this module.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Packed, State};
 use crate::cluster::ClusterEntry;
 use crate::ledger::Ledger;
+use crate::migration::{MAX_OLD_COPIES, Stage, settled_place};
 use crate::occupancy::places;
-use crate::tenant::{MAX_REASON_BYTES, Phase};
+use crate::tenant::{MAX_REASON_BYTES, Phase, Tenant};
 
 impl State {
     /// Checks all invariants. Returns a description of each broken invariant.
@@ -48,6 +49,22 @@ impl State {
         if !is_sound {
             problems.push("a record about shared storage whose cluster, tenant, move or drain does not exist".to_owned());
         }
+    }
+
+    /// Whether each old copy has a class and a cluster of its own, which only the target of a copy in progress may share.
+    fn has_sound_old_copies(&self, tenant: &Tenant) -> bool {
+        let taken = match tenant.phase {
+            Phase::Pending { .. } => return tenant.old_copies.is_empty(),
+            Phase::Moving(moving) if moving.stage < Stage::Activate => vec![moving.source],
+            Phase::Moving(moving) => vec![moving.source, moving.target],
+            Phase::Bound { binding, .. }
+            | Phase::Releasing { binding, .. }
+            | Phase::Retained { binding, .. }
+            | Phase::Purging { binding, .. } => vec![binding],
+        };
+        let mut taken: BTreeSet<_> = taken.iter().map(|binding| binding.cluster).collect();
+        let has_class = tenant.old_copies.iter().all(|copy| self.class(copy.spec.class.as_str(), &copy.spec.version).is_some());
+        has_class && tenant.old_copies.len() <= MAX_OLD_COPIES && tenant.old_copies.iter().all(|copy| taken.insert(copy.binding.cluster))
     }
 
     /// Checks that the ledger counts exactly the places of all tenants.
@@ -95,8 +112,11 @@ impl State {
             if matches!(tenant.phase, Phase::Moving(_)) != self.migration_of(tenant.id).is_some() {
                 problems.push(format!("migration of tenant {name}"));
             }
-            if self.queued_move(tenant.id).is_some() && !matches!(tenant.phase, Phase::Bound { .. }) {
+            if self.queued_move(tenant.id).is_some() && settled_place(self, &tenant).is_none() {
                 problems.push(format!("tenant {name} waits to move but is not placed"));
+            }
+            if !self.has_sound_old_copies(&tenant) {
+                problems.push(format!("old copies of tenant {name}"));
             }
             if tenant.misplaced && matches!(tenant.phase, Phase::Pending { .. }) {
                 problems.push(format!("tenant {name} is misplaced but has no place"));

@@ -1,7 +1,7 @@
 //! The parts of a packed tenant that the ledger and the indexes need. All other fields are skipped without a copy. Otherwise, most of the
 //! time to load a snapshot would be spent on allocating unused texts.
 //!
-//! The structs in this file must have the same fields as [`Tenant`], [`TenantSpec`] and [`Constraints`], in the same order.
+//! The structs in this file must have the same fields as a stored [`Tenant`], [`TenantSpec`] and [`Constraints`], in the same order.
 
 use std::marker::PhantomData;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 use crate::constraint::{AffinityTerm, OwnerLimit, Preference, Requirement, Toleration};
 use crate::id::{Name, Owner, Revision, TenantId};
 use crate::resources::{Bytes, Requests};
-use crate::tenant::{Desired, Phase};
+use crate::tenant::{Desired, Extras, Phase};
 use crate::time::Timestamp;
 
 #[cfg(doc)]
@@ -26,7 +26,7 @@ pub(super) struct Facts<'a> {
     pub(super) spec: SpecFacts<'a>,
     pub(super) phase: Phase,
     reason: &'a [u8],
-    pub(super) misplaced: bool,
+    pub(super) extras: Extras<'static>,
     created: Revision,
     created_at: Timestamp,
     changed: Revision,
@@ -159,6 +159,7 @@ mod tests {
             created: revision(60),
             created_at: Timestamp(88),
             changed: revision(90),
+            old_copies: Vec::new(),
         };
         let mut bytes = Vec::new();
         codec::write(&tenant, &mut bytes);
@@ -166,7 +167,10 @@ mod tests {
         let (facts, rest) = codec::read_prefix_borrowed::<Facts<'_>>(&bytes).expect("what was written is read");
         assert_eq!(rest, [42]);
         assert_eq!((facts.id, facts.phase, facts.reason), (tenant.id, tenant.phase, &tenant.reason[..]));
-        assert_eq!((facts.misplaced, facts.created, facts.created_at, facts.changed), (true, revision(60), Timestamp(88), revision(90)));
+        assert_eq!(
+            (facts.extras.is_misplaced(), facts.created, facts.created_at, facts.changed),
+            (true, revision(60), Timestamp(88), revision(90))
+        );
         let (spec, expected) = (facts.spec, tenant.spec);
         assert_eq!((spec.name, spec.owner, spec.class), (expected.name, expected.owner, expected.class));
         assert_eq!((spec.version, spec.values), (&expected.version[..], &expected.values[..]));

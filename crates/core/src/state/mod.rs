@@ -39,7 +39,7 @@ use crate::digest::{self, Tag};
 use crate::history::History;
 use crate::id::{ClusterId, Name, Revision, TenantId};
 use crate::ledger::Ledger;
-use crate::migration::Migration;
+use crate::migration::{Migration, settled_place};
 use crate::observed::TenantFacts;
 use crate::occupancy::places;
 use crate::policy::Policy;
@@ -162,9 +162,11 @@ impl State {
             self.records.findings.remove(&tenant.id);
             self.records.reattachments.remove(&tenant.id);
         }
-        if !matches!(tenant.phase, Phase::Bound { .. }) {
-            // Only a tenant that is placed can begin to move.
+        if settled_place(self, tenant).is_none() {
+            // Only a tenant that is settled can begin to move.
             self.remove_queued_move(tenant.id);
+        }
+        if !matches!(tenant.phase, Phase::Bound { .. }) {
             self.records.short_volumes.remove(&tenant.id);
         }
         self.update_derived(before, Some(tenant));

@@ -96,10 +96,20 @@ impl State {
         Box::new(self.tenants.names_after(after).map(Packed::tenant))
     }
 
-    /// Tenants that have a place in a cluster, sorted by uid.
+    /// Tenants that have a place in a cluster, sorted by uid. Tenants that have only an old copy there are left out.
     #[must_use]
     pub fn tenants_of_cluster<'a>(&'a self, cluster: ClusterId) -> Box<dyn Iterator<Item = Tenant> + 'a> {
-        Box::new(self.tenants.of_cluster(cluster).filter_map(|id| self.tenant_by_id(id)))
+        Box::new(self.tenants_with_objects_in(cluster).filter(move |tenant| tenant.old_copy_in(cluster).is_none()))
+    }
+
+    /// Tenants that have a place of any kind in a cluster, sorted by uid.
+    pub fn tenants_with_objects_in(&self, cluster: ClusterId) -> impl Iterator<Item = Tenant> {
+        self.tenants.of_cluster(cluster).filter_map(|id| self.tenant_by_id(id))
+    }
+
+    /// Tenants that have old copies, sorted by uid.
+    pub fn tenants_with_old_copies(&self) -> impl Iterator<Item = Tenant> {
+        self.tenants.with_old_copies().iter().filter_map(|id| self.tenant_by_id(*id))
     }
 
     /// The tenants of an owner, sorted by uid.
@@ -163,10 +173,10 @@ impl State {
         self.facts_in(tenant, cluster).map_or(&[], |facts| &facts.volumes)
     }
 
-    /// The facts (volumes and trouble) that one cluster's agent has reported about a tenant.
+    /// The facts (volumes and trouble) that one cluster's agent has reported about a tenant. An old copy contains its own facts.
     #[must_use]
     pub fn facts_in(&self, tenant: &Tenant, cluster: ClusterId) -> Option<&TenantFacts> {
-        place_in(tenant, cluster)?;
+        place_in(tenant, cluster).filter(|place| !place.is_old_copy())?;
         if super::is_serving(tenant, cluster) {
             return self.facts_of(tenant.id);
         }

@@ -62,6 +62,7 @@ struct Kept {
     clusters: Clusters,
     expiry: Option<Timestamp>,
     misplaced: bool,
+    has_old_copies: bool,
     /// The tenant, if it waits.
     pending: Option<Arc<Tenant>>,
 }
@@ -81,7 +82,8 @@ impl Loaded {
                 digest,
                 clusters: clusters_of(places),
                 expiry: expiry(phase, spec.deadline),
-                misplaced: facts.misplaced,
+                misplaced: facts.extras.is_misplaced(),
+                has_old_copies: !facts.extras.old_copies().is_empty(),
                 pending,
             },
         }
@@ -168,6 +170,7 @@ pub(crate) struct Tenants {
     /// Waiting tenants. They are not packed, because they are read often.
     pending: OrdMap<PendingKey, Arc<Tenant>>,
     expiries: OrdSet<(Timestamp, TenantId)>,
+    with_old_copies: OrdSet<TenantId>,
     /// The number of misplaced tenants.
     pub(super) misplaced: usize,
     digest: u64,
@@ -255,6 +258,11 @@ impl Tenants {
         &self.expiries
     }
 
+    /// The tenants that have old copies.
+    pub(crate) fn with_old_copies(&self) -> &OrdSet<TenantId> {
+        &self.with_old_copies
+    }
+
     pub(crate) fn digest(&self) -> u64 {
         self.digest
     }
@@ -266,6 +274,11 @@ impl Tenants {
         self.digest = self.digest.wrapping_add(packed.digest());
         if let Some(old) = self.by_id.insert(after.id, packed) {
             self.digest = self.digest.wrapping_sub(old.digest());
+        }
+        if !after.old_copies.is_empty() {
+            self.with_old_copies.insert(after.id);
+        } else if before.is_some_and(|before| !before.old_copies.is_empty()) {
+            self.with_old_copies.remove(&after.id);
         }
         match before {
             None => self.index(after),
@@ -279,6 +292,7 @@ impl Tenants {
         self.digest = self.digest.wrapping_sub(old.digest());
         let before = old.tenant();
         self.misplaced -= usize::from(before.misplaced);
+        self.with_old_copies.remove(&id);
         self.unindex(&before);
         Some(before)
     }
@@ -372,7 +386,8 @@ impl Tenants {
         let by_cluster = kept.iter().flat_map(|kept| kept.clusters.iter().map(|cluster| ((*cluster, kept.id), ())));
         self.by_cluster = build(by_cluster.collect())?;
         let mut by_id = Vec::with_capacity(kept.len());
-        for Kept { id, packed, digest, expiry, misplaced, pending, .. } in kept {
+        for Kept { id, packed, digest, expiry, misplaced, has_old_copies, pending, .. } in kept {
+            self.with_old_copies.extend(has_old_copies.then_some(id));
             self.misplaced += usize::from(misplaced);
             self.digest = self.digest.wrapping_add(digest);
             self.expiries.extend(expiry.map(|time| (time, id)));
@@ -401,6 +416,7 @@ impl Tenants {
         same("that wait", fresh.pending == self.pending);
         same("that expire", fresh.expiries == self.expiries);
         same("by hostname", fresh.by_hostname.len() == self.by_hostname.len());
+        same("with old copies", fresh.with_old_copies == self.with_old_copies);
         same("digest", fresh.digest == self.digest);
         same("by owner", fresh.by_owner.len() == self.by_owner.len() && fresh.owners.len() == self.owners.len());
         for (owner, entry) in &self.owners {

@@ -25,6 +25,7 @@ mod move_troubles;
 mod last_copy;
 mod notices;
 mod owners;
+mod old_copies;
 mod plan_fleet;
 mod plans;
 mod plan_kinds;

@@ -48,7 +48,7 @@ fn a_fill_right_after_a_drain_says_that_the_tenants_rest() {
         carry(&mut fleet, tenant, Stage::Soak);
     }
     let fill = made(&fleet, Purpose::Fill { cluster: name("c0") });
-    assert_eq!(fill.notes, ["tenants that move, are in their soak time, or rest after a move (plans.rest: 24h) stay: 2"]);
+    assert_eq!(fill.notes, ["tenants that move, or rest after a move (plans.rest: 24h) stay: 2"]);
 }
 
 #[test]

@@ -173,6 +173,22 @@ fn a_secret_that_changes_after_the_switch_returns_with_the_tenant() {
 }
 
 #[test]
+fn an_old_copy_keeps_its_secrets_and_takes_no_part_in_the_next_move() {
+    let mut fleet = fleet_in_reserve();
+    fleet.must(report_secrets("c0", HOME, vec![resealed(&fleet, 2)]));
+    advance_to(&mut fleet, Stage::Soak);
+    fleet.add_cluster(cluster("c2", 10), 1000);
+    fleet.support_moves();
+    fleet.must(report_secrets("c2", 12, Vec::new()));
+    fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c2")), options: OPTIONS });
+    assert_eq!(["c0", "c1"].map(|cluster| secrets_in(&fleet, cluster).peer), [None, Some(PublicKey([12; 32]))]);
+    fleet.must(put(&fleet, "smtp", &[AWAY, 12, HOME], 3));
+    assert_eq!(content_in(&fleet, "c0"), Some(3));
+    fleet.must(Ask::DeleteCluster { name: name("c0"), forget: true });
+    assert_eq!(fleet.state.secrets_of(fleet.tenant("a").id).expect("has secrets").given[&name("smtp")].copies.len(), 2);
+}
+
+#[test]
 fn a_cluster_that_gets_its_key_back_can_open_its_secrets_again() {
     let mut fleet = fleet_with_secret();
     fleet.must(report_secrets("c0", 12, Vec::new()));

@@ -198,7 +198,7 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::RolledBack { from, to, cause } => {
             ("rolled-back", format!("its migration to {} was aborted, and it stays in {}: {cause}", name(*to), name(*from)))
         }
-        EventKind::MoveEnded { cluster } => ("move-ended", format!("its migration has ended; it is only in {}", name(*cluster))),
+        EventKind::MoveEnded { cluster } => ("move-ended", format!("its migration has ended; it is in {}", name(*cluster))),
         EventKind::MoveQueued => {
             ("move-queued", "waits for its move: too many tenants move at once, or a maintenance window is closed".to_owned())
         }
@@ -206,6 +206,7 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::UpgradeAnnounced { cluster, version } => {
             ("upgrade-announced", format!("its cluster {} will be upgraded to {version}; its pods may be restarted", name(*cluster)))
         }
+        EventKind::OldCopy { cluster, event } => super::old_copy::event(&name(*cluster), *event),
         EventKind::MoveCancelled => ("move-cancelled", "its move was taken out of the queue".to_owned()),
     };
     v1::TenantEvent {

@@ -210,6 +210,7 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         start_time: Some(wire_timestamp(record.started)),
         stage_time: Some(wire_timestamp(record.stage_since)),
         waits_for,
+        old_copies: super::old_copy::wire_all(state, tenant),
         paused: record.is_paused,
         reverse: moving.is_return,
         verified_round: record.verified_round().map(|round| wire_round(&round)),
@@ -280,6 +281,7 @@ pub fn wire_queued(
         stage_time: Some(wire_timestamp(queued.since)),
         waited: Some(wire_duration(now.since(queued.since))),
         hibernated: tenant.spec.desired != Desired::Running,
+        old_copies: super::old_copy::wire_all(state, tenant),
         waits_for,
         in_trouble: decide::is_migration_in_trouble(state, tenant, now),
         ..v1::Migration::default()

@@ -18,6 +18,7 @@ pub mod secret;
 pub mod details;
 pub mod migration;
 pub mod move_troubles;
+pub mod old_copy;
 pub mod shared_storage;
 pub mod policy;
 pub mod rollout;

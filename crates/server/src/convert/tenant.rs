@@ -121,12 +121,8 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
             binding: tenant.phase.binding().map(|binding| wire_binding(&binding, cluster_name)),
             reason: schedule::describe_reason(&tenant.reason, cluster_name),
             misplaced: tenant.misplaced,
-            purge: match tenant.phase {
-                Phase::Releasing { purge, .. } => purge,
-                Phase::Purging { .. } => true,
-                Phase::Moving(moving) => moving.deletion.is_some_and(|deletion| deletion.purge),
-                Phase::Pending { .. } | Phase::Bound { .. } | Phase::Retained { .. } => false,
-            },
+            purge: tenant.phase.is_purged(),
+            old_copies: Vec::new(),
             cluster_silent: false,
             requests: Some(wire_requests(&tenant.spec.requests)),
             retained_until: match tenant.phase {
@@ -153,6 +149,7 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     let mut wire = wire(tenant, state.facts_of(tenant.id), &super::cluster_names(state));
     let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
     wire.status.get_or_insert_default().cluster_silent = cluster.is_some_and(|cluster| cluster.silent);
+    wire.status.get_or_insert_default().old_copies = super::old_copy::wire_all(state, tenant);
     if matches!(tenant.phase, Phase::Pending { .. }) {
         wire.status.get_or_insert_default().reason.extend(super::capacity::shortage_messages(state).map(|message| format!("; {message}")));
     }

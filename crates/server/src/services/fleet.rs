@@ -71,9 +71,11 @@ impl Fleet {
         let Ok(state) = self.context.state(false).await else { return error };
         let Some(cluster) = state.cluster(name.as_str()) else { return error };
         let (mut all, mut retained, mut leaving) = (0, 0, 0);
-        for tenant in state.tenants_of_cluster(cluster.id) {
+        let mut moved = 0;
+        for tenant in state.tenants_with_objects_in(cluster.id) {
             all += 1;
             match tenant.phase {
+                _ if tenant.old_copy_in(cluster.id).is_some() => moved += 1,
                 Phase::Retained { .. } | Phase::Releasing { purge: false, .. } => retained += 1,
                 Phase::Purging { .. } | Phase::Releasing { purge: true, .. } => leaving += 1,
                 Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) => {}
@@ -89,7 +91,10 @@ impl Fleet {
             message +=
                 &format!(", being removed: {leaving} (wait for the agent; if the removals are held back: roadstead allow-removals {name})");
         }
-        if retained + leaving == 0 { error } else { error.with_message(message) }
+        if moved > 0 {
+            message += &format!(", with only an old copy: {moved} (roadstead migration finish NAME, or wait for the end of the soak time)");
+        }
+        if retained + leaving + moved == 0 { error } else { error.with_message(message) }
     }
 
     async fn cordon<M: ChangeMessage>(&self, call: &ChangeCall<M>, name: &str, cordoned: bool) -> Result<v1::Cluster, ApiError> {

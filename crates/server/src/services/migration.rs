@@ -119,8 +119,11 @@ fn migration_of(state: &State, name: &Name, now: Timestamp) -> Result<v1::Migrat
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
     let names = cluster_names(state);
     let queued = || migration::wire_queued(state, &tenant, ITS_TURN.to_owned(), now, &names);
-    let not_moving = || ApiError::new(Code::NotFound, NOT_MOVING, format!("tenant {:?} does not move between clusters", name.as_str()));
-    migration::wire(state, &tenant, now, &names).or_else(queued).ok_or_else(not_moving)
+    let copies = if tenant.old_copies.is_empty() { "" } else { "; `roadstead describe tenant` shows its old copies" };
+    let not_moving =
+        || ApiError::new(Code::NotFound, NOT_MOVING, format!("tenant {:?} does not move between clusters{copies}", name.as_str()));
+    // A tenant in its soak time may also wait for its next move. A caller that follows this move must not take the last one for it.
+    queued().or_else(|| migration::wire(state, &tenant, now, &names)).ok_or_else(not_moving)
 }
 
 /// The human-readable reason why a move waits in the queue.
@@ -141,7 +144,8 @@ fn moves(state: &State, cluster: Option<ClusterId>) -> Vec<TenantId> {
         let is_target = state.queued_move(*id).is_some_and(|queued| queued.to == Some(cluster));
         is_target || state.tenant_by_id(*id).is_some_and(|tenant| place_in(&tenant, cluster).is_some())
     };
-    state.migrations().map(|(id, _)| id).chain(queue.into_iter().map(|(_, id)| id)).filter(concerns).collect()
+    let begun = state.migrations().map(|(id, _)| id).filter(|id| state.queued_move(*id).is_none());
+    begun.chain(queue.into_iter().map(|(_, id)| id)).filter(concerns).collect()
 }
 
 /// The migrations on one page, beginning after the first `skipped`, and how many there are in total.
@@ -152,7 +156,7 @@ fn page(state: &State, cluster: Option<ClusterId>, skipped: usize, size: usize, 
         let limit = report.as_ref().and_then(|report| report.limit(&tenant));
         let closed = report.as_ref().and_then(|report| report.closed_windows(&tenant, now)).map(|closed| closed.to_string());
         let waits_for = closed.or(limit.map(|limit| limit.to_string())).unwrap_or_else(|| ITS_TURN.to_owned());
-        migration::wire(state, &tenant, now, &names).or_else(|| migration::wire_queued(state, &tenant, waits_for, now, &names))
+        migration::wire_queued(state, &tenant, waits_for, now, &names).or_else(|| migration::wire(state, &tenant, now, &names))
     };
     let tenants = ids.iter().skip(skipped).take(size).filter_map(|id| state.tenant_by_id(*id));
     (tenants.filter_map(wire).collect(), ids.len())

@@ -84,7 +84,7 @@ impl InitialState {
             (None, None) => return Next::After(None),
             (Some(owners), _) => owners.iter().flat_map(|owner| self.state.tenants_of_owner(owner)).collect(),
             (None, Some(cluster)) => match self.state.cluster(cluster.as_str()) {
-                Some(cluster) => self.state.tenants_of_cluster(cluster.id).collect(),
+                Some(cluster) => self.state.tenants_with_objects_in(cluster.id).collect(),
                 None => Vec::new(),
             },
         };

@@ -58,6 +58,7 @@ pub(super) fn tenant(number: u64) -> Arc<Tenant> {
         phase: Phase::Bound { binding, running: false },
         reason: vec![],
         misplaced: false,
+        old_copies: Vec::new(),
         created: Revision::default(),
         created_at: Timestamp::default(),
         changed: Revision::default(),

@@ -47,7 +47,7 @@ pub enum MigrationVerb {
     /// Start a tenant that has lost a volume in its new cluster with its old volumes. Everything written since the switch is lost.
     #[command(after_help = "Examples:\n  roadstead migration revert acme --i-know")]
     Revert(Revert),
-    /// End the soak time now and delete the old volumes. The tenant can then change and move again, but not return.
+    /// End the soak time now and delete the old volumes, also those of earlier moves. The tenant cannot return.
     #[command(after_help = "Examples:\n  roadstead migration finish acme\n  roadstead migration finish acme globex")]
     Finish(Finish),
     /// Confirm that a tenant does not run in its old cluster, whose agent does not report.
@@ -225,6 +225,11 @@ impl Target {
 
 async fn control(client: &Client, name: String, action: Action, i_know: bool) -> Result<(), Failure> {
     out(&match request_control(client, &name, action, i_know).await? {
+        Some(migration) if action == Action::Finish && migration.old_copies.iter().any(|copy| copy.cluster != migration.source) => {
+            let clusters: Vec<&str> = migration.old_copies.iter().map(|copy| copy.cluster.as_str()).collect();
+            format!("tenant/{name}: the soak time has ended for the old copies in {}\n", clusters.join(", "))
+        }
+        None if action == Action::Finish => format!("tenant/{name}: the soak time has ended; the other clusters delete its old copies\n"),
         Some(migration) if action == Action::Finish && are_all_handed_over(&migration.volumes) => {
             format!("tenant/{name}: the soak time has ended; {} deletes its namespace, and leaves the disks alone\n", migration.source)
         }

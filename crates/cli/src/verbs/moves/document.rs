@@ -9,7 +9,7 @@ use crate::document::quantity::{Label, Price};
 use crate::document::tenant::timestamp_from_wire;
 use crate::document::{API_VERSION, Metadata, duration_from_wire};
 use crate::output::objects::rounded;
-use crate::output::{Cells, bars, dash_or, status};
+use crate::output::{Cells, bars, dash_or, old_copies, status};
 
 const KIND: &str = "Migration";
 /// Headings of the table, followed by the additional headings of the wide table.
@@ -78,6 +78,8 @@ struct MigrationStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     waits_for: String,
     paused: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    old_copies: Vec<old_copies::OldCopy>,
     #[serde(skip_serializing_if = "Option::is_none")]
     start_time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -163,6 +165,7 @@ impl From<&v1::Migration> for MigrationDocument {
                 stage: stage_name(migration.stage()),
                 waits_for: migration.waits_for.clone(),
                 paused: migration.paused,
+                old_copies: old_copies::documents(&migration.old_copies),
                 start_time: time(&migration.start_time),
                 stage_time: time(&migration.stage_time),
                 progress,
@@ -267,6 +270,7 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
     let lines = lines.into_iter().filter(|(heading, value)| *heading != "Abort" || !value.is_empty()).chain(differences);
     let text: String = lines.map(|(heading, value)| format!("{heading:<16}{}\n", dash_or(&value))).collect();
     text + &ways::lines(&format!("{:<16}", "Volume"), &migration.volumes)
+        + &old_copies::lines(&format!("{:<16}", "Old copy"), &migration.old_copies)
 }
 
 pub(super) fn stage_name(stage: v1::MigrationStage) -> &'static str {

@@ -45,6 +45,33 @@ fn a_tenant_takes_its_disk_from_cluster_to_cluster() {
 }
 
 #[test]
+fn a_tenant_takes_its_disk_along_when_it_moves_on_or_back_in_its_soak_time() {
+    for clusters in [&[2][..], &[0], &[2, 1], &[0, 2]] {
+        let mut world = at(Stage::Soak);
+        for cluster in clusters {
+            world.move_to(*cluster);
+            world.settle();
+            assert_eq!(world.running(), Some((*cluster, 0)));
+        }
+        finish(&mut world);
+        assert_owned_by(&world, clusters[clusters.len() - 1]);
+    }
+}
+
+#[test]
+fn a_tenant_returns_to_an_earlier_cluster_of_its_disk_only_after_the_old_copy_is_gone() {
+    let mut world = at(Stage::Soak);
+    world.move_to(2);
+    world.settle();
+    world.move_to(0);
+    assert_eq!(world.stage(), Some(Stage::Soak));
+    finish(&mut world);
+    world.move_to(0);
+    finish(&mut world);
+    assert_owned_by(&world, 0);
+}
+
+#[test]
 fn an_abort_in_any_stage_leaves_the_disk_as_it_was() {
     for stage in STAGES.into_iter().filter(|stage| !stage.is_switched()) {
         let mut world = at(stage);

@@ -150,7 +150,7 @@ function copyBar({ progress: copy }) {
  * The buttons that the stage allows. Changes that lose data exist only on the command line.
  * @param {T.Migration} migration
  */
-function controls({ tenant: name, source, target, stage, paused, volumes }) {
+function controls({ tenant: name, source, target, stage, paused, volumes, oldCopies }) {
   const control = (/** @type {T.ControlMigrationRequest_Action} */ action) => migrations.ControlMigration({ name, action });
   /** @type {(verb: string, change: T.ControlMigrationRequest_Action, title: string, text: string, done: string) => T.Content} */
   const confirmed = (verb, change, title, text, done) =>
@@ -159,7 +159,7 @@ function controls({ tenant: name, source, target, stage, paused, volumes }) {
     "Abort",
     "ACTION_ABORT",
     `Abort the move of ${name}?`,
-    `The tenant stays in ${source}, and the copy is deleted.`,
+    `The tenant stays in ${source}${oldCopies.some(({ cluster }) => cluster === target) ? "" : ", and the copy is deleted"}.`,
     `${name} stays in ${source}.`,
   );
   const back = confirmed(
@@ -171,6 +171,8 @@ function controls({ tenant: name, source, target, stage, paused, volumes }) {
   );
   const keepsDisks = volumes.length > 0 && volumes.every(({ way }) => way === "VOLUME_WAY_HAND_OVER");
   const leftover = keepsDisks ? "old namespace, but not the disks," : "old volumes";
+  const earlier = oldCopies.map(({ cluster }) => cluster).filter((cluster) => cluster !== source);
+  const others = earlier.length > 0 ? ` Its old copies in ${earlier.join(", ")} are deleted too.` : "";
   switch (stage) {
     case "MIGRATION_STAGE_RESERVE":
     case "MIGRATION_STAGE_PRE_COPY":
@@ -200,7 +202,7 @@ function controls({ tenant: name, source, target, stage, paused, volumes }) {
           "Finish",
           "ACTION_FINISH",
           `Finish the move of ${name}?`,
-          `${source} deletes the ${leftover} of the tenant, so the tenant cannot return.`,
+          `${source} deletes the ${leftover} of the tenant, so the tenant cannot return.${others}`,
           `${source} deletes the ${leftover} of ${name}.`,
         ),
       ];

@@ -5,7 +5,7 @@ import { hasStatus, migrations, placement, present, seesFleet } from "../api.js"
 import { ask, perform, typedName } from "../dialog.js";
 import { h } from "../dom.js";
 import { LIMITS } from "../fill.js";
-import { amount, capitalised, count, label, number, percent } from "../format.js";
+import { amount, bytes, capitalised, count, label, number, percent } from "../format.js";
 import { action, card, facts, heading, link, notice, problem, time } from "../parts.js";
 import { address } from "../route.js";
 import { table } from "../table.js";
@@ -24,9 +24,10 @@ export async function tenantView({ name }) {
   ]);
   const tenant = present(explained.tenant);
   const [spec, status] = [present(tenant.spec), present(tenant.status)];
+  const isMoving = !!migration && migration.stage !== "MIGRATION_STAGE_SOAK";
   const text = [`${spec.class}@${spec.version} of `, h("a", { href: address("tenants", "", { owner: spec.owner }) }, spec.owner)];
   return [
-    heading(name, { badges: tenantBadges(tenant), text, actions: actions(tenant, !!migration) }),
+    heading(name, { badges: tenantBadges(tenant), text, actions: actions(tenant, isMoving) }),
     h("div.notices", status.trouble && notice(toneOfTrouble(status.trouble), status.trouble.why), migration && migrationCard(migration)),
     h(
       "div.columns.wide-left",
@@ -114,8 +115,15 @@ function details({ spec, status, createTime }) {
     ["Protected", spec?.deletionProtection && "cannot be deleted"],
     ["Values", !!spec?.valuesJson && spec.valuesJson !== "{}" && h("code", spec.valuesJson)],
     ["Created", time(createTime)],
+    ["Old copies", !!status?.oldCopies.length && status.oldCopies.map(oldCopy)],
     ["Volumes deleted", !!status?.retainedUntil && time(status.retainedUntil)],
   ]);
+}
+
+/** @param {T.OldCopy} copy */
+function oldCopy({ cluster, storageBytes, keepUntil, deleting, note }) {
+  const fate = deleting ? "being deleted" : ["kept until ", time(keepUntil)];
+  return h("p", `${bytes(storageBytes)} in `, link("clusters", cluster), ", ", fate, !!note && `; ${note}`);
 }
 
 /** @param {T.ListTenantEventsResponse} answer */

@@ -1,0 +1,268 @@
+//! Old copies: the volumes that earlier migrations left behind, of a tenant that has moved on in its soak time.
+//!
+//! A tenant has one migration at a time. When it moves on, the source of its last migration becomes an [`OldCopy`]. That cluster keeps the
+//! intent that it had in the soak time, so its agent sees no difference. [`crate::apply`] uses this module, so its results and texts never
+//! change. Requires [`FeatureLevel::OLD_COPIES`]; docs/decisions/0031-old-copies.md has the reasons.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Stage, Step, has_lost_data};
+use crate::command::FeatureLevel;
+use crate::id::{ClusterId, Name, Revision};
+use crate::ledger::Ledger;
+use crate::observed::{TenantFacts, TroubleKind};
+use crate::occupancy::places;
+use crate::shared_storage::{Choice, Way, choices_of};
+use crate::state::State;
+use crate::tenant::{Binding, Phase, Tenant, TenantSpec};
+use crate::time::Timestamp;
+
+/// The maximum number of old copies of a tenant, besides the source of its migration. Each costs the tenant's storage once more.
+pub const MAX_OLD_COPIES: usize = 3;
+
+/// The stopped volumes of a tenant in a cluster that an earlier migration has left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldCopy {
+    /// Where the volumes are.
+    pub binding: Binding,
+    /// The migration that left the volumes behind.
+    pub migration: Revision,
+    /// The target of that migration. The name outlives the cluster, because shared disks list it.
+    pub successor: (ClusterId, Name),
+    /// When the soak time ends.
+    pub until: Timestamp,
+    /// Whether an operator has ended the soak time early.
+    pub is_soak_ended: bool,
+    /// Whether the cluster has the order to delete the volumes. This cannot be undone.
+    pub is_being_deleted: bool,
+    /// The spec that the cluster renders, apart from the hostnames. Later updates do not reach the copy, so they need no room there.
+    pub spec: TenantSpec,
+    /// What the cluster's agent has reported.
+    pub facts: TenantFacts,
+    /// See [`super::MoveOptions::leave`].
+    pub leave: Vec<String>,
+    /// The ways that the volumes took to the successor; empty if the clusters shared no storage.
+    pub choices: Vec<Choice>,
+}
+
+/// What happened to an old copy. Variants are stored in histories, so new variants are added only at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OldCopyEvent {
+    /// The source of a migration became an old copy.
+    Kept {
+        /// When the soak time ends.
+        until: Timestamp,
+    },
+    /// The agent reported that nothing is left.
+    Deleted,
+    /// The copy is the source of a migration in its soak time again, because the tenant has lost data.
+    Needed,
+    /// The service no longer keeps track of the copy, and will never delete it.
+    Orphaned,
+}
+
+/// Why an old copy still exists. The texts are messages for people.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OldCopyWait {
+    /// The soak time must pass.
+    #[error("its soak time has not passed")]
+    SoakEnd,
+    /// A migration updates the copy.
+    #[error("the tenant moves back into it")]
+    Reused,
+    /// The copy may have the only copy of some data.
+    #[error("the tenant has lost a volume or secret, or is about to; with room for the tenant in this cluster, it can return")]
+    LostData,
+    /// The agent of the copy, or of the tenant, does not report.
+    #[error("the agent of {0} does not report")]
+    Silent(Name),
+    /// Only the last cluster that names a disk deletes it.
+    #[error("the older copy in {0} shares disks, and is deleted first")]
+    OlderCopy(Name),
+    /// The agent must report that nothing is left.
+    #[error("it is being deleted")]
+    Removal,
+}
+
+impl OldCopy {
+    /// Whether the successor got some of the disks themselves, so that both clusters name them.
+    #[must_use]
+    pub fn shares_disks(&self) -> bool {
+        self.choices.iter().any(|choice| choice.is_reattached)
+    }
+
+    /// Whether a volume of the copy is gone.
+    #[must_use]
+    pub fn has_lost_volume(&self) -> bool {
+        self.facts.trouble.as_ref().is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
+    }
+
+    /// Whether the tenant could start with this copy.
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.is_being_deleted && !self.has_lost_volume()
+    }
+}
+
+impl Tenant {
+    /// The old copy in a cluster; `None` also while a migration updates that copy, because the place then belongs to the migration.
+    #[must_use]
+    pub fn old_copy_in(&self, cluster: ClusterId) -> Option<&OldCopy> {
+        self.old_copies.iter().find(|copy| copy.binding.cluster == cluster && !self.moves_into(cluster))
+    }
+
+    fn moves_into(&self, cluster: ClusterId) -> bool {
+        matches!(self.phase, Phase::Moving(moving) if moving.target.cluster == cluster)
+    }
+}
+
+/// The place from which a tenant could begin a move, as far as its phase is concerned: the tenant is placed, or has only the soak time or
+/// the clean-up of its last migration left.
+#[must_use]
+pub fn settled_place(state: &State, tenant: &Tenant) -> Option<Binding> {
+    match tenant.phase {
+        Phase::Bound { binding, .. } => Some(binding),
+        Phase::Moving(moving) if state.level() >= FeatureLevel::OLD_COPIES && moving.deletion.is_none() => {
+            matches!(moving.stage, Stage::Soak | Stage::Cleanup).then_some(moving.target)
+        }
+        Phase::Moving(_) | Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
+    }
+}
+
+/// The source of a migration in the stage `Soak` or `Cleanup`, as an old copy.
+pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCopy> {
+    let Phase::Moving(moving) = tenant.phase else { return None };
+    let record = state.migration_of(tenant.id).filter(|_| matches!(moving.stage, Stage::Soak | Stage::Cleanup))?;
+    let is_being_deleted = moving.stage == Stage::Cleanup;
+    Some(OldCopy {
+        binding: moving.source,
+        migration: record.id,
+        successor: (moving.target.cluster, name_of(state, moving.target.cluster)?),
+        until: if is_being_deleted { record.stage_since } else { record.stage_since.after(record.soak()) },
+        is_soak_ended: record.is_soak_ended,
+        is_being_deleted,
+        spec: tenant.spec.clone(),
+        facts: record.other_facts.clone(),
+        leave: record.options.leave.clone(),
+        choices: choices_of(state, tenant.id).to_vec(),
+    })
+}
+
+/// All old volumes of a tenant, oldest first: its old copies, and the source of a migration in the stage `Soak` or `Cleanup`.
+#[must_use]
+pub fn old_volumes(state: &State, tenant: &Tenant) -> Vec<OldCopy> {
+    tenant.old_copies.iter().cloned().chain(source_as_old_copy(state, tenant)).collect()
+}
+
+/// Why the source of a settled tenant's migration cannot become an old copy, as a message for people; `None` if it can, or if there is no
+/// migration.
+pub(crate) fn why_source_is_needed(state: &State, tenant: &Tenant) -> Option<String> {
+    let Phase::Moving(_) = tenant.phase else { return None };
+    if has_lost_data(state, tenant.id) {
+        return Some("it has lost data since its last move, or is about to; `roadstead describe migration` shows the next step".to_owned());
+    }
+    (tenant.old_copies.len() >= MAX_OLD_COPIES).then(|| {
+        format!("it has the maximum of {MAX_OLD_COPIES} old copies; wait for the end of a soak time, or run `roadstead migration finish`")
+    })
+}
+
+/// The clusters with old volumes into which a settled tenant cannot move, each with the reason as a message for people. In every other
+/// cluster with old volumes, a move updates these volumes.
+pub(crate) fn blocked_targets(state: &State, tenant: &Tenant, way: Way) -> Vec<(ClusterId, &'static str)> {
+    let (copies, serving) = (old_volumes(state, tenant), tenant.phase.binding().map(|binding| binding.cluster));
+    let obstacle = |(position, copy): (usize, &OldCopy)| {
+        let is_last_source = position + 1 == copies.len() && Some(copy.successor.0) == serving;
+        let why = if copy.is_being_deleted {
+            "is being deleted; try again when it is gone"
+        } else if copy.has_lost_volume() {
+            "has lost a volume; delete it first with `roadstead migration finish`"
+        } else if !is_last_source && copies[..=position].iter().any(OldCopy::shares_disks) {
+            // The claims there may be bound to other disks than the tenant has now.
+            "shares disks with another cluster; delete it first with `roadstead migration finish`"
+        } else if way == if copy.shares_disks() { Way::Copy } else { Way::Reattach } {
+            "decides the way of each volume; leave out --volumes, or delete it first with `roadstead migration finish`"
+        } else {
+            return None;
+        };
+        Some((copy.binding.cluster, why))
+    };
+    copies.iter().enumerate().filter_map(obstacle).collect()
+}
+
+/// Why one of [`Tenant::old_copies`] is not deleted at the time `now`; `None` if it is due.
+#[must_use]
+pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timestamp) -> Option<OldCopyWait> {
+    let (own, is_purged) = (copy.binding.cluster, tenant.phase.is_purged());
+    if tenant.moves_into(own) {
+        return Some(OldCopyWait::Reused);
+    }
+    if !is_purged && !copy.is_being_deleted {
+        // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
+        if has_lost_data(state, tenant.id) && !(copy.is_soak_ended && copy.has_lost_volume()) {
+            return Some(OldCopyWait::LostData);
+        }
+        if now < copy.until {
+            return Some(OldCopyWait::SoakEnd);
+        }
+    }
+    // A silent cluster may have lost the tenant's data.
+    let serving = tenant.phase.binding().map(|binding| binding.cluster).filter(|_| !is_purged && !copy.is_being_deleted);
+    if let Some(silent) = [own].into_iter().chain(serving).filter_map(|id| state.cluster_by_id(id)).find(|cluster| cluster.silent) {
+        return Some(OldCopyWait::Silent(silent.spec.name.clone()));
+    }
+    if copy.is_being_deleted {
+        return Some(OldCopyWait::Removal);
+    }
+    let older = tenant.old_copies.iter().take_while(|other| other.binding.cluster != own).find(|other| other.shares_disks())?;
+    name_of(state, older.binding.cluster).map(OldCopyWait::OlderCopy)
+}
+
+/// Whether the source of the present migration must stay until an old copy has given up its disks. Otherwise no cluster would delete them.
+pub(crate) fn source_waits_for_old_copy(tenant: &Tenant) -> bool {
+    !tenant.phase.is_purged() && tenant.old_copies.iter().any(OldCopy::shares_disks)
+}
+
+/// The time from which [`next_old_copy_step`] may have a step for a tenant.
+pub(crate) fn old_copies_due(state: &State, tenant: &Tenant) -> Option<Timestamp> {
+    let first = tenant.old_copies.iter().filter(|copy| !copy.is_being_deleted).map(|copy| copy.until).min()?;
+    Some(if tenant.phase.is_purged() || has_lost_data(state, tenant.id) { Timestamp(0) } else { first })
+}
+
+/// The next step for one of a tenant's old copies, with the migration that left this copy. [`Step::CleanUp`] deletes the copy, and
+/// [`Step::Soak`] makes it the source of a migration again.
+pub(crate) fn next_old_copy_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<(Revision, Step)> {
+    let due = tenant.old_copies.iter().find(|copy| old_copy_wait(state, tenant, copy, now).is_none());
+    due.map(|copy| (copy.migration, Step::CleanUp)).or_else(|| Some((needed_copy(state, tenant)?.0.migration, Step::Soak)))
+}
+
+/// The old copy to which a placed tenant that has lost data can return, and the tenant's place there.
+pub(crate) fn needed_copy<'a>(state: &State, tenant: &'a Tenant) -> Option<(&'a OldCopy, Binding)> {
+    let Phase::Bound { binding, .. } = tenant.phase else { return None };
+    if tenant.old_copies.is_empty() || !has_lost_data(state, tenant.id) {
+        return None;
+    }
+    let blocked = blocked_targets(state, tenant, Way::Auto);
+    fallback(state, tenant, binding.cluster).filter(|(_, place)| blocked.iter().all(|(cluster, _)| *cluster != place.cluster))
+}
+
+/// The old copy with which a tenant starts if the cluster `lost` is gone for good, and the tenant's place there. `None` if there is no
+/// usable copy, or no room beside the newest one: with an older copy, the newest would be deleted when its soak time ends.
+pub(crate) fn fallback<'a>(state: &State, tenant: &'a Tenant, lost: ClusterId) -> Option<(&'a OldCopy, Binding)> {
+    tenant.old_copies.first()?;
+    let mut ledger = state.ledger().clone();
+    ledger.remove_places(&tenant.spec, &places(tenant));
+    fallback_in(state, &ledger, tenant, lost)
+}
+
+/// [`fallback`] with a ledger that does not count the tenant.
+pub(crate) fn fallback_in<'a>(state: &State, ledger: &Ledger, tenant: &'a Tenant, lost: ClusterId) -> Option<(&'a OldCopy, Binding)> {
+    let copy = tenant.old_copies.iter().rfind(|copy| copy.binding.cluster != lost && copy.is_usable())?;
+    let cluster = state.cluster_by_id(copy.binding.cluster)?;
+    let shards = [copy.binding.shard].into_iter().chain(ledger.first_shard_with_room(cluster.id, cluster.spec.max_shards));
+    let shard =
+        shards.into_iter().find(|shard| shard.0 <= cluster.shards && ledger.check_limits(&tenant.spec, cluster.id, *shard).is_ok())?;
+    Some((copy, Binding { shard, ..copy.binding }))
+}
+
+fn name_of(state: &State, cluster: ClusterId) -> Option<Name> {
+    state.cluster_by_id(cluster).map(|cluster| cluster.spec.name.clone())
+}

@@ -1,0 +1,205 @@
+//! Old copies when a tenant is deleted or loses data, when a cluster is lost, and after a restore.
+
+use roadstead_core::id::{Epoch, Incarnation};
+use roadstead_core::plan::{PlanControl, Purpose};
+use roadstead_core::request::ObservedPhase::HandedOver;
+
+use super::*;
+use crate::moving_fleet::report_after_restore;
+
+fn delete(purge: bool) -> Ask {
+    Ask::ReleaseTenant { name: name("a"), purge, expected: None }
+}
+
+fn forget(fleet: &mut Fleet, cluster: &str) {
+    fleet.must(Ask::DeleteCluster { name: name(cluster), forget: true });
+    fleet.check();
+}
+
+fn silence(fleet: &mut Fleet, cluster: &str) {
+    fleet.command(Command::MarkSilent { cluster: id_of(fleet, cluster) });
+}
+
+#[track_caller]
+fn assert_runs_with_first_volume(fleet: &Fleet) {
+    let wanted = intent_in(fleet, "c0").expect("named in the intent");
+    assert_eq!((wanted.role, wanted.volumes[0].uid), (Role::Run, Some(VolumeUid(1))));
+}
+
+#[test]
+fn a_deleted_tenant_keeps_its_old_copy_and_can_be_undeleted() {
+    let mut fleet = placed_with_old_copy();
+    fleet.must(delete(false));
+    report_in(&mut fleet, "c1", Stopped);
+    assert!(intent_in(&fleet, "c0").is_some_and(|wanted| wanted.role == Role::Stopped && wanted.forward_to().is_none()));
+    fleet.must(Ask::UndeleteTenant { name: name("a") });
+    assert!(intent_in(&fleet, "c0").is_some_and(|wanted| wanted.forward_to().is_some()));
+    fleet.check();
+}
+
+#[test]
+fn a_purge_leaves_nothing_in_any_cluster() {
+    let second_move = |cluster, stage| {
+        let mut fleet = soaking();
+        move_on(&mut fleet, cluster, 10, stage);
+        fleet
+    };
+    for mut fleet in
+        [placed_with_old_copy(), second_move("c2", Stage::PreCopy), second_move("c2", Stage::Soak), second_move("c0", Stage::PreCopy)]
+    {
+        let mut left: Vec<_> = ["c0", "c1", "c2"].into_iter().filter(|cluster| role_in(&fleet, cluster).is_some()).collect();
+        fleet.must(delete(true));
+        pass(&mut fleet, 0);
+        for cluster in ["c2", "c1", "c0"].repeat(3) {
+            match role_in(&fleet, cluster) {
+                Some(Role::Absent) => {
+                    report_in(&mut fleet, cluster, Absent);
+                    left.retain(|other| *other != cluster);
+                }
+                Some(_) => report_in(&mut fleet, cluster, Stopped),
+                None => {}
+            }
+        }
+        assert_eq!((fleet.state.tenant("a"), left), (None, Vec::new()));
+    }
+}
+
+#[test]
+fn no_old_copy_is_deleted_while_its_cluster_or_the_tenants_is_silent() {
+    for cluster in ["c0", "c1"] {
+        let mut fleet = placed_with_old_copy();
+        silence(&mut fleet, cluster);
+        pass(&mut fleet, 2 * FIRST_SOAK);
+        assert_eq!(role_in(&fleet, "c0"), Some(Role::Stopped));
+        report_in(&mut fleet, cluster, Running);
+        assert_eq!(role_in(&fleet, "c0"), Some(Role::Absent));
+    }
+}
+
+#[test]
+fn a_tenant_that_has_lost_data_keeps_all_old_volumes_and_does_not_move_on() {
+    let mut fleet = soaking();
+    move_on(&mut fleet, "c2", 10, Stage::Soak);
+    report_trouble(&mut fleet, "c2", Some(TroubleKind::VolumeLost));
+    pass(&mut fleet, 2 * FIRST_SOAK);
+    assert!(refusal(&mut fleet, control(Control::EndSoak)).contains("data that it has lost"));
+    assert!(refusal(&mut fleet, Ask::AcceptLoss(Box::new(move_to("c3", 10)))).contains("it has lost data since its last move"));
+    assert_eq!([role_in(&fleet, "c0"), role_in(&fleet, "c1")], [Some(Role::Stopped); 2]);
+}
+
+#[test]
+fn a_placed_tenant_that_loses_a_volume_can_revert_to_its_old_copy() {
+    let mut fleet = placed_with_old_copy();
+    set_cpu(&mut fleet, "c0", 99);
+    report_trouble(&mut fleet, "c1", Some(TroubleKind::VolumeLost));
+    pass(&mut fleet, 2 * FIRST_SOAK);
+    assert_eq!((stage_of(&fleet, "a"), role_in(&fleet, "c0")), (None, Some(Role::Stopped)), "it waits for room");
+    set_cpu(&mut fleet, "c0", 100);
+    pass(&mut fleet, 1);
+    let revert = Ask::AcceptLoss(Box::new(control(Control::Revert)));
+    assert!(refusal(&mut fleet, revert.clone()).contains("that it is stopped"));
+    report_in(&mut fleet, "c1", Stopped);
+    fleet.must(revert);
+    assert_runs_with_first_volume(&fleet);
+    fleet.check();
+}
+
+#[test]
+fn a_cluster_with_an_old_copy_is_not_empty_and_can_be_forgotten() {
+    let mut fleet = placed_with_old_copy();
+    let phase = fleet.tenant("a").phase;
+    assert_eq!(fleet.state.resident_count(id_of(&fleet, "c0")), 1, "so a rented cluster is not released");
+    fleet.refused(Ask::DeleteCluster { name: name("c0"), forget: false });
+    forget(&mut fleet, "c0");
+    assert_eq!((fleet.tenant("a").phase, fleet.tenant("a").old_copies), (phase, Vec::new()));
+}
+
+#[test]
+fn a_tenant_whose_cluster_is_forgotten_starts_with_its_newest_copy() {
+    let before_first_round = |cluster| {
+        let mut fleet = soaking();
+        move_on(&mut fleet, cluster, 10, Stage::PreCopy);
+        fleet
+    };
+    for mut fleet in [placed_with_old_copy(), before_first_round("c2"), before_first_round("c0")] {
+        forget(&mut fleet, "c1");
+        pass(&mut fleet, 2 * FIRST_SOAK);
+        assert_runs_with_first_volume(&fleet);
+    }
+    let mut fleet = soaking();
+    move_on(&mut fleet, "c2", 10, Stage::Soak);
+    forget(&mut fleet, "c2");
+    assert_eq!([role_in(&fleet, "c0"), role_in(&fleet, "c1")], [Some(Role::Stopped), Some(Role::Run)]);
+}
+
+#[test]
+fn without_room_beside_its_last_copy_a_tenant_leaves_that_copy_undeleted() {
+    let mut fleet = placed_with_old_copy();
+    set_cpu(&mut fleet, "c0", 99);
+    forget(&mut fleet, "c1");
+    assert!(matches!(fleet.tenant("a").phase, Phase::Pending { .. }));
+    pass(&mut fleet, 2 * FIRST_SOAK);
+    assert_eq!(role_in(&fleet, "c0"), None, "agents do not touch what their intent does not name");
+}
+
+#[test]
+fn a_failover_prefers_an_old_copy_to_empty_volumes() {
+    let mut fleet = placed_with_old_copy();
+    silence(&mut fleet, "c1");
+    let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") });
+    assert!(plan.moves.is_empty() && plan.staying[0].why.contains("starts in c0 with an older copy"), "{plan:?}");
+    fleet.must(plan_fleet::store(plan));
+    fleet.must(plan_fleet::control("p", PlanControl::FailOver { accepts_loss: true }));
+    plan_fleet::act(&mut fleet);
+    assert_runs_with_first_volume(&fleet);
+}
+
+#[test]
+fn a_confirmed_stop_switches_into_an_old_copy_for_good() {
+    let mut fleet = soaking();
+    move_on(&mut fleet, "c0", 10, Stage::Quiesce);
+    silence(&mut fleet, "c1");
+    fleet.must(control(Control::ConfirmStopped));
+    pass(&mut fleet, 2 * FIRST_SOAK);
+    assert_runs_with_first_volume(&fleet);
+    assert_eq!(fleet.tenant("a").old_copies, []);
+}
+
+/// Restores `backup`. Then each cluster reports the tenant as in `seen`, or not at all.
+fn restore(backup: &mut Fleet, seen: &[(&str, Epoch, ObservedPhase)]) {
+    backup.command(Command::Incarnate { incarnation: Incarnation(1) });
+    for cluster in ["c0", "c1", "c2", "c3", "c4", "c5"] {
+        pass(backup, FIRST_SOAK);
+        assert_ne!(role_in(backup, "c0"), Some(Role::Absent), "nothing is deleted before all clusters have reported");
+        report_after_restore(backup, cluster, seen.iter().find(|(at, ..)| *at == cluster).map(|(_, epoch, phase)| (*epoch, *phase)));
+    }
+    pass(backup, 1);
+}
+
+fn epoch_in(fleet: &Fleet, cluster: &str) -> Epoch {
+    intent_in(fleet, cluster).expect("named in the intent").epoch
+}
+
+#[test]
+fn a_restored_old_copy_that_has_not_changed_is_deleted() {
+    let mut fleet = placed_with_old_copy();
+    let seen = [("c0", epoch_in(&fleet, "c0"), HandedOver), ("c1", epoch_in(&fleet, "c1"), Running)];
+    restore(&mut fleet, &seen);
+    assert_eq!([role_in(&fleet, "c0"), role_in(&fleet, "c1")], [Some(Role::Absent), Some(Role::Run)]);
+}
+
+#[test]
+fn a_restore_never_deletes_an_old_copy_into_which_the_tenant_has_moved_since() {
+    let backup = placed_with_old_copy();
+    let mut fleet = backup.clone();
+    move_on(&mut fleet, "c0", FIRST_SOAK, Stage::Soak);
+    let left = ("c1", epoch_in(&fleet, "c1"), HandedOver);
+    let mut restored = backup.clone();
+    restore(&mut restored, &[("c0", epoch_in(&fleet, "c0"), Running), left]);
+    assert_eq!(role_in(&restored, "c0"), Some(Role::Run));
+
+    move_on(&mut fleet, "c3", FIRST_SOAK, Stage::Soak);
+    let mut restored = backup;
+    restore(&mut restored, &[("c0", epoch_in(&fleet, "c0"), HandedOver), left, ("c3", epoch_in(&fleet, "c3"), Running)]);
+    assert_eq!([role_in(&restored, "c0"), role_in(&restored, "c3")], [None, Some(Role::Run)]);
+}
