@@ -215,6 +215,8 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
         | Command::ReportFindings(_)
         | Command::ReportProgress(_)
         | Command::DrainCluster { .. }
+        | Command::Drain(_)
+        | Command::Group(_)
         | Command::PutWholePolicy { .. } => false,
         // The step checks its own evidence.
         Command::StepMigration { id, .. } => *id == before.id,

@@ -197,6 +197,7 @@ fn approximate_bytes(request: &Request) -> usize {
         | Ask::UndeleteTenant { .. }
         | Ask::CordonCluster { .. }
         | Ask::DrainCluster { .. }
+        | Ask::Drain(_)
         | Ask::DeleteCluster { .. }
         | Ask::DeletePool { .. }
         | Ask::DeleteClass { .. }
@@ -218,6 +219,7 @@ fn approximate_bytes(request: &Request) -> usize {
             notices.chain(report.short_volumes.iter().map(|(.., volumes)| 32 + 80 * volumes.0.len())).sum()
         }
         Ask::ReportProgress(report) => 64 * report.copies.len(),
+        Ask::MoveGroup(request) => 128 * request.with.len(),
         Ask::QueueMoves { moves, .. } => 16 * moves.len(),
         Ask::Secret(command) => command.size_bytes(),
         Ask::AllowRemovals { count, .. } => 16 * (*count as usize).min(approval::MAX_TENANTS),

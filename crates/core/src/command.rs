@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::capacity::CapacityCommand;
 use crate::class::ClassVersion;
 use crate::cluster::ClusterSpec;
+use crate::drain::DrainOrder;
+use crate::group::GroupCommand;
 use crate::id::{ClusterId, Epoch, Incarnation, Name, Revision, ShardId, TenantId};
 use crate::join::{JoinToken, TokenExchange};
 use crate::migration::{Control, CopyReport, FindingsReport, MoveOptions, ProgressReport, RequestedMove, Step};
@@ -78,6 +80,10 @@ impl FeatureLevel {
     pub const STALLED_PLANS: Self = Self(11);
     /// A plan does not lift the cordon of a cluster that an operator has cordoned since the plan started.
     pub const OPERATOR_CORDONS: Self = Self(11);
+    /// A plan cordons its cluster when it is applied, operators' orders end automatic plans, and a drain has a soak time and rents room.
+    pub const COMPLETE_DRAINS: Self = Self(12);
+    /// Tenants that must stay together move together.
+    pub const GROUP_MOVES: Self = Self(12);
     /// Tenants move to a new class version in cohorts.
     pub const ROLLOUTS: Self = Self(10);
     /// Versions that have failed are recorded and not rolled out again, and a cohort needs a ready tenant to release the next cohort.
@@ -387,6 +393,10 @@ pub enum Command {
     Plan(PlanCommand),
     /// Record what the movers in a cluster have found. Requires [`FeatureLevel::MOVER_FINDINGS`].
     ReportFindings(Box<FindingsReport>),
+    /// Begin a drain, or change its settings. Requires [`FeatureLevel::COMPLETE_DRAINS`].
+    Drain(DrainOrder),
+    /// Queue or begin the moves of tenants that must stay together. Requires [`FeatureLevel::GROUP_MOVES`].
+    Group(GroupCommand),
 }
 
 impl Command {

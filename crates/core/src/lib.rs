@@ -6,7 +6,8 @@
 //! 1. Terms: [`id`], [`time`], [`window`], [`resources`], [`constraint`], [`cluster`], [`pool`], [`class`], [`tenant`], [`policy`], and [`occupancy`] (the
 //!    places of a tenant).
 //! 2. Decisions: [`ledger`] (limits and what counts against them), [`schedule`] (the choice of a cluster, and the reasons), [`decide`] (turns
-//!    requests into commands), [`migration`] (moving a tenant between clusters), [`shared_storage`] (moves without a copy),
+//!    requests into commands), [`migration`] (moving a tenant between clusters), [`drain`], [`group`] (tenants that move
+//!    together), [`shared_storage`] (moves without a copy),
 //!    [`rollout`] (changing the tenants of a class to another version).
 //!    [`headroom`] (room for a failure) and [`planner`] (which tenants should move) build on them.
 //! 3. State: [`request`], [`observed`], [`notice`], [`static_volumes`], [`join`], [`secret`] and [`approval`] (what operators and agents send),
@@ -32,6 +33,8 @@ pub mod tenant;
 pub mod policy;
 pub mod occupancy;
 pub mod migration;
+pub mod drain;
+pub mod group;
 pub mod rollout;
 pub mod shared_storage;
 pub mod plan;

@@ -9,6 +9,8 @@ use crate::capacity::CapacityAsk;
 use crate::class::ClassVersion;
 use crate::cluster::{Capacity, ClusterEntry, ClusterSpec, GrowthRoom};
 use crate::command::FeatureLevel;
+use crate::drain::DrainOrder;
+use crate::group::GroupRequest;
 use crate::id::{ClusterId, Epoch, Incarnation, Name, Owner, RequestId, Revision, ShardId, TenantId};
 use crate::join::{Digest, TokenExchange};
 use crate::migration::{Control, CopyReport, FindingsReport, MoveOptions, ProgressReport};
@@ -253,6 +255,10 @@ pub enum Ask {
     },
     /// Report what the movers in a cluster have found.
     ReportFindings(Box<FindingsReport>),
+    /// Begin a drain, or change its settings. Requires [`FeatureLevel::COMPLETE_DRAINS`].
+    Drain(DrainOrder),
+    /// Move a tenant with those of the named tenants that must stay together with it. Requires [`FeatureLevel::GROUP_MOVES`].
+    MoveGroup(Box<GroupRequest>),
 }
 
 /// The nodes that autoscaled groups may still add to a cluster.

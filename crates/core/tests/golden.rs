@@ -9,6 +9,8 @@ mod common;
 mod capacity;
 #[path = "golden/owners.rs"]
 mod owners;
+#[path = "golden/drains.rs"]
+mod drains;
 #[path = "golden/plans.rs"]
 mod plans;
 #[path = "golden/rollouts.rs"]
@@ -94,6 +96,8 @@ fn number(command: &Command) -> usize {
         Command::Capacity(_) => 43,
         Command::Plan(_) => 44,
         Command::ReportFindings(_) => 120,
+        Command::Drain(_) => 135,
+        Command::Group(_) => 136,
     }
 }
 
@@ -168,6 +172,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
         plans::carry_out_plans(&mut fleet);
         capacity::rent_clusters(&mut fleet);
         shared_storage::hand_over(&mut fleet);
+    }
+    if level >= FeatureLevel(12) {
+        drains::drain_and_move_together(&mut fleet);
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {
@@ -275,7 +282,7 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 1)].into_iter().filter(|(since, _)| level >= *since);
+        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 3)].into_iter().filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();
         assert_eq!(commands.len(), known, "level {level}: every command occurs");
         let (mut straight, mut copied) = (State::default(), State::default());

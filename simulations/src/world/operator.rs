@@ -87,7 +87,7 @@ impl World {
                 Err(Waits::Evidence(Missing::Running | Missing::SoakEnd)) if may_return && rng.percent(RETURN_PERCENT) => Control::Back,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
                 Ok(_) | Err(Waits::Secrets | Waits::Silent(_) | Waits::LostData | Waits::StalledCopy | Waits::Evidence(_)) => return None,
-                Err(Waits::Maintenance(_) | Waits::PausedPlan(_)) => return None,
+                Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_)) => return None,
             };
             Some(Ask::ControlMigration { name: tenant.spec.name, control })
         });

@@ -85,6 +85,7 @@ async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failu
         options: Some(options),
         dry_run: false,
         i_know: false,
+        along: Vec::new(),
     };
     let answer = send!(client, "move the tenant", migration, move_tenant, request)?;
     let migration = answer.migration.unwrap_or_default();

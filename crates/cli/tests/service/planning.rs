@@ -94,6 +94,49 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn exit_codes_tell_an_empty_cluster_from_one_with_tenants_and_a_repeated_drain_passes_no_stop() {
+    let mut service = Service::start_with(0, |_| {}).await;
+    let own = |name| {
+        format!(
+            "apiVersion: roadstead.dev/v1\nkind: Cluster\nmetadata: {{name: {name}}}\nspec: {{provider: own, region: north, pool: home}}\n"
+        )
+    };
+    let small = class("1", "exec sleep 1000").replace("cpu: 1, memory: 1Gi", "cpu: 10m, memory: 1Mi");
+    let patient = policy("silentAfter: 1h, moves: {maxStop: 1h}");
+    service.with_input("apply", &[own("old"), own("new"), small, patient].join("---\n")).await.exits(0);
+    let mut folders = LocalClusters::default();
+    folders.follow(&mut service.trial, &service.client, &Capacities::default()).await.expect("agents");
+    until_reported(&service.client).await.expect("reports");
+    run(&service, "cordon new").await.exits(0);
+    let tied = "job@1, constraints: {together: [{tenant: app, topologyKey: cluster}]}";
+    let tenants = [tenant("app", "job@1"), tenant("db", tied), tenant("pinned", "job@1, constraints: {cluster: old}")];
+    service.with_input("apply --wait", &tenants.join("---\n")).await.exits(0);
+    run(&service, "uncordon new").await.exits(0);
+    until_shown(&service, &["plan", "drain", "old", "--dry-run"], "old -> new: 2 tenants").await;
+
+    run(&service, "move app").await.exits(1).says("`roadstead move app db` moves them all");
+    run(&service, "move app db --dry-run").await.exits(0);
+    run(&service, "move app db --watch").await.exits(0).says("tenant/db moves from old to new");
+
+    let plan = make(&service, "drain old").await;
+    service.with_input("apply", &tenant("late", "job@1, constraints: {cluster: old}")).await.exits(0);
+    run(&service, &format!("plan apply {plan} --watch")).await.exits(1).says("1 of them unforeseen").says("tenant/late: it has arrived");
+    assert_eq!(json(&service, &format!("plan show {plan}")).await["totals"]["staying"], 2);
+    run(&service, "delete tenant late").await.exits(0);
+    run(&service, &format!("plan apply {plan} --wait")).await.exits(0).says("with --require-empty");
+    run(&service, &format!("plan apply {plan} --wait --require-empty")).await.exits(1).says("tenant/pinned: it is pinned");
+
+    run(&service, "drain old --wait").await.exits(1).says("tenants still run");
+    run(&service, "drain old --stop").await.exits(0);
+    run(&service, "drain old").await.exits(1).says("roadstead drain old --resume");
+    run(&service, "delete tenant pinned").await.exits(0);
+    run(&service, "drain old --resume --wait").await.exits(0);
+    run(&service, &format!("plan apply {plan} --wait --require-empty")).await.exits(0);
+    folders.end().await;
+    service.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn settings_are_applied_and_a_lost_cluster_fails_over_only_with_confirmations() {
     let service = one_tenant().await;
     let settings = "plans: {goals: {even: 400, spreadOwners: 50}, budget: {bytes: 1Ti, time: 4h, price: 12.5}, survive: cluster, soak: 1h}";

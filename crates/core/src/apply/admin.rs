@@ -46,6 +46,7 @@ impl Applier<'_> {
         self.await_rented_clusters();
         self.pause_restored_rollouts();
         self.halt_plans_after_restore();
+        self.dissolve_groups();
         // Also fence clusters without tenants: they may have received tenants since the backup.
         let all: Vec<ClusterId> = self.state.clusters().map(|cluster| cluster.id).collect();
         for id in all {

@@ -54,6 +54,10 @@ impl Applier<'_> {
             Some(cloud) => self.state.records.clouds.insert(pool.clone(), cloud),
             None => self.state.records.clouds.remove(pool),
         };
+        // The room at home must now last longer, so the plan that rests on the shorter time ends.
+        if before.as_ref().zip(self.state.cloud(pool)).is_some_and(|(before, after)| after.home_after > before.home_after) {
+            self.end_way_home_from(pool);
+        }
         // During the wait after a restore, an operator may declare a pool that began to rent after the backup.
         let rents = |cloud: Option<&Arc<Cloud>>| cloud.is_some_and(|cloud| !cloud.is_forecast_only);
         if self.state.fenced_count() > 0 && rents(self.state.cloud(pool)) && !rents(before.as_ref()) {

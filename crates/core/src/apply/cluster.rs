@@ -6,6 +6,7 @@ use super::capacity::check_no_orphans;
 use super::{Applier, CommandResult, expect, in_use, invalid, not_found};
 use crate::cluster::{Cluster, ClusterSpec, Drain};
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
+use crate::drain::{DrainOrder, DrainSettings};
 use crate::id::{ClusterId, Name, Revision, TenantId};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -38,6 +39,11 @@ impl Applier<'_> {
         self.follow_draining(before.id, before.spec.draining, after.spec.draining);
         self.keep_cluster(after);
         self.recheck_constraints(before.id);
+        if spec.draining && !before.spec.draining {
+            self.clear_way_for_drain(before.id);
+        } else if spec.cordoned && !before.spec.cordoned {
+            self.turn_back_automatic_moves_to(before.id);
+        }
         Ok(self.done())
     }
 
@@ -47,6 +53,7 @@ impl Applier<'_> {
         if !after {
             self.state.records.drains.remove(&id);
             self.state.records.drain_ways.remove(&id);
+            self.state.records.drain_settings.remove(&id);
         } else if !before && self.state.level() >= FeatureLevel::MIGRATION {
             self.state.records.drains.insert(id, Arc::new(Drain { since: self.time(), is_stopped: false }));
         }
@@ -66,7 +73,24 @@ impl Applier<'_> {
             after.changed = self.revision();
         }
         self.keep_cluster(after);
+        self.clear_way_for_drain(before.id);
         Ok(self.done())
+    }
+
+    pub(super) fn order_drain(&mut self, order: &DrainOrder) -> CommandResult {
+        let DrainOrder::V1 { name, way, soak, resumes } = order;
+        let cluster = check_drain_order(self.state, order)?;
+        if !resumes && self.state.drain_of(cluster.id).is_some_and(|drain| drain.is_stopped) {
+            return Ok(Done::Changed { revision: cluster.changed });
+        }
+        let done = self.drain_cluster(name, false)?;
+        if let Some(way) = *way {
+            self.state.records.drain_ways.insert(cluster.id, Arc::new(way));
+        }
+        if let Some(soak) = *soak {
+            self.state.records.drain_settings.insert(cluster.id, Arc::new(DrainSettings::V1 { soak }));
+        }
+        Ok(done)
     }
 
     pub(super) fn create_cluster(&mut self, spec: &ClusterSpec) {
@@ -97,6 +121,9 @@ impl Applier<'_> {
         }
         after.changed = self.revision();
         self.keep_cluster(after);
+        if cordoned {
+            self.turn_back_automatic_moves_to(before.id);
+        }
         Ok(self.done())
     }
 
@@ -163,6 +190,14 @@ pub(crate) fn check_drain(state: &State, name: &Name, stop: bool) -> Result<Arc<
         return refused("it is not being drained");
     }
     Ok(cluster.clone())
+}
+
+/// Checks an order to drain a cluster. Returns the cluster.
+pub(crate) fn check_drain_order(state: &State, DrainOrder::V1 { name, .. }: &DrainOrder) -> Result<Arc<Cluster>, Rejection> {
+    if state.level() < FeatureLevel::COMPLETE_DRAINS {
+        return Err(invalid("soak", "not every replica supports a soak time for drains yet; upgrade all replicas first"));
+    }
+    check_drain(state, name, false)
 }
 
 /// Rejects the deletion of a cluster that still has tenants, unless `forget` is set.

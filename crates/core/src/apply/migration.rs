@@ -27,17 +27,25 @@ impl Applier<'_> {
 
     /// Begins a migration. `way` is the way that the request named for the volumes, if any.
     pub(super) fn move_tenant_by(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions, way: Option<Way>) -> CommandResult {
-        let mut tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
-        let binding = settled_place(self.state, &tenant).ok_or(Rejection::Stale)?;
-        let way = way.unwrap_or_else(|| way_of_next_move(self.state, &tenant));
-        let is_blocked = blocked_targets(self.state, &tenant, way).iter().any(|(cluster, _)| *cluster == placement.cluster);
-        if placement.cluster == binding.cluster || is_blocked || why_source_is_needed(self.state, &tenant).is_some() {
-            return Err(Rejection::Stale);
-        }
+        let tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
+        check_departure(self.state, &tenant, placement.cluster, way)?;
         // The tenant leaves its present place, so this place must not count in the check.
         let mut ledger = self.state.ledger().clone();
         ledger.remove_places(&tenant.spec, &places(&tenant));
         self.check_placement(&ledger, &tenant.spec, placement)?;
+        self.begin_migration(tenant, placement, options, way)
+    }
+
+    /// Begins the migration of a tenant whose new place was checked.
+    pub(super) fn begin_migration(
+        &mut self,
+        mut tenant: Tenant,
+        placement: &Placement,
+        options: &MoveOptions,
+        way: Option<Way>,
+    ) -> CommandResult {
+        let (id, binding) = (tenant.id, settled_place(self.state, &tenant).ok_or(Rejection::Stale)?);
+        let way = way.unwrap_or_else(|| way_of_next_move(self.state, &tenant));
         self.open_shard(placement.cluster, placement.shard)?;
         let left = self.leave_source_behind(&mut tenant);
         let running = matches!(tenant.phase, Phase::Bound { running: true, .. });
@@ -352,6 +360,17 @@ impl Applier<'_> {
             Some(Deletion { since, purge }) => Phase::Releasing { binding, since, purge },
         })
     }
+}
+
+/// Checks that a tenant's phase and its old copies allow a move to `target`. `way` is the way that the request named, if any.
+pub(super) fn check_departure(state: &State, tenant: &Tenant, target: ClusterId, way: Option<Way>) -> Result<(), Rejection> {
+    let binding = settled_place(state, tenant).ok_or(Rejection::Stale)?;
+    let way = way.unwrap_or_else(|| way_of_next_move(state, tenant));
+    let is_blocked = blocked_targets(state, tenant, way).iter().any(|(cluster, _)| *cluster == target);
+    if target == binding.cluster || is_blocked || why_source_is_needed(state, tenant).is_some() {
+        return Err(Rejection::Stale);
+    }
+    Ok(())
 }
 
 /// The phase and the record of a tenant that moves.

@@ -8,9 +8,10 @@
 //!
 //! - Tenants: `tenant`, `misplaced` (constraints that no longer hold), `events` (their histories).
 //! - Reports of agents: `report`, `restored` and `restored_orders` (after a restore), `observed`, `notices`.
-//! - Moves: `stops` (stops that destroy a volume), `migration`, `old_copies`, `control` (what operators change about migrations),
-//!   `shared_storage`.
-//! - Roll-outs and plans: `rollout`, `rollout_start`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`.
+//! - Moves: `stops` (stops that destroy a volume), `migration`, `old_copies`, `control` (what operators change about migrations), `shared_storage`,
+//!   `group` (tenants that move together).
+//! - Roll-outs and plans: `rollout`, `rollout_start`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`, `plan_cordon`, `precedence`
+//!   (operators' orders end automatic work).
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
 //!   and bills, after each entry).
 //! - The service: `admin` (expiry, levels, incarnations), `removals` (approvals).
@@ -28,6 +29,7 @@ mod migration;
 mod findings;
 mod old_copies;
 mod control;
+mod group;
 mod shared_storage;
 mod rollout;
 mod rollout_start;
@@ -35,6 +37,8 @@ mod rollout_steps;
 mod plan;
 mod planned_move;
 mod plan_settings;
+mod plan_cordon;
+mod precedence;
 mod join;
 mod secret;
 mod cluster;
@@ -63,7 +67,7 @@ use crate::tenant::{Binding, Phase, Tenant};
 use crate::time::Timestamp;
 
 pub(crate) use capacity::{check_capacity_ask, is_new_order_report};
-pub(crate) use cluster::{check_cluster_spec, check_delete, check_drain};
+pub(crate) use cluster::{check_cluster_spec, check_delete, check_drain, check_drain_order};
 pub(crate) use control::{check_control, check_queue_control, finishes_only_old_copies};
 pub(crate) use findings::{check_findings, side_with_news};
 pub(crate) use fleet::{check_class_version, check_egress, check_move_policy, check_policy, check_pool};
@@ -212,7 +216,10 @@ impl<'a> Applier<'a> {
     }
 
     fn outcome(&mut self, command: &'a Command) -> Outcome {
-        match self.command(command) {
+        let earlier_changes = self.changes.len();
+        let result = self.command(command);
+        self.follow_groups(earlier_changes);
+        match result {
             Ok(done) => Outcome::Done(done),
             Err(rejection) => {
                 if let Rejection::Broken { what } = &rejection {
@@ -274,6 +281,8 @@ impl<'a> Applier<'a> {
             Command::Storage(command) => self.storage_command(command),
             Command::ReportVolumes(found) => self.report_volumes(found),
             Command::DrainCluster { name, stop } => self.drain_cluster(name, *stop),
+            Command::Drain(order) => self.order_drain(order),
+            Command::Group(command) => self.group_command(command),
             Command::Capacity(command) => self.capacity(command),
             Command::PutPricedPool { spec, egress, expected } => self.put_priced_pool(spec, *egress, *expected),
             Command::PutWholePolicy { spec, moves, expected } => self.put_whole_policy(spec, moves, *expected),
@@ -292,7 +301,7 @@ impl<'a> Applier<'a> {
         let packed = self.state.tenants.get(tenant.id);
         let before = packed.map(|packed| Arc::new(packed.tenant()));
         let mut history = packed.map(Packed::history).unwrap_or_default();
-        for kind in events {
+        for kind in events.into_iter().chain(self.late_announcement(before.as_deref(), &tenant)) {
             history.push(&self.event(kind));
         }
         let after = Arc::new(tenant);
@@ -348,6 +357,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::MoveTenant { .. }
         | Command::StepMigration { .. }
         | Command::ControlMigration { .. }
+        | Command::Group(_)
         | Command::QueueMoves { .. } => true,
         Command::Plan(command) => command.needs_reports_of_all_clusters(),
         Command::Secret(command) => command.changes_tenant(),
@@ -380,6 +390,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::ReportEntry(_)
         | Command::ReportVolumes(_)
         | Command::DrainCluster { .. }
+        | Command::Drain(_)
         | Command::PutPricedPool { .. }
         | Command::PutWholePolicy { .. } => false,
     }

@@ -3,19 +3,18 @@
 use std::sync::Arc;
 
 use super::migration::migration_of;
+use super::precedence::is_turned_off;
 use super::{Applier, CommandResult, in_use, invalid, not_found};
-use crate::cluster::Cluster;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::leader_principal;
 use crate::history::EventKind;
-use crate::id::{ClusterId, Name, TenantId};
+use crate::id::{Name, TenantId};
 use crate::migration::{AbortCause, Stage, Step};
 use crate::plan::{
     Approval, Ending, Halt, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState, Skip,
     StoredPlan, is_unreachable, unlisted_tenant,
 };
 use crate::request::Principal;
-use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::Phase;
 
@@ -53,6 +52,9 @@ impl Applier<'_> {
             self.approve(plan, &mut run, PlanControl::Apply)?;
         }
         self.make_room_for(plan)?;
+        if apply {
+            self.take_precedence(plan, &mut run);
+        }
         let stored = StoredPlan { plan: plan.clone(), author: self.caller(), created: self.revision(), created_at: self.time() };
         self.state.records.plans.insert(plan.name.clone(), Arc::new(stored));
         self.keep_run(plan, run);
@@ -81,6 +83,7 @@ impl Applier<'_> {
                     return Err(refused(plan, "it has expired; make a new plan"));
                 }
                 self.approve(plan, &mut run, control)?;
+                self.take_precedence(plan, &mut run);
             }
             // The cluster could report and fall silent again during a pause, and the confirmation would then be outdated.
             (PlanControl::Pause, _) if plan.purpose.is_failover() => return Err(refused(plan, "a failover cannot be paused; abort it")),
@@ -89,6 +92,9 @@ impl Applier<'_> {
             }
             (PlanControl::Resume, RunState::Paused) => {
                 (run.state, run.halt) = (if run.started.is_some() { RunState::Running } else { RunState::Queued }, None);
+                if !run.is_automatic() {
+                    self.end_automatic_plans_for(plan);
+                }
             }
             (PlanControl::Abort, RunState::Proposed | RunState::Queued | RunState::Running | RunState::Paused) => {
                 self.abort_plan(plan, run, Halt::Requested(self.caller()));
@@ -116,6 +122,10 @@ impl Applier<'_> {
             }
             (true, false) => check_failover(self.state, plan, accepts_loss)?,
         }
+        // The leader computes its plans outside of the replica's thread, so the policy may have changed meanwhile.
+        if self.caller() == leader_principal() && is_turned_off(self.state, &plan.purpose) {
+            return Err(refused(plan, "the policy no longer allows the leader to apply such plans"));
+        }
         run.state = RunState::Queued;
         run.approval = Some(Approval { by: self.caller(), revision: self.revision(), accepts_loss });
         Ok(())
@@ -129,8 +139,12 @@ impl Applier<'_> {
         let plan = &stored.plan;
         let subject = plan.subject().filter(|_| plan.purpose.cordons());
         if let Some(cluster) = subject.and_then(|subject| self.state.cluster_by_id(subject.id)).cloned() {
-            run.has_cordoned = !cluster.spec.cordoned;
-            self.cordon_cluster(&cluster.spec.name, true)?;
+            if self.state.level() >= FeatureLevel::COMPLETE_DRAINS && !plan.purpose.is_failover() {
+                self.set_cordon(plan, &mut run);
+            } else {
+                run.has_cordoned = !cluster.spec.cordoned;
+                self.cordon_cluster(&cluster.spec.name, true)?;
+            }
             if let Some(version) = plan.purpose.version_in_place() {
                 let placed = self
                     .state
@@ -157,6 +171,8 @@ impl Applier<'_> {
                 }
                 if plan.purpose.version_in_place().is_some() {
                     self.lift_cordon(plan, &run);
+                } else {
+                    self.leave_cordoned(plan);
                 }
                 (run.state, run.ended) = (RunState::Done, Some(self.time()));
                 self.keep_run(plan, run);
@@ -165,48 +181,29 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    fn abort_plan(&mut self, plan: &Plan, mut run: Run, halt: Halt) {
+    pub(super) fn abort_plan(&mut self, plan: &Plan, run: Run, halt: Halt) {
+        let moving = run.in_progress(plan).map(|planned| planned.id).collect::<Vec<_>>();
+        self.abort_waiting_moves(plan, run, halt);
+        moving.into_iter().for_each(|id| self.turn_back(id));
+    }
+
+    /// Ends a plan early. Its migrations go on.
+    pub(super) fn abort_waiting_moves(&mut self, plan: &Plan, mut run: Run, halt: Halt) {
         // The cluster of a failover may still run tenants that have started elsewhere, so an operator must look at it first.
         if !plan.purpose.is_failover() {
             self.lift_cordon(plan, &run);
         }
-        let moving = plan.moves.iter().zip(&run.moves).filter(|(_, state)| **state == MoveState::Moving);
-        let moving: Vec<TenantId> = moving.map(|(planned, _)| planned.id).collect();
         run.moves.iter_mut().filter(|state| **state == MoveState::Waiting).for_each(|state| *state = MoveState::Skipped(Skip::PlanAborted));
         (run.state, run.ended, run.halt) = (RunState::Aborted, Some(self.time()), Some(halt));
         self.keep_run(plan, run);
-        for id in moving {
-            let Some(tenant) = self.state.tenant_by_id(id) else { continue };
-            // A tenant that is stopped already runs again soonest if its migration goes on.
-            if let Some((moving, record)) = migration_of(self.state, &tenant).filter(|(moving, _)| moving.stage <= Stage::PreCopy) {
-                let rolled_back = self.take_step(tenant, moving, record, Step::RollBack, Some(AbortCause::Requested));
-                debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the stop");
-            }
-        }
     }
 
-    /// Ends the cordon that a plan has set. A drain that an operator has begun meanwhile goes on, and so does the cordon of a failover.
-    fn lift_cordon(&mut self, plan: &Plan, run: &Run) {
-        let subject = plan.subject().filter(|subject| run.has_cordoned && !has_failed_over_during(self.state, subject.id, run));
-        let cluster = subject.and_then(|subject| self.state.cluster_by_id(subject.id));
-        if let Some(cluster) = cluster.filter(|cluster| cluster.spec.cordoned) {
-            let mut after = Cluster::clone(cluster);
-            (after.spec.cordoned, after.changed) = (false, self.revision());
-            self.keep_cluster(after);
-        }
-    }
-
-    /// Records that a cluster's cordon was set or lifted on request, so that no earlier plan lifts the cordon when it ends.
-    pub(super) fn take_cordon_from_plans(&mut self, cluster: ClusterId) {
-        if self.state.level() < FeatureLevel::OPERATOR_CORDONS || sabotage::has(Fault::LiftAnyCordon) {
-            return;
-        }
-        let is_about_cluster = |plan: &Plan| plan.subject().is_some_and(|subject| subject.id == cluster);
-        let owners = self.state.plans().filter(|(stored, run)| run.has_cordoned && run.state.is_active() && is_about_cluster(&stored.plan));
-        for name in owners.map(|(stored, _)| stored.plan.name.clone()).collect::<Vec<_>>() {
-            let Some((stored, mut run)) = self.find_plan(&name) else { continue };
-            run.has_cordoned = false;
-            self.keep_run(&stored.plan, run);
+    /// Aborts a tenant's migration, unless the tenant is stopped already. Such a tenant runs again soonest if its migration goes on.
+    pub(super) fn turn_back(&mut self, id: TenantId) {
+        let Some(tenant) = self.state.tenant_by_id(id) else { return };
+        if let Some((moving, record)) = migration_of(self.state, &tenant).filter(|(moving, _)| moving.stage <= Stage::PreCopy) {
+            let rolled_back = self.take_step(tenant, moving, record, Step::RollBack, Some(AbortCause::Requested));
+            debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the stop");
         }
     }
 
@@ -225,10 +222,9 @@ impl Applier<'_> {
         let active = self.state.plans().filter(|(_, run)| run.state.is_active()).map(|(stored, _)| stored.plan.name.clone());
         for name in active.collect::<Vec<_>>() {
             let Some((stored, mut run)) = self.find_plan(&name) else { continue };
-            let is_automatic = run.approval.as_ref().is_some_and(|approval| approval.by == leader_principal());
             if stored.plan.purpose.is_failover() {
                 self.abort_plan(&stored.plan, run, Halt::Restored);
-            } else if self.state.level() < FeatureLevel::COMPARED_REPORTS || !is_automatic {
+            } else if self.state.level() < FeatureLevel::COMPARED_REPORTS || !run.is_automatic() {
                 (run.state, run.halt) = (RunState::Paused, Some(Halt::Restored));
                 self.keep_run(&stored.plan, run);
             }
@@ -302,12 +298,6 @@ fn check_failover(state: &State, plan: &Plan, accepts_loss: bool) -> Result<(), 
         }
         None => Ok(()),
     }
-}
-
-/// Whether a failover of a cluster has started since `run` did.
-fn has_failed_over_during(state: &State, cluster: ClusterId, run: &Run) -> bool {
-    let is_failover = |plan: &Plan| plan.purpose.is_failover() && plan.subject().is_some_and(|subject| subject.id == cluster);
-    state.plans().any(|(other, progress)| is_failover(&other.plan) && progress.started >= run.started)
 }
 
 fn refused(plan: &Plan, problem: impl Into<String>) -> Rejection {

@@ -32,6 +32,7 @@ impl Applier<'_> {
         }
         self.state.records.plan_policy.insert((), Arc::new(plans.clone()));
         self.keep_policy(spec);
+        self.end_turned_off_plans();
         Ok(self.done())
     }
 

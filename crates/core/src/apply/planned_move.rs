@@ -9,7 +9,7 @@ use crate::history::EventKind;
 use crate::id::{Name, TenantId};
 use crate::migration::{MoveOptions, Stage, fallback, settled_place};
 use crate::occupancy::places;
-use crate::plan::{Move, MoveState, PlannedMove, Run, RunState, Setback, Skip, has_data, is_unreachable};
+use crate::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip, has_data, is_unreachable};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -39,12 +39,42 @@ impl Applier<'_> {
                     .map_err(|_| Rejection::Stale)?;
             }
             self.move_tenant(planned.id, placement, &MoveOptions { soak: plan.soak, ..MoveOptions::default() })?;
-            self.add_event(planned.id, EventKind::MovePlanned { plan: name.clone(), why: planned.why.clone() });
-            self.state.records.planned_moves.insert(planned.id, Arc::new(PlannedMove { plan: name.clone(), index }));
-            run.set_move(position, MoveState::Moving, self.time());
+            self.link_migration(plan, &mut run, index);
         }
         self.keep_run(plan, run);
         Ok(self.done())
+    }
+
+    /// Begins the moves of tenants that must stay together.
+    pub(super) fn begin_planned_group(&mut self, name: &Name, places: &[(TenantId, Placement)]) -> CommandResult {
+        let (stored, mut run) = self.plan_in(name, RunState::Running)?;
+        let (plan, mut indexes) = (&stored.plan, Vec::new());
+        let mut unbilled = self.unbilled_egress().with_moves_in_progress(self.state);
+        for (id, placement) in places {
+            let found = (0..).zip(&plan.moves).find(|(_, planned)| (planned.id, planned.target) == (*id, placement.cluster));
+            let (index, planned): (u32, _) = found.ok_or(Rejection::Stale)?;
+            let tenant = self
+                .state
+                .tenant_by_id(*id)
+                .filter(|tenant| is_due(self.state, &run, index as usize, planned, tenant))
+                .ok_or(Rejection::Stale)?;
+            check_planned_egress(self.state, &tenant, (planned.source, planned.target), &unbilled, self.time())
+                .map_err(|_| Rejection::Stale)?;
+            unbilled.add(self.state, &tenant, planned.source, planned.target);
+            indexes.push(index);
+        }
+        self.begin_group(places, &MoveOptions { soak: plan.soak, ..MoveOptions::default() }, None)?;
+        indexes.into_iter().for_each(|index| self.link_migration(plan, &mut run, index));
+        self.keep_run(plan, run);
+        Ok(self.done())
+    }
+
+    /// Records that the migration of a move has begun.
+    fn link_migration(&mut self, plan: &Plan, run: &mut Run, index: u32) {
+        let planned = &plan.moves[index as usize];
+        self.add_event(planned.id, EventKind::MovePlanned { plan: plan.name.clone(), why: planned.why.clone() });
+        self.state.records.planned_moves.insert(planned.id, Arc::new(PlannedMove { plan: plan.name.clone(), index }));
+        run.set_move(index as usize, MoveState::Moving, self.time());
     }
 
     /// Binds a tenant of a lost cluster to another cluster, where the tenant starts with empty volumes.

@@ -4,6 +4,7 @@
 //! Once a second, the leader makes a pass. A pass goes through the queue and begins every move that the limits allow, in order. Moves that
 //! cannot begin do not hold up the moves behind them.
 
+use super::group::{queued_group, routes};
 use super::holds::Counted;
 use super::move_counts::{LimitReached, MoveCounts, Route};
 use super::request::{Decided, find_cluster};
@@ -12,6 +13,7 @@ use super::{Decision, WorkingCopy};
 use crate::apply;
 use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
+use crate::group::left_by_companions;
 use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::{Closed, Schedule, closed_clusters, conflicting_clusters};
@@ -19,6 +21,7 @@ use crate::migration::{
     MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, blocked_targets, recent_obstacles, settled_place, why_source_is_needed,
 };
 use crate::occupancy::{Share, place_in, places};
+use crate::plan::Run;
 use crate::schedule::{self, PlacementCache};
 use crate::shared_storage::{StorageCommand, Way, way_of_next_move};
 use crate::state::State;
@@ -85,10 +88,11 @@ impl WorkingCopy {
         }
         let to = to.map(|to| find_cluster(state, to)).transpose()?;
         let target = if options.needs_maintenance_window() {
-            self.find_timely_target(state, &tenant, to, way, now)?
+            self.find_timely_target(state, &tenant, to, way, now)
         } else {
-            self.find_target_by(state, &tenant, to, way)?
+            self.find_target_by(state, &tenant, to, way)
         };
+        let target = target.map_err(|why| self.name_group(state, &tenant, &[], to, way, why))?;
         let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
         if is_open && !self.moves.has_queue() && self.moves.counts(state).check(target.1).is_ok() {
             return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
@@ -106,7 +110,7 @@ impl WorkingCopy {
     }
 
     /// Checks that the queue has room for `count` more moves. `first` is the tenant that the rejection names.
-    fn check_queue_room(&self, first: &Tenant, count: usize) -> Result<(), Rejection> {
+    pub(super) fn check_queue_room(&self, first: &Tenant, count: usize) -> Result<(), Rejection> {
         if self.moves.queue_len() + count > MAX_QUEUED_MOVES {
             return Err(refused(first, &format!("the queue holds at most {MAX_QUEUED_MOVES} moves; try again later")));
         }
@@ -129,8 +133,11 @@ impl WorkingCopy {
         }
         let mut pass = Pass { state, now, counts: self.moves.counts(state), searches: 0, commands: Vec::new() };
         self.begin_queued_moves(&mut pass);
-        self.run_plans(&mut pass);
+        // Operators' orders get the room and the turns first.
+        self.run_plans(&mut pass, |run| !run.is_automatic());
         self.begin_drains(&mut pass);
+        self.run_plans(&mut pass, Run::is_automatic);
+        pass.expire_plans();
         if pass.searches >= MAX_SEARCHES && !pass.commands.is_empty() {
             self.moves.pass_again_soon();
         }
@@ -155,6 +162,9 @@ impl WorkingCopy {
 
     /// Searches a place for a tenant and begins its move, or postpones the next search.
     pub(super) fn try_to_begin(&mut self, pass: &mut Pass<'_>, tenant: &Tenant, to: Option<ClusterId>, options: MoveOptions) {
+        if self.holds.contains_key(&tenant.id) {
+            return;
+        }
         if check_windows(pass.state, tenant, to, &options, pass.now).is_err() {
             return self.moves.try_again_soon(tenant.id, pass.now);
         }
@@ -164,13 +174,21 @@ impl WorkingCopy {
         if options.needs_maintenance_window() && state.move_policy().window.is_some() {
             closed.extend(conflicting_clusters(state, tenant, now));
         }
+        if let Some(group) = queued_group(state, tenant) {
+            let found = self.find_group_target(state, &group, to, None, &closed).ok();
+            return self.try_to_begin_group(pass, tenant, found, options);
+        }
         match self.find_target_outside(state, tenant, to, None, &closed) {
             Ok(target) if pass.counts.check(target.1).is_ok() => {
                 pass.counts.add(target.1);
                 pass.commands.push(self.begin_move(tenant, target, options));
             }
             Ok(_) => self.moves.try_again_soon(tenant.id, pass.now),
-            Err(_) => self.moves.postpone(tenant.id, pass.now),
+            Err(_) if state.queued_move(tenant.id).is_some() => self.moves.postpone(tenant.id, pass.now),
+            Err(_) => {
+                let found = self.find_target_of_drained_group(state, tenant, &closed, now);
+                self.try_to_begin_group(pass, tenant, found, options);
+            }
         }
     }
 
@@ -213,6 +231,21 @@ impl WorkingCopy {
         way: Option<Way>,
         closed: &[ClusterId],
     ) -> Result<Target, Rejection> {
+        let (source, mut ledger) = self.prepare_search(state, tenant, to, way, closed)?;
+        left_by_companions(state, tenant).into_iter().filter_map(|id| state.cluster_by_id(id)).for_each(|it| close(&mut ledger, state, it));
+        self.place_elsewhere(state, &ledger, tenant, source, to)
+    }
+
+    /// Checks whether a tenant can move now. Returns its present place, and a ledger without the tenant in which only possible targets are
+    /// open.
+    pub(super) fn prepare_search(
+        &self,
+        state: &State,
+        tenant: &Tenant,
+        to: Option<ClusterId>,
+        way: Option<Way>,
+        closed: &[ClusterId],
+    ) -> Result<(Binding, Ledger), Rejection> {
         let source = check_movable(state, tenant)?;
         let name = |cluster| state.cluster_by_id(cluster).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
         if to == Some(source.cluster) {
@@ -240,7 +273,7 @@ impl WorkingCopy {
         let mut ledger = self.ledger_without(state, tenant, source.cluster, to);
         excluded.iter().for_each(|cluster| close(&mut ledger, state, cluster));
         closed.iter().filter_map(|id| state.cluster_by_id(*id)).for_each(|cluster| close(&mut ledger, state, cluster));
-        self.place_elsewhere(state, &ledger, tenant, source, to)
+        Ok((source, ledger))
     }
 
     /// Chooses a shard in `target` for a tenant of a lost cluster. Nothing is copied, so neither cluster needs to support migrations.
@@ -265,7 +298,7 @@ impl WorkingCopy {
     }
 
     /// A place outside of the tenant's present cluster. `ledger` must not count the tenant.
-    fn place_elsewhere(
+    pub(super) fn place_elsewhere(
         &self,
         state: &State,
         ledger: &Ledger,
@@ -288,14 +321,20 @@ impl WorkingCopy {
 }
 
 /// Lets a cluster take no tenants in a copy of the ledger.
-fn close(ledger: &mut Ledger, state: &State, cluster: &Cluster) {
+pub(super) fn close(ledger: &mut Ledger, state: &State, cluster: &Cluster) {
     let mut closed = cluster.clone();
     closed.spec.cordoned = true;
     ledger.put_cluster(&closed, state.pool(closed.spec.pool.as_str()).map(|pool| &**pool));
 }
 
 /// Checks the maintenance windows of a tenant, of its cluster, and of its target if that is known.
-fn check_windows(state: &State, tenant: &Tenant, to: Option<ClusterId>, options: &MoveOptions, now: Timestamp) -> Result<(), Closed> {
+pub(super) fn check_windows(
+    state: &State,
+    tenant: &Tenant,
+    to: Option<ClusterId>,
+    options: &MoveOptions,
+    now: Timestamp,
+) -> Result<(), Closed> {
     let clusters: Vec<ClusterId> = tenant.phase.binding().map(|binding| binding.cluster).into_iter().chain(to).collect();
     if options.needs_maintenance_window() { Schedule::of(state, Some(tenant), &clusters).check(now) } else { Ok(()) }
 }
@@ -330,7 +369,8 @@ impl<'a> QueueReport<'a> {
     #[must_use]
     pub fn closed_windows(&self, tenant: &Tenant, now: Timestamp) -> Option<Closed> {
         let queued = self.state.queued_move(tenant.id)?;
-        check_windows(self.state, tenant, queued.to, &queued.options, now).err()
+        let closed = |member: &Tenant| check_windows(self.state, member, queued.to, &queued.options, now).err();
+        closed(tenant).or_else(|| self.state.companions_of(tenant.id).find_map(|other| closed(&other)))
     }
 
     /// Why a queued move has not begun. This includes a search for a place.
@@ -341,6 +381,12 @@ impl<'a> QueueReport<'a> {
         }
         let queued = self.state.queued_move(tenant.id);
         let to = queued.and_then(|queued| queued.to);
+        if let Some(group) = queued_group(self.state, tenant) {
+            return match self.working.find_group_target(self.state, &group, to, None, &[]) {
+                Err(none) => QueuedBecause::Refused(none.why),
+                Ok(members) => self.counts.check_all(&routes(&members)).err().map_or(QueuedBecause::Due, QueuedBecause::Limit),
+            };
+        }
         let found = if queued.is_some_and(|queued| queued.options.needs_maintenance_window()) {
             self.working.find_timely_target(self.state, tenant, to, None, self.state.time())
         } else {

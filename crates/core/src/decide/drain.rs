@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 
 use super::WorkingCopy;
 use super::begin::{Pass, check_movable, refused};
+use super::group::{Members, check_timely, queued_group};
 use crate::apply::check_stop;
 use crate::command::Rejection;
+use crate::group::{groups_of, may_have_companions, possible_members};
 use crate::history::EventKind;
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
-use crate::migration::{MoveOptions, Stage, recent_obstacles, settled_place};
+use crate::migration::{AbortCause, MoveOptions, Stage, recent_obstacles, settled_place};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -36,7 +38,11 @@ pub struct Stuck {
 pub struct DrainForecast {
     /// Tenants that can move, one after the other.
     pub movable: u32,
-    /// Each of the `movable` tenants, with the cluster that it would go to.
+    /// How many of the `movable` tenants wait for room that is rented for them.
+    pub awaiting_room: u32,
+    /// What is rented for tenants that fit nowhere, or why not. Messages for people.
+    pub renting: Vec<String>,
+    /// Each of the `movable` tenants that has room now, with the cluster that it would go to.
     pub targets: Vec<(TenantId, ClusterId)>,
     /// How many of the `movable` tenants would go to a cluster that reaches their storage, and would not be copied.
     pub without_copy: u32,
@@ -55,6 +61,7 @@ impl WorkingCopy {
     pub(super) fn begin_drains(&mut self, pass: &mut Pass<'_>) {
         let state = pass.state;
         for (cluster, _) in state.drains().filter(|(_, drain)| !drain.is_stopped) {
+            let options = MoveOptions { soak: state.drain_soak(cluster), ..MoveOptions::default() };
             for tenant in state.tenants_of_cluster(cluster) {
                 if pass.is_over() || pass.counts.check_cluster(cluster).is_err() {
                     break;
@@ -62,17 +69,68 @@ impl WorkingCopy {
                 let Some(binding) = settled_place(state, &tenant).filter(|binding| binding.cluster == cluster) else { continue };
                 let is_free = pass.counts.check_source(cluster, binding.shard).is_ok() && state.queued_move(tenant.id).is_none();
                 if is_free && self.moves.may_be_tried(tenant.id, pass.now) && !was_just_aborted(state, &tenant, pass.now) {
-                    self.try_to_begin(pass, &tenant, None, MoveOptions::default());
+                    self.try_to_begin(pass, &tenant, None, options.clone());
                 }
             }
         }
     }
+
+    /// The places of a tenant that cannot leave a draining cluster alone, and of the tenants that must come along.
+    pub(super) fn find_target_of_drained_group(
+        &self,
+        state: &State,
+        tenant: &Tenant,
+        closed: &[ClusterId],
+        now: Timestamp,
+    ) -> Option<Members> {
+        let source = tenant.phase.binding().filter(|_| may_have_companions(state, &tenant.spec))?;
+        let candidates = possible_members(state, source.cluster);
+        let groups = groups_of(tenant, candidates.iter().filter(|other| !was_just_aborted(state, other, now)));
+        self.find_any_group_target(state, groups, None, None, closed)?.ok()
+    }
+
+    /// Where a drain would move a tenant, and the tenants among `candidates` that must come along.
+    fn forecast_departure(&self, state: &State, tenant: &Tenant, candidates: &[Tenant], way: Option<Way>) -> Result<Members, Rejection> {
+        check_stop(state, tenant)?;
+        if let Some(queued) = state.queued_move(tenant.id) {
+            let found = match queued_group(state, tenant) {
+                None => self.find_target_by(state, tenant, queued.to, way).ok().map(|target| vec![(tenant.clone(), target)]),
+                Some(group) => self.find_group_target(state, &group, queued.to, way, &[]).ok(),
+            };
+            let name = &tenant.spec.name;
+            let problem = || format!("its move in the queue cannot begin; see `roadstead describe migration {name}`, or abort that move");
+            return found.ok_or_else(|| refused(tenant, &problem()));
+        }
+        match self.find_timely_target(state, tenant, None, way, state.time()) {
+            Ok(target) => Ok(vec![(tenant.clone(), target)]),
+            Err(why @ Rejection::Unplaceable { .. }) if may_have_companions(state, &tenant.spec) => {
+                let groups = groups_of(tenant, candidates.iter().filter(|other| !self.holds.contains_key(&other.id)));
+                let members = self.find_any_group_target(state, groups, None, way, &[]).ok_or(why)?.map_err(|none| none.why)?;
+                check_timely(state, &members, state.time()).map(|()| members)
+            }
+            Err(why) => Err(why),
+        }
+    }
 }
 
+/// Whether a tenant has recently stayed in its cluster after an abort, or has returned to it. What an operator did before the drain began
+/// does not count, because the drain is the later order.
 fn was_just_aborted(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    let events = state.events_of(tenant.id).0;
-    let aborted = events.iter().rev().find(|event| matches!(event.kind, EventKind::RolledBack { .. }));
-    aborted.is_some_and(|event| now.since(event.time) < PAUSE_AFTER_ABORT)
+    let Some(home) = tenant.phase.binding().map(|binding| binding.cluster) else { return false };
+    let is_during_drain = |time| state.drain_of(home).is_some_and(|drain| time > drain.since);
+    let mut has_left = false;
+    state.events_of(tenant.id).0.iter().any(|event| {
+        let is_setback = match &event.kind {
+            EventKind::RolledBack { cause, .. } => {
+                !matches!(cause, AbortCause::Requested | AbortCause::Companion(_)) || is_during_drain(event.time)
+            }
+            EventKind::Switched { from, to } => {
+                std::mem::replace(&mut has_left, *from == home) && *to == home && is_during_drain(event.time)
+            }
+            _ => false,
+        };
+        is_setback && now.since(event.time) < PAUSE_AFTER_ABORT
+    })
 }
 
 /// Finds out which tenants can leave a cluster. Each such tenant takes up room in its new cluster before the next tenant is examined.
@@ -92,8 +150,14 @@ pub fn forecast_drain_by(
     mut class_obstacle: impl FnMut(&Tenant) -> Option<String>,
 ) -> DrainForecast {
     let (mut working, mut forecast) = (WorkingCopy::new(state), DrainForecast::default());
+    let mut candidates = possible_members(state, cluster);
+    candidates.retain(|tenant| class_obstacle(tenant).is_none() && !was_just_aborted(state, tenant, state.time()));
     for tenant in state.tenants_with_objects_in(cluster) {
         let is_here = settled_place(state, &tenant).is_some_and(|binding| binding.cluster == cluster);
+        if working.holds.contains_key(&tenant.id) {
+            // The tenant was counted with its group.
+            continue;
+        }
         let reported = || {
             let (_, _, what) = recent_obstacles(state, tenant.id).filter(|(_, at, _)| *at == cluster).last()?;
             Some(format!("{what} (found at the last attempt; `roadstead move {}` tries again now)", tenant.spec.name))
@@ -108,21 +172,21 @@ pub fn forecast_drain_by(
                     format!("its last migration was aborted, and is repeated after {PAUSE_AFTER_ABORT}; `roadstead events` shows why");
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
-            _ if is_here => {
-                match check_stop(state, &tenant).and_then(|()| working.find_timely_target(state, &tenant, None, way, state.time())) {
-                    Ok(target) => {
-                        forecast.without_copy += u32::from(match way.unwrap_or_else(|| way_of_next_move(state, &tenant)) {
-                            Way::Auto => needs_no_copy(state, cluster, target.1.target),
+            _ if is_here => match working.forecast_departure(state, &tenant, &candidates, way) {
+                Ok(members) => {
+                    for (member, (_, route)) in members.iter().filter(|(_, (_, route))| route.source == cluster) {
+                        forecast.without_copy += u32::from(match way.unwrap_or_else(|| way_of_next_move(state, member)) {
+                            Way::Auto => needs_no_copy(state, cluster, route.target),
                             Way::Copy => false,
                             Way::Reattach => true,
                         });
-                        forecast.targets.push((tenant.id, target.1.target));
-                        working.begin_move(&tenant, target, MoveOptions::default());
+                        forecast.targets.push((member.id, route.target));
                         forecast.movable += 1;
                     }
-                    Err(why) => forecast.stuck.push(Stuck { tenant, why }),
+                    working.reserve_group(members);
                 }
-            }
+                Err(why) => forecast.stuck.push(Stuck { tenant, why }),
+            },
             Phase::Moving(moving) if moving.deletion.is_some() => forecast.deleted += 1,
             Phase::Moving(moving) if moving.stage == Stage::Soak && moving.target.cluster == cluster => {
                 forecast.stuck.extend(check_movable(state, &tenant).err().map(|why| Stuck { tenant, why }));
@@ -133,6 +197,12 @@ pub fn forecast_drain_by(
             Phase::Pending { .. } | Phase::Bound { .. } => {}
         }
     }
+    forecast.stuck.retain(|stuck| !working.holds.contains_key(&stuck.tenant.id));
+    let homeless = forecast.stuck.iter().map(|stuck| &stuck.tenant).filter(|tenant| class_obstacle(tenant).is_none());
+    let (served, renting) = working.forecast_renting(state, homeless.cloned().collect(), way);
+    forecast.stuck.retain(|stuck| !served.contains(&stuck.tenant.id));
+    (forecast.awaiting_room, forecast.renting) = (served.len() as u32, renting);
+    forecast.movable += forecast.awaiting_room;
     forecast
 }
 

@@ -110,6 +110,7 @@ impl WorkingCopy {
                     self.moves.follow(state, *id, state.tenant_by_id(*id).as_ref());
                 }
                 Command::Plan(command) => self.plan_command_applied(state, command),
+                Command::Group(command) => self.group_command_applied(state, command),
                 Command::StepMigration { id, .. } => {
                     self.stepping.remove(id);
                 }
@@ -154,6 +155,7 @@ impl WorkingCopy {
                 | Command::ReportEntry(_)
                 | Command::ReportVolumes(_)
                 | Command::DrainCluster { .. }
+                | Command::Drain(_)
                 | Command::Capacity(_)
                 | Command::PutPricedPool { .. }
                 | Command::PutWholePolicy { .. } => {}

@@ -6,8 +6,8 @@ use crate::command::Command;
 use crate::id::TenantId;
 use crate::maintenance::Schedule;
 use crate::migration::{
-    Missing, Moving, Side, Situation, Step, Waits, is_overdue, needs_old_volumes, next, next_old_copy_step, source_waits_for_old_copy,
-    troubles,
+    Missing, Moving, Side, Situation, Stage, Step, Waits, is_overdue, needs_old_volumes, next, next_old_copy_step,
+    source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
@@ -40,6 +40,20 @@ fn next_command(state: &State, id: TenantId, now: Timestamp) -> Option<Command> 
 /// The next step of a tenant's migration, or what the migration waits for; `None` if the tenant does not move.
 #[must_use]
 pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
+    let step = own_step(state, tenant, now)?;
+    // The members of a group are stopped together and switched together, so they never run in different clusters.
+    let Ok(common @ (Step::Quiesce | Step::Activate)) = step else { return Some(step) };
+    let lags = |other: &Tenant| match own_step(state, other, now) {
+        // A silent cluster may never answer, and this tenant is stopped.
+        Some(Err(Waits::Silent(_))) if common == Step::Activate => false,
+        Some(Ok(step)) if step == common => false,
+        Some(_) | None => !matches!(other.phase, Phase::Moving(moving) if common == Step::Quiesce && moving.stage > Stage::PreCopy),
+    };
+    Some(state.companions_of(tenant.id).find(lags).map_or(step, |other| Err(Waits::Companion(other.spec.name))))
+}
+
+/// Like [`next_step`], without regard to the tenant's group.
+fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
     let Phase::Moving(moving) = tenant.phase else { return None };
     let is_silent = |side: &Side| state.cluster_by_id(moving.binding(*side).cluster).is_some_and(|cluster| cluster.silent);
     let silent = [Side::Source, Side::Target].into_iter().find(is_silent);

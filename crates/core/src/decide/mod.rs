@@ -8,9 +8,9 @@
 //! - Requests: `resolve` (checks that need no other tenant), `request` (one function for each kind of request), `admission` (headroom for a
 //!   failure), `reports` (requests of agents), `holds` (reservations of proposals in flight).
 //! - Tenants that wait for room: `waiting`, `refused`.
-//! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `begin`, `drain`, `bandwidth` (rates of copies),
-//!   `move_forecast` (dry runs), `rebalance` (moves out of full clusters), `plans`, `plan_checks`, `timely` (targets whose
-//!   windows overlap).
+//! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `begin`, `group` (tenants that
+//!   must stay together), `drain`, `bandwidth` (rates of copies), `move_forecast` (dry runs),
+//!   `rebalance` (moves out of full clusters), `plans`, `plan_checks`, `timely` (targets whose windows overlap).
 //! - The next steps of running work: `migration`, `rollout`, `shared_storage`, `capacity` (what is rented).
 //! - `initiative` collects the commands that the leader proposes without a request. `what_if` tries hypothetical placements.
 
@@ -24,6 +24,7 @@ mod refused;
 mod moves;
 mod move_counts;
 mod begin;
+mod group;
 mod drain;
 mod bandwidth;
 mod move_forecast;
@@ -60,7 +61,7 @@ pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, f
 pub use initiative::{Contacts, leader_principal};
 pub use migration::{abort_time, is_migration_in_trouble, next_step};
 pub use move_counts::LimitReached;
-pub use move_forecast::{MoveForecast, forecast_move, forecast_move_by};
+pub use move_forecast::{MoveForecast, forecast_move, forecast_move_by, forecast_move_with};
 pub(crate) use move_forecast::{egress_price, price, volume_bytes};
 pub use plans::{ITS_TURN, explain_moves};
 pub use rebalance::{MAX_PLANNED, PlannedMove, plan_rebalance};
@@ -169,6 +170,9 @@ impl WorkingCopy {
             Change::Cluster { before, after: Some(after) } => {
                 self.ledger.put_cluster(after, state.pool(after.spec.pool.as_str()).map(|pool| &**pool));
                 let same_spec = before.as_ref().is_some_and(|before| before.spec == after.spec);
+                if !same_spec || before.as_ref().is_some_and(|before| before.rented != after.rented) {
+                    self.moves.retry_postponed();
+                }
                 self.waiting.cluster_changed(after.id, if same_spec { Changed::Report } else { Changed::Spec });
             }
             Change::Cluster { before, after: None } => {

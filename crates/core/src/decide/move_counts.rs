@@ -154,6 +154,16 @@ impl<'a> MoveCounts<'a> {
         }
     }
 
+    /// Whether moves may begin together. If they exceed a limit by themselves, it is enough that the limits allow one more move.
+    pub(super) fn check_all(&self, routes: &[Route]) -> Result<(), LimitReached> {
+        let in_turn = |mut counts: Self| routes.iter().try_for_each(|route| counts.check(*route).map(|()| counts.add(*route)));
+        if in_turn(Self::new(self.state, [])).is_ok() {
+            in_turn(self.clone())
+        } else {
+            routes.iter().try_for_each(|route| self.check(*route))
+        }
+    }
+
     fn name(&self, cluster: ClusterId) -> Name {
         self.state.cluster_by_id(cluster).expect("a cluster with tenants exists").spec.name.clone()
     }

@@ -31,6 +31,8 @@ pub struct MoveForecast {
     pub loses_volume: bool,
     /// The limit that would keep the move in the queue.
     pub limit: Option<LimitReached>,
+    /// The tenants that would move together with this tenant.
+    pub companions: Vec<Name>,
 }
 
 impl MoveForecast {
@@ -58,25 +60,55 @@ pub fn forecast_move(state: &State, name: &Name, to: Option<&Name>) -> Result<Mo
 /// # Errors
 /// As [`forecast_move`].
 pub fn forecast_move_by(state: &State, name: &Name, to: Option<&Name>, way: Option<Way>) -> Result<MoveForecast, Rejection> {
+    forecast_move_with(state, name, &[], to, way)
+}
+
+/// Like [`forecast_move_by`], if the tenants in `with` may come along.
+///
+/// # Errors
+/// As [`forecast_move`].
+pub fn forecast_move_with(
+    state: &State,
+    name: &Name,
+    with: &[Name],
+    to: Option<&Name>,
+    way: Option<Way>,
+) -> Result<MoveForecast, Rejection> {
     let tenant = apply::find_tenant(state, name)?;
     let to = to.map(|to| find_cluster(state, to)).transpose()?;
     let source = check_movable(state, &tenant)?;
     let working = WorkingCopy::new(state);
     let bytes = volume_bytes(state, &tenant);
     let loses_volume = apply::loses_volume_if_stopped(state, &tenant);
-    let forecast =
-        MoveForecast { source: source.cluster, target: to, bytes, price_micros: 0, lacks: Vec::new(), loses_volume, limit: None };
+    let forecast = MoveForecast {
+        source: source.cluster,
+        target: to,
+        bytes,
+        price_micros: 0,
+        lacks: Vec::new(),
+        loses_volume,
+        limit: None,
+        companions: Vec::new(),
+    };
     // Whether windows apply depends on the move's options, so the caller checks them.
-    let timely = working.find_timely_target(state, &tenant, to, way, state.time());
-    let route = match timely.or_else(|_| working.find_target_by(state, &tenant, to, way)) {
-        Ok((_, route)) => route,
+    let timely = working.find_timely_target(state, &tenant, to, way, state.time()).map(|target| vec![(tenant.clone(), target)]);
+    let members = match timely.or_else(|_| working.find_targets(state, &tenant, with, to, way)) {
+        Ok(members) => members,
         Err(rejection) => {
             let lacks = missing(state, &working, &tenant, source, to, &rejection);
             return Ok(MoveForecast { lacks, price_micros: to.map_or(0, |to| price(state, source.cluster, to, bytes)), ..forecast });
         }
     };
-    let limit = working.moves.counts(state).check(route).err();
-    Ok(MoveForecast { target: Some(route.target), price_micros: price(state, source.cluster, route.target, bytes), limit, ..forecast })
+    let routes = super::group::routes(&members);
+    let companions = members.into_iter().map(|(member, _)| member.spec.name).filter(|other| other != name).collect();
+    let (route, limit) = (routes[0], working.moves.counts(state).check_all(&routes).err());
+    Ok(MoveForecast {
+        target: Some(route.target),
+        price_micros: price(state, source.cluster, route.target, bytes),
+        limit,
+        companions,
+        ..forecast
+    })
 }
 
 /// Everything that prevents a move.

@@ -177,6 +177,11 @@ impl Moves {
         self.postponed.insert(id, (now.after(pause), pause));
     }
 
+    /// Ends the pauses of all moves, because a cluster may have got room.
+    pub(super) fn retry_postponed(&mut self) {
+        self.postponed.clear();
+    }
+
     /// Migrations that may take a step now.
     pub(super) fn steppable(&self, now: Timestamp) -> impl Iterator<Item = TenantId> {
         let soaked = self.soaking.order.iter().take_while(move |(end, _)| *end <= now).map(|(_, id)| *id);

@@ -8,12 +8,14 @@
 
 use std::collections::BTreeMap;
 
+use super::WorkingCopy;
 use super::begin::Target;
+use super::group::{Members, routes};
 use super::move_counts::{LimitReached, MoveCounts, Route};
 use super::move_forecast::missing;
-use super::{WorkingCopy, leader_principal};
 use crate::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::command::Rejection;
+use crate::group::{groups_of, may_have_companions};
 use crate::id::{ClusterId, Epoch, Name, Owner};
 use crate::maintenance::{Closed, Schedule};
 use crate::migration::{blocked_targets, fallback};
@@ -89,16 +91,16 @@ impl<'a> Progress<'a> {
     pub(super) fn new(state: &'a State, plan: &'a Plan, run: &'a Run, owners: BTreeMap<Owner, u32>, now: Timestamp) -> Self {
         let open = plan.moves.iter().zip(&run.moves).filter(|(_, state)| state.is_open());
         let wave = open.map(|(planned, _)| planned.wave).min().unwrap_or(0);
-        let is_automatic = run.approval.as_ref().is_some_and(|approval| approval.by == leader_principal());
+        let is_automatic = run.is_automatic();
         let silent = plan.clusters.iter().find(|outlook| state.cluster_by_id(outlook.id).is_some_and(|cluster| cluster.silent));
         let (silent, unbilled) = (silent.map(|outlook| &outlook.name), Egress::default().with_moves_in_progress(state));
         Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent, unbilled }
     }
 
     /// Counts a move that begins in this pass.
-    pub(super) fn count(&mut self, planned: &Move) {
-        *self.owners.entry(planned.owner.clone()).or_default() += 1;
-        self.sources.push(planned.source);
+    pub(super) fn count(&mut self, owner: &Owner, source: ClusterId) {
+        *self.owners.entry(owner.clone()).or_default() += 1;
+        self.sources.push(source);
     }
 
     /// Makes all checks that need no search for a place, the cheapest first. Returns the tenant.
@@ -255,8 +257,56 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Finds the tenant's shard in the planned target.
-    pub(super) fn find_place(&self, working: &WorkingCopy, planned: &Move, tenant: &Tenant) -> Result<Target, Turn> {
+    /// Finds the tenant's shard in the planned target, and the shards of the tenants that must move together with it.
+    pub(super) fn find_places(
+        &self,
+        working: &WorkingCopy,
+        planned: &Move,
+        tenant: &Tenant,
+        counts: &MoveCounts<'_>,
+    ) -> Result<Members, Turn> {
+        let alone = match self.find_place(working, planned, tenant) {
+            Ok(target) => return Ok(vec![(tenant.clone(), target)]),
+            Err(turn @ Turn::Later(_)) => return Err(turn),
+            Err(turn) if !self.plan.purpose.empties() || !may_have_companions(self.state, &tenant.spec) => return Err(turn),
+            Err(turn) => turn,
+        };
+        let waiting =
+            self.plan.moves.iter().zip(&self.run.moves).filter(|(_, state)| **state == MoveState::Waiting).map(|(other, _)| other);
+        let parallel = waiting.filter(|other| (other.source, other.target, other.wave) == (planned.source, planned.target, planned.wave));
+        let moves: BTreeMap<_, _> = parallel.map(|other| (other.id, other)).collect();
+        let candidates: Vec<Tenant> = moves.keys().filter_map(|id| self.state.tenant_by_id(*id)).collect();
+        let groups = groups_of(tenant, candidates.iter());
+        for member in groups.last().into_iter().flatten() {
+            match self.check(moves[&member.id], counts) {
+                Ok(_) if !working.holds.contains_key(&member.id) => {}
+                // The other move is skipped in this pass. The next pass shows whether the rest of the group can move without it.
+                Ok(_) | Err(Turn::Never(_)) => return Err(Turn::Later(Wait::OtherChange)),
+                Err(turn) => return Err(turn),
+            }
+        }
+        match working.find_any_group_target(self.state, groups, Some(planned.target), None, &[]) {
+            None => Err(alone),
+            Some(Ok(members)) => self.check_group(members, counts),
+            Some(Err(none)) if none.lacks_room && matches!(alone, Turn::MuchLater(_)) => Err(alone),
+            Some(Err(none)) => never(if let Rejection::InUse { problem, .. } = none.why { problem } else { none.why.to_string() }),
+        }
+    }
+
+    /// Checks the limits that the members of a group reach only together.
+    fn check_group(&self, members: Members, counts: &MoveCounts<'_>) -> Result<Members, Turn> {
+        counts.check_all(&routes(&members)).map_err(|limit| Turn::Later(Wait::Limit(limit)))?;
+        let mut unbilled = self.unbilled.clone();
+        for (member, (_, route)) in &members {
+            check_planned_egress(self.state, member, (route.source, route.target), &unbilled, self.now)
+                .map_err(|overdraft| Turn::MuchLater(Wait::Egress(overdraft)))?;
+            unbilled.add(self.state, member, route.source, route.target);
+        }
+        Ok(members)
+    }
+
+    /// Finds the tenant's shard in the planned target, if the tenant moves alone.
+    fn find_place(&self, working: &WorkingCopy, planned: &Move, tenant: &Tenant) -> Result<Target, Turn> {
         if working.holds.contains_key(&tenant.id) {
             return Err(Turn::Later(Wait::OtherChange));
         }

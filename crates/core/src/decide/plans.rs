@@ -9,8 +9,9 @@ use super::begin::Pass;
 use super::move_counts::MoveCounts;
 use super::plan_checks::{Progress, Turn};
 use crate::command::Command;
+use crate::group::{GroupCommand, GroupMove};
 use crate::id::{Name, Owner};
-use crate::plan::{MoveState, Plan, PlanCommand, Run, RunState, StoredPlan};
+use crate::plan::{Ending, MoveState, Plan, PlanCommand, Run, RunState, StoredPlan, awaited_departure};
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -20,21 +21,20 @@ pub const ITS_TURN: &str = "it waits for its turn";
 const MAX_EXPLAINED_SEARCHES: usize = 16;
 
 impl WorkingCopy {
-    /// Proposes the next commands of all plans.
-    pub(super) fn run_plans(&mut self, pass: &mut Pass<'_>) {
-        let (state, now) = (pass.state, pass.now);
-        let before = pass.commands.len();
-        for (StoredPlan { plan, .. }, run) in state.plans() {
+    /// Proposes the next commands of the plans that `is_chosen` accepts.
+    pub(super) fn run_plans(&mut self, pass: &mut Pass<'_>, is_chosen: impl Fn(&Run) -> bool) {
+        let (state, before) = (pass.state, pass.commands.len());
+        for (StoredPlan { plan, .. }, run) in state.plans().filter(|(_, run)| is_chosen(run)) {
             let name = plan.name.clone();
             match run.state {
                 RunState::Queued if state.plan_before(name.as_str()).is_none() => pass.propose(PlanCommand::Start { name }),
-                RunState::Running if run.ending(state, plan).is_some() => pass.propose(PlanCommand::End { name }),
-                RunState::Running => self.begin_planned_moves(pass, plan, run),
+                RunState::Running => match run.ending(state, plan) {
+                    None => self.begin_planned_moves(pass, plan, run),
+                    Some(Ending::Done) if awaited_departure(state, plan, run).is_some() => {}
+                    Some(Ending::Done | Ending::Aborted(_)) => pass.propose(PlanCommand::End { name }),
+                },
                 RunState::Proposed | RunState::Queued | RunState::Paused | RunState::Done | RunState::Aborted => {}
             }
-        }
-        if state.plans().any(|(stored, run)| run.expires(stored).is_some_and(|end| end <= now)) {
-            pass.propose(PlanCommand::Expire);
         }
         if pass.commands.len() > before {
             self.moves.pass_again_soon();
@@ -55,14 +55,19 @@ impl WorkingCopy {
             }
             let turn = progress.check(planned, &pass.counts).and_then(|tenant| {
                 pass.searches += 1;
-                Ok((progress.find_place(self, planned, &tenant)?, tenant))
+                progress.find_places(self, planned, &tenant, &pass.counts)
             });
             match turn {
-                Ok(((placement, route), tenant)) => {
-                    self.reserve_target(&tenant, &placement, route);
-                    pass.counts.add(route);
-                    progress.count(planned);
-                    pass.propose(PlanCommand::BeginMove { name: plan.name.clone(), index, id: planned.id, placement });
+                Ok(members) => {
+                    for (member, (_, route)) in &members {
+                        pass.counts.add(*route);
+                        progress.count(&member.spec.owner, route.source);
+                    }
+                    let (name, places) = (plan.name.clone(), self.reserve_group(members));
+                    pass.commands.push(match <[_; 1]>::try_from(places) {
+                        Ok([(id, placement)]) => Command::Plan(PlanCommand::BeginMove { name, index, id, placement }),
+                        Err(places) => Command::Group(GroupCommand::V1(GroupMove::BeginPlanned { plan: name, places })),
+                    });
                 }
                 Err(Turn::Never(what)) => skipped.push((index, what)),
                 Err(Turn::MuchLater(_)) => self.moves.try_again_soon(planned.id, pass.now),
@@ -93,6 +98,13 @@ impl WorkingCopy {
 }
 
 impl Pass<'_> {
+    /// Deletes the plans that have expired.
+    pub(super) fn expire_plans(&mut self) {
+        if self.state.plans().any(|(stored, run)| run.expires(stored).is_some_and(|end| end <= self.now)) {
+            self.propose(PlanCommand::Expire);
+        }
+    }
+
     fn propose(&mut self, command: PlanCommand) {
         self.commands.push(Command::Plan(command));
     }
@@ -110,7 +122,7 @@ pub fn explain_moves(state: &State, name: &Name, now: Timestamp) -> BTreeMap<usi
     let explain = |(index, planned)| {
         let turn = progress.check(planned, &counts).and_then(|tenant| {
             searches += 1;
-            if searches <= MAX_EXPLAINED_SEARCHES { progress.find_place(&working, planned, &tenant).map(drop) } else { Ok(()) }
+            if searches <= MAX_EXPLAINED_SEARCHES { progress.find_places(&working, planned, &tenant, &counts).map(drop) } else { Ok(()) }
         });
         let text = match turn {
             Ok(()) => ITS_TURN.to_owned(),

@@ -112,6 +112,11 @@ impl WorkingCopy {
                 apply::check_drain(state, name, *stop)?;
                 Command::DrainCluster { name: name.clone(), stop: *stop }
             }
+            Ask::Drain(order) => {
+                apply::check_drain_order(state, order)?;
+                Command::Drain(order.clone())
+            }
+            Ask::MoveGroup(request) => return self.move_group(state, request, accepts_loss, now),
             Ask::Capacity(ask) => return super::capacity::decide(state, ask),
             Ask::PutPricedPool { spec, egress, expected } => {
                 apply::check_pool(spec)?;
@@ -264,8 +269,8 @@ fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
             let is_stopped_at_once = |tenant: &Tenant| matches!(tenant.phase, Phase::Moving(moving) if moving.stage == Stage::Activate);
             state.tenant(name.as_str()).filter(is_stopped_at_once)
         }
-        // `decide_storage` makes this check itself.
-        Ask::Storage(_) => None,
+        // `decide_storage` and `move_group` make this check themselves.
+        Ask::Storage(_) | Ask::MoveGroup(_) => None,
         Ask::AcceptLoss(_)
         | Ask::Rollout(_)
         | Ask::UpdateTenant { .. }
@@ -279,6 +284,7 @@ fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
         | Ask::QueueMoves { .. }
         | Ask::Plan(_)
         | Ask::DrainCluster { .. }
+        | Ask::Drain(_)
         | Ask::ReportNotices(_)
         | Ask::ReportFindings(_)
         | Ask::ReportProgress(_)
@@ -332,6 +338,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::AllowRemovals { .. }
         | Ask::MoveTenant { .. }
         | Ask::ControlMigration { .. }
+        | Ask::MoveGroup(_)
         | Ask::QueueMoves { .. } => true,
         // `decide_storage` checks the fence itself.
         Ask::Storage(_) => false,
@@ -361,6 +368,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::ReportEntry(_)
         | Ask::ReportVolumes(_)
         | Ask::DrainCluster { .. }
+        | Ask::Drain(_)
         | Ask::Capacity(_)
         | Ask::PutPricedPool { .. }
         | Ask::PutWholePolicy { .. } => false,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Migration, Side, Stage};
 use crate::history::EventKind;
-use crate::id::{ClusterId, TenantId};
+use crate::id::{ClusterId, Name, TenantId};
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::time::Millis;
@@ -44,6 +44,9 @@ pub enum AbortCause {
     /// The target became silent while the tenant was stopped.
     #[error("the agent of the target stopped reporting while the tenant was stopped")]
     TargetSilent,
+    /// The move of another member of the tenant's group was aborted.
+    #[error("it must stay together with tenant {0}, whose move was aborted")]
+    Companion(Name),
 }
 
 impl Migration {

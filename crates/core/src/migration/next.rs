@@ -99,6 +99,9 @@ pub enum Waits {
     /// The plan that began the migration is paused.
     #[error("it is ready, but the plan {0} is paused")]
     PausedPlan(Name),
+    /// Another member of the tenant's group is not ready for the same step.
+    #[error("it is ready, and waits for tenant {0}, which moves together with it; see `roadstead describe migration {0}`")]
+    Companion(Name),
     /// More rounds do not help, and no window allows a longer stop.
     #[error(
         "the last copy would take {predicted}, longer than the allowed {allowed}, and more rounds do not shorten it; request the switch, or abort the migration"
@@ -127,6 +130,7 @@ impl Waits {
             | Self::ShorterStop { .. }
             | Self::Window { .. }
             | Self::PausedPlan(_)
+            | Self::Companion(_)
             | Self::Evidence(_) => false,
         }
     }

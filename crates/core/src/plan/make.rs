@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, is_unreachable, upgrade};
 use crate::apply::check_plans_supported;
 use crate::capacity::egress_warnings;
-use crate::command::{Kind, Rejection};
-use crate::decide::{price, volume_bytes};
+use crate::command::{FeatureLevel, Kind, Rejection};
+use crate::decide::{forecast_drain, price, volume_bytes};
 use crate::id::{ClusterId, Name, ShardId};
 use crate::migration::predicted_restart;
 use crate::observed::one_line;
 use crate::occupancy::{Share, places};
-use crate::planner::{self, Budget, Casualty, Data, Proposal, Reason, Snapshot};
+use crate::planner::{self, Budget, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
 use crate::sabotage::{self, Fault};
 use crate::shared_storage::needs_no_copy;
 use crate::state::State;
@@ -73,12 +73,14 @@ pub fn make_at(state: &State, order: &Order, seed: u64, now: Timestamp, obstacle
     } else {
         order.limits.or(Limits { moves, bytes, duration: time, price_micros: money_micros })
     };
+    let subject = purpose.cluster().map(|name| find_cluster(state, name)).transpose()?;
+    let home_soak = subject.filter(|_| purpose.empties()).and_then(|cluster| state.home_soak(cluster));
     let mut plan = Plan {
         name: name_for(purpose, seed),
         purpose: purpose.clone(),
         revision: state.revision(),
         limits,
-        soak: order.soak.unwrap_or(soak),
+        soak: order.soak.or(home_soak).unwrap_or(soak),
         moves: Vec::new(),
         clusters: Vec::new(),
         staying: Vec::new(),
@@ -87,7 +89,6 @@ pub fn make_at(state: &State, order: &Order, seed: u64, now: Timestamp, obstacle
         duration: Millis(0),
         notes: Vec::new(),
     };
-    let subject = purpose.cluster().map(|name| find_cluster(state, name)).transpose()?;
     let proposal = match (subject, purpose.version_in_place()) {
         (Some(cluster), Some(version)) => {
             plan.notes.push(check_upgrade_in_place(state, cluster, version)?);
@@ -103,6 +104,9 @@ pub fn make_at(state: &State, order: &Order, seed: u64, now: Timestamp, obstacle
     if !purpose.is_failover() {
         let warnings = egress_warnings(state, plan.moves.iter().map(|planned| (planned.id, planned.target)), now);
         plan.notes.extend(warnings);
+    }
+    if let Some((cluster, name)) = subject.zip(purpose.cluster()).filter(|_| purpose.cordons() && purpose.empties()) {
+        plan.notes.extend(notes_on_rent(state, cluster, name, &proposal, obstacle));
     }
     plan.clusters = outlooks(state, &plan, subject, &proposal);
     Ok(plan)
@@ -145,8 +149,8 @@ fn propose(state: &State, plan: &Plan, now: Timestamp, obstacle: ClassObstacle) 
         let class = (tenant.spec.class.clone(), tenant.spec.version.clone());
         by_class.borrow_mut().entry(class).or_insert_with(|| obstacle(state, tenant)).clone()
     };
-    let snapshot =
-        Snapshot { now, survive: policy.survive.map(|survive| survive.failure), obstacle: &obstacle, ..Snapshot::new(state, kind) };
+    let (survive, moves_groups) = (policy.survive.map(|survive| survive.failure), state.level() >= FeatureLevel::GROUP_MOVES);
+    let snapshot = Snapshot { now, survive, moves_groups, obstacle: &obstacle, ..Snapshot::new(state, kind) };
     planner::plan(&snapshot, &policy.goals, &budget).map_err(|error| match error {
         planner::Error::Cluster { cluster, problem } => refused(&cluster, format!("it {problem}")),
         error => Rejection::Invalid { field: "spec".to_owned(), problem: error.to_string() },
@@ -222,8 +226,22 @@ fn add_notes(state: &State, plan: &mut Plan, proposal: &Proposal) {
         plan.notes.push(format!("tenants that move, or rest after a move (plans.rest: {rest}) stay: {resting}"));
     }
     if plan.purpose.cordons() && plan.purpose.version_in_place().is_none() {
-        plan.notes.push("the cluster is cordoned when the plan starts, and stays cordoned when the plan is done".to_owned());
+        plan.notes.push("the cluster is cordoned when the plan is applied, and stays cordoned when the plan is done".to_owned());
     }
+}
+
+/// What a plan that empties a cluster has to do with rented capacity. The targets of a plan must exist, so only a drain rents room.
+fn notes_on_rent(state: &State, cluster: ClusterId, name: &Name, proposal: &Proposal, obstacle: ClassObstacle) -> Vec<String> {
+    let mut notes = Vec::new();
+    if state.home_soak(cluster).is_some() {
+        notes.push("the cluster is rented, and is billed until the soak time of its last tenant has ended".to_owned());
+    }
+    if state.clouds().next().is_some() && proposal.stays.iter().any(|stay| matches!(stay.why, StayReason::NoRoom(_))) {
+        let forecast = forecast_drain(state, cluster, |tenant| obstacle(state, tenant));
+        let lead = format!("a plan rents nothing; with `roadstead drain {name}`");
+        notes.extend(forecast.renting.iter().map(|note| one_line(&format!("{lead}, {note}"), MAX_TEXT_BYTES)));
+    }
+    notes
 }
 
 /// Adds the tenants of a lost cluster: a move for each tenant that another cluster takes, and an entry for each tenant with data or without

@@ -5,8 +5,8 @@
 //! again, and begins or skips it (see [`crate::decide`]).
 //!
 //! Modules in reading order: `policy` (goals, budgets, the rebalancer), `record` (the plan), `run` (its progress), `command` (requests and
-//! commands), `read` (queries of the state), `make` (from an order to a plan), `upgrade` (upgrades in place), `failover` (which data a lost
-//! cluster has), `automatic` (plans that the leader makes by itself).
+//! commands), `read` (queries of the state), `make` (from an order to a plan), `remaining` (the tenants that a plan leaves),
+//! `upgrade` (upgrades in place), `failover` (which data a lost cluster has), `automatic` (plans that the leader makes by itself).
 
 mod policy;
 mod record;
@@ -14,6 +14,7 @@ mod run;
 mod command;
 mod read;
 mod make;
+mod remaining;
 mod upgrade;
 mod failover;
 mod automatic;
@@ -25,5 +26,6 @@ pub(crate) use make::copy_cost;
 pub use make::{ClassObstacle, Order, make, make_at, name_for};
 pub use policy::{PlanPolicy, Rebalancer, RebalancerMode};
 pub use record::{Limits, MAX_MOVES, MAX_PLANS, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, StoredPlan};
+pub use remaining::{Remaining, awaited_departure, remaining};
 pub use run::{Approval, Ending, Halt, MoveState, PlannedMove, Run, RunState, Setback, Skip};
 pub use upgrade::explain_upgrade;

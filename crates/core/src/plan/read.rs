@@ -59,7 +59,9 @@ impl State {
         let plan = &self.plan(name).filter(|stored| !stored.plan.purpose.is_failover())?.plan;
         let turn = (self.plan_run(name)?.approval.as_ref()?.revision, &plan.name);
         self.plans().filter(|(other, _)| other.plan.name != plan.name).find_map(|(other, run)| {
-            let is_earlier = run.state == RunState::Queued && (run.approval.as_ref()?.revision, &other.plan.name) < turn;
+            // A plan that was paused before it started keeps its turn. Otherwise the same plan, made again, would pass the pause.
+            let keeps_turn = run.state == RunState::Paused && run.started.is_none() && self.level() >= FeatureLevel::COMPLETE_DRAINS;
+            let is_earlier = (run.state == RunState::Queued || keeps_turn) && (run.approval.as_ref()?.revision, &other.plan.name) < turn;
             let holds_clusters = run.holds_clusters() && !self.is_stalled(&other.plan, run);
             let goes_first = (holds_clusters || is_earlier) && !sabotage::has(Fault::OverlapPlans);
             Some((&other.plan.name, goes_first.then(|| plan.common_cluster(&other.plan))??))

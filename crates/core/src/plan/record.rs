@@ -85,7 +85,7 @@ impl Purpose {
         }
     }
 
-    /// Whether the plan cordons its cluster when it starts.
+    /// Whether the plan cordons its cluster.
     #[must_use]
     pub fn cordons(&self) -> bool {
         match self {
@@ -100,6 +100,16 @@ impl Purpose {
         match self {
             Self::Rebalance | Self::Fill { .. } | Self::Home(_) => true,
             Self::Drain { .. } | Self::Evacuate { .. } | Self::Upgrade { .. } | Self::Failover { .. } => false,
+        }
+    }
+
+    /// Whether the plan should move all tenants out of its cluster or shard.
+    #[must_use]
+    pub fn empties(&self) -> bool {
+        match self {
+            Self::Drain { .. } | Self::Evacuate { .. } => true,
+            Self::Upgrade { in_place, .. } => !in_place,
+            Self::Rebalance | Self::Fill { .. } | Self::Failover { .. } | Self::Home(_) => false,
         }
     }
 

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Plan, StoredPlan, is_unreachable, unlisted_tenant};
+use super::{Move, Plan, StoredPlan, is_unreachable, unlisted_tenant};
+use crate::decide::leader_principal;
 use crate::id::{Name, Revision};
 use crate::migration::AbortCause;
 use crate::request::Principal;
@@ -154,6 +155,12 @@ pub enum Halt {
     /// A canary has failed, or no canary could move.
     #[error("the canary {0} did not move, so the other tenants stay")]
     Canary(Name),
+    /// An operator's drain or plan concerns a cluster of an automatic plan.
+    #[error("an operator's order for cluster {0} goes first")]
+    Outranked(Name),
+    /// An operator has turned off the automatic work that the plan belongs to.
+    #[error("an operator has turned this automatic work off")]
+    TurnedOff,
 }
 
 /// How a running plan ends by itself.
@@ -221,6 +228,17 @@ impl Run {
     #[must_use]
     pub fn holds_clusters(&self) -> bool {
         self.state.is_active() && self.started.is_some()
+    }
+
+    /// Whether the leader has applied the plan.
+    #[must_use]
+    pub fn is_automatic(&self) -> bool {
+        self.approval.as_ref().is_some_and(|approval| approval.by == leader_principal())
+    }
+
+    /// The moves of `plan` whose migrations are in progress.
+    pub(crate) fn in_progress<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = &'a Move> {
+        plan.moves.iter().zip(&self.moves).filter(|(_, state)| **state == MoveState::Moving).map(|(planned, _)| planned)
     }
 
     /// Whether an operator gives up the data that the plan lists.

@@ -6,6 +6,7 @@ use super::{Plan, Run};
 use crate::cluster::Cluster;
 use crate::id::{ClusterId, Name};
 use crate::state::State;
+use crate::tenant::{Phase, Tenant};
 
 /// A version that is more minor versions away counts as a typing error. Kubernetes has three minor versions a year.
 const MAX_MINOR_DISTANCE: u64 = 9;
@@ -37,6 +38,14 @@ pub(super) fn doubt(state: &State, cluster: ClusterId, version: &str) -> Option<
 pub fn explain_upgrade(state: &State, plan: &Plan, run: &Run) -> Option<String> {
     let (subject, version) = plan.subject().zip(plan.purpose.version_in_place())?;
     let (cluster, name) = (&subject.name, &plan.name);
+    // An upgrade of the nodes would interrupt a copy, and the tenant's stop with it.
+    let is_under_way = |tenant: &Tenant| matches!(tenant.phase, Phase::Moving(moving) if moving.stage.is_counted());
+    if let Some(tenant) = state.tenants_of_cluster(subject.id).find(is_under_way) {
+        return Some(format!(
+            "do not upgrade cluster {cluster} yet: tenant {} moves from or to it; wait, or abort that move",
+            tenant.spec.name
+        ));
+    }
     let reported = reported_version(state, subject.id).unwrap_or("no version");
     let cordon = if run.has_cordoned { " and lifts its cordon" } else { "" };
     Some(format!(

@@ -12,7 +12,8 @@
 //! 3. The model: `cost` (of one cluster), `spread` and `reserve` (costs that span clusters), `hosts` and `problem` (the clusters and tenants
 //!    of one round), `layout` (where the tenants are during a search), `mirror` (the layout in the ledger).
 //! 4. The search: `search` (its steps), `greedy`, `emptying`, `packing`, `making_room`, `annealing`, `ordering`, and `dice`.
-//! 5. The result: `books` (exact checks), `timetable`, `sequence` (the accepted moves), `report` (what stays, and why), `failover`.
+//! 5. The result: `books` (exact checks), `timetable`, `sequence` (the accepted moves), `groups` (tenants that must stay together),
+//!    `report` (what stays, and why), `failover`.
 
 mod goals;
 mod snapshot;
@@ -42,6 +43,7 @@ mod dice;
 mod books;
 mod timetable;
 mod sequence;
+mod groups;
 mod report;
 mod failover;
 
@@ -94,5 +96,16 @@ fn solve<'a>(task: &'a Task<'a>) -> Proposal {
         layout = Layout::new(task, &sequence.standing());
     }
     layout.reset();
-    Proposal { cost_before, ..report::report(&mut layout, &start, &sequence) }
+    let singles = sequence.moves().len();
+    let mut reasons = groups::add_groups(&mut layout, &mut sequence);
+    if sequence.moves().len() > singles {
+        layout = Layout::new(task, &sequence.standing());
+    }
+    let mut proposal = Proposal { cost_before, ..report::report(&mut layout, &start, &sequence) };
+    for stay in &mut proposal.stays {
+        if let Some(why) = reasons.remove(&stay.id) {
+            stay.why = why;
+        }
+    }
+    proposal
 }

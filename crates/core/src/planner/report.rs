@@ -54,6 +54,9 @@ fn cluster_obstacle(state: &State, cluster: ClusterId) -> String {
     if state.cluster_by_id(cluster).is_some_and(|cluster| cluster.silent || cluster.fenced) {
         return "its cluster does not report".to_owned();
     }
+    if state.drain_of(cluster).is_some_and(|drain| drain.is_stopped) {
+        return "the drain of its cluster is stopped".to_owned();
+    }
     let cannot_move = |obstacle: &str| format!("its cluster cannot take part in moves: {obstacle}");
     state.move_obstacle(cluster).map_or_else(|| "the drain of its cluster moves it".to_owned(), cannot_move)
 }

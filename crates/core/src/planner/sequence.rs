@@ -12,9 +12,10 @@ use super::layout::{LEAVING_GAIN, Layout, Shift};
 use super::movable::{Examined, destination};
 use super::ordering::stage;
 use super::problem::{Spending, Standing};
-use super::proposal::{Move, Reason};
+use super::proposal::{Limit, Move, Reason};
 use super::task::{Style, Task};
 use super::timetable::{Timetable, Trip, last_copy};
+use crate::group::Trial;
 use crate::id::{ClusterId, ShardId, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::Schedule;
@@ -133,30 +134,59 @@ impl Sequence {
     fn accept(&mut self, layout: &Layout<'_>, shift: Shift, goal: Reason, gain: Points) -> Option<()> {
         let (task, candidate) = (layout.problem.task, layout.candidate(shift.0));
         let (state, examined, target) = (task.state, &candidate.examined, ClusterId(shift.1 as u32));
-        let (spec, source) = (&examined.tenant.spec, (examined.cluster, examined.shard));
         let shard = admit(&mut self.hard, state, examined, target)?;
         let (peak_shard, ended) = self.wait_for_room(task, examined, target, candidate.is_entangled)?;
         let is_needed = |earlier: &u32| candidate.is_entangled || self.moves[*earlier as usize].source == target;
         let after: BTreeSet<u32> = self.awaited.iter().chain(&ended).copied().filter(is_needed).collect();
         let planned = self.describe(layout, shift, after.into_iter().collect(), goal, gain);
-        let (wave, trip) = self.trip(layout, shift, &planned);
+        let (wave, trip) = self.trip(layout, shift, stage(layout, shift), &planned);
         let Some(done_after) = self.timetable.add(state.move_policy(), &trip, task.budget.time) else {
             self.is_out_of_time = true;
             self.reopen(state, &ended);
             return None;
         };
+        self.awaited.extend(ended);
+        self.record(layout, shift.0, Move { done_after, ..planned }, [shard, peak_shard], wave);
+        Some(())
+    }
+
+    /// This sequence with the moves of tenants that begin at once. The caller must revert the layout after an error, which is the budget
+    /// that is used up, or `None` if the target refuses the tenants.
+    pub(super) fn with_group(&self, layout: &mut Layout<'_>, members: &[usize], target: usize) -> Result<Self, Option<Limit>> {
+        let (task, residents) = (layout.problem.task, self.peak.residents(layout.problem.task.state));
+        let tenants: Vec<_> = members.iter().map(|member| layout.candidate(*member).examined.tenant.clone()).collect();
+        let trial = Trial::new(task.state, self.peak.ledger().clone(), &residents, &tenants);
+        let shards = trial.fit(ClusterId(target as u32)).map_err(|_| None)?;
+        let is_canary = task.upgrade_to().is_some() && task.goals.canaries.tenants > 0 && self.moves.is_empty();
+        let (stage, reason) = if is_canary { (0, Reason::Canary) } else { (u32::MAX, task.reason().unwrap_or(Reason::Drain)) };
+        let mut extended = self.clone();
+        for (position, shard) in shards {
+            let shift @ (member, _) = (members[position], target);
+            layout.lacks(layout.spending(member, target)).map_or(Ok(()), |limit| Err(Some(limit)))?;
+            layout.lift(member);
+            layout.put(member, target);
+            let planned = extended.describe(layout, shift, self.awaited.iter().copied().collect(), reason, LEAVING_GAIN);
+            let (wave, trip) = extended.trip(layout, shift, stage, &planned);
+            let done_after = extended.timetable.add(task.state.move_policy(), &trip, task.budget.time).ok_or(Some(Limit::Time))?;
+            extended.record(layout, member, Move { reason, done_after, ..planned }, [shard; 2], wave);
+        }
+        Ok(extended)
+    }
+
+    /// Adds a move that has passed all checks. `shards` are the tenant's shards in `hard` and in `peak`.
+    fn record(&mut self, layout: &Layout<'_>, tenant: usize, planned: Move, [shard, peak_shard]: [ShardId; 2], wave: (u32, Millis)) {
+        let (state, examined, target) = (layout.problem.task.state, &layout.candidate(tenant).examined, planned.target);
+        let (spec, source) = (&examined.tenant.spec, (examined.cluster, examined.shard));
         self.hard.leave(spec, source);
         self.hard.enter(state, spec, (target, shard));
         self.peak.enter(state, spec, (target, peak_shard));
         self.settled.remove(spec, Share::Full, source.0, source.1);
         self.settled.add(spec, Share::Full, target, shard);
-        self.awaited.extend(ended);
         self.moved.insert(examined.tenant.id);
         self.tenants.push(Rc::clone(examined));
         let last_wave = self.moves.last().map_or(0, |last| last.wave + u32::from(wave.0 != self.wave.0));
-        self.moves.push(Move { wave: last_wave, done_after, ..planned });
+        self.moves.push(Move { wave: last_wave, ..planned });
         (self.wave, self.left) = (wave, layout.left);
-        Some(())
     }
 
     /// Ends earlier moves in `peak`, the oldest first, until the target takes the tenant. Returns the tenant's shard, and those moves.
@@ -224,8 +254,8 @@ impl Sequence {
     }
 
     /// The new value of `self.wave` with this move, and the move for the timetable.
-    fn trip<'a>(&self, layout: &Layout<'a>, shift: Shift, planned: &Move) -> ((u32, Millis), Trip<'a>) {
-        let (stage, soak) = (stage(layout, shift), layout.problem.task.budget.soak);
+    fn trip<'a>(&self, layout: &Layout<'a>, shift: Shift, stage: u32, planned: &Move) -> ((u32, Millis), Trip<'a>) {
+        let soak = layout.problem.task.budget.soak;
         let all_done = || self.moves.iter().map(|earlier| earlier.done_after).max().unwrap_or_default();
         let wave = if stage == self.wave.0 { self.wave } else { (stage, all_done()) };
         let awaited = planned.after.iter().map(|earlier| self.moves[*earlier as usize].done_after.0).max();

@@ -20,6 +20,8 @@ pub struct Snapshot<'a> {
     pub now: Timestamp,
     /// The failure that the fleet must survive, if any.
     pub survive: Option<Failure>,
+    /// Whether the caller can begin several moves at once, so that tenants that must stay together can leave an emptied cluster.
+    pub moves_groups: bool,
     /// Returns the reason if the caller knows that a tenant cannot move, for example because of its class. This crate does not read the
     /// templates of classes. The function is called once for each tenant that might move.
     pub obstacle: &'a dyn Fn(&Tenant) -> Option<String>,
@@ -29,7 +31,7 @@ impl<'a> Snapshot<'a> {
     /// A snapshot at the state's own time, without a failure to survive and without obstacles.
     #[must_use]
     pub fn new(state: &'a State, kind: Kind) -> Self {
-        Self { state, kind, now: state.time(), survive: None, obstacle: &|_| None }
+        Self { state, kind, now: state.time(), survive: None, moves_groups: false, obstacle: &|_| None }
     }
 }
 

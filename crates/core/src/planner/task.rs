@@ -110,8 +110,10 @@ impl<'a> Task<'a> {
             Kind::Fill(filled) => cluster != filled,
             Kind::Rebalance | Kind::Drain(_) | Kind::Evacuate(..) | Kind::Upgrade { .. } | Kind::Failover(_) => true,
         };
-        // A running drain moves the tenants of its cluster itself.
-        let is_drained = self.state.drain_of(cluster).is_some_and(|drain| !drain.is_stopped) && self.emptied() != Some(cluster);
+        // A running drain moves the tenants of its cluster itself. The kinds of plans that the leader makes must not undo its stop either.
+        let keeps_stop = matches!(self.snapshot.kind, Kind::Rebalance | Kind::Home(_));
+        let is_drained =
+            self.state.drain_of(cluster).is_some_and(|drain| !drain.is_stopped || keeps_stop) && self.emptied() != Some(cluster);
         is_wanted && !is_drained && !site.silent && !site.fenced && self.state.move_obstacle(cluster).is_none()
     }
 

@@ -22,6 +22,7 @@ impl State {
         self.check_rollouts(&mut problems);
         self.check_shared_storage(&mut problems);
         self.check_plans(&mut problems);
+        self.check_groups(&mut problems);
         problems
     }
 

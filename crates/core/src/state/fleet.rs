@@ -58,6 +58,7 @@ impl State {
         self.records.mover_supports.remove(&id);
         self.records.drains.remove(&id);
         self.records.drain_ways.remove(&id);
+        self.records.drain_settings.remove(&id);
         self.records.cluster_storage.remove(&id);
         self.records.fills.remove(&id);
         self.records.cluster_entries.remove(&id);
@@ -65,6 +66,7 @@ impl State {
         let to_here: Vec<_> = self.queued_moves().filter(|(_, queued)| queued.to == Some(id)).map(|(tenant, _)| tenant).collect();
         for tenant in to_here {
             self.remove_queued_move(tenant);
+            self.records.move_groups.remove(&tenant);
         }
         Some(before)
     }

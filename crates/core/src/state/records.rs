@@ -11,6 +11,8 @@ use crate::capacity::{Account, BilledCurrency, Cloud, DemandHour, FillHistory, F
 use crate::cluster::{ClusterEntry, Drain};
 use crate::codec::{self, CodecError};
 use crate::digest::{self, Tag};
+use crate::drain::DrainSettings;
+use crate::group::MoveGroup;
 use crate::id::{ClusterId, Incarnation, Name, Revision, TenantId};
 use crate::join::JoinToken;
 use crate::maintenance::{ClockLag, MaintenanceWindow};
@@ -109,6 +111,10 @@ records! {
     drain_ways: ClusterId => Way, tag 74, section 74;
     /// Clusters that are being drained.
     drains: ClusterId => Drain, tag 20, section 19;
+    /// The settings that the requests of drains named.
+    drain_settings: ClusterId => DrainSettings, tag 135, section 135;
+    /// The groups of tenants that move together, for each member from its request until its switch.
+    move_groups: TenantId => MoveGroup, tag 136, section 136;
     /// The progress of each moving tenant's copy.
     copy_progress: TenantId => CopyProgress, tag 21, section 20;
     /// Volumes of placed tenants that have not reached their size.

@@ -167,6 +167,7 @@ fn a_waiting_move_says_when_its_windows_open_or_that_they_never_do() {
 #[test]
 fn an_automatic_plan_waits_for_windows_unless_they_are_never_open_together() {
     let mut fleet = fleet_with_nights();
+    set_rebalancer(&mut fleet, roadstead_core::plan::RebalancerMode::Apply);
     let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1")]));
     fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
     act(&mut fleet);

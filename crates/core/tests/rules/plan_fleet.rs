@@ -7,7 +7,9 @@ use roadstead_core::id::ClusterId;
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{MoverState, Moving, ObservedMover, Round, Side, Stage};
 use roadstead_core::observed::ClusterInfo;
-use roadstead_core::plan::{Limits, Move, MoveState, Order, Outlook, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Run, make};
+use roadstead_core::plan::{
+    Limits, Move, MoveState, Order, Outlook, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, RebalancerMode, Run, make,
+};
 use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant};
 use roadstead_core::tenant::Phase;
 use roadstead_core::time::Millis;
@@ -125,6 +127,13 @@ pub(super) fn act(fleet: &mut Fleet) {
 pub(super) fn set_policy(fleet: &mut Fleet, plans: PlanPolicy) {
     let spec = Box::new(fleet.state.policy().spec.clone());
     fleet.must(Ask::Plan(PlanRequest::PutPolicy { spec, moves: None, plans: Box::new(plans), expected: None }));
+}
+
+/// Sets the mode of the automatic rebalancer.
+pub(super) fn set_rebalancer(fleet: &mut Fleet, mode: RebalancerMode) {
+    let mut plans = fleet.state.plan_policy().clone();
+    plans.rebalancer.mode = mode;
+    set_policy(fleet, plans);
 }
 
 pub(super) fn run_of(fleet: &Fleet, plan: &str) -> Run {

@@ -24,6 +24,7 @@ fn later(backup: &Fleet) -> Epoch {
 /// A fleet in which the leader has not started the plan `p` yet. The plan moves `a` from `c0` to `c1`.
 fn with_queued_plan(is_automatic: bool) -> Fleet {
     let mut fleet = fleet_with(&[("a", "c0")]);
+    set_rebalancer(&mut fleet, roadstead_core::plan::RebalancerMode::Apply);
     let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1")]));
     let principal = if is_automatic { leader_principal() } else { fleet.principal() };
     let command = Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true }));

@@ -10,7 +10,8 @@ use roadstead_core::id::ShardId;
 use roadstead_core::maintenance::Schedule;
 use roadstead_core::observed::one_line;
 use roadstead_core::plan::{
-    MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Run, RunState, StoredPlan, explain_upgrade,
+    MAX_STAYING, MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Remaining, Run, RunState, Staying,
+    StoredPlan, awaited_departure, explain_upgrade, remaining,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::Phase;
@@ -84,18 +85,36 @@ pub fn control(check: &mut Check, wire: &v1::ControlPlanRequest) -> Option<PlanC
 /// A stored plan without its clusters, moves and staying tenants.
 #[must_use]
 pub fn wire_summary(state: &State, stored: &StoredPlan, run: &Run) -> v1::Plan {
+    wire_stored(state, stored, run, remaining(state, &stored.plan, run).as_deref())
+}
+
+/// `left` replaces the staying tenants that the plan has predicted.
+fn wire_stored(state: &State, stored: &StoredPlan, run: &Run, left: Option<&[Remaining]>) -> v1::Plan {
+    let count =
+        |counts: fn(&Remaining) -> bool| left.map(|left| u32::try_from(left.iter().filter(|it| counts(it)).count()).unwrap_or(u32::MAX));
+    let (head, staying) = (wire_head(&stored.plan), count(|_| true).unwrap_or(stored.plan.staying_count));
+    let status = v1::PlanStatus {
+        remaining: count(|it| !it.is_deleted),
+        unforeseen: count(|it| !it.is_foreseen).unwrap_or(0),
+        ..wire_status(state, stored, run, staying)
+    };
     v1::Plan {
         create_time: Some(wire_timestamp(stored.created_at)),
         author: stored.author.to_string(),
-        status: Some(wire_status(state, stored, run)),
-        ..wire_head(&stored.plan)
+        status: Some(status),
+        totals: head.totals.map(|totals| v1::PlanTotals { staying, ..totals }),
+        ..head
     }
 }
 
 /// A stored plan with the state of each move. For a running plan, this checks all waiting moves.
 #[must_use]
 pub fn wire(state: &State, stored: &StoredPlan, run: &Run, now: Timestamp) -> v1::Plan {
-    let mut wire = with_lists(state, &stored.plan, wire_summary(state, stored, run));
+    let left = remaining(state, &stored.plan, run);
+    let mut wire = with_lists(state, &stored.plan, wire_stored(state, stored, run, left.as_deref()));
+    if let Some(left) = left {
+        wire.staying = left.iter().take(MAX_STAYING).map(|it| wire_staying(&it.staying)).collect();
+    }
     let mut waits: BTreeMap<usize, String> = explain_moves(state, &stored.plan.name, now);
     for (index, (shown, planned)) in wire.moves.iter_mut().zip(&stored.plan.moves).enumerate() {
         let (move_state, detail) = match &run.moves[index] {
@@ -164,14 +183,16 @@ fn wire_spec(plan: &Plan) -> v1::PlanSpec {
 }
 
 fn with_lists(state: &State, plan: &Plan, head: v1::Plan) -> v1::Plan {
-    let staying =
-        plan.staying.iter().map(|stays| v1::StayingTenant { tenant: stays.tenant.to_string(), why: stays.why.clone(), bytes: stays.bytes });
     v1::Plan {
         clusters: plan.clusters.iter().map(wire_outlook).collect(),
         moves: (1..).zip(&plan.moves).map(|(number, planned)| wire_move(state, plan, number, planned)).collect(),
-        staying: staying.collect(),
+        staying: plan.staying.iter().map(wire_staying).collect(),
         ..head
     }
+}
+
+fn wire_staying(stays: &Staying) -> v1::StayingTenant {
+    v1::StayingTenant { tenant: stays.tenant.to_string(), why: stays.why.clone(), bytes: stays.bytes }
 }
 
 fn wire_outlook(outlook: &Outlook) -> v1::PlanCluster {
@@ -202,7 +223,7 @@ fn wire_move(state: &State, plan: &Plan, number: u32, planned: &Move) -> v1::Pla
     }
 }
 
-fn wire_status(state: &State, stored: &StoredPlan, run: &Run) -> v1::PlanStatus {
+fn wire_status(state: &State, stored: &StoredPlan, run: &Run, staying: u32) -> v1::PlanStatus {
     let plan = &stored.plan;
     let halt = || run.halt.as_ref().map(ToString::to_string);
     let (plan_state, detail) = match run.state {
@@ -212,9 +233,13 @@ fn wire_status(state: &State, stored: &StoredPlan, run: &Run) -> v1::PlanStatus 
             let wait = before.map(|(other, cluster)| format!("it waits for plan {other}, which also uses cluster {cluster}"));
             (v1::PlanState::Queued, wait.or_else(|| Some("it starts within seconds".to_owned())))
         }
-        RunState::Running => (v1::PlanState::Running, explain_upgrade(state, plan, run)),
+        RunState::Running => {
+            let departure =
+                awaited_departure(state, plan, run).map(|tenant| format!("it waits for tenant {tenant}, which another request moves away"));
+            (v1::PlanState::Running, departure.or_else(|| explain_upgrade(state, plan, run)))
+        }
         RunState::Paused => (v1::PlanState::Paused, halt()),
-        RunState::Done => (v1::PlanState::Done, leftovers(state, plan, run)),
+        RunState::Done => (v1::PlanState::Done, leftovers(state, plan, run, staying)),
         RunState::Aborted => (v1::PlanState::Aborted, halt()),
     };
     let mut status = v1::PlanStatus {
@@ -239,12 +264,12 @@ fn wire_status(state: &State, stored: &StoredPlan, run: &Run) -> v1::PlanStatus 
 }
 
 /// What is still in the sources of a plan that is done, as a message for people.
-fn leftovers(state: &State, plan: &Plan, run: &Run) -> Option<String> {
+fn leftovers(state: &State, plan: &Plan, run: &Run, staying: u32) -> Option<String> {
     if plan.purpose.is_failover() {
         return None;
     }
-    let emptied = plan.purpose.cluster().filter(|_| !plan.purpose.is_optional() && plan.staying_count > 0);
-    let staying = emptied.map(|cluster| format!("it leaves {} in {cluster}", tenants(plan.staying_count)));
+    let emptied = plan.purpose.cluster().filter(|_| !plan.purpose.is_optional() && staying > 0);
+    let staying = emptied.map(|cluster| format!("it leaves {} in {cluster}", tenants(staying)));
     let is_in_source = |planned: &Move| {
         let tenant = state.migration_of(planned.id).and_then(|_| state.tenant_by_id(planned.id));
         tenant.is_some_and(|tenant| matches!(tenant.phase, Phase::Moving(moving) if moving.source.cluster == planned.source))

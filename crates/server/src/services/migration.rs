@@ -10,6 +10,8 @@ use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::decide::{
     DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance,
 };
+use roadstead_core::drain::DrainOrder;
+use roadstead_core::group::GroupRequest;
 use roadstead_core::id::{ClusterId, Name, TenantId};
 use roadstead_core::migration::MoveOptions;
 use roadstead_core::occupancy::place_in;
@@ -28,13 +30,17 @@ use super::move_checks::{self, class_obstacle};
 use crate::auth::Access;
 use crate::convert::check::{At, Check};
 use crate::convert::move_troubles::with_last_obstacle;
-use crate::convert::{cluster_names, migration, shared_storage, wire_duration, wire_revision, wire_timestamp};
+use crate::convert::{cluster_names, migration, plan_policy, shared_storage, wire_duration, wire_revision, wire_timestamp};
 use crate::errors::{ApiError, rejection_error};
 
 /// The error reason for a tenant that is not moving.
 const NOT_MOVING: &str = "NOT_MOVING";
 /// The maximum number of stuck tenants that one answer lists.
 const MAX_STUCK: usize = 1000;
+/// The maximum number of further tenants that a request for a move names.
+const MAX_ALONG: usize = 10_000;
+/// Why a drain cannot have a soak time of its own at a lower feature level.
+const NO_SOAK: &str = "not every replica supports a soak time for drains yet; upgrade all replicas first";
 /// The generic reason why a queued move waits.
 const ITS_TURN: &str = "its turn in the queue of moves";
 
@@ -97,6 +103,10 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
         window_wait: window_wait(state, cluster, &forecast, now),
         warnings: egress_warnings(state, forecast.targets, now),
+        awaiting_room: forecast.awaiting_room,
+        renting: forecast.renting,
+        soak: Some(wire_duration(state.drain_soak(cluster))),
+        rented: state.order(name.as_str()).is_some(),
     })
 }
 
@@ -166,27 +176,46 @@ fn page(state: &State, cluster: Option<ClusterId>, skipped: usize, size: usize, 
 impl MigrationService for Migrations {
     async fn move_tenant(&self, request: Request<v1::MoveTenantRequest>) -> Result<Response<v1::MoveTenantResponse>, Status> {
         let call = ChangeCall::receive(request)?;
-        let (retry, (name, to, options, way)) = call.check(|check, message| {
+        let (retry, (name, with, to, options, way)) = call.check(|check, message| {
+            if message.along.len() > MAX_ALONG {
+                return check.refuse(At::Top("along"), format!("may have {MAX_ALONG} names"));
+            }
+            let with: Option<Vec<Name>> = message.along.iter().map(|name| check.name(At::Top("along"), name)).collect();
             let name = check.name(At::Top("name"), &message.name);
             let to = check.optional_name(At::Top("to"), &message.to);
             let options = migration::options(check, At::Top("options"), message.options.as_ref());
             let way = shared_storage::way(check, At::Top("options.volumes"), message.options.as_ref().map_or(0, |options| options.volumes));
-            Some((name?, to?, options?, way?))
+            Some((name?, with?, to?, options?, way?))
         })?;
         let way = self.supported_way(way).await?;
         if call.message.dry_run {
             let options = MoveOptions { accepts_loss: call.message.i_know, ..options };
-            return Ok(Response::new(move_checks::forecast(&self.context, &name, to.as_ref(), &options, way).await?));
+            return Ok(Response::new(move_checks::forecast(&self.context, &name, &with, to.as_ref(), &options, way).await?));
         }
-        move_checks::refuse_obstacles(&self.context, &name, to.as_ref(), &options, way).await?;
-        let warnings = move_checks::spending_warnings(&self.context, &name, to.as_ref(), way).await?;
+        let companions = move_checks::companions(&self.context, &name, &with, to.as_ref(), way).await?;
+        let (group, mut warnings) = ([std::slice::from_ref(&name), companions.as_slice()].concat(), Vec::new());
+        for member in &group {
+            move_checks::refuse_obstacles(&self.context, member, &group, to.as_ref(), &options, way).await?;
+            warnings.extend(move_checks::spending_warnings(&self.context, member, &group, to.as_ref(), way).await?);
+        }
+        let is_group = !with.is_empty() && self.context.state(true).await?.level() >= FeatureLevel::GROUP_MOVES;
         let ask = match way {
+            _ if is_group => Ask::MoveGroup(Box::new(GroupRequest { name: name.clone(), with, to, options, way })),
             Some(way) => Ask::Storage(StorageAsk::MoveTenant { name: name.clone(), to, options: Box::new(options), way }),
             None => Ask::MoveTenant { name: name.clone(), to, options },
         };
         let ask = self.context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
         self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
-        Ok(Response::new(v1::MoveTenantResponse { migration: Some(self.current(&name).await?), forecast: None, warnings }))
+        let state = self.context.state(true).await?;
+        let now = state.time();
+        let companions = state.tenant(name.as_str()).map(|tenant| state.companions_of(tenant.id).collect::<Vec<_>>()).unwrap_or_default();
+        let companions = companions.iter().filter_map(|other| migration_of(&state, &other.spec.name, now).ok()).collect();
+        Ok(Response::new(v1::MoveTenantResponse {
+            migration: Some(migration_of(&state, &name, now)?),
+            forecast: None,
+            warnings,
+            companions,
+        }))
     }
 
     async fn control_migration(
@@ -252,16 +281,25 @@ impl MigrationService for Migrations {
 
     async fn drain_cluster(&self, request: Request<v1::DrainClusterRequest>) -> Result<Response<v1::DrainClusterResponse>, Status> {
         let call = ChangeCall::receive(request)?;
-        let (retry, (name, way)) = call.check(|check, message| {
+        let (retry, (name, way, soak)) = call.check(|check, message| {
             let name = check.name(At::Top("name"), &message.name);
+            let soak = plan_policy::length(check, At::Top("soak"), message.soak.as_ref())?;
             match shared_storage::way(check, At::Top("volumes"), message.volumes)? {
                 Some(_) if message.stop => check.refuse(At::Top("volumes"), "must be unspecified if the drain is stopped"),
-                way => Some((name?, way)),
+                _ if message.stop && soak.is_some() => check.refuse(At::Top("soak"), "must be absent if the drain is stopped"),
+                way => Some((name?, way, soak)),
             }
         })?;
-        let ask = match self.supported_way(way).await? {
+        let (state, way) = (self.context.state(true).await?, self.supported_way(way).await?);
+        let is_stopped = state.cluster(name.as_str()).and_then(|cluster| state.drain_of(cluster.id)).is_some_and(|drain| drain.is_stopped);
+        let (resumes, knows_orders) = (!call.message.keep_stopped, state.level() >= FeatureLevel::COMPLETE_DRAINS);
+        let ask = match way {
+            _ if call.message.stop => Ask::DrainCluster { name: name.clone(), stop: true },
+            _ if knows_orders => Ask::Drain(DrainOrder::V1 { name: name.clone(), way, soak, resumes }),
+            _ if soak.is_some() => return Err(ApiError::invalid("soak", NO_SOAK).into()),
+            _ if is_stopped && !resumes => Ask::DrainCluster { name: name.clone(), stop: true },
             Some(way) => Ask::Storage(StorageAsk::DrainCluster { name: name.clone(), way }),
-            None => Ask::DrainCluster { name: name.clone(), stop: call.message.stop },
+            None => Ask::DrainCluster { name: name.clone(), stop: false },
         };
         self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
         Ok(Response::new(v1::DrainClusterResponse { drain: Some(self.drain(name, None).await?) }))

@@ -9,7 +9,7 @@ use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::capacity::egress_warnings;
 use roadstead_core::command::{Kind, Rejection};
-use roadstead_core::decide::{MoveForecast, forecast_move_by};
+use roadstead_core::decide::{MoveForecast, forecast_move_with};
 use roadstead_core::id::{ClusterId, Name};
 use roadstead_core::intent;
 use roadstead_core::maintenance::Schedule;
@@ -63,6 +63,7 @@ pub(super) fn class_obstacle(state: &State, tenant: &Tenant) -> Option<String> {
 pub(super) async fn forecast(
     context: &Context,
     name: &Name,
+    with: &[Name],
     to: Option<&Name>,
     options: &MoveOptions,
     way: Option<Way>,
@@ -70,10 +71,10 @@ pub(super) async fn forecast(
     let state = context.state(true).await?;
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
     refuse(name, class_obstacle(&state, &tenant))?;
-    let mut found = find_target(context, &state, name, to, way).await?;
+    let mut found = find_target(context, &state, name, with, to, way).await?;
     let Answers { obstacles, unchecked, max_stop, choices } = ask_both(context, &state, &tenant, &found, options, way).await;
     found.leave_out_reattached(&state, &tenant, &choices);
-    let MoveForecast { source, target, bytes, price_micros, mut lacks, loses_volume, limit } = found;
+    let MoveForecast { source, target, bytes, price_micros, mut lacks, loses_volume, limit, .. } = found;
     if loses_volume && !options.accepts_loss {
         lacks.push("one of its volumes is being deleted, and is lost when the tenant stops; confirm with --i-know".to_owned());
     }
@@ -96,19 +97,20 @@ pub(super) async fn forecast(
     let volumes = shared_storage::wire_choices(&choices);
     let forecast = v1::MoveForecast { bytes, price_micros, lacks: [lacks, obstacles].concat(), waits_for, restart, unchecked, volumes };
     let warnings = egress_warnings(&state, target.map(|target| (tenant.id, target)), now);
-    Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast), warnings })
+    Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast), warnings, companions: Vec::new() })
 }
 
 /// The spending limits that a move would cross, as messages for people; none if the tenant cannot move.
 pub(super) async fn spending_warnings(
     context: &Context,
     name: &Name,
+    with: &[Name],
     to: Option<&Name>,
     way: Option<Way>,
 ) -> Result<Vec<String>, ApiError> {
     let state = context.state(true).await?;
     let Some(tenant) = state.tenant(name.as_str()).filter(|_| state.orders().next().is_some()) else { return Ok(Vec::new()) };
-    let target = find_target(context, &state, name, to, way).await.ok().and_then(|found| found.target);
+    let target = find_target(context, &state, name, with, to, way).await.ok().and_then(|found| found.target);
     let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
     Ok(egress_warnings(&state, target.map(|target| (tenant.id, target)), now))
 }
@@ -118,6 +120,7 @@ pub(super) async fn spending_warnings(
 pub(super) async fn refuse_obstacles(
     context: &Context,
     name: &Name,
+    with: &[Name],
     to: Option<&Name>,
     options: &MoveOptions,
     way: Option<Way>,
@@ -125,9 +128,26 @@ pub(super) async fn refuse_obstacles(
     let state = context.state(true).await?;
     let Some(tenant) = state.tenant(name.as_str()).filter(|tenant| state.queued_move(tenant.id).is_none()) else { return Ok(()) };
     refuse(name, class_obstacle(&state, &tenant))?;
-    let Some(found) = find_target(context, &state, name, to, way).await.ok().filter(|found| found.lacks.is_empty()) else { return Ok(()) };
+    let Some(found) = find_target(context, &state, name, with, to, way).await.ok().filter(|found| found.lacks.is_empty()) else {
+        return Ok(());
+    };
     let obstacles = ask_both(context, &state, &tenant, &found, options, way).await.obstacles;
     refuse(name, (!obstacles.is_empty()).then(|| obstacles.join("; ")))
+}
+
+/// The tenants of `with` that would move together with a tenant.
+pub(super) async fn companions(
+    context: &Context,
+    name: &Name,
+    with: &[Name],
+    to: Option<&Name>,
+    way: Option<Way>,
+) -> Result<Vec<Name>, ApiError> {
+    if with.is_empty() {
+        return Ok(Vec::new());
+    }
+    let state = context.state(true).await?;
+    Ok(find_target(context, &state, name, with, to, way).await.map(|found| found.companions).unwrap_or_default())
 }
 
 fn refuse(name: &Name, problem: Option<String>) -> Result<(), ApiError> {
@@ -139,12 +159,15 @@ async fn find_target(
     context: &Context,
     state: &Arc<State>,
     name: &Name,
+    with: &[Name],
     to: Option<&Name>,
     way: Option<Way>,
 ) -> Result<MoveForecast, ApiError> {
-    let (state, name, to) = (Arc::clone(state), name.clone(), to.cloned());
+    let (state, name, with, to) = (Arc::clone(state), name.clone(), with.to_vec(), to.cloned());
     context
-        .heavy(move || forecast_move_by(&state, &name, to.as_ref(), way).map_err(|why| rejection_error(&why, &cluster_names(&state))))
+        .heavy(move || {
+            forecast_move_with(&state, &name, &with, to.as_ref(), way).map_err(|why| rejection_error(&why, &cluster_names(&state)))
+        })
         .await
 }
 

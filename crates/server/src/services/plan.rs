@@ -95,10 +95,14 @@ impl PlanService for Plans {
 
     async fn list_plans(&self, request: Request<v1::ListPlansRequest>) -> Result<Response<v1::ListPlansResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
-        let mut plans: Vec<_> = state.plans().collect();
-        plans.sort_by_key(|(stored, _)| std::cmp::Reverse(stored.created));
-        let plans = plans.into_iter().map(|(stored, run)| plan::wire_summary(&state, stored, run)).collect();
-        Ok(Response::new(v1::ListPlansResponse { plans, revision: Some(wire_revision(state.revision())) }))
+        let list = move || {
+            let mut plans: Vec<_> = state.plans().collect();
+            plans.sort_by_key(|(stored, _)| std::cmp::Reverse(stored.created));
+            let plans = plans.into_iter().map(|(stored, run)| plan::wire_summary(&state, stored, run)).collect();
+            v1::ListPlansResponse { plans, revision: Some(wire_revision(state.revision())) }
+        };
+        // This reads the tenants of each cluster that a plan empties.
+        Ok(Response::new(tokio::task::spawn_blocking(list).await.map_err(|error| ApiError::internal(error.to_string()))?))
     }
 
     async fn control_plan(&self, request: Request<v1::ControlPlanRequest>) -> Result<Response<v1::ControlPlanResponse>, Status> {

@@ -1,5 +1,6 @@
 //! `move`: begins to move tenants to other clusters.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -11,7 +12,7 @@ use super::ways::{self, Way};
 use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, parse_span, request_id};
 use crate::document::Kind;
-use crate::failure::{BatchResult, Failure};
+use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::{json, out, print_note};
 use crate::verbs::kinds::of_kind;
 
@@ -29,7 +30,8 @@ use crate::verbs::kinds::of_kind;
 The volumes are copied in rounds while the tenant runs. The tenant is stopped only for the last
 changes, and starts in the other cluster after both clusters have proven that they hold the same data.
 Volumes in a storage that both clusters share are not copied, but handed over.
-The policy limits how many tenants move at once. Further moves wait in a queue.")]
+The policy limits how many tenants move at once. Further moves wait in a queue.
+Tenants that must stay together move together, if one command names them all.")]
 pub struct Move {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -84,10 +86,15 @@ impl Move {
         let (client, begun) = (self.connection.connect()?, Instant::now());
         let mut display = Display::new(self.watch, self.output == "json");
         let (mut moving, mut forecasts, mut all) = (Vec::new(), Vec::new(), BatchResult::default());
-        for name in names {
-            let answer = self.begin(&client, &name).await;
+        let mut companions = BTreeMap::new();
+        for name in &names {
+            let answer = match companions.remove(name) {
+                Some(migration) => Ok(v1::MoveTenantResponse { migration: Some(migration), ..Default::default() }),
+                None => self.begin_alone_or_along(&client, name, &names).await,
+            };
+            companions.extend(answer.iter().flat_map(|answer| &answer.companions).map(|other| (other.tenant.clone(), other.clone())));
             forecasts.extend(answer.as_ref().ok().and_then(MigrationDocument::of_dry_run));
-            all.add(answer.and_then(|answer| self.accept(&name, answer, &display)).map(|migration| moving.push(migration)))?;
+            all.add(answer.and_then(|answer| self.accept(name, answer, &display)).map(|migration| moving.push(migration)))?;
         }
         let mut done = all.finish();
         if (self.wait || self.watch) && !self.dry_run {
@@ -102,7 +109,17 @@ impl Move {
         done
     }
 
-    async fn begin(&self, client: &Client, name: &str) -> Result<v1::MoveTenantResponse, Failure> {
+    /// Moves a tenant. If it cannot move alone, offers the other tenants, so that those that must stay together with it come along.
+    async fn begin_alone_or_along(&self, client: &Client, name: &str, all: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
+        let alone = self.begin(client, name, &[]).await;
+        let is_refused = match &alone {
+            Ok(answer) => answer.forecast.as_ref().is_some_and(|found| !found.lacks.is_empty()),
+            Err(failure) => failure.exit == Exit::Failed,
+        };
+        if is_refused && all.len() > 1 { self.begin(client, name, all).await } else { alone }
+    }
+
+    async fn begin(&self, client: &Client, name: &str, along: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
         let options = v1::MoveOptions {
             max_stop: self.max_stop.and_then(|stop| stop.try_into().ok()),
             hold: self.hold,
@@ -118,6 +135,7 @@ impl Move {
             options: Some(options),
             dry_run: self.dry_run,
             i_know: self.i_know,
+            along: along.to_vec(),
         };
         send!(client, &format!("move tenant/{name}"), migration, move_tenant, request)
     }

@@ -1,10 +1,12 @@
 //! `plan apply`, `plan pause`, `plan resume` and `plan abort`.
 
+use std::time::Instant;
+
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 
-use super::follow::{follow, verdict};
+use super::follow::{check_emptiness, follow, verdict};
 use super::read::print;
 use super::{plan_name, text};
 use crate::client::{Client, Connection};
@@ -46,17 +48,25 @@ impl Control {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   roadstead plan apply drain-3f9a1c --watch
+  roadstead plan apply drain-3f9a1c --watch --require-empty && ./upgrade.sh
   roadstead plan apply failover-3f9a1c --confirm-stopped
   roadstead plan apply failover-3f9a1c --confirm-stopped --accept-loss
 
 If you interrupt --watch, the plan goes on; run the command again to go on watching. --watch fails if the plan is
-aborted, or if a move is skipped or fails. Tenants that the plan lists as staying are no failure.")]
+aborted, if a move is skipped or fails, or if tenants stay that the plan did not foresee. Tenants that it
+listed as staying when it was made are a failure only with --require-empty.")]
 pub struct Apply {
     #[command(flatten)]
     control: Control,
     /// Show the progress until the plan has ended.
-    #[arg(long)]
+    #[arg(long, group = "follow")]
     watch: bool,
+    /// Like --watch, but give up after --timeout.
+    #[arg(long, group = "follow")]
+    wait: bool,
+    /// With --watch or --wait: fail if any tenant that is not deleted stays in the cluster or shard that the plan empties.
+    #[arg(long, requires = "follow")]
+    require_empty: bool,
     /// For a failover: you have made sure that the cluster is stopped for good. Otherwise its tenants would run twice.
     #[arg(long)]
     confirm_stopped: bool,
@@ -67,8 +77,12 @@ pub struct Apply {
 
 impl Apply {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { control, watch, confirm_stopped, accept_loss } = self;
+        let Self { control, watch, wait, require_empty, confirm_stopped, accept_loss } = self;
         let (client, name) = (control.connection.connect()?, control.plan.clone());
+        let (watch, deadline) = (watch || wait, wait.then(|| Instant::now() + control.connection.timeout));
+        if require_empty && !text::empties(&client.plan(&name).await?) {
+            return Err(Failure::usage(format!("plan/{name} empties no cluster or shard")).hint("leave out --require-empty"));
+        }
         let request = v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, ..Default::default() };
         match client.send_plan_control(request).await {
             Ok(applied) if !watch => return control.report(&applied),
@@ -77,11 +91,12 @@ impl Apply {
             Err(refusal) if watch && refusal.exit == Exit::Failed && is_done(&client, &control.plan).await => {}
             Err(failure) => return Err(failure),
         }
-        let ended = follow(&client, &control.plan, !control.is_for_people()).await?;
+        let ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
         if !control.is_for_people() {
             print(&ended, control.output)?;
         }
-        verdict(&ended)
+        verdict(&ended)?;
+        check_emptiness(&ended, require_empty)
     }
 }
 

@@ -120,6 +120,10 @@ struct Status {
     done: u32,
     skipped: u32,
     failed: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remaining: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unforeseen: Option<u32>,
 }
 
 impl From<&v1::Plan> for PlanDocument {
@@ -186,8 +190,24 @@ impl From<v1::PlanMove> for Move {
 impl Status {
     fn of(status: v1::PlanStatus, author: String) -> Self {
         let state = state_name(status.state());
+        let (remaining, unforeseen) = (status.remaining, status.remaining.map(|_| status.unforeseen));
         let v1::PlanStatus { detail, approver, start_time, end_time, expire_time, waiting, moving, done, skipped, failed, .. } = status;
         let [start_time, end_time, expire_time] = [start_time, end_time, expire_time].map(|time| time.as_ref().map(timestamp_from_wire));
-        Self { state, detail, author, approver, start_time, end_time, expire_time, waiting, moving, done, skipped, failed }
+        Self {
+            state,
+            detail,
+            author,
+            approver,
+            start_time,
+            end_time,
+            expire_time,
+            waiting,
+            moving,
+            done,
+            skipped,
+            failed,
+            remaining,
+            unforeseen,
+        }
     }
 }

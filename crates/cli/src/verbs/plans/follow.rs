@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
 
-use super::text::{state_of, status_line};
+use super::text::{state_of, status_line, tenants};
 use crate::client::Client;
-use crate::failure::Failure;
-use crate::output::{bars, out};
+use crate::failure::{Exit, Failure};
+use crate::output::{bars, out, print_note};
 
 /// How often the plan is read. The service checks all waiting moves each time.
 const READ_EVERY: Duration = Duration::from_secs(1);
 /// Width of the progress bar in characters.
 const BAR_WIDTH: usize = 30;
-/// The maximum number of moves in progress below the progress bar.
+/// The maximum number of moves in progress below the progress bar, and of staying tenants in a message.
 const MAX_LINES: usize = 10;
 
 /// Prints the progress of a plan until it has ended. Returns the plan.
@@ -24,12 +24,12 @@ const MAX_LINES: usize = 10;
 /// # Errors
 /// A call fails, the plan is aborted, or a move is skipped or fails.
 pub async fn until_ended(client: &Client, name: &str) -> Result<v1::Plan, Failure> {
-    let plan = follow(client, name, false).await?;
+    let plan = follow(client, name, false, None).await?;
     verdict(&plan).map(|()| plan)
 }
 
-/// Reads a plan until it has ended. Unless `is_silent`, prints a line for each change.
-pub(super) async fn follow(client: &Client, name: &str, is_silent: bool) -> Result<v1::Plan, Failure> {
+/// Reads a plan until it has ended, or `deadline` has passed. Unless `is_silent`, prints a line for each change.
+pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadline: Option<Instant>) -> Result<v1::Plan, Failure> {
     let bar = (!is_silent && std::io::stderr().is_terminal())
         .then(|| ProgressBar::new_spinner().with_style(ProgressStyle::with_template("{msg}").expect("a valid template")));
     let mut news = News::default();
@@ -49,6 +49,10 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool) -> Resu
         }
         if matches!(state_of(&plan), v1::PlanState::Done | v1::PlanState::Aborted) {
             break Ok(plan);
+        }
+        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            let failure = Failure::new(Exit::Unavailable, format!("the time is up; {}", status_line(&plan)));
+            break Err(failure.hint(format!("the plan goes on; follow it with `roadstead plan apply {name} --watch`")));
         }
         tokio::time::sleep(READ_EVERY).await;
     };
@@ -70,6 +74,25 @@ pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
         _ => return Ok(()),
     };
     Err(Failure::failed(message).hint(format!("`roadstead plan show {name}` has the reasons; a new plan starts from the present state")))
+}
+
+/// Fails if a plan that is done has left tenants that it did not foresee, or with `require_empty` any tenant that is not deleted.
+pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<(), Failure> {
+    let (name, cluster, status) = (&plan.name, plan.spec.clone().unwrap_or_default().cluster, plan.status.clone().unwrap_or_default());
+    if require_empty && status.remaining.is_none() {
+        let hint = format!("upgrade the service, or check with `roadstead get tenants --cluster {cluster}`");
+        return Err(Failure::failed(format!("the service does not report which tenants plan/{name} has left")).hint(hint));
+    }
+    let Some(left) = status.remaining.filter(|left| *left > 0) else { return Ok(()) };
+    let message = format!("plan/{name} leaves {} in {cluster}", tenants(left as usize));
+    if status.unforeseen == 0 && !require_empty {
+        print_note!("warning: {message}; with --require-empty, this ends with exit code 1");
+        return Ok(());
+    }
+    let unforeseen = if status.unforeseen > 0 { format!(", {} of them unforeseen", status.unforeseen) } else { String::new() };
+    let listed: String = plan.staying.iter().take(MAX_LINES).map(|stays| format!("\n  tenant/{}: {}", stays.tenant, stays.why)).collect();
+    let hint = format!("`roadstead plan show {name}` lists them all; a new plan starts from the present state");
+    Err(Failure::failed(format!("{message}{unforeseen}:{listed}")).hint(hint))
 }
 
 /// What was printed already.

@@ -222,7 +222,7 @@ fn staying(plan: &v1::Plan, max_rows: usize) -> String {
     section(plan, &title, &table, count - plan.staying.len().min(max_rows))
 }
 
-fn tenants(count: usize) -> String {
+pub(super) fn tenants(count: usize) -> String {
     if count == 1 { "1 tenant".to_owned() } else { format!("{count} tenants") }
 }
 
@@ -255,9 +255,18 @@ fn next_step(plan: &v1::Plan) -> String {
     format!("{}Next: {next}\n", incomplete(plan))
 }
 
+/// Whether a plan should move all tenants out of a cluster or shard.
+pub(super) fn empties(plan: &v1::Plan) -> bool {
+    let is_in_place = plan.spec.as_ref().is_some_and(|spec| spec.in_place);
+    matches!(kind_of(plan), v1::PlanKind::Drain | v1::PlanKind::Evacuate | v1::PlanKind::Upgrade) && !is_in_place
+}
+
 /// A warning if a plan that should empty a cluster or shard leaves tenants there; otherwise empty.
 fn incomplete(plan: &v1::Plan) -> String {
     let (spec, staying) = (plan.spec.clone().unwrap_or_default(), plan.totals.unwrap_or_default().staying as usize);
-    let empties = matches!(spec.kind(), v1::PlanKind::Drain | v1::PlanKind::Evacuate | v1::PlanKind::Upgrade);
-    if empties && staying > 0 { format!("Warning: the plan leaves {} in {}.\n", tenants(staying), spec.cluster) } else { String::new() }
+    if empties(plan) && staying > 0 {
+        format!("Warning: the plan leaves {} in {}.\n", tenants(staying), spec.cluster)
+    } else {
+        String::new()
+    }
 }

@@ -16,7 +16,7 @@ use crate::tenant::TenantSpec;
 use crate::time::{Millis, Timestamp};
 
 /// For this time after nodes became ready, their declared size counts. Afterwards, the agent has had time to report their real size.
-const REPORT_DELAY: Millis = Millis::from_secs(300);
+pub(super) const REPORT_DELAY: Millis = Millis::from_secs(300);
 
 /// A rented cluster in the draft.
 #[derive(Clone, Debug)]

@@ -1,11 +1,12 @@
 //! Decides how much cloud capacity is rented. The leader makes one pass a second, and only if a pool has cloud settings.
 //!
-//! A pass first gives up orders that have failed. Otherwise it places waiting and expected tenants in a draft of the rented clusters, buys
+//! A pass first gives up orders that have failed. Otherwise it places waiting, drained and expected tenants in a draft of the rented clusters, buys
 //! what the draft needs, and gives back what the draft has left unused for long enough. Modules in reading order: `draft`, `expected`
-//! (tenants from the forecast), `buy` (the choice of pools), `give_back` (shrinking, and the way home).
+//! (tenants from the forecast), `drained` (tenants of draining clusters), `buy` (the choice of pools), `give_back` (shrinking, and the way home).
 
 mod draft;
 mod expected;
+mod drained;
 mod buy;
 mod give_back;
 
@@ -76,18 +77,20 @@ impl WorkingCopy {
 
     fn follow_demand(&mut self, state: &State, now: Timestamp) -> Vec<CapacityCommand> {
         let waiting = self.waiting_for_capacity(state);
+        let drained = self.drained_without_room(state, now);
         let expected = Expected::new(state, &self.ledger, &mut self.renting.transient, now);
         let residents = self.proposed.combined_with(state);
         let mut draft = Draft::new(state, &self.ledger, &residents, now);
         draft.grow_overfull_clusters();
         let still_waiting = buy::serve(&mut draft, waiting, Limits::Apply);
+        let still_drained = buy::serve(&mut draft, drained.iter().map(|demand| &demand.spec).collect(), Limits::Apply);
         let without_forecast = draft.clone();
         // Without the state's refusals, expected tenants also fit into a pool that is beyond its limit. Otherwise that pool would give back
         // all its spare nodes at once, and then buy most of them again.
         draft.residents = &self.proposed;
         let still_expected = buy::serve(&mut draft, expected.without_room(), Limits::Apply);
         draft.residents = &residents;
-        let missing = buy::shortages(&draft, &[still_waiting, still_expected].concat());
+        let missing = buy::shortages(&draft, &[still_waiting, still_drained, still_expected].concat());
         let mut commands = draft.purchases();
         commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, expected.needs_cluster(), now));
         commands.extend(self.renting.surpluses.open_way_home(state, &self.ledger, &expected, now));

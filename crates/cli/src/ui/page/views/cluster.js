@@ -102,7 +102,7 @@ function drainCard(drain) {
   const isEmpty = drain.moving + drain.stuck + drain.movable === 0;
   return card(
     "Drain",
-    [h("div.body", isEmpty ? "No tenant runs in this cluster any more." : shares, windowNotice(drain)), stuckTable(drain)],
+    [h("div.body", isEmpty ? "No tenant runs in this cluster any more." : shares, windowNotice(drain), ...rentNotices(drain)), stuckTable(drain)],
     drain.stopped && "stopped",
   );
 }
@@ -113,6 +113,9 @@ function windowNotice({ windowWait: wait }) {
   const opening = wait.opensIn ? `The next opens in ${duration(wait.opensIn)}` : "They are never open together";
   return notice("warn", `Maintenance windows hold ${count(wait.tenants, "tenant")} back. ${opening}: ${wait.windows}`);
 }
+
+/** @param {T.Drain} drain */
+const rentNotices = ({ renting }) => renting.map((note) => notice("warn", `Renting: ${note}`));
 
 /** @param {T.Drain} drain */
 function stuckTable({ stuckTenants }) {
@@ -164,6 +167,7 @@ function beginDrain(name) {
         ]),
         first && notice("warn", `For example ${first.tenant}: ${first.why}`),
         windowNotice(drain),
+        ...rentNotices(drain),
       ];
     },
     run: () => migrations.DrainCluster({ name }).then(() => `${name} is being drained.`),

@@ -1,0 +1,149 @@
+//! Finds the tenants of draining clusters for which only rented clusters can have room.
+
+use std::collections::BTreeSet;
+
+use super::draft::{Draft, Limits, REPORT_DELAY, accepts, pattern};
+use super::{MAX_WAITING, buy};
+use crate::command::FeatureLevel;
+use crate::decide::WorkingCopy;
+use crate::decide::begin::{check_movable, close};
+use crate::group::{Trial, as_one_tenant, groups_of, may_have_companions};
+use crate::history::EventKind;
+use crate::id::{Name, TenantId};
+use crate::maintenance::Schedule;
+use crate::migration::{AbortCause, Side};
+use crate::occupancy::Share;
+use crate::schedule::{self, PlacementCache};
+use crate::shared_storage::{Way, way_of_next_move};
+use crate::state::State;
+use crate::tenant::{Tenant, TenantSpec};
+use crate::time::{Millis, Timestamp};
+
+/// Room is rented at most this long before a tenant's maintenance windows open: longer than the usual lead time of a cluster.
+const RENT_AHEAD: Millis = Millis::from_secs(3600);
+
+/// A tenant, or tenants that must stay together, without room in own clusters.
+pub(super) struct Demand {
+    tenants: Vec<TenantId>,
+    /// What a rented cluster must take.
+    pub(super) spec: TenantSpec,
+}
+
+impl WorkingCopy {
+    /// The demand of all drains that are not stopped.
+    pub(super) fn drained_without_room(&self, state: &State, now: Timestamp) -> Vec<Demand> {
+        let drained = state.drains().filter(|(_, drain)| !drain.is_stopped).flat_map(|(cluster, _)| {
+            let is_due = move |tenant: &Tenant| match Schedule::of(state, Some(tenant), &[cluster]).check(now) {
+                Ok(()) => true,
+                Err(closed) => closed.opens_in.is_some_and(|time| time <= RENT_AHEAD),
+            };
+            let is_here = move |tenant: &Tenant| tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster);
+            state.tenants_of_cluster(cluster).filter(move |tenant| is_here(tenant) && is_due(tenant))
+        });
+        self.demand_of(state, drained, None, MAX_WAITING)
+    }
+
+    /// The tenants for which a drain rents room, among `tenants` that find none now. Also returns messages about what is rented, or why not.
+    pub(in crate::decide) fn forecast_renting(
+        &self,
+        state: &State,
+        tenants: Vec<Tenant>,
+        way: Option<Way>,
+    ) -> (BTreeSet<TenantId>, Vec<String>) {
+        let (now, residents) = (state.time(), self.proposed.combined_with(state));
+        let demands = self.demand_of(state, tenants.into_iter(), way, usize::MAX);
+        if demands.is_empty() {
+            return Default::default();
+        }
+        let mut draft = Draft::new(state, &self.ledger, &residents, now);
+        let unserved = buy::serve(&mut draft, demands.iter().map(|demand| &demand.spec).collect(), Limits::Apply);
+        let served = demands.iter().filter(|demand| !unserved.iter().any(|spec| std::ptr::eq(*spec, &demand.spec)));
+        let mut served: BTreeSet<TenantId> = served.flat_map(|demand| demand.tenants.iter().copied()).collect();
+        let added = state.clouds().map(|(pool, _)| (pool, draft.added(pool))).filter(|(_, added)| added.nodes > 0);
+        let purchases: Vec<String> =
+            added.map(|(pool, added)| format!("pool {pool} (new nodes: {}, new clusters: {})", added.nodes, added.clusters)).collect();
+        // A cluster that has been ready for long and still does not take the tenants will not take them later either.
+        let is_on_its_way =
+            state.orders().any(|order| order.is_active() && (order.waits_since.is_some() || now.since(order.arrived_at) < REPORT_DELAY));
+        if purchases.is_empty() && !is_on_its_way {
+            served.clear();
+        }
+        let tenants = if served.len() == 1 { "1 tenant".to_owned() } else { format!("{} tenants", served.len()) };
+        let rented = (!served.is_empty()).then(|| match purchases.as_slice() {
+            [] => format!("rented room for {tenants} is on its way; see `roadstead get orders`"),
+            _ => format!("room for {tenants} is rented in {}", purchases.join(" and ")),
+        });
+        let shortages = buy::shortages(&draft, &unserved).into_iter();
+        let shortages = shortages.map(|(pool, (obstacle, _))| format!("no further room is rented: pool {pool} {}", obstacle.describe()));
+        (served, rented.into_iter().chain(shortages).collect())
+    }
+
+    /// Fills the own clusters with at most `limit` of the tenants, in a copy of the ledger. Returns the tenants that are left over.
+    fn demand_of(&self, state: &State, tenants: impl Iterator<Item = Tenant>, way: Option<Way>, limit: usize) -> Vec<Demand> {
+        let patterns: Vec<_> = state.clouds().map(|(pool, cloud)| pattern(pool, cloud)).collect();
+        if state.level() < FeatureLevel::COMPLETE_DRAINS || patterns.is_empty() {
+            return Vec::new();
+        }
+        let may_use_rented =
+            |tenant: &Tenant| patterns.iter().any(|site| accepts(site, &tenant.spec)) && needs_only_room(state, tenant, way);
+        let tenants: Vec<Tenant> =
+            tenants.filter(|tenant| !self.holds.contains_key(&tenant.id) && may_use_rented(tenant)).take(limit).collect();
+        if tenants.is_empty() {
+            return Vec::new();
+        }
+        let (mut ledger, mut cache, residents) = (self.ledger.clone(), PlacementCache::default(), self.proposed.combined_with(state));
+        let sources: BTreeSet<_> = tenants.iter().filter_map(|tenant| tenant.phase.binding()).map(|binding| binding.cluster).collect();
+        let unusable =
+            state.clusters().filter(|it| it.rented.is_some() || sources.contains(&it.id) || state.move_obstacle(it.id).is_some());
+        unusable.for_each(|cluster| close(&mut ledger, state, cluster));
+        let (mut demands, mut seen) = (Vec::new(), BTreeSet::new());
+        for tenant in &tenants {
+            if !seen.insert(tenant.id) {
+                continue;
+            }
+            if let Ok(placement) = schedule::place(&mut cache, &ledger, &residents, &tenant.spec) {
+                ledger.add(&tenant.spec, Share::Full, placement.cluster, placement.shard);
+                continue;
+            }
+            let neighbours = tenants.iter().filter(|other| !seen.contains(&other.id));
+            let Some(group) = may_have_companions(state, &tenant.spec).then(|| groups_of(tenant, neighbours).pop()).flatten() else {
+                demands.push(Demand { tenants: vec![tenant.id], spec: tenant.spec.clone() });
+                continue;
+            };
+            seen.extend(group.iter().map(|member| member.id));
+            let trial = Trial::new(state, ledger.clone(), &residents, &group);
+            match state.clusters().find_map(|cluster| Some((cluster.id, trial.fit(cluster.id).ok()?))) {
+                Some((cluster, shards)) => {
+                    shards.into_iter().for_each(|(member, shard)| ledger.add(&group[member].spec, Share::Full, cluster, shard))
+                }
+                None => {
+                    // Under a member's name, the terms of the other members would keep the group out of every rented cluster.
+                    let spec = TenantSpec { name: Name::new("drained-group").expect("a legal name"), ..as_one_tenant(&group) };
+                    demands.push(Demand { tenants: group.iter().map(|member| member.id).collect(), spec });
+                }
+            }
+        }
+        demands
+    }
+}
+
+/// Whether a drain could copy a tenant to a new cluster.
+fn needs_only_room(state: &State, tenant: &Tenant, way: Option<Way>) -> bool {
+    let Ok(source) = check_movable(state, tenant) else { return false };
+    let takes_part =
+        state.cluster_by_id(source.cluster).is_some_and(|cluster| !cluster.silent) && state.move_obstacle(source.cluster).is_none();
+    let has_target = state.queued_move(tenant.id).is_some_and(|queued| queued.to.is_some());
+    // Without this check, a tenant that can never move would cause a purchase for each attempt.
+    let is_obstructed = || {
+        let last_end = state
+            .events_of(tenant.id)
+            .0
+            .into_iter()
+            .rfind(|event| matches!(event.kind, EventKind::RolledBack { .. } | EventKind::Switched { .. }));
+        matches!(
+            last_end.map(|event| event.kind),
+            Some(EventKind::RolledBack { cause: AbortCause::Obstacle { side: Side::Source, .. }, .. })
+        )
+    };
+    takes_part && !has_target && way.unwrap_or_else(|| way_of_next_move(state, tenant)) != Way::Reattach && !is_obstructed()
+}

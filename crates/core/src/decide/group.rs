@@ -1,0 +1,237 @@
+//! Finds one target for tenants that must stay together, and begins their moves at once. See [`crate::group`].
+//!
+//! A tenant moves in a group only if it finds no place alone.
+
+use std::collections::BTreeSet;
+
+use super::begin::{Pass, Target, check_windows, close, refused};
+use super::move_counts::Route;
+use super::request::{Decided, find_cluster};
+use super::{Decision, WorkingCopy};
+use crate::apply;
+use crate::command::{Command, Placement, Rejection};
+use crate::group::{
+    GroupCommand, GroupMove, GroupRequest, Trial, as_one_tenant, groups_of, may_have_companions, other_names, possible_members,
+};
+use crate::id::{ClusterId, Name, TenantId};
+use crate::maintenance::Schedule;
+use crate::migration::MoveOptions;
+use crate::schedule::{describe_reason, describe_refusal};
+use crate::shared_storage::Way;
+use crate::state::State;
+use crate::tenant::Tenant;
+use crate::time::Timestamp;
+
+/// The maximum number of clusters in which one search tries a group, the best first.
+const MAX_TRIALS: usize = 32;
+
+/// Tenants that begin to move at once, each with its target, in an order in which the target takes them.
+pub(super) type Members = Vec<(Tenant, Target)>;
+
+/// Why a group cannot move.
+#[derive(Clone, Debug)]
+pub(super) struct NoTarget {
+    /// The message about the first member.
+    pub(super) why: Rejection,
+    /// Whether all members could move if a cluster took them.
+    pub(super) lacks_room: bool,
+}
+
+impl WorkingCopy {
+    /// Begins or queues the move of a tenant, with those of the named tenants that have to come along.
+    pub(super) fn move_group(&mut self, state: &State, request: &GroupRequest, accepts_loss: bool, now: Timestamp) -> Decided {
+        let GroupRequest { name, with, to, options, way } = request;
+        let (tenant, options, way) = (apply::find_tenant(state, name)?, MoveOptions { accepts_loss, ..options.clone() }, *way);
+        let target = to.as_ref().map(|to| find_cluster(state, to)).transpose()?;
+        let members = self.find_targets(state, &tenant, with, target, way)?;
+        if !accepts_loss {
+            members.iter().try_for_each(|(member, _)| apply::check_stop(state, member))?;
+        }
+        if members.len() == 1 || state.queued_move(tenant.id).is_some() {
+            return self.move_tenant_by(state, name, to.as_ref(), &options, way, now);
+        }
+        if options.needs_maintenance_window() {
+            check_timely(state, &members, now)?;
+        }
+        let is_due = !self.moves.has_queue() && self.moves.counts(state).check_all(&routes(&members)).is_ok();
+        let command = if is_due && are_windows_open(state, &members, &options, now) {
+            GroupMove::Begin { places: self.reserve_group(members), options: Box::new(options), way }
+        } else {
+            self.check_queue_room(&tenant, members.len())?;
+            GroupMove::Queue { members: members.iter().map(|(member, _)| member.id).collect(), to: target, options: Box::new(options), way }
+        };
+        Ok(Decision::Propose(Command::Group(GroupCommand::V1(command))))
+    }
+
+    /// Chooses the place of a tenant: alone if possible, or else with those of the tenants in `with` that have to come along.
+    pub(super) fn find_targets(
+        &self,
+        state: &State,
+        tenant: &Tenant,
+        with: &[Name],
+        to: Option<ClusterId>,
+        way: Option<Way>,
+    ) -> Result<Members, Rejection> {
+        let alone = match self.find_target_by(state, tenant, to, way) {
+            Ok(target) => return Ok(vec![(tenant.clone(), target)]),
+            Err(why @ Rejection::Unplaceable { .. }) if may_have_companions(state, &tenant.spec) => why,
+            Err(why) => return Err(why),
+        };
+        let named = with.iter().filter_map(|name| state.tenant(name.as_str())).filter(|other| state.queued_move(other.id).is_none());
+        let named: Vec<Tenant> = named.collect();
+        let found = self.find_any_group_target(state, groups_of(tenant, named.iter()), to, way, &[]);
+        let why = match found {
+            Some(Ok(members)) => return Ok(members),
+            Some(Err(none)) => none.why,
+            None => alone,
+        };
+        Err(self.name_group(state, tenant, &named, to, way, why))
+    }
+
+    /// Replaces the refusal of a move by the command that moves the tenant's whole group, if that command would succeed.
+    pub(super) fn name_group(
+        &self,
+        state: &State,
+        tenant: &Tenant,
+        named: &[Tenant],
+        to: Option<ClusterId>,
+        way: Option<Way>,
+        why: Rejection,
+    ) -> Rejection {
+        let Some(source) = tenant.phase.binding().filter(|_| may_have_companions(state, &tenant.spec)) else { return why };
+        let candidates = possible_members(state, source.cluster);
+        let groups = groups_of(tenant, candidates.iter().chain(named));
+        let Some(Ok(members)) = self.find_any_group_target(state, groups, to, way, &[]) else { return why };
+        let group: Vec<Tenant> = members.into_iter().map(|(member, _)| member).collect();
+        let target = to.and_then(|to| state.cluster_by_id(to)).map(|to| format!(" --to {}", to.spec.name)).unwrap_or_default();
+        let (name, others) = (&tenant.spec.name, other_names(&group, tenant));
+        let command = format!("roadstead move {name} {}{target}", others.replace(',', ""));
+        refused(tenant, &format!("it must stay together with {others}; `{command}` moves them all"))
+    }
+
+    /// The places of the first group that finds a target, or else the refusal of the last group; `None` if there is no group.
+    pub(super) fn find_any_group_target(
+        &self,
+        state: &State,
+        groups: Vec<Vec<Tenant>>,
+        to: Option<ClusterId>,
+        way: Option<Way>,
+        closed: &[ClusterId],
+    ) -> Option<Result<Members, NoTarget>> {
+        let mut found = None;
+        for group in groups {
+            if found.insert(self.find_group_target(state, &group, to, way, closed)).is_ok() {
+                break;
+            }
+        }
+        found
+    }
+
+    /// Checks whether all members of a group can move now, and chooses their places in one cluster. The group must not be empty.
+    pub(super) fn find_group_target(
+        &self,
+        state: &State,
+        group: &[Tenant],
+        to: Option<ClusterId>,
+        way: Option<Way>,
+        closed: &[ClusterId],
+    ) -> Result<Members, NoTarget> {
+        let (first, residents) = (&group[0], self.proposed.combined_with(state));
+        let fails = |lacks_room, what: String| {
+            let problem = format!("it must move together with {}, and {what}", other_names(group, first));
+            NoTarget { why: refused(first, &problem), lacks_room }
+        };
+        let (mut sources, mut unusable) = (Vec::new(), BTreeSet::new());
+        for member in group {
+            let (source, own) = self.prepare_search(state, member, to, way, closed).map_err(|why| {
+                let problem = if let Rejection::InUse { problem, .. } = why { problem } else { why.to_string() };
+                fails(false, format!("{} cannot move: {problem}", member.spec.name))
+            })?;
+            unusable.extend(own.sites().filter(|(_, site)| site.spec.cordoned).map(|(cluster, _)| cluster));
+            sources.push(source);
+        }
+        let trial = Trial::new(state, self.ledger.clone(), &residents, group);
+        let mut ledger = trial.ledger().clone();
+        unusable.into_iter().filter_map(|id| state.cluster_by_id(id)).for_each(|cluster| close(&mut ledger, state, cluster));
+        let cluster_name = |id| state.cluster_by_id(id).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
+        let (whole, mut refusal) = (Tenant { spec: as_one_tenant(group), ..first.clone() }, None);
+        for _ in 0..MAX_TRIALS {
+            let best = match self.place_elsewhere(state, &ledger, &whole, sources[0], to) {
+                Ok((best, _)) => best,
+                Err(why) => {
+                    let reason = if let Rejection::Unplaceable { reason } = why { reason } else { Vec::new() };
+                    refusal.get_or_insert_with(|| describe_reason(&reason, &cluster_name));
+                    break;
+                }
+            };
+            match trial.fit(best.cluster) {
+                Ok(shards) => {
+                    let member = |(position, shard): (usize, _)| {
+                        let route = Route { source: sources[position].cluster, shard: sources[position].shard, target: best.cluster };
+                        (group[position].clone(), (Placement { shard, ..best.clone() }, route))
+                    };
+                    return Ok(shards.into_iter().map(member).collect());
+                }
+                Err((position, why)) => {
+                    let (cluster, member) = (cluster_name(best.cluster), &group[position].spec.name);
+                    refusal.get_or_insert_with(|| format!("{cluster} refuses {member}: {}", describe_refusal(&why)));
+                    state.cluster_by_id(best.cluster).into_iter().for_each(|cluster| close(&mut ledger, state, cluster));
+                }
+            }
+        }
+        Err(fails(true, format!("no cluster takes them all: {}", refusal.unwrap_or_default())))
+    }
+
+    /// Begins the moves of a tenant's group, or postpones the tenant's next search. `found` is `None` if the group has no target.
+    pub(super) fn try_to_begin_group(&mut self, pass: &mut Pass<'_>, tenant: &Tenant, found: Option<Members>, options: MoveOptions) {
+        let Some(members) = found else { return self.moves.postpone(tenant.id, pass.now) };
+        let routes = routes(&members);
+        if pass.counts.check_all(&routes).is_err() || !are_windows_open(pass.state, &members, &options, pass.now) {
+            return self.moves.try_again_soon(tenant.id, pass.now);
+        }
+        routes.into_iter().for_each(|route| pass.counts.add(route));
+        let command = GroupMove::Begin { places: self.reserve_group(members), options: Box::new(options), way: None };
+        pass.commands.push(Command::Group(GroupCommand::V1(command)));
+    }
+
+    /// Reserves the places of all members until the command that begins their moves is applied.
+    pub(super) fn reserve_group(&mut self, members: Members) -> Vec<(TenantId, Placement)> {
+        let reserve = |(member, (placement, route)): (Tenant, Target)| {
+            self.reserve_target(&member, &placement, route);
+            (member.id, placement)
+        };
+        members.into_iter().map(reserve).collect()
+    }
+
+    /// Ends the reservations of a command that was applied or rejected.
+    pub(super) fn group_command_applied(&mut self, state: &State, GroupCommand::V1(command): &GroupCommand) {
+        let (GroupMove::Begin { places, .. } | GroupMove::BeginPlanned { places, .. }) = command else { return };
+        for (id, _) in places {
+            self.release_hold(*id);
+            self.moves.follow(state, *id, state.tenant_by_id(*id).as_ref());
+        }
+    }
+}
+
+/// A tenant and the tenants whose moves were queued with its move; `None` if there are no such tenants.
+pub(super) fn queued_group(state: &State, tenant: &Tenant) -> Option<Vec<Tenant>> {
+    let mut companions = state.companions_of(tenant.id).peekable();
+    companions.peek()?;
+    Some([tenant.clone()].into_iter().chain(companions).collect())
+}
+
+/// Refuses a group with a member whose windows are never open together.
+pub(super) fn check_timely(state: &State, members: &Members, now: Timestamp) -> Result<(), Rejection> {
+    members.iter().try_for_each(|(member, (_, route))| {
+        let conflict = Schedule::of(state, Some(member), &[route.source, route.target]).conflict(now);
+        conflict.map_or(Ok(()), |closed| Err(refused(member, &closed.to_string())))
+    })
+}
+
+pub(super) fn routes(members: &Members) -> Vec<Route> {
+    members.iter().map(|(_, (_, route))| *route).collect()
+}
+
+fn are_windows_open(state: &State, members: &Members, options: &MoveOptions, now: Timestamp) -> bool {
+    members.iter().all(|(member, (_, route))| check_windows(state, member, Some(route.target), options, now).is_ok())
+}

@@ -1,0 +1,103 @@
+//! A drain rents room in a full fleet, and does not keep a rented cluster longer than the way home would.
+
+use super::common::*;
+use super::plan_fleet::{act, id_of, made, run_of};
+use super::renting_fleet::*;
+use roadstead_core::capacity::{Cloud, CloudQuota, Obstacle, OrderStage};
+use roadstead_core::command::Command;
+use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
+use roadstead_core::decide::{DrainForecast, forecast_drain};
+use roadstead_core::plan::{Automatic, Halt, PlanCommand, Purpose};
+use roadstead_core::request::Ask;
+use roadstead_core::tenant::TenantSpec;
+use roadstead_core::time::Millis;
+
+fn drain(fleet: &mut Fleet, cluster: &str, stop: bool) {
+    fleet.must(Ask::DrainCluster { name: name(cluster), stop });
+}
+
+fn movable_fleet(cloud: Cloud) -> Fleet {
+    let mut fleet = full_fleet(cloud);
+    fleet.support_moves();
+    fleet
+}
+
+fn forecast(fleet: &Fleet) -> DrainForecast {
+    forecast_drain(&fleet.state, id_of(fleet, "c0"), |_| None)
+}
+
+#[test]
+fn a_drain_of_a_full_fleet_rents_room_as_its_forecast_and_a_plan_say() {
+    let mut alone = movable_fleet(cloud());
+    let mut together = alone.clone();
+    let term = AffinityTerm { kind: AffinityKind::Together, target: AffinityTarget::Tenant(name("own-0")), topology: TopologyKey::Cluster };
+    let constraints = Constraints { affinity: vec![term], ..Constraints::default() }.into();
+    together.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..spec("own-1") }), expected: None });
+    for fleet in [&mut alone, &mut together] {
+        let note = "room for 2 tenants is rented in pool aws (new nodes: 1, new clusters: 1)";
+        assert_eq!((forecast(fleet).movable, forecast(fleet).awaiting_room, forecast(fleet).renting), (2, 2, vec![note.to_owned()]));
+        assert!(made(fleet, Purpose::Drain { cluster: name("c0") }).notes.iter().any(|text| text.ends_with(note)));
+        drain(fleet, "c0", false);
+        act(fleet);
+        assert_eq!((orders(fleet), forecast(fleet).awaiting_room), (vec![("aws-1", OrderStage::Ordered, 1)], 2));
+        join(fleet, "aws-1");
+        fleet.support_moves();
+        deliver(fleet, "aws-1");
+        pass(fleet, 1);
+        assert_eq!((fleet.moving().len(), orders(fleet)), (2, vec![("aws-1", OrderStage::Ready, 1)]));
+    }
+}
+
+#[test]
+fn a_drain_rents_nothing_beyond_a_quota_and_says_so() {
+    let mut fleet = movable_fleet(Cloud { quota: CloudQuota { clusters: 0, nodes: 0 }, ..cloud() });
+    drain(&mut fleet, "c0", false);
+    act(&mut fleet);
+    assert_eq!((orders(&fleet), shortage(&fleet, "aws")), (Vec::new(), Some((Obstacle::Quota, 1))));
+    assert!(forecast(&fleet).stuck.len() == 2 && forecast(&fleet).renting[0].contains("has reached its quota"));
+}
+
+#[test]
+fn a_drain_rents_nothing_while_it_is_stopped_or_own_clusters_have_room() {
+    let mut stopped = movable_fleet(cloud());
+    let mut roomy = stopped.clone();
+    roomy.add_cluster(cluster("c1", 100), 200);
+    roomy.support_moves();
+    drain(&mut roomy, "c0", false);
+    drain(&mut stopped, "c0", false);
+    drain(&mut stopped, "c0", true);
+    for fleet in [&mut stopped, &mut roomy] {
+        act(fleet);
+        assert_eq!(orders(fleet), []);
+    }
+}
+
+/// The tenant `t-0` runs in `aws-1`, and `c1` has room for it.
+fn with_room_at_home() -> Fleet {
+    let mut fleet = spilled_fleet(cloud(), 1);
+    fleet.add_cluster(cluster("c1", 100), 1000);
+    fleet.support_moves();
+    fleet
+}
+
+#[test]
+fn tenants_leave_a_drained_rented_cluster_with_the_soak_time_of_its_pool() {
+    let mut fleet = with_room_at_home();
+    assert_ne!(cloud().home_soak, Millis::from_secs(24 * HOUR_S));
+    assert_eq!(made(&fleet, Purpose::Drain { cluster: name("aws-1") }).soak, cloud().home_soak);
+    drain(&mut fleet, "aws-1", false);
+    act(&mut fleet);
+    assert_eq!(fleet.state.migration_of(fleet.tenant("t-0").id).map(|migration| migration.options.soak), Some(cloud().home_soak));
+}
+
+#[test]
+fn a_longer_wait_before_the_way_home_ends_the_plan_that_is_under_way() {
+    let mut fleet = with_room_at_home();
+    pass(&mut fleet, 1);
+    pass(&mut fleet, cloud().home_after.0 / 1000 + 1);
+    let request = Automatic::default().next(&fleet.state, fleet.time).expect("the way home");
+    fleet.command(Command::Plan(PlanCommand::Requested(request)));
+    fleet.must(put_cloud("aws", Some(Cloud { home_after: Millis::from_secs(24 * HOUR_S), ..cloud() })));
+    let plan = fleet.state.plans().next().expect("stored").0.plan.name.to_string();
+    assert_eq!(run_of(&fleet, &plan).halt, Some(Halt::TurnedOff));
+}

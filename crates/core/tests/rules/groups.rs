@@ -1,0 +1,214 @@
+//! Tenants that must stay together move together.
+
+use super::common::*;
+use super::plan_fleet::*;
+use roadstead_core::cluster::ClusterSpec;
+use roadstead_core::command::{Command, Outcome, Rejection};
+use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
+use roadstead_core::decide::{WorkingCopy, forecast_drain, next_step};
+use roadstead_core::group::GroupRequest;
+use roadstead_core::history::EventKind;
+use roadstead_core::id::{Incarnation, ShardId};
+use roadstead_core::migration::{AbortCause, Control, MoveOptions, Stage, Waits};
+use roadstead_core::plan::{Limits, Order, Purpose, RunState, make};
+use roadstead_core::policy::MovesAtOnce;
+use roadstead_core::request::{Ask, ObservedPhase};
+use roadstead_core::tenant::{Phase, TenantSpec};
+
+/// `app` and `db` run in `c0`, and a term of `db` ties them together.
+fn tied_by(target: AffinityTarget, topology: TopologyKey) -> Fleet {
+    let mut fleet = fleet_with(&[("app", "c0")]);
+    let constraints =
+        Constraints { affinity: vec![AffinityTerm { kind: AffinityKind::Together, target, topology }], ..Constraints::default() };
+    let db = TenantSpec { owner: owner("databases"), constraints: constraints.into(), ..spec("db") };
+    fleet.must(Ask::AdoptTenant { spec: Box::new(db), cluster: name("c0"), shard: None });
+    fleet.observe("db", ObservedPhase::Running);
+    fleet
+}
+
+fn pair() -> Fleet {
+    tied_by(AffinityTarget::Tenant(name("app")), TopologyKey::Cluster)
+}
+
+fn move_both(to: Option<&str>) -> Ask {
+    let (with, options) = (vec![name("app")], MoveOptions::default());
+    Ask::MoveGroup(Box::new(GroupRequest { name: name("db"), with, to: to.map(name), options, way: None }))
+}
+
+fn abort(tenant: &str) -> Ask {
+    Ask::ControlMigration { name: name(tenant), control: Control::Abort }
+}
+
+fn stages(fleet: &Fleet) -> [Option<Stage>; 2] {
+    ["app", "db"].map(|tenant| stage_of(fleet, tenant))
+}
+
+/// The one target of both tenants, and their shards there.
+fn target(fleet: &Fleet) -> (String, [ShardId; 2]) {
+    let [app, db] = ["app", "db"].map(|tenant| match fleet.tenant(tenant).phase {
+        Phase::Moving(moving) => moving.target,
+        phase => panic!("{tenant}: {phase:?}"),
+    });
+    assert_eq!(app.cluster, db.cluster);
+    (fleet.state.cluster_by_id(app.cluster).expect("declared").spec.name.to_string(), [app.shard, db.shard])
+}
+
+fn carry_both(fleet: &mut Fleet, stage: Stage) {
+    for tenant in ["app", "db", "app", "db", "app"] {
+        carry(fleet, tenant, stage);
+    }
+}
+
+fn set_cap(fleet: &mut Fleet, clusters: &[&str], cap: u32) {
+    for name in clusters {
+        fleet.must(Ask::PutCluster { spec: Box::new(cluster(name, cap)), expected: None });
+    }
+}
+
+#[test]
+fn a_move_of_one_member_is_refused_with_the_command_that_moves_all() {
+    let alone = Ask::MoveTenant { name: name("app"), to: Some(name("c1")), options: MoveOptions::default() };
+    let refusal = pair().refused(alone).to_string();
+    assert!(refusal.ends_with("it must stay together with db; `roadstead move app db --to c1` moves them all"), "{refusal}");
+}
+
+#[test]
+fn members_are_stopped_together_and_switched_together() {
+    for mut fleet in [pair(), tied_by(AffinityTarget::Owner(spec("app").owner), TopologyKey::Cluster)] {
+        fleet.must(move_both(Some("c1")));
+        carry(&mut fleet, "app", Stage::Soak);
+        assert_eq!(next_step(&fleet.state, &fleet.tenant("app"), fleet.time), Some(Err(Waits::Companion(name("db")))));
+        assert_eq!(stages(&fleet), [Some(Stage::PreCopy), Some(Stage::Reserve)]);
+        fleet.working = WorkingCopy::new(&fleet.state);
+        carry(&mut fleet, "db", Stage::Soak);
+        assert_eq!(stages(&fleet), [Some(Stage::Quiesce), Some(Stage::FinalCopy)]);
+        carry(&mut fleet, "app", Stage::Soak);
+        assert_eq!([home_of(&fleet, "app"), home_of(&fleet, "db")], ["c1"; 2]);
+        fleet.check();
+    }
+}
+
+#[test]
+fn no_member_begins_unless_one_cluster_takes_all() {
+    let mut fleet = pair();
+    set_cap(&mut fleet, &["c1", "c2", "c3"], 1);
+    assert!(fleet.refused(move_both(None)).to_string().contains("no cluster takes them all"));
+    set_cap(&mut fleet, &["c3"], 2);
+    let decided = fleet.proposed(move_both(None));
+    let mut overtaken = fleet.clone();
+    fleet.entry(vec![decided.clone()], true);
+    assert_eq!(target(&fleet).0, "c3");
+    overtaken.must(Ask::AdoptTenant { spec: Box::new(spec("other")), cluster: name("c3"), shard: None });
+    assert_eq!(overtaken.entry(vec![decided], true).outcomes, [Outcome::Rejected(Rejection::Stale)]);
+    assert_eq!(stages(&overtaken), [None; 2]);
+    overtaken.check();
+}
+
+#[test]
+fn members_that_share_a_shard_get_a_shard_with_room_for_all() {
+    let mut fleet = tied_by(AffinityTarget::Tenant(name("app")), TopologyKey::Shard);
+    fleet.must(Ask::PutCluster { spec: Box::new(ClusterSpec { shard_cap: 2, max_shards: 5, ..cluster("c1", 10) }), expected: None });
+    fleet.must(Ask::AdoptTenant { spec: Box::new(spec("other")), cluster: name("c1"), shard: None });
+    fleet.must(move_both(Some("c1")));
+    assert_eq!(target(&fleet).1, [ShardId(1); 2]);
+    fleet.check();
+}
+
+#[test]
+fn the_abort_of_one_member_aborts_the_others_up_to_the_switch() {
+    for stage in [Stage::Reserve, Stage::FinalCopy] {
+        let mut fleet = pair();
+        fleet.must(move_both(None));
+        carry_both(&mut fleet, stage);
+        assert_eq!(stages(&fleet), [Some(stage); 2]);
+        fleet.must(abort("db"));
+        assert_eq!(stages(&fleet), [Some(Stage::RollBack); 2]);
+        let last = fleet.state.events_of(fleet.tenant("app").id).0.pop().expect("an event").kind;
+        assert!(matches!(last, EventKind::RolledBack { cause: AbortCause::Companion(other), .. } if other == name("db")));
+        fleet.check();
+    }
+}
+
+#[test]
+fn neither_a_deleted_member_nor_an_abort_after_a_restore_ends_the_moves_of_the_others() {
+    let mut deleted = pair();
+    deleted.must(move_both(None));
+    let mut restored = deleted.clone();
+    deleted.release("db");
+    restored.command(Command::Incarnate { incarnation: Incarnation(1) });
+    restored.must(Ask::WaiveFence { cluster: None });
+    restored.must(abort("db"));
+    for fleet in [deleted, restored] {
+        assert_eq!(stages(&fleet), [Some(Stage::Reserve), Some(Stage::RollBack)]);
+    }
+}
+
+#[test]
+fn a_group_waits_in_the_queue_as_a_whole_and_may_exceed_a_limit_that_is_too_small_for_it() {
+    let mut fleet = pair();
+    fleet.limit_moves(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    fleet.must(Ask::AdoptTenant { spec: Box::new(spec("first")), cluster: name("c2"), shard: None });
+    fleet.must(Ask::MoveTenant { name: name("first"), to: None, options: MoveOptions::default() });
+    fleet.must(move_both(Some("c1")));
+    act(&mut fleet);
+    assert_eq!((fleet.state.queued_moves().count(), stages(&fleet)), (2, [None; 2]));
+    let mut cancelled = fleet.clone();
+    cancelled.must(abort("app"));
+    assert_eq!(cancelled.state.queued_moves().count(), 0);
+    carry(&mut fleet, "first", Stage::Soak);
+    act(&mut fleet);
+    assert_eq!(target(&fleet).0, "c1");
+}
+
+#[test]
+fn a_drain_moves_a_group() {
+    let mut fleet = pair();
+    let forecast = forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None);
+    assert_eq!((forecast.movable, forecast.stuck.len()), (2, 0));
+    fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
+    act(&mut fleet);
+    assert_ne!(target(&fleet).0, "c0");
+}
+
+#[test]
+fn plans_that_empty_a_cluster_move_a_group() {
+    let upgrade = Purpose::Upgrade { cluster: name("c0"), version: "v1.35".to_owned(), in_place: false };
+    for purpose in [Purpose::Drain { cluster: name("c0") }, upgrade] {
+        let mut fleet = pair();
+        set_cap(&mut fleet, &["c1", "c3"], 1);
+        report_version(&mut fleet, "c2", "v1.35.0");
+        let plan = made(&fleet, purpose);
+        assert_eq!((plan.moves.len(), plan.staying_count), (2, 0));
+        apply(&mut fleet, plan);
+        assert_eq!(target(&fleet).0, "c2");
+        carry_both(&mut fleet, Stage::Soak);
+        act(&mut fleet);
+        assert_eq!((run_of(&fleet, "p").state, states(&fleet, "p")), (RunState::Done, vec!["Done".to_owned(); 2]));
+    }
+}
+
+#[test]
+fn a_plan_leaves_the_whole_group_if_budget_or_room_suffice_for_one_member_only() {
+    let mut fleet = pair();
+    let whys = |fleet: &Fleet, moves| {
+        let order = Order { limits: Limits { moves, ..Limits::default() }, ..Order::new(Purpose::Drain { cluster: name("c0") }) };
+        make(&fleet.state, &order, 1).expect("a plan").staying.into_iter().map(|staying| staying.why).collect::<Vec<_>>()
+    };
+    assert_eq!(whys(&fleet, Some(1)), ["the budget for moves is used up"; 2]);
+    set_cap(&mut fleet, &["c1", "c2", "c3"], 1);
+    assert_eq!(whys(&fleet, None)[0], "no cluster takes it: it must move together with db, and none takes them all");
+}
+
+#[test]
+fn a_group_in_its_soak_time_goes_back_only_as_a_whole() {
+    let mut fleet = pair();
+    fleet.must(move_both(Some("c1")));
+    carry_both(&mut fleet, Stage::Soak);
+    let alone = Ask::MoveTenant { name: name("app"), to: Some(name("c0")), options: MoveOptions::default() };
+    assert!(fleet.refused(alone).to_string().contains("`roadstead move app db --to c0` moves them all"));
+    fleet.must(move_both(Some("c0")));
+    assert_eq!(target(&fleet).0, "c0");
+    fleet.must(abort("app"));
+    assert!(stages(&fleet).iter().all(|stage| stage.is_none_or(|stage| stage > Stage::FinalCopy)));
+    fleet.check();
+}
