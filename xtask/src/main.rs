@@ -3,7 +3,7 @@
 //! Modules in reading order: [`command`] (commands of this workspace), [`step`] (one step: its commands and its outcome), [`summary`] (the results of
 //! all steps), [`tools`] (programs that are not Rust, fetched once into `.tools/`), [`rust_tests`] (test binaries), [`checks`] (the steps of
 //! `cargo xtask test`), [`purity`] (dependencies between crates), [`protos`] (buf), [`mod@reference`] (docs/api.md), [`links`] (between
-//! Markdown pages), [`mod@bench`], [`dist`] (what people install), [`clients`] (packages for other languages), [`ui`] (the page of
+//! Markdown pages), [`mod@bench`], [`fuzz`], [`dist`] (what people install), [`clients`] (packages for other languages), [`ui`] (the page of
 //! `roadstead ui`), [`clusters`] (real clusters to try a change by hand).
 
 mod command;
@@ -17,6 +17,7 @@ mod protos;
 mod reference;
 mod links;
 mod bench;
+mod fuzz;
 mod dist;
 mod clients;
 mod ui;
@@ -52,6 +53,13 @@ enum Verb {
         /// Run the seeds FIRST..END; END is not included.
         #[arg(long, default_value = "0..4000")]
         seeds: String,
+    },
+    /// Search for input that crashes a parser. Such input is written to target/fuzz.
+    Fuzz {
+        parser: fuzz::Parser,
+        /// How long to search.
+        #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
+        minutes: u32,
     },
     /// Start real Kubernetes clusters to try a change by hand.
     Clusters {
@@ -98,6 +106,7 @@ fn main() -> std::process::ExitCode {
     let result = match Arguments::parse().verb {
         Verb::Test { steps, quick, list, verbose } => checks::test(&steps, quick, list, verbose),
         Verb::Simulate { seeds } => checks::simulate(&seeds),
+        Verb::Fuzz { parser, minutes } => fuzz::run(parser, minutes),
         Verb::Clusters { verb: ClustersVerb::Up { count } } => clusters::up(count),
         Verb::Bench { name, arguments } => bench::run(&name, &arguments),
         Verb::Dist(options) => dist::build(&options),
