@@ -226,7 +226,8 @@ fn add_notes(state: &State, plan: &mut Plan, proposal: &Proposal) {
         plan.notes.push(format!("tenants that move, or rest after a move (plans.rest: {rest}) stay: {resting}"));
     }
     if plan.purpose.cordons() && plan.purpose.version_in_place().is_none() {
-        plan.notes.push("the cluster is cordoned when the plan is applied, and stays cordoned when the plan is done".to_owned());
+        let when = if state.level() >= FeatureLevel::COMPLETE_DRAINS { "is applied" } else { "starts" };
+        plan.notes.push(format!("the cluster is cordoned when the plan {when}, and stays cordoned when the plan is done"));
     }
 }
 
