@@ -84,6 +84,8 @@ impl FeatureLevel {
     pub const COMPLETE_DRAINS: Self = Self(12);
     /// Tenants that must stay together move together.
     pub const GROUP_MOVES: Self = Self(12);
+    /// An abort, a pause or the stop of a drain also holds against a step that the leader has already decided.
+    pub const OVERTAKEN_MOVES: Self = Self(12);
     /// Tenants move to a new class version in cohorts.
     pub const ROLLOUTS: Self = Self(10);
     /// Versions that have failed are recorded and not rolled out again, and a cohort needs a ready tenant to release the next cohort.

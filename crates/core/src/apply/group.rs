@@ -16,7 +16,11 @@ impl Applier<'_> {
     pub(super) fn group_command(&mut self, GroupCommand::V1(command): &GroupCommand) -> CommandResult {
         match command {
             GroupMove::Queue { members, to, options, way } => self.queue_group(members, *to, options, *way),
-            GroupMove::Begin { places, options, way } => self.begin_group(places, options, *way),
+            GroupMove::Begin { places, options, way } => {
+                let (_, first) = places.first().ok_or(Rejection::Stale)?;
+                self.check_still_wanted(places.iter().map(|(id, _)| *id), first.cluster)?;
+                self.begin_group(places, options, *way)
+            }
             GroupMove::BeginPlanned { plan, places } => self.begin_planned_group(plan, places),
         }
     }

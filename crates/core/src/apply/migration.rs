@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, not_found};
 use crate::cluster::Cluster;
-use crate::command::{Kind, Placement, Rejection};
+use crate::command::{FeatureLevel, Kind, Placement, Rejection};
 use crate::history::EventKind;
 use crate::id::{ClusterId, Revision, TenantId};
 use crate::migration::{
@@ -86,6 +86,9 @@ impl Applier<'_> {
         }
         let (moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
         if record.id != migration || check(&moving, &record, tenant.spec.desired, self.time(), step).is_err() {
+            return Err(Rejection::Stale);
+        }
+        if step == Step::Quiesce && record.is_paused && self.state.level() >= FeatureLevel::OVERTAKEN_MOVES {
             return Err(Rejection::Stale);
         }
         if step == Step::Quiesce && !record.is_loss_accepted && loses_volume_if_stopped(self.state, &tenant) {

@@ -267,7 +267,10 @@ impl<'a> Applier<'a> {
             Command::AllowRemovals { cluster, tenants } => self.allow_removals(cluster, tenants),
             Command::ReportDetails(found) => self.report_details(found),
             Command::ReportGrowth(found) => self.report_growth(found),
-            Command::MoveTenant { id, placement, options } => self.move_tenant(*id, placement, options),
+            Command::MoveTenant { id, placement, options } => {
+                self.check_still_wanted([*id].into_iter(), placement.cluster)?;
+                self.move_tenant(*id, placement, options)
+            }
             Command::StepMigration { id, migration, step } => self.step_migration(*id, *migration, *step),
             Command::ControlMigration { name, control, accepts_loss } => self.control_migration(name, *control, *accepts_loss),
             Command::ReportCopies(found) => self.report_copies(found),

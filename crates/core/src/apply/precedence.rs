@@ -5,7 +5,8 @@
 //! delete its latest data.
 
 use super::Applier;
-use crate::command::FeatureLevel;
+use crate::command::{FeatureLevel, Rejection};
+use crate::decide::leader_principal;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, TenantId};
 use crate::plan::{Halt, Plan, Purpose, RebalancerMode, Run, RunState};
@@ -89,6 +90,18 @@ impl Applier<'_> {
         for id in arriving.map(|(id, _)| id).collect::<Vec<_>>() {
             self.cancel_queued_move(id);
         }
+    }
+
+    /// Rejects the leader's command to begin a move, alone or in a group, if an operator has aborted the queued move or stopped the drain
+    /// since the leader decided.
+    pub(super) fn check_still_wanted(&self, mut tenants: impl Iterator<Item = TenantId>, target: ClusterId) -> Result<(), Rejection> {
+        let is_drained = |id| {
+            let source = self.state.tenant_by_id(id).and_then(|tenant| tenant.phase.binding());
+            source.and_then(|source| self.state.drain_of(source.cluster)).is_some_and(|drain| !drain.is_stopped)
+        };
+        let is_wanted = |id| self.state.queued_move(id).map_or_else(|| is_drained(id), |queued| queued.to.is_none_or(|to| to == target));
+        let is_checked = self.state.level() >= FeatureLevel::OVERTAKEN_MOVES && self.principal == Some(&leader_principal());
+        if is_checked && !tenants.any(is_wanted) { Err(Rejection::Stale) } else { Ok(()) }
     }
 
     /// Takes a tenant's move out of the queue, if it is there.

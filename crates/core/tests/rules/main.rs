@@ -28,6 +28,7 @@ mod last_copy;
 mod notices;
 mod owners;
 mod old_copies;
+mod overtaken;
 mod plan_fleet;
 mod plans;
 mod plan_kinds;
