@@ -20,6 +20,7 @@ use crate::id::{ClusterId, Epoch, Name, Owner};
 use crate::maintenance::{Closed, Schedule};
 use crate::migration::{blocked_targets, fallback};
 use crate::observed::one_line;
+use crate::occupancy::place_in;
 use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, has_data};
 use crate::sabotage::{self, Fault};
 use crate::shared_storage::way_of_next_move;
@@ -327,9 +328,7 @@ impl<'a> Progress<'a> {
                 never(format!("{name} has more tenants than the plan expects, and would exceed its high-water mark"))
             }
             Ok(found) => Ok(found),
-            Err(Rejection::Unplaceable { .. })
-                if !target.spec.cordoned && (self.leaving(planned.target) > 0 || self.has_old_copies(planned.target)) =>
-            {
+            Err(Rejection::Unplaceable { .. }) if !target.spec.cordoned && self.will_have_more_room(planned) => {
                 Err(Turn::MuchLater(Wait::Room(name.clone())))
             }
             Err(why @ Rejection::Unplaceable { .. }) => {
@@ -360,21 +359,28 @@ impl<'a> Progress<'a> {
 
     /// The number of tenants that still count in a cluster although their migrations take them elsewhere.
     fn leaving(&self, cluster: ClusterId) -> u32 {
-        let is_leaving = |tenant: &Tenant| match tenant.phase {
-            Phase::Moving(moving) if moving.stage.is_counted() => moving.source.cluster == cluster,
-            Phase::Moving(moving) => moving.serving().cluster != cluster,
-            Phase::Pending { .. } | Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => false,
-        };
-        self.state.tenants_of_cluster(cluster).filter(is_leaving).count() as u32
+        self.state.tenants_of_cluster(cluster).filter(|tenant| is_leaving(tenant, cluster)).count() as u32
     }
 
-    fn has_old_copies(&self, cluster: ClusterId) -> bool {
-        self.state.tenants_with_old_copies().any(|tenant| tenant.old_copy_in(cluster).is_some())
+    /// Whether moved tenants will give up room in the target of a move. A tenant with a place in a lost cluster does so only when the
+    /// failover has ended, so the failover must not wait for that tenant.
+    fn will_have_more_room(&self, planned: &Move) -> bool {
+        let leaving = self.state.tenants_of_cluster(planned.target).filter(|tenant| is_leaving(tenant, planned.target));
+        let left = self.state.tenants_with_old_copies().filter(|tenant| tenant.old_copy_in(planned.target).is_some());
+        leaving.chain(left).any(|tenant| !self.plan.purpose.is_failover() || place_in(&tenant, planned.source).is_none())
     }
 
     /// The number of the plan's waiting moves that match.
     fn waiting(&self, matches: impl Fn(&Move) -> bool) -> u32 {
         self.plan.moves.iter().zip(&self.run.moves).filter(|(planned, state)| **state == MoveState::Waiting && matches(planned)).count()
             as u32
+    }
+}
+
+fn is_leaving(tenant: &Tenant, cluster: ClusterId) -> bool {
+    match tenant.phase {
+        Phase::Moving(moving) if moving.stage.is_counted() => moving.source.cluster == cluster,
+        Phase::Moving(moving) => moving.serving().cluster != cluster,
+        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => false,
     }
 }

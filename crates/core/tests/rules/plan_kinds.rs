@@ -7,7 +7,7 @@ use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::ShardId;
-use roadstead_core::migration::{Control, Stage};
+use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::plan::{
     Automatic, Halt, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState,
     explain_upgrade, make,
@@ -250,6 +250,25 @@ fn a_failover_leaves_tenants_with_data_unless_their_loss_is_accepted() {
         assert_eq!([home_of(&fleet, "data"), home_of(&fleet, "plain")], [if accepts_loss { target(0) } else { "c0" }, target(1)]);
         assert_eq!(fleet.state.cluster("c0").is_none(), accepts_loss, "the cluster is forgotten only with its data");
     }
+}
+
+#[test]
+fn a_failover_does_not_wait_for_room_that_only_its_own_end_frees() {
+    let mut fleet = fleet_with(&[("data", "c0"), ("mover", "c0")]);
+    for closed in ["c2", "c3"] {
+        fleet.must(Ask::CordonCluster { name: name(closed), cordoned: true });
+    }
+    fleet.must(Ask::MoveTenant { name: name("mover"), to: Some(name("c1")), options: MoveOptions::default() });
+    fleet.must(Ask::ControlMigration { name: name("mover"), control: Control::Abort });
+    let plan = made(&fleet, Purpose::Failover { cluster: name("c0") });
+    assert_eq!(plan.moves.iter().map(|planned| plan.cluster_name(planned.target)).collect::<Vec<_>>(), ["c1"]);
+    fleet.must(store(plan));
+    // The aborted move keeps the last room in `c1` until the lost cluster reports, or is forgotten.
+    fleet.must(Ask::PutCluster { spec: Box::new(cluster("c1", 1)), expected: None });
+    lose_c0(&mut fleet);
+    fleet.must(fail_over(true));
+    act(&mut fleet);
+    assert_eq!(run_of(&fleet, "p").state, RunState::Done);
 }
 
 #[test]
