@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use roadstead_core::cluster::{Capacity, GrowthRoom};
 use roadstead_core::id::{Incarnation, Name, Owner, Revision, ShardId, TenantId, VolumeUid};
 use roadstead_core::intent::{ClusterIntent, Role, TenantIntent};
+use roadstead_core::migration::Side;
 use roadstead_core::observed::{ClusterInfo, ObservedFacts, TroubleKind};
 use roadstead_core::reconcile::{
     self, Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Round, Step, TenantSeen, VolumeSeen, reconcile,
@@ -15,6 +16,7 @@ use roadstead_core::reconcile::{
 use roadstead_core::request::{Ask, GrowthReport, Observation, ObservedPhase, ObservedTenant, Report};
 use roadstead_core::resources::Requests;
 use roadstead_core::rollout::{ReadyReport, ReadyTenant, RolloutAsk};
+use roadstead_core::shared_storage::{ObservedVolumes, StorageAsk};
 use roadstead_core::time::{Millis, Timestamp};
 
 use crate::cluster::Cluster;
@@ -23,6 +25,7 @@ use crate::mover::Movers;
 use crate::network::Micros;
 use crate::planted::PlantedFault;
 use crate::rng::Rng;
+use crate::shared_disks::DRIVER;
 
 /// Time between two complete reports in microseconds. Reports must be repeated, because their effect can change. For example, the report
 /// "stopped" has no effect on a hibernated tenant, but completes the deletion once that tenant is deleted.
@@ -282,6 +285,14 @@ impl Agent {
         Some(report)
     }
 
+    /// Reports the findings of movers that have changed. `None` if nothing has changed.
+    pub fn report_findings(&mut self, cluster: &Cluster) -> Option<Ask> {
+        let report = self.movers.report_findings(&self.intent, cluster)?;
+        // Forget the unanswered report, so that the answer to this message does not count as the answer to that report.
+        self.sent.clear();
+        Some(report)
+    }
+
     /// Whether this agent knows the newest generation that any agent of the cluster has acted on.
     #[must_use]
     pub fn knows_generation(&self, cluster: &Cluster) -> bool {
@@ -370,6 +381,28 @@ impl Agent {
         let total = fleet::allocatable(rng.below(fleet::SMALL_TENANTS) * 100);
         let room = GrowthRoom { total, nodes: Vec::new() };
         Ask::ReportGrowth(Box::new(GrowthReport { cluster: cluster.name.clone(), uid: cluster.uid.clone(), room }))
+    }
+
+    /// Reports the volumes of tenants whose moves wait for the choice between copy and hand-over. If there are none, reports the driver of
+    /// the shared storage if `with_driver` is set.
+    pub fn report_storage(&mut self, cluster: &Cluster, with_driver: bool) -> Option<Ask> {
+        let is_asked =
+            |tenant: &&TenantIntent| tenant.awaits_choice() && tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
+        let observed =
+            |tenant: &TenantIntent| ObservedVolumes { id: tenant.id, epoch: tenant.epoch, volumes: cluster.volume_facts(tenant) };
+        let tenants: Vec<ObservedVolumes> = self.intent.tenants.iter().filter(is_asked).map(observed).collect();
+        if tenants.is_empty() && !with_driver {
+            return None;
+        }
+        // Forget the unanswered reports, so that the answer to this message does not count as the answer to those reports.
+        self.sent.clear();
+        self.movers.forget_sent();
+        let (cluster, uid) = (cluster.name.clone(), cluster.uid.clone());
+        Some(Ask::Storage(if tenants.is_empty() {
+            StorageAsk::ReportDrivers { cluster, uid, drivers: vec![DRIVER.to_owned()] }
+        } else {
+            StorageAsk::ReportVolumes { cluster, uid, tenants }
+        }))
     }
 
     /// Whether both the intent and the generation recorded in the cluster belong to this incarnation. If so, no action of an earlier

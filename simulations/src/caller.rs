@@ -13,6 +13,7 @@ use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::request::{Ask, Principal, Retry};
 use roadstead_core::resources::{Bytes, Requests};
 use roadstead_core::rollout::RolloutAsk;
+use roadstead_core::shared_storage::StorageAsk;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Desired, TenantSpec};
 use roadstead_core::time::Millis;
@@ -149,7 +150,8 @@ impl Caller {
         let id = RequestId(u128::from(unix_ms) << 80 | random);
         let retry = match &task {
             Task::Request(Ask::Rollout(RolloutAsk::Ready(_)) | Ask::Observe(_) | Ask::ReportGrowth(_) | Ask::ReportCopies(_)) => None,
-            Task::Request(Ask::Capacity(CapacityAsk::Report { .. })) => None,
+            Task::Request(Ask::Capacity(CapacityAsk::Report { .. }) | Ask::ReportFindings(_)) => None,
+            Task::Request(Ask::Storage(StorageAsk::ReportDrivers { .. } | StorageAsk::ReportVolumes { .. })) => None,
             Task::Request(_) => Some(Retry { id, fingerprint: self.serial }),
             Task::Read(_) | Task::AddMember(..) | Task::RemoveMember(_) | Task::TransferLeadership | Task::Restore(_) => None,
         };

@@ -3,7 +3,7 @@
 //!
 //! Every call carries the generation of the intent that caused the call. The cluster refuses the call if a newer generation is recorded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use roadstead_core::id::{Epoch, Name, Revision, TenantId, VolumeUid};
@@ -14,6 +14,7 @@ use roadstead_core::time::Timestamp;
 use crate::fleet;
 use crate::network::Micros;
 use crate::rng::Rng;
+use crate::shared_disks::{DiskId, Retained, RetainedDisks};
 
 /// The pods of a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +38,10 @@ pub struct Volume {
     pub exists: bool,
     /// Time of the last write that the volume contains. A tenant writes to its volumes as long as its pods run.
     pub written: Micros,
+    /// The disk that the claim is bound to; `None` while the claim waits for a disk from another cluster.
+    pub disk: Option<DiskId>,
+    /// The disk that the claim waits for.
+    pub awaited: Option<Retained>,
 }
 
 /// What a copy reads and writes: for each volume, the time of the last write that it contains.
@@ -105,6 +110,12 @@ pub struct Cluster {
     pub removals: BTreeMap<TenantId, Timestamp>,
     /// Namespaces by tenant.
     pub namespaces: BTreeMap<TenantId, Namespace>,
+    /// PersistentVolumes of disks that other clusters may name too.
+    pub retained: RetainedDisks,
+    /// Disks that the driver has deleted since the last check.
+    pub deleted_disks: Vec<DiskId>,
+    /// Whether the agents may hand over disks.
+    pub shares_storage: bool,
     /// Agents in this cluster cannot reach the placement service before this time.
     pub silent_until: Micros,
     /// Pods of [`fleet::BROKEN_VERSION`] do not become ready before this time.
@@ -129,6 +140,9 @@ impl Cluster {
             generation: Revision::default(),
             removals: BTreeMap::new(),
             namespaces: BTreeMap::new(),
+            retained: RetainedDisks::new(),
+            deleted_disks: Vec::new(),
+            shares_storage: false,
             silent_until: 0,
             broken_until: 0,
             version: if number.is_multiple_of(2) { fleet::OLD_KUBERNETES } else { fleet::NEW_KUBERNETES },
@@ -173,7 +187,8 @@ impl Cluster {
     /// The tenant's existing objects, compared with its intent if there is one.
     #[must_use]
     pub fn observe(&self, id: TenantId, intent: Option<&TenantIntent>, now: Micros) -> TenantSeen {
-        let Some(namespace) = self.namespaces.get(&id) else { return TenantSeen { stopped: true, ..TenantSeen::default() } };
+        let disks = intent.filter(|_| self.shares_storage).map(|intent| self.observe_disks(intent)).unwrap_or_default();
+        let Some(namespace) = self.namespaces.get(&id) else { return TenantSeen { stopped: true, disks, ..TenantSeen::default() } };
         if namespace.gone_at.is_some() {
             return TenantSeen { namespace: NamespaceSeen::Terminating(None), ..TenantSeen::default() };
         }
@@ -194,6 +209,7 @@ impl Cluster {
             receiving: namespace.receiving,
             handed_over: namespace.handed_over,
             class_mark: namespace.class_mark.clone(),
+            disks,
             ..TenantSeen::default()
         }
     }
@@ -219,6 +235,14 @@ impl Cluster {
             namespace.class_mark = ClassMark::after_claim(intent, namespace.class_mark.as_ref());
             return Ok(());
         }
+        if matches!(call.action, Action::SettleDisks | Action::Delete) {
+            self.namespaces.get(&intent.id).map_or(Ok(()), |namespace| namespace.accept(intent))?;
+            self.settle_disks(intent);
+            if call.action == Action::SettleDisks {
+                return Ok(());
+            }
+        }
+        let unprotected = if call.action == Action::Delete { self.unprotected_disks(intent.id) } else { BTreeSet::new() };
         let namespace = self.namespaces.get_mut(&intent.id).ok_or(ActionError::Retry)?;
         namespace.accept(intent)?;
         let later = |rng: &mut Rng, longest: Micros| now + rng.between(1_000, longest);
@@ -243,7 +267,8 @@ impl Cluster {
                 let (count, uid) = (self.created_volumes + 1, VolumeUid((number as u128 + 1) << 64 | u128::from(self.created_volumes + 1)));
                 namespace.volumes.entry(name.clone()).or_insert_with(|| {
                     self.created_volumes = count;
-                    Volume { uid, bytes, exists: true, written: 0 }
+                    let disk = (!intent.role.is_receiver() || !intent.reattaches(name.as_str())).then_some(DiskId(uid));
+                    Volume { uid, bytes, exists: true, written: 0, disk, awaited: None }
                 });
             }
             Action::GrowVolume(name) => {
@@ -263,6 +288,7 @@ impl Cluster {
                     return Err(ActionError::Retry);
                 }
                 namespace.gone_at = Some(later(&mut self.rng, 1_500_000));
+                self.deleted_disks.extend(unprotected);
             }
         }
         Ok(())
@@ -346,6 +372,12 @@ impl Namespace {
     #[must_use]
     pub fn data(&self) -> Data {
         self.volumes.iter().map(|(name, volume)| (name.clone(), volume.written)).collect()
+    }
+
+    /// When the present pods are ready; `None` if there are none.
+    #[must_use]
+    pub fn ready_at(&self) -> Option<Micros> {
+        self.parts.get(&Part::Workloads).map(|applied| applied.ready_at)
     }
 
     fn is_held(&self) -> bool {

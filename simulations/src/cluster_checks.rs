@@ -358,7 +358,7 @@ impl ClusterChecks {
     pub fn unsettled(&self, state: &State, clusters: &[Cluster]) -> Option<String> {
         for cluster in clusters {
             let Some(bound) = state.cluster(cluster.name.as_str()) else { continue };
-            if bound.silent {
+            if bound.silent && !cluster.is_lost {
                 return Some(format!("cluster {} is still marked as silent although its agent reports", cluster.name));
             }
             for tenant in state.tenants_with_objects_in(bound.id) {
@@ -371,6 +371,10 @@ impl ClusterChecks {
                 }
                 if matches!(tenant.phase, Phase::Moving(_)) && self.damaged.contains(&tenant.id) {
                     // Objects of this tenant were deleted by hand, so its copy may never finish.
+                    continue;
+                }
+                if has_undone_class_change(state, &tenant, clusters) {
+                    // The tenant stays as it is until an operator gives it the newer version again.
                     continue;
                 }
                 if let Some(what) = tenant_unsettled(state, &tenant, namespace) {
@@ -422,10 +426,12 @@ pub fn orphans(state: &State, clusters: &[Cluster]) -> (u64, u64) {
     (all, running)
 }
 
-fn has_undone_class_change(state: &State, tenant: &Tenant, namespace: Option<&Namespace>) -> bool {
+fn has_undone_class_change(state: &State, tenant: &Tenant, clusters: &[Cluster]) -> bool {
+    let is_blocked = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|it| it.kind == TroubleKind::Blocked);
+    let Some(home) = tenant.phase.binding().filter(|_| is_blocked).and_then(|at| state.cluster_by_id(at.cluster)) else { return false };
+    let namespace = clusters.iter().find(|cluster| cluster.name == home.spec.name).and_then(|cluster| cluster.namespaces.get(&tenant.id));
     let seen = TenantSeen { class_mark: namespace.and_then(|namespace| namespace.class_mark.clone()), ..TenantSeen::default() };
-    let Phase::Bound { binding, .. } = tenant.phase else { return false };
-    of_tenant(state, tenant, binding.cluster).is_some_and(|wanted| undone_class_change(&wanted, &seen).is_some())
+    of_tenant(state, tenant, home.id).is_some_and(|wanted| undone_class_change(&wanted, &seen).is_some())
 }
 
 fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace>) -> Option<String> {
@@ -442,10 +448,6 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
         return Some("a volume is lost, but the service does not know it".to_owned());
     }
     let lost = lost || is_lost;
-    if trouble == Some(TroubleKind::Blocked) && has_undone_class_change(state, tenant, namespace) {
-        // The tenant stays as it is until an operator gives it the newer version again.
-        return None;
-    }
     match (tenant.phase, tenant.spec.desired) {
         (Phase::Bound { running, .. }, Desired::Running) if !lost => {
             if pods != Pods::Running {

@@ -9,6 +9,7 @@ use roadstead_core::policy::PolicySpec;
 use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::request::Ask;
 use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
+use roadstead_core::shared_storage::StorageAsk;
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::Millis;
 
@@ -16,6 +17,7 @@ use crate::caller::{REGISTERS, Task, register_name, tenant, value_in};
 use crate::linearizable::{Effect, Operation};
 use crate::profile::Profile;
 use crate::rng::Rng;
+use crate::shared_disks;
 
 /// Number of tenants of class `small` that fit into a cluster's CPU.
 pub const SMALL_TENANTS: u64 = 12;
@@ -66,7 +68,12 @@ pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Tas
         asks.push(Ask::PutClass { class: Box::new(self::class(class, cpu, volumes)) });
     }
     for number in 0..profile.clusters {
-        asks.push(Ask::PutCluster { spec: Box::new(cluster(number, rng.between(6, 14) as u32)), expected: None });
+        let spec = Box::new(cluster(number, rng.between(6, 14) as u32));
+        asks.push(if number < profile.sharing_clusters {
+            Ask::Storage(StorageAsk::PutCluster { spec, storage: shared_disks::storage(), expected: None })
+        } else {
+            Ask::PutCluster { spec, expected: None }
+        });
     }
     for number in 0..REGISTERS {
         *last_value += 1;

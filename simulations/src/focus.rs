@@ -1,10 +1,7 @@
-//! Runs that concentrate on roll-outs or on plans. They have the same faults as other runs, but calmer clients: a roll-out or a plan skips
-//! every tenant that changes before its turn.
+//! Runs with an operator who uses roll-outs, plans, or all features at once. They have the same faults as other runs, but calmer clients: a
+//! roll-out or a plan skips every tenant that changes before its turn.
 
 use crate::profile::Profile;
-
-/// One of this many seeds concentrates on roll-outs, and another one on plans.
-const SEEDS_PER_FOCUS: u64 = 10;
 
 /// What the operator of a run does besides handling faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,17 +10,32 @@ pub enum Focus {
     Rollouts,
     /// Makes, applies and controls plans.
     Plans,
+    /// Uses all features at once, and repeats and contradicts commands.
+    Everything,
 }
 
 impl Focus {
     /// The focus of a seed, if it has one.
     #[must_use]
     pub fn of_seed(seed: u64) -> Option<Self> {
-        match seed % SEEDS_PER_FOCUS {
+        match seed % 10 {
+            5 | 6 => Some(Self::Everything),
             7 => Some(Self::Rollouts),
             8 => Some(Self::Plans),
             _ => None,
         }
+    }
+
+    /// Whether the run has roll-outs.
+    #[must_use]
+    pub fn has_rollouts(self) -> bool {
+        self != Self::Plans
+    }
+
+    /// Whether the run has plans.
+    #[must_use]
+    pub fn has_plans(self) -> bool {
+        self != Self::Rollouts
     }
 
     /// Gives a profile this focus.
@@ -31,8 +43,14 @@ impl Focus {
         profile.focus = Some(self);
         (profile.clients, profile.client_slowdown, profile.mixed_levels) = (2, 5, false);
         profile.move_percent = profile.move_percent.min(10);
+        profile.round_pause_us = 2_000_000;
         profile.clusters = profile.clusters.max(3);
         profile.faults_end_us = profile.faults_end_us.max(14_000_000);
+        if self == Self::Everything {
+            // Operations must get far enough to meet each other.
+            (profile.faults_end_us, profile.lost_cluster_percent) = (20_000_000, profile.lost_cluster_percent / 2);
+            profile.fault_every_us *= 2;
+        }
     }
 }
 
@@ -61,6 +79,12 @@ pub struct FocusStats {
     pub upgrades_in_place: u64,
     /// Tenants that failovers started elsewhere.
     pub failed_over: u64,
+    /// Orders that the operator gave again.
+    pub repeated_orders: u64,
+    /// Moves that began out of a cluster that is being drained.
+    pub drained: u64,
+    /// Moves that began together with the move of another tenant.
+    pub grouped_moves: u64,
 }
 
 impl FocusStats {
@@ -78,6 +102,9 @@ impl FocusStats {
             upgrade_moves,
             upgrades_in_place,
             failed_over,
+            repeated_orders,
+            drained,
+            grouped_moves,
         } = other;
         self.rolled_out += rolled_out;
         self.undone += undone;
@@ -90,5 +117,8 @@ impl FocusStats {
         self.upgrade_moves += upgrade_moves;
         self.upgrades_in_place += upgrades_in_place;
         self.failed_over += failed_over;
+        self.repeated_orders += repeated_orders;
+        self.drained += drained;
+        self.grouped_moves += grouped_moves;
     }
 }

@@ -3,12 +3,13 @@
 //! Machines, disks, clocks, the network, callers, agents and clusters are models; replicas run the product's code. The same seed gives the
 //! same run. Modules in reading order:
 //!
-//! 1. [`rng`], [`profile`] (which faults a seed has), [`focus`] (runs about roll-outs or plans),
+//! 1. [`rng`], [`profile`] (which faults a seed has), [`focus`] (runs with an operator),
 //!    [`planted`] (faults that the simulator must find);
-//! 2. models: [`network`], [`disk`], [`machine`], [`caller`], [`fleet`], [`mod@cluster`], [`mover`] (copies of volumes), [`agent`];
+//! 2. models: [`network`], [`disk`], [`machine`], [`caller`], [`fleet`], [`mod@cluster`], [`shared_disks`], [`mover`] (copies of volumes),
+//!    [`agent`];
 //! 3. checks: [`history`] (replicas agree), [`state_checks`] (limits and fences), [`cluster_checks`] (actions in clusters),
 //!    [`move_checks`] (data of tenants that move), [`spill_checks`] and [`spending_checks`] (rented clusters), [`rollout_checks`],
-//!    [`plan_checks`] and [`upgrade_checks`] (on a [`transition`]), [`linearizable`];
+//!    [`plan_checks`] and [`upgrade_checks`] (on a [`transition`]), [`promises`] (to operators), [`linearizable`];
 //! 4. [`world`] (one run: its events, and the actors that handle them), [`verdict`] (its result), [`seeds`] (many runs).
 
 pub mod rng;
@@ -21,6 +22,7 @@ pub mod machine;
 pub mod caller;
 pub mod fleet;
 pub mod cluster;
+pub mod shared_disks;
 pub mod mover;
 pub mod agent;
 pub mod history;
@@ -33,6 +35,7 @@ pub mod transition;
 pub mod rollout_checks;
 pub mod plan_checks;
 pub mod upgrade_checks;
+pub mod promises;
 pub mod linearizable;
 pub mod verdict;
 pub mod world;

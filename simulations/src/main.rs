@@ -1,8 +1,11 @@
 //! `roadstead-sim`: runs many seeds, or one seed with a trace of all events.
 
+use std::ops::ControlFlow;
+
 use clap::Parser;
 use roadstead_consensus::config::Sabotage;
 use roadstead_core::sabotage::Fault;
+use roadstead_simulations::focus::Focus;
 use roadstead_simulations::planted::PlantedFault;
 use roadstead_simulations::seeds;
 
@@ -16,12 +19,19 @@ struct Arguments {
     /// Run the seeds FIRST..END; END is not included.
     #[arg(long, default_value = "0..2000")]
     seeds: String,
+    /// Run only the seeds in which the operator uses all features at once.
+    #[arg(long, conflicts_with_all = ["seed", "sabotage"])]
+    all_features: bool,
+    /// Print each violation and go on, instead of stopping at the first.
+    #[arg(long, conflicts_with = "seed")]
+    keep_going: bool,
     /// Plant a fault: report-sync-too-early, act-on-older-intents, recreate-lost-volumes, report-complete-too-early, never-repeat-reports,
     /// report-gone-too-early, ignore-spending-limit, ignore-monthly-limit, ignore-egress,
     /// report-during-work, ignore-removal-limit, forget-removals-on-restart, delete-orphans, release-silent-tenants,
     /// forget-silent-clusters, accept-old-copies, switch-without-verification, forget-reservation, delete-source-early, accept-old-stopped,
     /// accept-old-readiness, ignore-failed-tenants, apply-undoes-rollout, forget-moves-of-old-leader, ignore-owner-limit, ignore-windows,
     /// ignore-budget, ignore-time-budget, repeat-failed-move, forget-waiting-moves, overlap-plans, lose-data-unasked, lift-any-cordon,
+    /// hide-late-tenants, restart-stopped-rollout, release-cohort-untried, keep-rebalancing, wait-for-later-plans, wait-out-lasting-error,
     /// answer-before-commit, decide-before-first-entry, count-without-reservations, lose-request-ids-in-snapshot,
     /// forget-fence.
     #[arg(long)]
@@ -66,6 +76,12 @@ fn planted(name: &str) -> anyhow::Result<PlantedFault> {
         "overlap-plans" => PlantedFault::InCore(Fault::OverlapPlans),
         "lose-data-unasked" => PlantedFault::InCore(Fault::LoseDataUnasked),
         "lift-any-cordon" => PlantedFault::InCore(Fault::LiftAnyCordon),
+        "hide-late-tenants" => PlantedFault::InCore(Fault::HideLateTenants),
+        "restart-stopped-rollout" => PlantedFault::InCore(Fault::RestartStoppedRollout),
+        "release-cohort-untried" => PlantedFault::InCore(Fault::ReleaseCohortUntried),
+        "keep-rebalancing" => PlantedFault::InCore(Fault::KeepRebalancing),
+        "wait-for-later-plans" => PlantedFault::InCore(Fault::WaitForLaterPlans),
+        "wait-out-lasting-error" => PlantedFault::InCore(Fault::WaitOutLastingError),
         "answer-before-commit" => PlantedFault::InReplica(Sabotage::AnswerBeforeCommit),
         "decide-before-first-entry" => PlantedFault::InReplica(Sabotage::DecideBeforeFirstEntry),
         "count-without-reservations" => PlantedFault::InReplica(Sabotage::CountWithoutReservations),
@@ -86,7 +102,14 @@ fn main() -> anyhow::Result<()> {
     }
     let bounds = arguments.seeds.split_once("..").map(|(first, end)| (first.parse(), end.parse()));
     let Some((Ok(first), Ok(end))) = bounds else { anyhow::bail!("--seeds must have the form FIRST..END, for example 0..2000") };
-    let summary = seeds::search(first..end, planted);
+    let wanted = |seed| !arguments.all_features || Focus::of_seed(seed) == Some(Focus::Everything);
+    let summary = seeds::run_all(first..end, planted, wanted, |rule| {
+        if !arguments.keep_going {
+            return ControlFlow::Break(());
+        }
+        println!("{rule}");
+        ControlFlow::Continue(())
+    });
     println!("{} seeds, {:?}", summary.seeds, summary.stats);
     summary.first.and_then(|first| first.violation).map_or(Ok(()), |rule| Err(anyhow::anyhow!(rule)))
 }

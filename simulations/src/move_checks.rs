@@ -103,7 +103,8 @@ impl MoveChecks {
                 continue;
             };
             stats.returns += u64::from(is.is_return && !was.is_return);
-            let migration = state.migration_of(id);
+            // The tenant may have begun another migration since, even in the same entry.
+            let migration = state.migration_of(id).filter(|migration| migration.id < applied.revision);
             let enters = |stage| is.stage == stage && was.stage != stage;
             if enters(Stage::Activate) && migration.is_some_and(|migration| migration.is_stop_confirmed) {
                 stats.confirmed_stops += 1;

@@ -8,12 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use roadstead_core::id::{Revision, TenantId};
 use roadstead_core::intent::{ClusterIntent, CopyIntent, TenantIntent};
 use roadstead_core::join::Digest;
-use roadstead_core::migration::{CopyReport, MoverState, MoverSupport, ObservedMover, Round, Side, Stage};
+use roadstead_core::migration::{
+    CopyReport, Findings, FindingsReport, MoverState, MoverSupport, ObservedFindings, ObservedMover, Outlook, Round, Side, Stage,
+};
 use roadstead_core::request::Ask;
 use roadstead_core::time::Millis;
 
 use crate::cluster::{Cluster, Data};
 use crate::network::Micros;
+use crate::shared_disks::Retained;
+
+const LASTING_ERROR: &str = "a file cannot be read";
 
 /// The mover of one tenant.
 #[derive(Clone, Debug)]
@@ -28,6 +33,10 @@ pub struct Mover {
     is_copying: bool,
     /// Whether this mover uses the tenant's volumes. The movers of other agents must not use them at the same time.
     uses_volumes: bool,
+    /// Whether the mover has met an error that will not pass. Such a mover begins no further round.
+    has_given_up: bool,
+    /// When the last complete round ended.
+    completed_at: Micros,
 }
 
 /// A round on its way from the source to the target.
@@ -41,6 +50,8 @@ pub struct Copy {
     pub is_final: bool,
     /// What the source's volumes contained when the round began.
     pub data: Data,
+    /// The disks that the target attaches instead of copying them.
+    pub disks: Vec<Retained>,
     /// When the round began.
     pub began: Micros,
     /// The source's certificate.
@@ -57,6 +68,8 @@ pub struct Movers {
     started: u64,
     accepted: Option<BTreeMap<TenantId, ObservedMover>>,
     sent: Option<BTreeMap<TenantId, ObservedMover>>,
+    accepted_findings: Vec<ObservedFindings>,
+    sent_findings: Option<Vec<ObservedFindings>>,
 }
 
 impl Movers {
@@ -74,7 +87,7 @@ impl Movers {
                 let address = if copy.side == Side::Target { agent.0.to_string() } else { String::new() };
                 let state = MoverState { fingerprint: Some(certificate(agent, self.started)), address, ..MoverState::default() };
                 let (migration, side) = (copy.migration, copy.side);
-                Mover { state, migration, side, rounds: 0, is_copying: false, uses_volumes: false }
+                Mover { state, migration, side, rounds: 0, is_copying: false, uses_volumes: false, has_given_up: false, completed_at: 0 }
             });
         }
     }
@@ -86,11 +99,20 @@ impl Movers {
     }
 
     /// Begins the next round of a tenant, if the other side is known and no round is in progress. `taken` contains the tenants whose volumes
-    /// another agent uses.
-    pub fn begin_round(&mut self, tenant: &TenantIntent, cluster: &Cluster, taken: &BTreeSet<TenantId>, now: Micros) -> Option<Copy> {
+    /// another agent uses. `pause` is the time after a complete round, unless the final round is due.
+    pub fn begin_round(
+        &mut self,
+        tenant: &TenantIntent,
+        cluster: &mut Cluster,
+        taken: &BTreeSet<TenantId>,
+        now: Micros,
+        pause: Micros,
+    ) -> Option<Copy> {
         let copy = tenant.copy.as_ref().filter(|copy| copy.side == Side::Source && copies(copy.stage) && !copy.peer_address.is_empty())?;
         let (target, mover) = (copy.peer?, self.movers.get_mut(&tenant.id)?);
-        if mover.is_copying || taken.contains(&tenant.id) {
+        let is_final = copy.stage == Stage::FinalCopy;
+        let rests = mover.state.round.is_some_and(|round| round.is_final == is_final) && now < mover.completed_at + pause;
+        if rests || mover.is_copying || mover.has_given_up || taken.contains(&tenant.id) {
             return None;
         }
         let Some(data) = cluster.read_volumes(tenant) else {
@@ -99,8 +121,8 @@ impl Movers {
         };
         (mover.is_copying, mover.uses_volumes) = (true, true);
         mover.rounds += 1;
-        let is_final = copy.stage == Stage::FinalCopy;
-        Some(Copy { tenant: tenant.clone(), number: mover.rounds, is_final, data, began: now, source: mover.state.fingerprint?, target })
+        let (source, disks) = (mover.state.fingerprint?, cluster.offer_disks(tenant));
+        Some(Copy { tenant: tenant.clone(), number: mover.rounds, is_final, data, disks, began: now, source, target })
     }
 
     /// The mover that began or expects a round, if it still exists.
@@ -122,12 +144,30 @@ impl Movers {
         }
         let support = known.is_none().then(MoverSupport::default);
         let movers = news.values().cloned().collect();
-        self.sent = Some(news);
+        (self.sent, self.sent_findings) = (Some(news), None);
         Some(Ask::ReportCopies(Box::new(CopyReport { cluster: cluster.name.clone(), uid: cluster.uid.clone(), support, movers })))
+    }
+
+    /// A report of the findings of all movers, if any has changed since the last accepted report.
+    pub fn report_findings(&mut self, intent: &ClusterIntent, cluster: &Cluster) -> Option<Ask> {
+        let observed = |tenant: &TenantIntent| {
+            let mover = self.movers.get(&tenant.id).filter(|mover| mover.side == Side::Source)?;
+            let trouble = mover.has_given_up.then(|| (LASTING_ERROR.to_owned(), Outlook::Lasts));
+            Some(ObservedFindings { id: tenant.id, epoch: tenant.epoch, findings: Findings { trouble, ..Findings::default() } })
+        };
+        let movers: Vec<ObservedFindings> = intent.tenants.iter().filter_map(observed).collect();
+        if movers.iter().all(|seen| self.accepted_findings.contains(seen)) {
+            return None;
+        }
+        (self.sent, self.sent_findings) = (None, Some(movers.clone()));
+        Some(Ask::ReportFindings(Box::new(FindingsReport::V1 { cluster: cluster.name.clone(), uid: cluster.uid.clone(), movers })))
     }
 
     /// Records that the placement service has accepted the last report of movers.
     pub fn report_accepted(&mut self) {
+        if let Some(sent) = self.sent_findings.take() {
+            self.accepted_findings = sent;
+        }
         if let Some(sent) = self.sent.take() {
             self.accepted.get_or_insert_default().extend(sent);
         }
@@ -135,12 +175,13 @@ impl Movers {
 
     /// Forgets the last report, because the agent has sent another message.
     pub fn forget_sent(&mut self) {
-        self.sent = None;
+        (self.sent, self.sent_findings) = (None, None);
     }
 
     /// Forgets all reports, so that everything is reported again.
     pub fn forget_reports(&mut self) {
-        (self.accepted, self.sent) = (None, None);
+        (self.accepted, self.accepted_findings) = (None, Vec::new());
+        self.forget_sent();
     }
 }
 
@@ -151,9 +192,15 @@ impl Mover {
         trouble.clone_into(&mut self.state.trouble);
     }
 
+    /// Ends a round with an error that every further round would meet too.
+    pub fn give_up(&mut self) {
+        self.fail(LASTING_ERROR);
+        self.has_given_up = true;
+    }
+
     /// Ends a round that is complete on this side. `data` is what this side has.
     pub fn complete(&mut self, copy: &Copy, data: &Data, now: Micros) {
-        (self.is_copying, self.uses_volumes) = (false, true);
+        (self.is_copying, self.uses_volumes, self.completed_at) = (false, true, now);
         self.state.trouble.clear();
         let (files, bytes) = (data.len() as u64, 1);
         let duration = Millis((now - copy.began) / 1000);

@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::command::{Command, Outcome};
 use roadstead_core::decide::explain_moves;
+use roadstead_core::group::{GroupCommand, GroupMove};
 use roadstead_core::id::{ClusterId, Name, TenantId};
 use roadstead_core::migration::{Moving, Stage};
 use roadstead_core::plan::{Move, MoveState, Plan, PlanCommand, Run, RunState, Skip, StoredPlan};
+use roadstead_core::shared_storage::needs_no_copy;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
 
@@ -61,6 +63,10 @@ impl PlanChecks {
         }
         self.follow_silences(entry);
         for (was, is) in entry.changed_tenants() {
+            if let (Phase::Bound { binding, .. }, Phase::Moving(_)) = (was.phase, is.phase) {
+                stats.drained += u64::from(entry.before.drain_of(binding.cluster).is_some());
+                stats.grouped_moves += u64::from(entry.after.companions_of(is.id).next().is_some());
+            }
             check_step(entry, was, is, &self.stalled).map_err(|rule| format!("tenant {} {rule}", is.spec.name))?;
         }
         let begun = begun_moves(entry);
@@ -102,11 +108,13 @@ impl PlanChecks {
         }
         let Phase::Moving(moving) = tenant.phase else { return Err("without a migration") };
         let volumes = entry.after.class(tenant.spec.class.as_str(), &tenant.spec.version).map_or(&[][..], |class| &class.volumes);
-        spent.bytes += volumes.iter().map(|volume| tenant.spec.size_of(volume).0).sum::<u64>();
+        if !needs_no_copy(&entry.before, planned.source, planned.target) {
+            spent.bytes += volumes.iter().map(|volume| tenant.spec.size_of(volume).0).sum::<u64>();
+        }
         spent.price_micros += planned.price_micros;
         let of_owner = in_progress(&entry.after).filter(|(other, _)| other.spec.owner == tenant.spec.owner);
         let of_owner =
-            of_owner.filter(|(other, _)| entry.after.planned_move(other.id).is_some() && !self.stalled.contains(&other.id)).count();
+            of_owner.filter(|(other, _)| entry.after.planned_move(other.id).is_some() && counts(entry, other, &self.stalled)).count();
         first_broken([
             ((moving.source.cluster, moving.target.cluster) != (planned.source, planned.target), "between other clusters than planned"),
             (limits.moves.is_some_and(|most| spent.moves.len() > most as usize), "beyond the budget for moves"),
@@ -132,9 +140,13 @@ pub(crate) fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> 
 /// The moves that an entry has begun, each with the name of its plan.
 fn begun_moves(entry: &Transition<'_>) -> Vec<(Name, u32)> {
     let commands = entry.batch.commands.iter().zip(&entry.applied.outcomes);
-    let begun = commands.filter_map(|(envelope, outcome)| match (&envelope.command, outcome) {
-        (Command::Plan(PlanCommand::BeginMove { name, index, .. }), Outcome::Done(_)) => Some((name.clone(), *index)),
-        _ => None,
+    let begun = commands.flat_map(|(envelope, outcome)| match (&envelope.command, outcome) {
+        (Command::Plan(PlanCommand::BeginMove { name, index, .. }), Outcome::Done(_)) => vec![(name.clone(), *index)],
+        (Command::Group(GroupCommand::V1(GroupMove::BeginPlanned { plan, places })), Outcome::Done(_)) => {
+            let moves = entry.before.plan(plan.as_str()).into_iter().flat_map(|stored| (0..).zip(&stored.plan.moves));
+            moves.filter(|(_, planned)| places.iter().any(|(id, _)| *id == planned.id)).map(|(index, _)| (plan.clone(), index)).collect()
+        }
+        _ => Vec::new(),
     });
     begun.collect()
 }
@@ -146,6 +158,11 @@ fn in_progress(state: &State) -> impl Iterator<Item = (Tenant, Moving)> {
         let Phase::Moving(moving) = tenant.phase else { return None };
         (moving.stage.is_counted() && !moving.is_return).then_some((tenant, moving))
     })
+}
+
+/// Whether a migration counts against limits. A group counts once, because it may exceed a limit that is smaller than the group.
+fn counts(entry: &Transition<'_>, tenant: &Tenant, stalled: &BTreeSet<TenantId>) -> bool {
+    !stalled.contains(&tenant.id) && entry.after.companions_of(tenant.id).all(|other| other.id > tenant.id)
 }
 
 /// Checks the beginning of any migration, and the stop of its tenant. The `stalled` migrations do not count against limits.
@@ -162,9 +179,8 @@ fn check_step(entry: &Transition<'_>, was: &Tenant, is: &Tenant, stalled: &BTree
         let stops = was.stage == Stage::PreCopy && moving.stage == Stage::Quiesce && !migration.is_switch_requested;
         return first_broken([(stops && is_closed && !migration.is_stop_confirmed, "was stopped outside of its maintenance window")]);
     }
-    let all: Vec<Moving> =
-        in_progress(&entry.after).filter(|(tenant, _)| !stalled.contains(&tenant.id)).map(|(_, moving)| moving).collect();
-    let exceeds = |limit: u32, counts: &dyn Fn(&Moving) -> bool| all.iter().filter(|other| counts(other)).count() > limit as usize;
+    let all: Vec<Moving> = in_progress(&entry.after).filter(|(tenant, _)| counts(entry, tenant, stalled)).map(|(_, it)| it).collect();
+    let exceeds = |limit: u32, applies: &dyn Fn(&Moving) -> bool| all.iter().filter(|it| applies(it)).count() > limit as usize;
     let ends = |moving: &Moving| [moving.source.cluster, moving.target.cluster];
     let region = |id: ClusterId| entry.after.cluster_by_id(id).map(|cluster| cluster.spec.region.clone());
     let link = |moving: &Moving| BTreeSet::from(ends(moving).map(region));
@@ -180,14 +196,19 @@ fn check_step(entry: &Transition<'_>, was: &Tenant, is: &Tenant, stalled: &BTree
     ])
 }
 
-/// Whether the only window of a run applies to a move, and is closed. The window is open every day, and does not span midnight.
+/// Whether the only maintenance window of a run applies to a move.
+pub(crate) fn window_applies(state: &State, tenant: &Tenant, moving: &Moving) -> bool {
+    let Some(spec) = state.maintenance_windows().next().map(|window| &window.spec) else { return false };
+    let clusters = [moving.source.cluster, moving.target.cluster].map(|id| state.cluster_by_id(id));
+    spec.classes.contains(&tenant.spec.class) || clusters.iter().flatten().any(|cluster| spec.clusters.contains(&cluster.spec.name))
+}
+
+/// Whether that window applies to a move, and is closed. The window is open every day, and does not span midnight.
 fn is_window_closed(entry: &Transition<'_>, tenant: &Tenant, moving: &Moving) -> bool {
     let Some(spec) = entry.after.maintenance_windows().next().map(|window| &window.spec) else { return false };
-    let clusters = [moving.source.cluster, moving.target.cluster].map(|id| entry.after.cluster_by_id(id));
-    let applies =
-        spec.classes.contains(&tenant.spec.class) || clusters.iter().flatten().any(|cluster| spec.clusters.contains(&cluster.spec.name));
+    let applies = window_applies(&entry.after, tenant, moving);
     let hours = &spec.times[0].hours;
-    let local_second = (entry.batch.time.0 / 1000).saturating_add_signed(hours.offsets[0].1.into()) % 86_400;
+    let local_second = entry.after.wall_clock(entry.batch.time).0 / 1000 % 86_400;
     applies && !(u64::from(hours.from) * 60..u64::from(hours.until) * 60).contains(&local_second)
 }
 

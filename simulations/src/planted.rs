@@ -95,6 +95,21 @@ impl PlantedFault {
                 Focus::Plans.adjust(profile);
                 none
             }
+            Self::InCore(
+                Fault::HideLateTenants
+                | Fault::RestartStoppedRollout
+                | Fault::ReleaseCohortUntried
+                | Fault::KeepRebalancing
+                | Fault::WaitForLaterPlans,
+            ) => {
+                Focus::Everything.adjust(profile);
+                none
+            }
+            Self::InCore(Fault::WaitOutLastingError) => {
+                Focus::Everything.adjust(profile);
+                profile.lasting_error_percent = 80;
+                none
+            }
             Self::InCore(Fault::SwitchWithoutVerification) => {
                 (profile.move_percent, profile.lost_write_percent) = (25, 40);
                 none

@@ -25,6 +25,15 @@ pub struct Profile {
     pub time_budget_percent: u64,
     /// Probability, in percent, that a run about plans loses a cluster for good.
     pub lost_cluster_percent: u64,
+    /// Whether the fleet rents clusters.
+    pub rents: bool,
+    /// The number of clusters, from the first on, that reach a shared storage.
+    pub sharing_clusters: usize,
+    /// Percentage of final rounds in which a mover meets an error that will not pass. Earlier rounds meet such errors less often.
+    pub lasting_error_percent: u64,
+    /// Time in microseconds between two complete rounds of a copy. A round is verified only when both agents have reported it, so copies
+    /// without a pause take many rounds.
+    pub round_pause_us: u64,
     /// Number of model clusters.
     pub clusters: usize,
     /// Lost messages in parts per million.
@@ -129,6 +138,10 @@ impl Profile {
             focus: None,
             time_budget_percent: 25,
             lost_cluster_percent: 40,
+            round_pause_us: 0,
+            rents: false,
+            sharing_clusters: 0,
+            lasting_error_percent: 0,
             clusters: rng.between(2, 4) as usize,
             loss_ppm,
             duplicate_ppm,
@@ -171,6 +184,13 @@ impl Profile {
             faults_end_us: rng.between(16_000_000, 24_000_000),
             ..self
         }
+    }
+
+    /// Adds rented clusters, shared storage and lasting errors of copies, each to most runs.
+    pub fn add_features(&mut self, rng: &mut Rng) {
+        self.rents = rng.percent(60);
+        self.sharing_clusters = if rng.percent(70) { rng.between(2, self.clusters as u64) as usize } else { 0 };
+        self.lasting_error_percent = self.lasting_error_percent.max(if rng.percent(60) { rng.between(10, 60) } else { 0 });
     }
 
     /// The replicas' configuration. Each machine sets its own feature level and nonce.

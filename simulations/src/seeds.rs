@@ -1,6 +1,6 @@
 //! Runs many seeds in parallel on all processors.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,11 +26,21 @@ pub fn run(seed: u64, planted: Option<PlantedFault>, trace: bool) -> Verdict {
 }
 
 /// Runs seeds until one violates a rule. The returned violation does not depend on the number of processors.
+#[must_use]
+pub fn search(seeds: Range<u64>, planted: Option<PlantedFault>) -> Summary {
+    run_all(seeds, planted, |_| true, |_| ControlFlow::Break(()))
+}
+
+/// Runs the seeds that are `wanted`. `on_violation` gets each violation, and decides whether later seeds are run.
 ///
 /// # Panics
 /// If a worker thread panics outside of a run, which is a bug in this function.
-#[must_use]
-pub fn search(seeds: Range<u64>, planted: Option<PlantedFault>) -> Summary {
+pub fn run_all(
+    seeds: Range<u64>,
+    planted: Option<PlantedFault>,
+    wanted: impl Fn(u64) -> bool + Sync,
+    on_violation: impl Fn(&str) -> ControlFlow<()> + Sync,
+) -> Summary {
     let next = AtomicU64::new(seeds.start);
     let stop = AtomicU64::new(seeds.end);
     let summary = Mutex::new(Summary::default());
@@ -43,10 +53,13 @@ pub fn search(seeds: Range<u64>, planted: Option<PlantedFault>) -> Summary {
                     if seed >= stop.load(Ordering::Relaxed) {
                         return;
                     }
+                    if !wanted(seed) {
+                        continue;
+                    }
                     let verdict = caught(seed, planted);
                     let mut summary = summary.lock().expect("no thread panics while it holds the lock");
                     summary.add(&verdict);
-                    if verdict.violation.is_some() {
+                    if verdict.violation.as_deref().is_some_and(|rule| on_violation(rule).is_break()) {
                         stop.fetch_min(seed, Ordering::Relaxed);
                     }
                 }

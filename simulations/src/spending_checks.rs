@@ -3,9 +3,8 @@
 //!
 //! Only the money that is spent already comes from the product's accounts. The simulated pools have no horizon, and their volumes are free.
 
-use roadstead_core::apply::apply;
 use roadstead_core::capacity::{CapacityCommand, Month, Order, bills};
-use roadstead_core::command::{Batch, Command, Outcome};
+use roadstead_core::command::{Command, Outcome};
 use roadstead_core::id::{Name, TenantId};
 use roadstead_core::migration::Stage;
 use roadstead_core::plan::PlanCommand;
@@ -30,26 +29,19 @@ pub fn check(entry: &Transition<'_>) -> Result<u64, String> {
         if !matches!(outcome, Outcome::Done(_)) {
             continue;
         }
+        // Later commands of the entry, such as an operator's move, may cross the limit.
         match &envelope.command {
-            Command::Capacity(CapacityCommand::Buy { pool, .. }) => check_purchase(&state_after(entry, index), pool)?,
+            Command::Capacity(CapacityCommand::Buy { pool, .. }) => check_purchase(&entry.state_after(index + 1), pool)?,
             Command::Capacity(CapacityCommand::Resize { order, nodes }) => {
                 if let Some(grown) = entry.before.order(order.as_str()).filter(|order| order.nodes < *nodes) {
-                    check_purchase(&state_after(entry, index), &grown.pool)?;
+                    check_purchase(&entry.state_after(index + 1), &grown.pool)?;
                 }
             }
-            Command::Plan(PlanCommand::BeginMove { id, .. }) => limited_moves += u64::from(check_move(&state_after(entry, index), *id)?),
+            Command::Plan(PlanCommand::BeginMove { id, .. }) => limited_moves += u64::from(check_move(&entry.state_after(index + 1), *id)?),
             _ => {}
         }
     }
     Ok(limited_moves)
-}
-
-/// The state right after one command of an entry. Later commands, such as an operator's move, may cross the limit.
-fn state_after(entry: &Transition<'_>, command: usize) -> State {
-    let mut state = entry.before.clone();
-    let batch = Batch { commands: entry.batch.commands[..=command].to_vec(), ..entry.batch.clone() };
-    apply(&mut state, entry.applied.revision.index, &batch);
-    state
 }
 
 fn limit(state: &State, pool: &Name) -> Option<u64> {

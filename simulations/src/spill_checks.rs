@@ -10,9 +10,6 @@ use roadstead_core::time::Timestamp;
 
 use crate::cluster::Cluster;
 use crate::network::Micros;
-use crate::spending_checks;
-use crate::transition::{Entry, Transitions};
-use crate::verdict::Stats;
 
 const HOUR_US: u128 = 3_600_000_000;
 
@@ -22,21 +19,9 @@ pub struct SpillChecks {
     /// When each name was ordered.
     ordered: BTreeMap<Name, Timestamp>,
     created: BTreeSet<Name>,
-    transitions: Transitions,
 }
 
 impl SpillChecks {
-    /// Checks an entry that no replica had applied before against the spending limits.
-    ///
-    /// # Errors
-    /// The violated rule.
-    pub fn check_entry(&mut self, entry: &Entry<'_>, stats: &mut Stats) -> Result<(), String> {
-        if let Some(transition) = self.transitions.record(entry) {
-            stats.limited_moves += spending_checks::check(&transition)?;
-        }
-        Ok(())
-    }
-
     /// Checks that no name was ordered twice, and that each pool's orders are within its quota and its spending limit per hour.
     ///
     /// # Errors

@@ -1,7 +1,11 @@
-//! The states right before and right after each log entry, for checks that compare them.
+//! The states right before and right after each log entry and each command, for checks that compare them.
+
+use std::collections::BTreeSet;
 
 use roadstead_core::apply::{Applied, Change, apply};
-use roadstead_core::command::Batch;
+use roadstead_core::command::{Batch, Command, Envelope, Outcome};
+use roadstead_core::id::TenantId;
+use roadstead_core::rollout::RolloutCommand;
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
 
@@ -40,6 +44,60 @@ impl Transition<'_> {
             let Change::Tenant { before: Some(before), after: Some(after), .. } = change else { return None };
             Some((&**before, &**after))
         })
+    }
+
+    /// The state after the first `count` commands of the entry.
+    #[must_use]
+    pub fn state_after(&self, count: usize) -> State {
+        if count == self.batch.commands.len() {
+            return self.after.clone();
+        }
+        let mut state = self.before.clone();
+        if count > 0 {
+            let batch = Batch { commands: self.batch.commands[..count].to_vec(), ..self.batch.clone() };
+            apply(&mut state, self.applied.revision.index, &batch);
+        }
+        state
+    }
+
+    /// The commands that were carried out, except for the routine reports of agents.
+    pub fn steps(&self) -> impl Iterator<Item = Step<'_>> {
+        let commands = self.batch.commands.iter().zip(&self.applied.outcomes).enumerate();
+        let done = commands.filter(|(_, (envelope, outcome))| matches!(outcome, Outcome::Done(_)) && !is_routine(&envelope.command));
+        done.map(|(index, (envelope, _))| {
+            let (before, after) = (self.state_after(index), self.state_after(index + 1));
+            Step { before, after, envelope, changes: &self.applied.changes }
+        })
+    }
+}
+
+fn is_routine(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Observe(_) | Command::ReportCopies(_) | Command::ReportGrowth(_) | Command::Rollout(RolloutCommand::Ready(_))
+    )
+}
+
+/// One command of an entry, and the states around it. An entry may contain an operator's order together with the work that it stops.
+#[derive(Debug)]
+pub struct Step<'a> {
+    /// The state before the command.
+    pub before: State,
+    /// The state after the command.
+    pub after: State,
+    /// The command.
+    pub envelope: &'a Envelope,
+    /// The changes of the whole entry.
+    changes: &'a [Change],
+}
+
+impl Step<'_> {
+    /// Each tenant that the command has created or changed, with the records before and after.
+    pub fn changed_tenants(&self) -> impl Iterator<Item = (Option<Tenant>, Tenant)> {
+        let id = |change: &Change| if let Change::Tenant { after: Some(after), .. } = change { Some(after.id) } else { None };
+        let ids: BTreeSet<TenantId> = self.changes.iter().filter_map(id).collect();
+        let records = ids.into_iter().filter_map(|id| Some((self.before.tenant_by_id(id), self.after.tenant_by_id(id)?)));
+        records.filter(|(was, is)| was.as_ref() != Some(is))
     }
 }
 

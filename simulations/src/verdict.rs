@@ -59,6 +59,10 @@ pub struct Stats {
     pub old_copies: u64,
     /// Migrations that went on because an operator confirmed that the tenant does not run in its source.
     pub confirmed_stops: u64,
+    /// Disks that a target attached instead of copying them.
+    pub handed_over_disks: u64,
+    /// Errors of copies that will not pass.
+    pub lasting_errors: u64,
 }
 
 impl Stats {
@@ -92,6 +96,8 @@ impl Stats {
             returns,
             old_copies,
             confirmed_stops,
+            handed_over_disks,
+            lasting_errors,
         } = *other;
         self.events += events;
         self.answers += answers;
@@ -120,6 +126,8 @@ impl Stats {
         self.returns += returns;
         self.old_copies += old_copies;
         self.confirmed_stops += confirmed_stops;
+        self.handed_over_disks += handed_over_disks;
+        self.lasting_errors += lasting_errors;
     }
 }
 

@@ -4,8 +4,8 @@ use roadstead_consensus::config::Sabotage;
 use roadstead_core::sabotage::Fault;
 use roadstead_simulations::focus::FocusStats;
 use roadstead_simulations::planted::PlantedFault;
-use roadstead_simulations::seeds;
 use roadstead_simulations::verdict::Stats;
+use roadstead_simulations::{promises, seeds};
 
 /// Number of seeds that must be sound. `cargo xtask simulate` runs more.
 const SEEDS: u64 = 300;
@@ -61,6 +61,10 @@ fn three_hundred_seeds_are_sound() {
     assert!(undone.min(stopped_rollouts).min(skipped_moves).min(inherited_plans) > 0, "{:?}", summary.stats);
     let FocusStats { upgrade_moves, upgrades_in_place, failed_over, .. } = summary.stats.focused;
     assert!(upgrade_moves.min(upgrades_in_place).min(failed_over) > 0, "{:?}", summary.stats);
+    // The operator who uses all features repeats orders, drains clusters, moves groups, hands disks over, and meets lasting errors.
+    let FocusStats { repeated_orders, drained, grouped_moves, .. } = summary.stats.focused;
+    let Stats { handed_over_disks, lasting_errors, .. } = summary.stats;
+    assert!(repeated_orders.min(drained).min(grouped_moves).min(handed_over_disks).min(lasting_errors) > 0, "{:?}", summary.stats);
     // Migrations end in every way.
     let Stats { moves, aborted_moves, returns, confirmed_stops, .. } = summary.stats;
     assert!(moves > SEEDS / 2 && aborted_moves > SEEDS / 4 && returns > SEEDS / 20 && confirmed_stops > 0, "{:?}", summary.stats);
@@ -192,7 +196,7 @@ fn an_old_report_of_a_stopped_tenant_that_counts_is_found() {
 
 #[test]
 fn a_rollout_that_accepts_a_report_about_the_old_version_is_found() {
-    assert_found_by(PlantedFault::InCore(Fault::AcceptOldReadiness), "counts as ready");
+    assert_found_by(PlantedFault::InCore(Fault::AcceptOldReadiness), "ready with");
 }
 
 #[test]
@@ -253,6 +257,36 @@ fn a_failover_that_gives_up_data_unasked_is_found() {
 #[test]
 fn a_plan_that_lifts_an_operators_cordon_is_found() {
     assert_found_by(PlantedFault::InCore(Fault::LiftAnyCordon), "the operator's cordon");
+}
+
+#[test]
+fn a_drain_that_is_done_with_unlisted_tenants_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::HideLateTenants), promises::DONE);
+}
+
+#[test]
+fn a_repeated_command_that_passes_a_stop_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::RestartStoppedRollout), promises::REPEATS);
+}
+
+#[test]
+fn a_rollout_that_goes_on_without_evidence_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::ReleaseCohortUntried), promises::EVIDENCE);
+}
+
+#[test]
+fn a_rebalancer_that_goes_on_after_it_was_turned_off_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::KeepRebalancing), promises::ORDERS);
+}
+
+#[test]
+fn a_plan_that_waits_for_a_plan_that_waits_for_it_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::WaitForLaterPlans), promises::WAITS);
+}
+
+#[test]
+fn a_stop_that_outlasts_a_lasting_error_is_found() {
+    assert_found_by(PlantedFault::InCore(Fault::WaitOutLastingError), promises::OUTAGES);
 }
 
 #[test]

@@ -43,6 +43,18 @@ pub enum Fault {
     LoseDataUnasked,
     /// A plan lifts a cordon that an operator has set meanwhile.
     LiftAnyCordon,
+    /// A plan that empties a cluster does not list the tenants that arrived after it was made.
+    HideLateTenants,
+    /// The command of a roll-out that has stopped begins the roll-out again.
+    RestartStoppedRollout,
+    /// A cohort releases the next cohort although none of its tenants was ready.
+    ReleaseCohortUntried,
+    /// Plans of the rebalancer go on after an operator has turned the rebalancer off.
+    KeepRebalancing,
+    /// A queued plan also waits for the plans that were applied after it.
+    WaitForLaterPlans,
+    /// A stopped tenant waits for a timeout although its last copy has an error that will not pass.
+    WaitOutLastingError,
 }
 
 #[cfg(feature = "sabotage")]

@@ -17,10 +17,11 @@ use super::World;
 use super::events::{AgentEvent, Attempt, CallerEvent, Event, FaultEvent, MachineEvent, Work};
 use crate::agent::Agent;
 use crate::caller::{Kind, Task};
-use crate::cluster::{ActionError, Call};
+use crate::cluster::{ActionError, Call, Namespace};
 use crate::focus::Focus;
 use crate::network::Micros;
 use crate::planted::PlantedFault;
+use crate::shared_disks;
 
 /// Typical time between two reconciliations of an agent.
 const RECONCILE_EVERY_US: Micros = 120_000;
@@ -38,6 +39,12 @@ const GROWTH_PERCENT: u64 = 4;
 const READINESS_PERCENT: u64 = 40;
 /// Percentage of reports that are about movers, if any mover has changed.
 const MOVERS_PERCENT: u64 = 50;
+/// Percentage of reports that are about the findings of movers, if any finding is new.
+const FINDINGS_PERCENT: u64 = 50;
+/// Percentage of reports that are about shared storage, if a move waits for such a report.
+const STORAGE_PERCENT: u64 = 40;
+/// Percentage of those occasions on which an agent reports its driver instead.
+const DRIVER_PERCENT: u64 = 25;
 
 impl World {
     pub(super) fn handle_agent_event(&mut self, caller: usize, event: AgentEvent) -> Result<(), String> {
@@ -145,9 +152,16 @@ impl World {
         if !fails || rng.percent(50) {
             result = self.clusters[number].act(&call, now, planted != Some(PlantedFault::ActOnOlderIntents));
             self.cluster_checks.check_action(number, before.as_ref(), &call, &self.clusters, &mut self.move_checks)?;
+            let deleted = std::mem::take(&mut self.clusters[number].deleted_disks);
+            if !self.cluster_checks.is_damaged(id) {
+                shared_disks::check_deleted(id, &deleted, &self.clusters)?;
+            }
             self.stats.actions += u64::from(result.is_ok());
             if result.is_ok() && call.action == Action::Put(Part::Workloads) {
                 self.focused.rollout_checks.workloads_applied(&call.tenant);
+                if let Some(ready_at) = self.clusters[number].namespaces.get(&id).and_then(Namespace::ready_at) {
+                    self.promises.pods_started(&call.tenant, ready_at);
+                }
             }
         }
         if fails {
@@ -204,8 +218,20 @@ impl World {
         if !agent.record_generation(cluster, planted) {
             return None;
         }
-        if self.profile.focus == Some(Focus::Rollouts) && caller.rng.percent(READINESS_PERCENT) {
+        if cluster.shares_storage
+            && caller.rng.percent(STORAGE_PERCENT)
+            && let Some(ask) = agent.report_storage(cluster, caller.rng.percent(DRIVER_PERCENT))
+        {
+            return Some(Task::Request(ask));
+        }
+        if self.profile.focus.is_some_and(Focus::has_rollouts) && caller.rng.percent(READINESS_PERCENT) {
             return Some(Task::Request(agent.report_readiness(cluster, now)));
+        }
+        if self.profile.lasting_error_percent > 0
+            && caller.rng.percent(FINDINGS_PERCENT)
+            && let Some(ask) = agent.report_findings(cluster)
+        {
+            return Some(Task::Request(ask));
         }
         if caller.rng.percent(GROWTH_PERCENT) {
             return Some(Task::Request(agent.report_growth(cluster, &mut caller.rng)));

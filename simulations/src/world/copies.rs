@@ -14,15 +14,17 @@ use crate::planted::PlantedFault;
 
 /// Shortest and longest time of a round.
 const ROUND_US: (Micros, Micros) = (5_000, 400_000);
+/// By which factor lasting errors are rarer in the many rounds before the final round.
+const EARLY_ERRORS_DIVISOR: u64 = 5;
 
 impl World {
     /// Begins the rounds that an agent's movers can begin.
     pub(super) fn begin_copies(&mut self, caller: usize) {
-        let (now, taken) = (self.now, self.volumes_in_use_by_other(caller));
+        let (now, pause, taken) = (self.now, self.profile.round_pause_us, self.volumes_in_use_by_other(caller));
         let Kind::Agent(agent) = &mut self.callers[caller].kind else { return };
-        let cluster = &self.clusters[agent.cluster];
+        let cluster = &mut self.clusters[agent.cluster];
         let copies: Vec<Copy> =
-            agent.intent.tenants.iter().filter_map(|tenant| agent.movers.begin_round(tenant, cluster, &taken, now)).collect();
+            agent.intent.tenants.iter().filter_map(|tenant| agent.movers.begin_round(tenant, cluster, &taken, now, pause)).collect();
         for copy in copies {
             let after = self.rng.between(ROUND_US.0, ROUND_US.1);
             self.schedule(after, Event::Agent(caller, AgentEvent::CopyEnds(Box::new(copy))));
@@ -49,7 +51,9 @@ impl World {
         let failure_percent = self.profile.action_failure_percent;
         let source_exists = self.agent(source).is_some_and(|agent| agent.runs && agent.movers.with_certificate(id, copy.source).is_some());
         // If the connection breaks, the target keeps what it has written so far.
-        let is_broken = !source_exists || self.rng.percent(failure_percent);
+        let lasting_percent = self.profile.lasting_error_percent / if copy.is_final { 1 } else { EARLY_ERRORS_DIVISOR };
+        let is_hopeless = lasting_percent > 0 && !self.faults_ended && self.rng.percent(lasting_percent);
+        let is_broken = !source_exists || is_hopeless || self.rng.percent(failure_percent);
         let received = self.receive_copy(target, &copy, is_broken)?;
         self.record("copy", &[id.0, copy.number.into(), u64::from(received.is_some())], || {
             let Copy { number, is_final, began, data, .. } = &copy;
@@ -67,6 +71,9 @@ impl World {
         let is_complete = has_same_volumes && !is_broken && !answer_lost;
         if is_complete && (!copy.is_final || (may_hand_over && cluster.hand_over(&copy.tenant))) {
             mover.complete(&copy, &copy.data, now);
+        } else if is_hopeless {
+            self.stats.lasting_errors += 1;
+            mover.give_up();
         } else {
             mover.fail(if received.is_some() && !has_same_volumes { "the target has other volumes" } else { "" });
         }
@@ -86,7 +93,7 @@ impl World {
         if mover.is_none() && !accepts_all {
             return Ok(None);
         }
-        let names: Vec<_> = copy.data.keys().collect();
+        let names: Vec<_> = copy.data.keys().filter(|name| copy.disks.iter().all(|disk| disk.volume != **name)).collect();
         let lost = rng.pick(&names).copied().filter(|_| is_broken || rng.percent(self.profile.lost_write_percent));
         let cluster = &mut self.clusters[agent.cluster];
         cluster.advance(now);
@@ -96,6 +103,8 @@ impl World {
             return Err(format!("the volumes of tenant {id} in cluster {} received data while the tenant runs there", cluster.name));
         }
         if let Some(mover) = mover.filter(|_| !is_broken && data.keys().eq(copy.data.keys())) {
+            cluster.accept_disks(&tenant, &copy.disks, copy.is_final);
+            self.stats.handed_over_disks += if copy.is_final { copy.disks.len() as u64 } else { 0 };
             mover.complete(copy, &data, now);
             self.move_checks.copied(id, &data);
         }

@@ -11,9 +11,11 @@ use roadstead_core::id::Revision;
 use super::World;
 use super::events::{Event, MachineEvent};
 use crate::disk::{SnapshotFile, SnapshotKey, decode, encode};
+use crate::machine::Machine;
 use crate::move_checks::check_last_copies;
 use crate::network::Micros;
 use crate::planted::PlantedFault;
+use crate::spending_checks;
 use crate::state_checks;
 use crate::transition::Entry;
 
@@ -112,7 +114,15 @@ impl World {
         }
         let after = self.machines[machine].clock.duration(self.profile.config().tick_ms);
         self.schedule(after, Event::Machine(machine, MachineEvent::Tick { boot }));
-        if self.now >= self.machines[machine].paused_until { self.input(machine, Input::Tick) } else { Ok(()) }
+        let Machine { replica, status, applied, terms, paused_until, .. } = &self.machines[machine];
+        if self.now < *paused_until {
+            return Ok(());
+        }
+        let is_idle = status.leading && terms.last_key_value() == Some((applied, &status.term)) && *applied == self.history.last;
+        if let Some(replica) = replica.as_ref().filter(|_| is_idle) {
+            self.promises.leader_idles(replica.state(), status.term, self.profile.config().tick_ms)?;
+        }
+        self.input(machine, Input::Tick)
     }
 
     fn carry_out(&mut self, machine: usize, output: Output) -> Result<(), String> {
@@ -252,11 +262,15 @@ impl World {
             check_last_copies(state, applied, &self.clusters, |id| self.cluster_checks.is_damaged(id))?;
         }
         let entry = Entry { term, batch: self.history.batch(index, term), applied, state: is_current.then_some(state) };
-        if first && let Some(spill) = &mut self.spill {
-            spill.checks.check_entry(&entry, &mut self.stats).map_err(|rule| format!("entry {index}: {rule}"))?;
-        }
-        if first && let Some(focus) = self.profile.focus {
-            self.focused.check(focus, &entry, &mut self.stats.focused).map_err(|rule| format!("entry {index}: {rule}"))?;
+        if first && let Some(transition) = self.transitions.record(&entry) {
+            let at_entry = |rule| format!("entry {index}: {rule}");
+            self.promises.check_entry(&transition, self.now).map_err(at_entry)?;
+            if self.spill.is_some() {
+                self.stats.limited_moves += spending_checks::check(&transition).map_err(at_entry)?;
+            }
+            if let Some(focus) = self.profile.focus {
+                self.focused.check(focus, &transition, &mut self.stats.focused).map_err(at_entry)?;
+            }
         }
         if is_current {
             self.state_checks.applied(index, state, applied)?;
@@ -295,6 +309,7 @@ impl World {
             self.stats.add(&std::mem::take(&mut self.restore_kinds));
             self.move_checks.incarnation_begins();
             self.focused.incarnation_begins();
+            self.promises.incarnation_begins();
         }
         let Some(replica) = &self.machines[machine].replica else { return Ok(()) };
         self.cluster_checks.incarnation_begins(replica.state());

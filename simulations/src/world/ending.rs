@@ -17,6 +17,8 @@ const RECOVERY_US: Micros = 40_000_000;
 const STANDSTILL_US: Micros = 5_000_000;
 /// Longest time for the recovery, even if the slowest replica still makes progress.
 const MAX_RECOVERY_US: Micros = 3 * RECOVERY_US;
+/// Time between two comparisons of the clusters with the state. A comparison reads every tenant, so it costs more than most events.
+const COMPARE_EVERY_US: Micros = 200_000;
 
 /// The deadline of the recovery, which moves while the slowest replica makes progress.
 pub(super) struct Recovery {
@@ -26,17 +28,23 @@ pub(super) struct Recovery {
     slowest: u64,
     /// Number of moves that have begun or ended in a run about plans.
     moves: u64,
+    next_comparison: Micros,
 }
 
 impl World {
     pub(super) fn recovery(&self) -> Recovery {
         let faults_end = self.profile.faults_end_us;
-        Recovery { deadline: faults_end + RECOVERY_US, latest: faults_end + MAX_RECOVERY_US, slowest: 0, moves: 0 }
+        Recovery { deadline: faults_end + RECOVERY_US, latest: faults_end + MAX_RECOVERY_US, slowest: 0, moves: 0, next_comparison: 0 }
     }
 
     /// Whether the run is over: faults have ended, callers have their answers, replicas agree, and clusters match the newest state.
-    pub(super) fn is_settled(&self) -> bool {
-        self.faults_ended && self.callers.iter().all(Caller::is_done) && self.replicas_agree() && self.unsettled_cluster().is_none()
+    pub(super) fn is_settled(&self, recovery: &mut Recovery) -> bool {
+        if self.now < recovery.next_comparison || !self.faults_ended || !self.callers.iter().all(Caller::is_done) || !self.replicas_agree()
+        {
+            return false;
+        }
+        recovery.next_comparison = self.now + COMPARE_EVERY_US;
+        self.unsettled_cluster().is_none()
     }
 
     /// Checks that the run does not exceed its deadline.
@@ -50,8 +58,8 @@ impl World {
             recovery.deadline = recovery.deadline.max(self.now + STANDSTILL_US).min(recovery.latest);
             recovery.slowest = slowest;
         }
-        let moves = self.stats.focused.planned_moves + self.stats.moves;
-        if self.profile.focus == Some(Focus::Plans) && std::mem::replace(&mut recovery.moves, moves) < moves {
+        let moves = self.stats.focused.planned_moves + self.stats.focused.drained + self.stats.moves + self.stats.aborted_moves;
+        if self.profile.focus.is_some_and(Focus::has_plans) && std::mem::replace(&mut recovery.moves, moves) < moves {
             // With small limits, tenants move one after the other.
             recovery.deadline = recovery.deadline.max(self.now + RECOVERY_US);
             recovery.latest = recovery.latest.max(recovery.deadline);
@@ -81,7 +89,8 @@ impl World {
     /// The first difference between the clusters and the newest state, or a roll-out or plan that has not ended.
     fn unsettled_cluster(&self) -> Option<String> {
         let state = self.newest_state()?;
-        self.cluster_checks.unsettled(state, &self.clusters).or_else(|| self.unsettled_cloud(state)).or_else(|| self.unsettled_focus())
+        let in_clusters = || self.cluster_checks.unsettled(state, &self.clusters);
+        self.unsettled_loss(state).or_else(in_clusters).or_else(|| self.unsettled_cloud(state)).or_else(|| self.unsettled_focus())
     }
 
     /// Checks at the end of a run that no acknowledged write is lost, that replicas have the same state, and that registers were

@@ -3,6 +3,7 @@
 //! The operator confirms the stop of no other cluster. After a false confirmation, tenants would run twice, and the service cannot prevent
 //! that.
 
+use roadstead_core::decide::explain_moves;
 use roadstead_core::plan::{Order, PlanControl, PlanRequest, Purpose, RunState, make};
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
@@ -64,6 +65,8 @@ impl World {
     /// A lost cluster that the service still knows.
     pub(super) fn unsettled_loss(&self, state: &State) -> Option<String> {
         let lost = self.clusters.iter().find(|cluster| cluster.is_lost && state.cluster(cluster.name.as_str()).is_some())?;
-        Some(format!("the lost cluster {} is not failed over", lost.name))
+        let failover = state.plans().find(|(stored, run)| stored.plan.purpose.is_failover() && run.state.is_active());
+        let waits = failover.map(|(stored, _)| explain_moves(state, &stored.plan.name, state.time())).unwrap_or_default();
+        Some(format!("the lost cluster {} is not failed over: {waits:?}", lost.name))
     }
 }

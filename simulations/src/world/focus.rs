@@ -5,6 +5,7 @@ use roadstead_core::request::Ask;
 
 use super::World;
 use super::events::{Event, FaultEvent};
+use super::everything::place_twins;
 use crate::caller::{Task, tenant};
 use crate::fleet;
 use crate::focus::{Focus, FocusStats};
@@ -12,9 +13,10 @@ use crate::network::Micros;
 use crate::plan_checks::{self, PlanChecks};
 use crate::rng::Rng;
 use crate::rollout_checks::{self, RolloutChecks};
-use crate::transition::{Entry, Transitions};
+use crate::shared_disks::unsettled_disks;
+use crate::transition::Transition;
 
-/// Time between two decisions of the operator.
+/// Time between two decisions of the operator. The operator who uses all features decides twice as often.
 const MANAGE_EVERY_US: Micros = 400_000;
 /// Number of tenants that the set-up adds, so that the first roll-out or plan has work to do.
 const FIRST_TENANTS: u64 = 10;
@@ -27,8 +29,9 @@ pub(super) struct Focused {
     pub(super) automatic: Automatic,
     /// When a cluster is destroyed; `None` if the run loses no cluster, or has lost it.
     pub(super) loss_at: Option<Micros>,
+    /// The operator's requests that began a roll-out, a plan, a drain or a move.
+    pub(super) orders: Vec<Ask>,
     plan_checks: PlanChecks,
-    transitions: Transitions,
 }
 
 impl Focused {
@@ -38,18 +41,17 @@ impl Focused {
             rollout_checks: RolloutChecks::default(),
             automatic: Automatic::default(),
             loss_at: None,
+            orders: Vec::new(),
             plan_checks: PlanChecks::default(),
-            transitions: Transitions::default(),
         }
     }
 
     /// Checks an entry that no replica had applied before.
-    pub(super) fn check(&mut self, focus: Focus, entry: &Entry<'_>, stats: &mut FocusStats) -> Result<(), String> {
-        let Some(transition) = self.transitions.record(entry) else { return Ok(()) };
-        match focus {
-            Focus::Rollouts => self.rollout_checks.check(&transition, stats),
-            Focus::Plans => self.plan_checks.check(&transition, stats),
+    pub(super) fn check(&mut self, focus: Focus, entry: &Transition<'_>, stats: &mut FocusStats) -> Result<(), String> {
+        if focus.has_rollouts() {
+            self.rollout_checks.check(entry, stats)?;
         }
+        if focus.has_plans() { self.plan_checks.check(entry, stats) } else { Ok(()) }
     }
 
     pub(super) fn incarnation_begins(&mut self) {
@@ -65,6 +67,7 @@ impl World {
             None => return Vec::new(),
             Some(Focus::Rollouts) => fleet::later_versions(),
             Some(Focus::Plans) => self.plan_settings(),
+            Some(Focus::Everything) => [fleet::later_versions(), self.plan_settings(), place_twins(&mut self.last_value)].concat(),
         };
         for number in 0..FIRST_TENANTS {
             self.last_value += 1;
@@ -77,12 +80,16 @@ impl World {
 
     /// The operator looks at the newest state, and may send a request. The state may be outdated when the request arrives.
     pub(super) fn manage(&mut self) {
-        self.schedule(MANAGE_EVERY_US, Event::Fault(FaultEvent::Manage));
-        let Some(state) = self.newest_state().filter(|_| self.callers[0].is_done()).cloned() else { return };
+        let is_busy = self.profile.focus == Some(Focus::Everything) && !self.faults_ended;
+        self.schedule(if is_busy { MANAGE_EVERY_US / 2 } else { MANAGE_EVERY_US }, Event::Fault(FaultEvent::Manage));
+        // The server reads linearizably before it computes a roll-out or a plan.
+        let state = self.newest_state().filter(|state| self.callers[0].is_done() && state.revision() >= self.acknowledged);
+        let Some(state) = state.cloned() else { return };
         let ask = match self.profile.focus {
             None => None,
             Some(Focus::Rollouts) => self.manage_rollouts(&state),
-            Some(Focus::Plans) => self.manage_plans(&state),
+            Some(Focus::Plans) => self.attend_plans(&state).or_else(|| self.draw_plan_request(&state)),
+            Some(Focus::Everything) => self.manage_everything(&state),
         };
         if let Some(ask) = ask {
             self.operate(Task::Request(ask));
@@ -91,12 +98,9 @@ impl World {
 
     /// A roll-out or a plan that keeps the run from ending.
     pub(super) fn unsettled_focus(&self) -> Option<String> {
-        match self.profile.focus? {
-            Focus::Rollouts => rollout_checks::unsettled(self.newest_state()?),
-            Focus::Plans => {
-                let state = self.newest_state()?;
-                plan_checks::unsettled(state).or_else(|| self.unsettled_loss(state))
-            }
-        }
+        let state = self.profile.focus.and(self.newest_state())?;
+        rollout_checks::unsettled(state)
+            .or_else(|| plan_checks::unsettled(state))
+            .or_else(|| unsettled_disks(state, &self.clusters, |id| self.cluster_checks.is_damaged(id)))
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! This file contains the state of a run, the event loop, and the dispatch of events to their handlers. `events` lists all events. `setup`
 //! creates the world of a seed, `driver`, `callers`, `agents`, `copies` and `faults` handle events, `backups` and `operator` choose what
-//! operators do, `spill` and `spill_operator` rent clusters, `focus` adds `rollouts`, or `plans` and `failover`, to some runs, `answers`
-//! checks what replicas answer, and `ending` decides when a run is over.
+//! operators do, `spill` and `spill_operator` rent clusters, `focus` adds `rollouts`, `plans` with `failover`, or `everything` to some
+//! runs, `answers` checks what replicas answer, and `ending` decides when a run is over.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -26,8 +26,10 @@ use crate::move_checks::MoveChecks;
 use crate::network::{Micros, Network};
 use crate::planted::PlantedFault;
 use crate::profile::Profile;
+use crate::promises::PromiseChecks;
 use crate::rng::Rng;
 use crate::state_checks::StateChecks;
+use crate::transition::Transitions;
 use crate::verdict::{Stats, Verdict};
 
 mod events;
@@ -46,6 +48,7 @@ mod focus;
 mod rollouts;
 mod plans;
 mod failover;
+mod everything;
 mod ending;
 
 /// Wall time at which every run begins, in milliseconds since 1970.
@@ -85,6 +88,8 @@ pub struct World {
     clusters: Vec<Cluster>,
     cluster_checks: ClusterChecks,
     move_checks: MoveChecks,
+    promises: PromiseChecks,
+    transitions: Transitions,
     focused: focus::Focused,
     /// Index of the first caller that is an agent. The two agents of a cluster follow each other in `callers`; only the first agent starts
     /// with the run.
@@ -126,7 +131,7 @@ impl World {
                 Event::Spill(event) => self.handle_spill_event(event)?,
                 Event::Fault(event) => self.handle_fault_event(event)?,
             }
-            if self.is_settled() {
+            if self.is_settled(&mut recovery) {
                 return self.check_end();
             }
             self.check_progress(&mut recovery)?;

@@ -6,6 +6,7 @@ use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits};
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
+use roadstead_core::time::Millis;
 
 use super::World;
 use super::events::{Event, FaultEvent};
@@ -18,6 +19,9 @@ const ATTEND_EVERY_US: Micros = 500_000;
 const LAST_RETURN_US: Micros = 8_000_000;
 /// Probability, in percent, that an operator returns a switched tenant at each check.
 const RETURN_PERCENT: u64 = 10;
+
+/// The operator ends soak times that are longer than this. Drains have a soak time of a day.
+const LONGEST_SOAK: Millis = Millis::from_secs(10);
 
 impl World {
     /// The names of all tenants that move, with the stages of their migrations.
@@ -85,15 +89,23 @@ impl World {
                     Control::Switch
                 }
                 Err(Waits::Evidence(Missing::Running | Missing::SoakEnd)) if may_return && rng.percent(RETURN_PERCENT) => Control::Back,
+                Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK => Control::EndSoak,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
                 Ok(_) | Err(Waits::Secrets | Waits::Silent(_) | Waits::LostData | Waits::StalledCopy | Waits::Evidence(_)) => return None,
                 Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_)) => return None,
             };
             Some(Ask::ControlMigration { name: tenant.spec.name, control })
         });
-        if let Some(ask) = needed.filter(|_| self.callers[0].is_done()) {
+        if let Some(ask) = needed.or_else(|| self.finish_old_copies(&state)).filter(|_| self.callers[0].is_done()) {
             self.operate(Task::Request(ask));
         }
+    }
+
+    /// Ends the long soak time of an old copy. The old copies of a damaged tenant may be all that is left of its data.
+    fn finish_old_copies(&self, state: &State) -> Option<Ask> {
+        let waits = |tenant: &Tenant| tenant.old_copies.iter().any(|copy| copy.until > state.time().after(LONGEST_SOAK));
+        let tenant = state.tenants_with_old_copies().find(|tenant| waits(tenant) && !self.cluster_checks.is_damaged(tenant.id))?;
+        Some(Ask::ControlMigration { name: tenant.spec.name, control: Control::EndSoak })
     }
 
     fn release_held_tenants(&mut self, state: &State) {

@@ -1,7 +1,8 @@
 //! The simulated operator who sets limits and a maintenance window, and who makes, applies and controls plans.
 
-use roadstead_core::id::ShardId;
-use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec};
+use roadstead_core::decide::explain_moves;
+use roadstead_core::id::{Name, ShardId};
+use roadstead_core::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
 use roadstead_core::plan::{
     Limits, Order, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState, make,
 };
@@ -9,10 +10,11 @@ use roadstead_core::policy::{MovePolicy, MovesAtOnce};
 use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::time::Millis;
 use roadstead_core::window::Window;
 
 use super::{ORIGIN_MS, World};
+use crate::cluster::Cluster;
 use crate::fleet;
 use crate::rng::Rng;
 
@@ -32,9 +34,8 @@ impl World {
         let at_once = MovesAtOnce { fleet: limit(4), cluster: limit(4), shard: limit(3), link: limit(3) };
         let mut plans = PlanPolicy { moves_per_owner: limit(2), ..PlanPolicy::DEFAULT };
         (plans.budget.rest, plans.budget.soak) = (Millis(rng.below(3_000)), Millis(rng.below(1_500)));
-        if rng.percent(40) {
-            plans.rebalancer = Rebalancer { mode: RebalancerMode::Apply, every: Millis(3_000) };
-        }
+        let mode = if rng.percent(40) { RebalancerMode::Apply } else { RebalancerMode::Off };
+        plans.rebalancer = Rebalancer { mode, every: Millis(3_000) };
         let (spec, moves) = (Box::new(fleet::policy(&self.profile)), Some(Box::new(MovePolicy { at_once, ..MovePolicy::DEFAULT })));
         let pool = PoolSpec { name: fleet::name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Spread };
         let mut asks = vec![
@@ -42,26 +43,35 @@ impl World {
             Ask::PutPricedPool { spec: pool, egress: EgressPrice(EGRESS_PRICE), expected: None },
         ];
         if rng.percent(60) {
+            asks.push(Ask::Plan(PlanRequest::RecordLag(ClockLag(rng.between(49_000, 54_000).cast_signed()))));
             asks.push(Ask::Plan(PlanRequest::PutWindow { spec: Box::new(draw_window(rng)), expected: None }));
         }
         asks
     }
 
-    /// The operator's next request, if any. After the faults have ended, the operator removes everything that keeps a plan from ending.
-    pub(super) fn manage_plans(&mut self, state: &State) -> Option<Ask> {
+    /// What the operator must do for plans, if anything. After the faults have ended, the operator removes everything that keeps a plan from
+    /// ending.
+    pub(super) fn attend_plans(&mut self, state: &State) -> Option<Ask> {
         self.lose_cluster();
         self.upgrade_clusters(state);
         if let Some(ask) = self.fail_over(state) {
             return Some(ask);
         }
-        let named = |wanted: RunState| state.plans().find(|(_, run)| run.state == wanted).map(|(stored, _)| stored.plan.name.clone());
-        let control = |wanted: RunState, control: PlanControl| Some(Ask::Plan(PlanRequest::Control { name: named(wanted)?, control }));
         if self.faults_ended {
             let delete =
                 state.maintenance_windows().next().map(|window| Ask::Plan(PlanRequest::DeleteWindow { name: window.spec.name.clone() }));
-            return delete.or_else(|| control(RunState::Paused, PlanControl::Resume));
+            return delete.or_else(|| control(state, RunState::Paused, PlanControl::Resume)).or_else(|| abort_unaffordable(state));
         }
         self.rebalance_automatically();
+        None
+    }
+
+    /// Makes, applies or controls a plan, until the faults end.
+    pub(super) fn draw_plan_request(&mut self, state: &State) -> Option<Ask> {
+        if self.faults_ended {
+            return None;
+        }
+        let control = |wanted, how| control(state, wanted, how);
         let (rng, active) = (&mut self.focused.rng, state.plans().filter(|(_, run)| run.state.is_active()).count());
         match rng.below(100) {
             0..5 => control(RunState::Running, PlanControl::Pause),
@@ -74,7 +84,7 @@ impl World {
             }
             _ if active >= MAX_ACTIVE => None,
             _ => {
-                let mut plan = make(state, &draw_order(rng, self.clusters.len()), rng.next_u64()).ok().filter(has_effect)?;
+                let mut plan = make(state, &draw_order(rng, &self.clusters), rng.next_u64()).ok().filter(has_effect)?;
                 // The planner expects real copies, so it would plan no move for a budget of simulated seconds.
                 plan.limits.duration = rng.percent(self.profile.time_budget_percent).then(|| Millis(rng.between(500, 3_000)));
                 Some(Ask::Plan(PlanRequest::Store { plan: Box::new(plan), apply: rng.percent(75) }))
@@ -104,19 +114,32 @@ impl World {
     }
 }
 
+/// Controls the first plan that is in the `wanted` state.
+fn control(state: &State, wanted: RunState, control: PlanControl) -> Option<Ask> {
+    let (stored, _) = state.plans().find(|(_, run)| run.state == wanted)?;
+    Some(Ask::Plan(PlanRequest::Control { name: stored.plan.name.clone(), control }))
+}
+
+/// Aborts a plan that waits for the next month's spending limit.
+fn abort_unaffordable(state: &State) -> Option<Ask> {
+    let waits = |name: &&Name| explain_moves(state, name, state.time()).values().any(|why| why.contains("spendingLimit.month"));
+    let name = state.plans().map(|(stored, _)| &stored.plan.name).filter(|_| state.orders().next().is_some()).find(waits)?;
+    Some(Ask::Plan(PlanRequest::Control { name: name.clone(), control: PlanControl::Abort }))
+}
+
 fn has_effect(plan: &Plan) -> bool {
     !plan.moves.is_empty() || plan.purpose.version_in_place().is_some()
 }
 
-fn draw_order(rng: &mut Rng, clusters: usize) -> Order {
-    let cluster = fleet::cluster_name(rng.below(clusters as u64) as usize);
+fn draw_order(rng: &mut Rng, clusters: &[Cluster]) -> Order {
+    let cluster = clusters[rng.below(clusters.len() as u64) as usize].name.clone();
     let purpose = match rng.below(16) {
         0..5 => Purpose::Drain { cluster },
         5..7 => Purpose::Evacuate { cluster, shard: ShardId(0) },
         7 => Purpose::Fill { cluster },
         8..14 => {
             // Only clusters with even numbers have the old version.
-            let cluster = fleet::cluster_name(2 * rng.below(clusters.div_ceil(2) as u64) as usize);
+            let cluster = clusters[2 * rng.below(clusters.len().div_ceil(2) as u64) as usize].name.clone();
             Purpose::Upgrade { cluster, version: fleet::NEW_KUBERNETES.to_owned(), in_place: rng.percent(15) }
         }
         _ => Purpose::Rebalance,
@@ -131,12 +154,18 @@ fn draw_order(rng: &mut Rng, clusters: usize) -> Order {
     Order { limits, ..Order::new(purpose) }
 }
 
-/// A window for the first cluster or for the class `small` that opens or closes during the run. Windows have whole minutes and a run lasts
-/// some seconds, so the window's time zone has an offset of seconds.
+/// A window for the policy that is closed during the run, and is never open together with [`draw_window`].
+pub(super) fn distant_window() -> Window {
+    let from = (ORIGIN_MS / 60_000 % (24 * 60)) as u16 + 6 * 60;
+    Window { from, until: from + 60, zone: "UTC".to_owned(), offsets: Vec::new() }
+}
+
+/// A window for the first cluster or for the class `small` that opens or closes at the next full minute. A run lasts some seconds, so the
+/// wall clock must be ahead of replicated time by almost a minute.
 fn draw_window(rng: &mut Rng) -> WindowSpec {
     let next_minute = (ORIGIN_MS / 60_000 % (24 * 60)) as u16 + 1;
     let (from, until) = if rng.percent(50) { (next_minute, next_minute + 60) } else { (next_minute - 60, next_minute) };
-    let hours = Window { from, until, zone: "Simulated".to_owned(), offsets: vec![(Timestamp(0), 60 - rng.between(6, 11) as i32)] };
+    let hours = Window { from, until, zone: "UTC".to_owned(), offsets: Vec::new() };
     let times = vec![WeeklyTime { text: hours.to_string(), days: EVERY_DAY, hours }];
     let (clusters, classes) =
         if rng.percent(50) { ([fleet::cluster_name(0)].into(), [].into()) } else { ([].into(), [fleet::name("small")].into()) };

@@ -13,6 +13,9 @@ use crate::caller::tenant;
 use crate::fleet::{self, VERSIONS, refusal_of_values};
 use crate::rng::Rng;
 
+/// Percentage of roll-outs that may try a failed version again.
+const RETRY_PERCENT: u64 = 30;
+
 impl World {
     /// The operator's next request, if any. After the faults have ended, the operator lets the last roll-out run to its end.
     pub(super) fn manage_rollouts(&mut self, state: &State) -> Option<Ask> {
@@ -23,22 +26,22 @@ impl World {
         if rng.percent(15) {
             return self.outdated_update(state);
         }
-        let control = |control| RolloutAsk::Control { class: fleet::name("small"), control };
-        let ask = match (latest.map(|rollout| rollout.state), rng.below(100)) {
+        let control = |control| Some(Ask::Rollout(RolloutAsk::Control { class: fleet::name("small"), control }));
+        match (latest.map(|rollout| rollout.state), rng.below(100)) {
             (Some(RolloutState::Running), 0..6) => control(RolloutControl::Pause),
             (Some(RolloutState::Running), 6..9) | (Some(RolloutState::Paused | RolloutState::Restored), 0..10) => {
                 control(RolloutControl::Abort)
             }
-            (Some(RolloutState::Running), _) => return None,
+            (Some(RolloutState::Running), _) => None,
             (Some(RolloutState::Paused | RolloutState::Restored), _) | (Some(RolloutState::Stopped), 70..) => {
                 control(RolloutControl::Resume)
             }
-            (Some(_), 0..40) => begin(select_undo(state, latest?, refusal_of_values))?,
+            (Some(_), 0..40) => undo_rollout(state),
             (None | Some(_), _) => {
-                begin(select(state, &fleet::name("small"), rng.pick(&VERSIONS)?, draw_options(rng), refusal_of_values).ok()?)?
+                let ask = start_rollout(state, rng.pick(&VERSIONS)?, draw_options(rng))?;
+                Some(if rng.percent(RETRY_PERCENT) { insist(ask) } else { ask })
             }
-        };
-        Some(Ask::Rollout(ask))
+        }
     }
 
     /// An update of a tenant with the first version, as from an old document. Sometimes the operator insists.
@@ -53,8 +56,23 @@ impl World {
     }
 }
 
-fn begin(start: Start) -> Option<RolloutAsk> {
-    (!start.members.is_empty()).then(|| RolloutAsk::Start(Box::new(start)))
+/// The request that rolls a version out; `None` if the cohorts are refused, or if no tenant would change.
+pub(super) fn start_rollout(state: &State, version: &str, options: RolloutOptions) -> Option<Ask> {
+    begin(select(state, &fleet::name("small"), version, options, refusal_of_values).ok()?)
+}
+
+/// The request that undoes the latest roll-out; `None` if no tenant would change.
+pub(super) fn undo_rollout(state: &State) -> Option<Ask> {
+    begin(select_undo(state, state.rollout_of("small")?, refusal_of_values))
+}
+
+/// Lets the request for a roll-out pass an earlier failure of its version.
+pub(super) fn insist(ask: Ask) -> Ask {
+    if let Ask::Rollout(RolloutAsk::Start(start)) = ask { Ask::Rollout(RolloutAsk::Retry(start)) } else { ask }
+}
+
+fn begin(start: Start) -> Option<Ask> {
+    (!start.members.is_empty()).then(|| Ask::Rollout(RolloutAsk::Start(Box::new(start))))
 }
 
 fn draw_options(rng: &mut Rng) -> RolloutOptions {

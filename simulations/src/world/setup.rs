@@ -24,8 +24,10 @@ use crate::move_checks::MoveChecks;
 use crate::network::{Micros, Network};
 use crate::planted::PlantedFault;
 use crate::profile::Profile;
+use crate::promises::PromiseChecks;
 use crate::rng::Rng;
 use crate::state_checks::StateChecks;
+use crate::transition::Transitions;
 use crate::verdict::Stats;
 
 /// The group of every run.
@@ -45,7 +47,9 @@ impl World {
         } else if let Some(focus) = Focus::of_seed(seed) {
             focus.adjust(&mut profile);
         }
-        if spill::rents(seed, planted) {
+        if profile.focus == Some(Focus::Everything) {
+            profile.add_features(&mut rng);
+        } else if spill::rents(seed, planted) {
             spill::favour(&mut profile);
         }
         let network = Network::new(&profile, rng.fork());
@@ -70,6 +74,8 @@ impl World {
             clusters: Vec::new(),
             cluster_checks: ClusterChecks::default(),
             move_checks: MoveChecks::default(),
+            promises: PromiseChecks::default(),
+            transitions: Transitions::default(),
             focused: Focused::new(seed),
             first_agent: 0,
             spill: None,
@@ -105,7 +111,7 @@ impl World {
             let rng = self.rng.fork();
             self.callers.push(Caller::new(&format!("client:c{number}"), Kind::Client, rng));
         }
-        if spill::rents(self.seed, self.planted) {
+        if self.profile.rents {
             self.start_spill();
         }
         self.first_agent = self.callers.len();
@@ -125,7 +131,7 @@ impl World {
     /// Adds a cluster and its two agents, which have the same limits.
     pub(super) fn add_cluster(&mut self, number: usize, name: Name) {
         let mut cluster = Cluster::new(number, self.rng.fork());
-        cluster.name = name;
+        (cluster.name, cluster.shares_storage) = (name, number < self.profile.sharing_clusters);
         cluster.broken_until = self.profile.faults_end_us;
         let mut limits = None;
         for _ in 0..2 {

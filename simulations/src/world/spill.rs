@@ -83,7 +83,7 @@ pub(super) struct Spill {
     rng: Rng,
 }
 
-/// Whether a run rents clusters.
+/// Whether a run concentrates on rented clusters.
 pub(super) fn rents(seed: u64, planted: Option<PlantedFault>) -> bool {
     match planted {
         Some(planted) => matches!(
@@ -97,6 +97,7 @@ pub(super) fn rents(seed: u64, planted: Option<PlantedFault>) -> bool {
 
 /// Adjusts a profile, so that own clusters fill up, and the run lasts long enough for tenants to come home.
 pub(super) fn favour(profile: &mut Profile) {
+    profile.rents = true;
     (profile.mixed_levels, profile.weights.backup) = (false, if profile.weights.backup > 0 { 40 } else { 0 });
     (profile.clusters, profile.clients, profile.move_percent) = (1, 2, profile.move_percent.min(4));
     (profile.faults_end_us, profile.fault_every_us) = (20_000_000, profile.fault_every_us.max(1_000_000));

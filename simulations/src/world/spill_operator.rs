@@ -2,7 +2,7 @@
 
 use roadstead_core::capacity::{Cloud, Order, OrderStage};
 use roadstead_core::id::{Incarnation, Name};
-use roadstead_core::plan::{self, PlanControl, PlanRequest, Purpose, RunState};
+use roadstead_core::plan::{self, Halt, PlanControl, PlanRequest, Purpose, RunState};
 use roadstead_core::request::Ask;
 use roadstead_core::spill::Seen;
 use roadstead_core::spill::model::ModelCloud;
@@ -60,7 +60,10 @@ impl World {
     /// any more, resumes plans, and forgets the deleted clusters in which the backup has tenants.
     pub(super) fn clean_up_after_restore(&mut self, state: &State, cloud: &ModelCloud) -> Vec<Ask> {
         if state.fenced_count() == 0 {
-            let paused = state.plans().filter(|(_, run)| run.state == RunState::Paused).map(|(stored, _)| stored.plan.name.clone());
+            let paused = state
+                .plans()
+                .filter(|(_, run)| run.state == RunState::Paused && run.halt == Some(Halt::Restored))
+                .map(|(stored, _)| stored.plan.name.clone());
             let resumed = paused.map(|name| Ask::Plan(PlanRequest::Control { name, control: PlanControl::Resume }));
             return resumed.chain(self.forget_lost_clusters(state)).collect();
         }

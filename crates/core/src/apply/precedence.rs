@@ -10,6 +10,7 @@ use crate::decide::leader_principal;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, TenantId};
 use crate::plan::{Halt, Plan, Purpose, RebalancerMode, Run, RunState};
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 
 impl Applier<'_> {
@@ -117,5 +118,5 @@ impl Applier<'_> {
 pub(super) fn is_turned_off(state: &State, purpose: &Purpose) -> bool {
     let policy = state.plan_policy();
     let is_off = policy.budget.moves == Some(0) || (*purpose == Purpose::Rebalance && policy.rebalancer.mode != RebalancerMode::Apply);
-    is_off && state.level() >= FeatureLevel::COMPLETE_DRAINS
+    is_off && state.level() >= FeatureLevel::COMPLETE_DRAINS && !sabotage::has(Fault::KeepRebalancing)
 }

@@ -7,6 +7,7 @@ use super::{Applier, CommandResult, in_use, invalid, not_found};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::id::TenantId;
 use crate::rollout::{FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed};
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 
 impl Applier<'_> {
@@ -88,7 +89,7 @@ pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -
     let retry = format!("`roadstead rollout {class}@{version} --retry`");
     match state.rollout_of(class.as_str()).filter(|latest| latest.version == *version && !latest.is_undo) {
         _ if start.is_undo => Ok(()),
-        Some(latest) if latest.state == RolloutState::Stopped => refused(format!(
+        Some(latest) if latest.state == RolloutState::Stopped && !sabotage::has(Fault::RestartStoppedRollout) => refused(format!(
             "its roll-out of version {version} has stopped; roll out a corrected version, return with `roadstead rollout undo {class}`, \
              or go on with `roadstead rollout resume {class}`"
         )),

@@ -6,6 +6,7 @@ use super::findings::{Outlook, known_findings};
 use super::{Migration, Moving, Side, Stage};
 use crate::id::TenantId;
 use crate::observed::{Trouble, TroubleKind};
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::time::{Millis, Timestamp};
 
@@ -122,7 +123,7 @@ impl MoveTrouble {
             Stage::Reserve | Stage::PreCopy => Some(patiently),
             // The tenant returns because it never became ready, so an abort would not end its outage.
             Stage::Quiesce | Stage::FinalCopy if moving.is_return && record.stop_began.is_none() => Some(patiently),
-            Stage::Quiesce | Stage::FinalCopy => Some(self.since),
+            Stage::Quiesce | Stage::FinalCopy => Some(self.since).filter(|_| !sabotage::has(Fault::WaitOutLastingError)),
             Stage::Activate | Stage::Soak | Stage::Cleanup | Stage::RollBack => None,
         }
     }

@@ -62,6 +62,7 @@ impl State {
             // A plan that was paused before it started keeps its turn. Otherwise the same plan, made again, would pass the pause.
             let keeps_turn = run.state == RunState::Paused && run.started.is_none() && self.level() >= FeatureLevel::COMPLETE_DRAINS;
             let is_earlier = (run.state == RunState::Queued || keeps_turn) && (run.approval.as_ref()?.revision, &other.plan.name) < turn;
+            let is_earlier = is_earlier || (run.state == RunState::Queued && sabotage::has(Fault::WaitForLaterPlans));
             let holds_clusters = run.holds_clusters() && !self.is_stalled(&other.plan, run);
             let goes_first = (holds_clusters || is_earlier) && !sabotage::has(Fault::OverlapPlans);
             Some((&other.plan.name, goes_first.then(|| plan.common_cluster(&other.plan))??))

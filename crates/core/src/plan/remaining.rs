@@ -10,6 +10,7 @@ use crate::history::EventKind;
 use crate::id::Name;
 use crate::migration::Stage;
 use crate::observed::one_line;
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Binding, Phase, Tenant};
 
@@ -43,6 +44,7 @@ pub fn remaining(state: &State, plan: &Plan, run: &Run) -> Option<Vec<Remaining>
             (Presence::Stays, Some(MoveState::Skipped(skip))) => format!("its move was skipped: {skip}"),
             (Presence::Stays, Some(MoveState::Failed(setback))) => setback.to_string(),
             (Presence::Stays, Some(MoveState::Done)) => "it has returned after its move".to_owned(),
+            (Presence::Stays, None) if sabotage::has(Fault::HideLateTenants) => return None,
             (Presence::Stays, None) => "it has arrived or come back since the plan was made".to_owned(),
         };
         let (why, bytes) = (one_line(&why, MAX_TEXT_BYTES), volume_bytes(state, &tenant));

@@ -10,6 +10,7 @@ use super::{MemberStatus, Rollout, has_trouble, is_deleted, reports_readiness};
 use crate::command::FeatureLevel;
 use crate::id::TenantId;
 use crate::migration::Stage;
+use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
@@ -31,6 +32,9 @@ pub fn evidence(state: &State, rollout: &Rollout) -> Evidence {
     let tenants = || members().filter_map(|(id, _)| state.tenant_by_id(id));
     let holds_back = members().any(|(_, member)| member.cohort > rollout.cohort && member.status == MemberStatus::Waiting);
     if state.level() < FeatureLevel::FAILED_VERSIONS || !holds_back || tenants().all(|tenant| lacks_agent(state, &tenant)) {
+        return Evidence::Sufficient;
+    }
+    if sabotage::has(Fault::ReleaseCohortUntried) {
         return Evidence::Sufficient;
     }
     let mut own = members().filter(|(_, member)| member.cohort == rollout.cohort).peekable();

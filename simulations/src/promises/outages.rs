@@ -1,0 +1,81 @@
+//! A stopped tenant is an emergency: once a mover reports an error that will not pass, the stop ends at once, and no stop begins.
+
+use std::collections::BTreeMap;
+
+use roadstead_core::command::Command;
+use roadstead_core::id::{Revision, TenantId};
+use roadstead_core::migration::{FindingsReport, Moving, Outlook, Side, Stage};
+use roadstead_core::observed::TroubleKind;
+use roadstead_core::state::State;
+use roadstead_core::tenant::Phase;
+
+use super::clock::{IdleTime, Stopwatches};
+use crate::transition::Step;
+
+/// The time in which the leader must abort.
+const DEADLINE_MS: u64 = 2_000;
+
+/// What the check keeps between commands.
+#[derive(Debug, Default)]
+pub(super) struct Outages {
+    /// The movers whose last report in the log has a lasting error, each with its migration and the entry of that report.
+    hopeless: BTreeMap<(TenantId, Side), (Revision, Revision)>,
+    stopped: Stopwatches<(TenantId, Revision)>,
+}
+
+impl Outages {
+    pub(super) fn check(&mut self, step: &Step<'_>) -> Result<(), String> {
+        if let Command::ReportFindings(report) = &step.envelope.command {
+            self.record(&step.after, report);
+        }
+        let Command::StepMigration { id, .. } = step.envelope.command else { return Ok(()) };
+        let stage = |state| moving(state, id).map(|moving| moving.stage);
+        if (stage(&step.before), stage(&step.after)) == (Some(Stage::PreCopy), Some(Stage::Quiesce)) && self.is_hopeless(&step.before, id) {
+            return Err(format!("tenant {id} is stopped for a copy that is known to fail"));
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, state: &State, FindingsReport::V1 { cluster, movers, .. }: &FindingsReport) {
+        for seen in movers {
+            let Some((moving, migration)) = moving(state, seen.id).zip(state.migration_of(seen.id)) else { continue };
+            let side = state.cluster(cluster.as_str()).and_then(|cluster| moving.side_of(cluster.id));
+            let Some(side) = side.filter(|side| moving.binding(*side).epoch == seen.epoch) else { continue };
+            match seen.findings.trouble {
+                Some((_, Outlook::Lasts)) => drop(self.hopeless.insert((seen.id, side), (migration.id, state.revision()))),
+                Some((_, Outlook::MayPass | Outlook::NeedsOperator)) | None => drop(self.hopeless.remove(&(seen.id, side))),
+            }
+        }
+    }
+
+    /// Whether `state` contains the report that a tenant's present copy will never succeed.
+    pub(super) fn is_hopeless(&self, state: &State, id: TenantId) -> bool {
+        let mut reports = [Side::Source, Side::Target].into_iter().filter_map(|side| self.hopeless.get(&(id, side)));
+        let is_copying = moving(state, id).is_some_and(|moving| moving.stage <= Stage::FinalCopy);
+        is_copying && reports.any(|(migration, at)| *at <= state.revision() && state.migration_of(id).is_some_and(|it| it.id == *migration))
+    }
+
+    pub(super) fn check_leader(&mut self, state: &State, idle: IdleTime) -> Result<(), String> {
+        let doomed = state.migrations().filter(|(id, _)| self.is_hopeless(state, *id) && would_abort_help(state, *id));
+        let doomed: Vec<_> = doomed.map(|(id, migration)| (id, migration.id)).collect();
+        match self.stopped.overdue(doomed, idle, DEADLINE_MS) {
+            Some((id, _)) => Err(format!("tenant {id} stays stopped for more than {DEADLINE_MS} ms after an error that will not pass")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn moving(state: &State, id: TenantId) -> Option<Moving> {
+    if let Phase::Moving(moving) = state.tenant_by_id(id)?.phase { Some(moving) } else { None }
+}
+
+/// Whether a move has stopped a tenant that could run in its source again. It could not if the source is silent or has lost a volume, or if
+/// the tenant leaves because it never became ready there.
+fn would_abort_help(state: &State, id: TenantId) -> bool {
+    let Some((moving, migration)) = moving(state, id).zip(state.migration_of(id)) else { return false };
+    let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref());
+    matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy)
+        && migration.stop_began.is_some()
+        && state.cluster_by_id(moving.source.cluster).is_some_and(|source| !source.silent)
+        && trouble.is_none_or(|trouble| trouble.kind != TroubleKind::VolumeLost)
+}
