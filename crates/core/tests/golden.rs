@@ -11,6 +11,8 @@ mod capacity;
 mod owners;
 #[path = "golden/drains.rs"]
 mod drains;
+#[path = "golden/old_copies.rs"]
+mod old_copies;
 #[path = "golden/plans.rs"]
 mod plans;
 #[path = "golden/rollouts.rs"]
@@ -95,9 +97,9 @@ fn number(command: &Command) -> usize {
         Command::Storage(_) => 42,
         Command::Capacity(_) => 43,
         Command::Plan(_) => 44,
-        Command::ReportFindings(_) => 120,
-        Command::Drain(_) => 135,
-        Command::Group(_) => 136,
+        Command::ReportFindings(_) => 45,
+        Command::Drain(_) => 46,
+        Command::Group(_) => 47,
     }
 }
 
@@ -174,6 +176,7 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
         shared_storage::hand_over(&mut fleet);
     }
     if level >= FeatureLevel(12) {
+        old_copies::move_on(&mut fleet);
         drains::drain_and_move_together(&mut fleet);
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });

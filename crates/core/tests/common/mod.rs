@@ -1,5 +1,7 @@
 //! A small fleet for tests: the leader's working copy and the state of one replica. Most functions apply one log entry.
-#![allow(dead_code, missing_docs, unreachable_pub)] // each test binary uses only a part of this file
+#![allow(dead_code, unused_imports, missing_docs, unreachable_pub)] // each test binary uses only a part of this file
+
+mod agents;
 
 use std::collections::BTreeMap;
 
@@ -26,6 +28,8 @@ use roadstead_core::state::State;
 use roadstead_core::static_volumes::{StaticVolumes, VolumesReport};
 use roadstead_core::tenant::{Desired, Phase, Tenant, TenantSpec};
 use roadstead_core::time::{Millis, Timestamp};
+
+pub use self::agents::*;
 
 pub fn name(text: &str) -> Name {
     Name::new(text).expect("a legal name")

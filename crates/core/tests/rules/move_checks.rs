@@ -10,7 +10,7 @@ use roadstead_core::request::{Ask, Observation};
 use roadstead_core::time::Millis;
 
 use super::common::*;
-use super::moving_fleet::{OPTIONS, advance_to, moving, moving_fleet, observe, report_checked_mover, report_mover, round};
+use super::moving_fleet::{OPTIONS, advance_to, moving, moving_fleet, observe, report_checked_mover, report_mover};
 
 const OBSTACLE: &str = "something is missing";
 

@@ -67,10 +67,6 @@ pub(super) fn report_checked_mover(fleet: &mut Fleet, side: Side, round: Option<
     fleet.must(copy_report(&cluster, None, vec![mover]));
 }
 
-pub(super) fn round(number: u32, is_final: bool, root: u8, duration: u64) -> Option<Round> {
-    Some(Round { number, is_final, root: Digest([root; 32]), files: 1, bytes: 10, sent: 10, duration: Millis(duration) })
-}
-
 pub(super) fn intent(fleet: &Fleet, side: Side) -> TenantIntent {
     let intent = for_cluster(&fleet.state, moving(fleet).binding(side).cluster);
     intent.tenants.into_iter().next().expect("named in the intent")

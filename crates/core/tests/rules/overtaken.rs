@@ -1,7 +1,7 @@
 //! An operator's order holds against a step that the leader decided just before the order was applied.
 
 use super::common::*;
-use super::moving_fleet::{at_stage, control, moving, report_mover, round};
+use super::moving_fleet::{at_stage, control, moving, report_mover};
 use super::plan_fleet::fleet_with;
 use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::migration::{Control, MoveOptions, Side, Stage};

@@ -1,16 +1,14 @@
-//! A fleet for tests of plans, plans with given moves, and functions that act as the agents of any moving tenant.
+//! A fleet for tests of plans, and plans with given moves.
 
 use super::common::*;
-use super::moving_fleet::round;
 use roadstead_core::decide::explain_moves;
 use roadstead_core::id::ClusterId;
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{MoverState, Moving, ObservedMover, Round, Side, Stage};
+use roadstead_core::migration::Stage;
 use roadstead_core::observed::ClusterInfo;
 use roadstead_core::plan::{
     Limits, Move, MoveState, Order, Outlook, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, RebalancerMode, Run, make,
 };
-use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant};
+use roadstead_core::request::{Ask, Observation, ObservedPhase};
 use roadstead_core::tenant::Phase;
 use roadstead_core::time::Millis;
 
@@ -163,38 +161,4 @@ pub(super) fn report_version(fleet: &mut Fleet, cluster: &str, version: &str) {
 
 pub(super) fn stage_of(fleet: &Fleet, tenant: &str) -> Option<Stage> {
     if let Phase::Moving(moving) = fleet.tenant(tenant).phase { Some(moving.stage) } else { None }
-}
-
-/// Sends the reports of both agents until a tenant's migration has reached `stage`, or goes no further. No time passes.
-pub(super) fn carry(fleet: &mut Fleet, tenant: &str, stage: Stage) {
-    for _ in 0..10 {
-        fleet.settle();
-        let Phase::Moving(moving) = fleet.tenant(tenant).phase else { return };
-        let (copied, seen) = match moving.stage {
-            now if now == stage => return,
-            Stage::Reserve => (Some(None), Some((Side::Target, ObservedPhase::Receiving))),
-            Stage::PreCopy => (Some(round(1, false, 7, 500)), None),
-            Stage::Quiesce => (None, Some((Side::Source, ObservedPhase::Stopped))),
-            Stage::FinalCopy => (Some(round(2, true, 8, 20)), Some((Side::Source, ObservedPhase::HandedOver))),
-            Stage::Activate => (None, Some((Side::Target, ObservedPhase::Running))),
-            Stage::Cleanup => (None, Some((Side::Source, ObservedPhase::Absent))),
-            Stage::Soak | Stage::RollBack => return,
-        };
-        for side in [Side::Source, Side::Target] {
-            report_side(fleet, tenant, moving, side, copied, seen.filter(|(reporter, _)| *reporter == side).map(|(_, phase)| phase));
-        }
-    }
-}
-
-/// The agent of one side reports its mover if `copied` is given, and the tenant's phase if `phase` is given.
-fn report_side(fleet: &mut Fleet, tenant: &str, moving: Moving, side: Side, copied: Option<Option<Round>>, phase: Option<ObservedPhase>) {
-    let (id, binding) = (fleet.tenant(tenant).id, moving.binding(side));
-    let cluster = fleet.state.cluster_by_id(binding.cluster).expect("declared").spec.name.to_string();
-    if let Some(round) = copied {
-        let state = MoverState { fingerprint: Some(Digest([1; 32])), address: format!("{cluster}:1"), round, ..MoverState::default() };
-        fleet.must(copy_report(&cluster, None, vec![ObservedMover { id, epoch: binding.epoch, state }]));
-    }
-    if let Some(phase) = phase {
-        fleet.must(Ask::Report(Box::new(report(&cluster, None, vec![ObservedTenant { id, epoch: binding.epoch, phase }]))));
-    }
 }

@@ -10,7 +10,6 @@ use roadstead_core::tenant::{Desired, Phase};
 use roadstead_core::time::Millis;
 
 use crate::common::*;
-use crate::moving_fleet::round;
 
 pub(super) fn name_of(fleet: &Fleet, cluster: ClusterId) -> Name {
     fleet.state.cluster_by_id(cluster).expect("declared").spec.name.clone()

@@ -18,7 +18,6 @@ use roadstead_core::tenant::Phase;
 
 use super::{disk, sharing_fleet};
 use crate::common::*;
-use crate::moving_fleet::round;
 
 pub(super) const CLUSTERS: [&str; 3] = ["c0", "c1", "c2"];
 /// More turns of all agents than any migration needs.
