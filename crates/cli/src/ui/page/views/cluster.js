@@ -102,7 +102,10 @@ function drainCard(drain) {
   const isEmpty = drain.moving + drain.stuck + drain.movable === 0;
   return card(
     "Drain",
-    [h("div.body", isEmpty ? "No tenant runs in this cluster any more." : shares, windowNotice(drain), ...rentNotices(drain)), stuckTable(drain)],
+    [
+      h("div.body", isEmpty ? "No tenant runs in this cluster any more." : shares, windowNotice(drain), ...rentNotices(drain)),
+      stuckTable(drain),
+    ],
     drain.stopped && "stopped",
   );
 }
