@@ -76,8 +76,11 @@ export const press = (page, name) => page.getByRole("button", { name, exact: tru
  * @param {string} name
  */
 export async function confirm(page, name) {
-  await page.getByRole("dialog").getByRole("button", { name, exact: true }).click();
-  await page.getByRole("dialog").waitFor({ state: "detached" });
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("button", { name, exact: true }).click();
+  await dialog.waitFor({ state: "detached" }).catch(async (cause) => {
+    throw new Error(`the dialog stays open: ${await dialog.innerText()}`, { cause });
+  });
 }
 
 /**
