@@ -8,7 +8,8 @@ use crate::world::{Placement, World, fields, new_id, place, reason, spec};
 
 /// A fleet with one cluster, and a client of the owner `acme`.
 async fn world() -> (World, Placement) {
-    let world = World::with_clusters(1, 1).await;
+    let mut world = World::with_clusters(1, 1).await;
+    world.tolerate_silence(None).await;
     connect_at_newest_level(&world).await;
     let client = Placement::new(world.connect("client", "portal", &["acme"]).await);
     (world, client)
@@ -68,10 +69,11 @@ async fn a_rule_of_a_limited_client_holds_for_its_own_tenants_only() {
     client.place_tenant(apart("one", "acme", "theirs")).await.unwrap();
     client.place_tenant(apart("two", "acme", "ours")).await.unwrap();
     assert_eq!(world.place("theirs", "bolt").await.status.unwrap().phase(), v1::Phase::Placed);
+    client.update_tenant(as_update(apart("one", "acme", "later"))).await.unwrap();
+    assert_eq!(world.place("later", "bolt").await.status.unwrap().phase(), v1::Phase::Placed);
+    // This tenant comes last, because new tenants queue behind a waiting tenant while that tenant is retried.
     assert_eq!(world.place("ours", "acme").await.status.unwrap().phase(), v1::Phase::Pending);
     assert!(explained(&mut client, "ours").await.ends_with("tenant two"));
-    client.update_tenant(as_update(apart("two", "acme", "later"))).await.unwrap();
-    assert_eq!(world.place("later", "bolt").await.status.unwrap().phase(), v1::Phase::Placed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
