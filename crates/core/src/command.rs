@@ -108,6 +108,9 @@ impl FeatureLevel {
     pub const COMPARED_REPORTS: Self = Self(11);
     /// Intents name the entry that set a tenant's class version, so that agents notice when a restore has undone that entry.
     pub const CLASS_MARKS: Self = Self(11);
+    /// After a restore, a tenant that was undeleted since the backup keeps its latest data, and runs only if it is reported as running. A
+    /// migration does not take over volumes that are reported too late.
+    pub const RESTORED_DELETIONS: Self = Self(12);
 }
 
 /// The level of the first release.

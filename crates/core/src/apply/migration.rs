@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, not_found};
+use super::{Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, moving_after, not_found};
 use crate::cluster::Cluster;
 use crate::command::{FeatureLevel, Kind, Placement, Rejection};
 use crate::history::EventKind;
@@ -264,7 +264,8 @@ impl Applier<'_> {
     /// Records the phase that the source or the target reports for a moving tenant. For `is_restoring`, see [`Moving::observed`].
     pub(super) fn observe_moving(&mut self, cluster: ClusterId, tenant: Tenant, seen: &ObservedTenant, is_restoring: bool) {
         let Phase::Moving(moving) = tenant.phase else { return };
-        let Some(after) = moving.observed(cluster, seen, tenant.spec.desired, is_restoring, self.revision()) else { return };
+        let Some(after) = moving_after(self.state, &tenant, cluster, seen, is_restoring) else { return };
+        let tenant = if after.deletion.is_none() { self.undelete_reported(tenant, seen.phase) } else { tenant };
         if seen.phase.has_latest_data() && place_in(&tenant, cluster).is_some_and(|place| seen.epoch > place.binding.epoch) {
             // Since the restored backup was taken, the tenant may have moved here and got new volumes. So the agent must report their UIDs
             // again.

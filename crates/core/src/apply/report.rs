@@ -63,13 +63,13 @@ impl Applier<'_> {
         }
         if places(&tenant).is_empty() {
             if seen.phase.has_latest_data() && may_be_adopted(self.state, cluster) {
-                self.adopt_reported(cluster.id, &tenant);
+                self.adopt_reported(cluster.id, tenant, seen.phase);
             }
             return;
         }
         let Some(place) = place_in(&tenant, cluster.id) else {
             if has_moved(self.state, cluster, &tenant, &seen) {
-                self.adopt_reported(cluster.id, &tenant);
+                self.adopt_reported(cluster.id, tenant, seen.phase);
             }
             return;
         };
@@ -78,7 +78,7 @@ impl Applier<'_> {
         }
         let binding = place.binding;
         if has_later_epoch(self.state, &place, &seen) {
-            return self.renew_epoch(&tenant, binding);
+            return self.renew_epoch(tenant, binding, seen.phase);
         }
         if binding.epoch != seen.epoch {
             return;
@@ -110,9 +110,10 @@ impl Applier<'_> {
 
     /// Binds a tenant to the cluster that reports the tenant, even if this exceeds limits. The tenant was placed or moved there after the
     /// restored backup was taken. Binding it to another cluster would start a second instance, without the tenant's volumes.
-    pub(super) fn adopt_reported(&mut self, cluster: ClusterId, tenant: &Tenant) {
-        let known = place_in(tenant, cluster).map(|place| place.binding.shard);
+    pub(super) fn adopt_reported(&mut self, cluster: ClusterId, tenant: Tenant, seen: ObservedPhase) {
+        let known = place_in(&tenant, cluster).map(|place| place.binding.shard);
         let Some(shard) = known.or_else(|| self.shard_for_existing(cluster)) else { return };
+        let tenant = &self.undelete_reported(tenant, seen);
         self.forget_old_places(tenant.id);
         let binding = Binding { cluster, shard, epoch: self.revision() };
         let mut after = Tenant { phase: Phase::Bound { binding, running: false }, reason: Vec::new(), ..Tenant::clone(tenant) };
@@ -123,11 +124,12 @@ impl Applier<'_> {
 
     /// Gives a new epoch to a tenant whose namespace has a newer epoch than its binding. This happens if the tenant was bound again after
     /// the restored backup was taken. Agents ignore older epochs, so they could not run or remove the tenant with the old epoch.
-    fn renew_epoch(&mut self, tenant: &Tenant, binding: Binding) {
+    fn renew_epoch(&mut self, tenant: Tenant, binding: Binding, seen: ObservedPhase) {
+        let tenant = self.undelete_reported(tenant, seen);
         let Binding { cluster, shard, .. } = binding;
         self.forget_old_places(tenant.id);
         let binding = Binding { epoch: self.revision(), ..binding };
-        let after = Tenant { phase: Phase::Bound { binding, running: false }, ..Tenant::clone(tenant) };
+        let after = Tenant { phase: Phase::Bound { binding, running: false }, ..tenant };
         self.keep_tenant(after, Some(EventKind::Adopted { cluster, shard }));
     }
 

@@ -15,12 +15,13 @@ use super::migration::migration_of;
 use super::report::{has_later_epoch, is_restoring};
 use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
+use crate::history::EventKind;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{DataClaim, Sighting, Stage, Step};
+use crate::migration::{DataClaim, Moving, Sighting, Stage, Step};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
+use crate::tenant::{Desired, Phase, Tenant};
 
 impl Applier<'_> {
     /// Records what a cluster's complete report shows about a tenant. The report must already have been applied to the tenant, or
@@ -66,7 +67,7 @@ impl Applier<'_> {
                 self.observe_moving(claim.cluster, tenant, &claim.seen, true);
                 self.abort_outdated_copy(*id);
             } else {
-                self.adopt_reported(claim.cluster, &tenant);
+                self.adopt_reported(claim.cluster, tenant, claim.seen.phase);
             }
         }
     }
@@ -85,7 +86,7 @@ impl Applier<'_> {
     /// stopped, because they may be running in a cluster that has not reported.
     fn take_back_handovers(&mut self) {
         let sightings = std::mem::take(&mut self.state.records.sightings);
-        if self.state.records.waived_in.get(&()).is_some_and(|waived| **waived == self.state.incarnation()) {
+        if has_waiver(self.state) {
             return;
         }
         for (id, sighting) in sightings.iter() {
@@ -94,8 +95,32 @@ impl Applier<'_> {
             let Sighting { handover: Some((epoch, cluster)), has_receiver: true, is_served: false } = **sighting else { continue };
             // Skip a tenant that has run since the handover. Such a tenant got a newer epoch when its cluster reported it.
             let Some(tenant) = self.state.tenant_by_id(*id).filter(|tenant| is_newer_place(tenant, epoch)) else { continue };
-            self.adopt_reported(cluster, &tenant);
+            self.adopt_reported(cluster, tenant, ObservedPhase::HandedOver);
         }
+    }
+
+    /// Prepares a tenant that is deleted in the backup, and that a cluster reports with a newer epoch. Returns other tenants unchanged. The
+    /// caller stores a phase without the deletion.
+    ///
+    /// The epoch shows that the tenant was undeleted. If it does not run, it may have been deleted again or hibernated, and the report does
+    /// not say which. So it is hibernated: it neither starts nor loses its data.
+    pub(super) fn undelete_reported(&mut self, tenant: Tenant, seen: ObservedPhase) -> Tenant {
+        let is_deleted = match tenant.phase {
+            Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
+            Phase::Moving(moving) => moving.deletion.is_some(),
+            Phase::Pending { .. } | Phase::Bound { .. } => false,
+        };
+        if !is_deleted || self.state.level() < FeatureLevel::RESTORED_DELETIONS {
+            return tenant;
+        }
+        let mut tenant = self.drop_duplicate_hostnames(tenant);
+        self.add_event(tenant.id, EventKind::Undeleted);
+        if seen != ObservedPhase::Running && tenant.spec.desired == Desired::Running {
+            let before = tenant.spec.clone();
+            tenant.spec.desired = Desired::Hibernated;
+            self.add_event(tenant.id, self.update_event(&before, &tenant.spec));
+        }
+        tenant
     }
 
     /// Records that an operator has waived a report in this incarnation.
@@ -129,11 +154,39 @@ pub(super) fn is_data_claim(state: &State, cluster: &Cluster, seen: &ObservedTen
     match (place_in(&tenant, cluster.id), tenant.phase) {
         (None, _) => is_newer_place(&tenant, seen.epoch),
         (Some(place), _) if place.is_old_copy() => false,
-        (Some(_), Phase::Moving(moving)) => moving
-            .observed(cluster.id, seen, tenant.spec.desired, true, state.revision())
+        (Some(_), Phase::Moving(moving)) => moving_after(state, &tenant, cluster.id, seen, true)
             .is_some_and(|after| (after.source, after.target) != (moving.source, moving.target)),
         (Some(place), _) => has_later_epoch(state, &place, seen),
     }
+}
+
+/// The phase of a moving tenant after a cluster's report; `None` if the report changes nothing. For `is_restoring`, see
+/// [`Moving::observed`].
+pub(crate) fn moving_after(
+    state: &State,
+    tenant: &Tenant,
+    cluster: ClusterId,
+    seen: &ObservedTenant,
+    is_restoring: bool,
+) -> Option<Moving> {
+    let Phase::Moving(mut moving) = tenant.phase else { return None };
+    let has_newer_data = seen.phase.has_latest_data() && seen.epoch > moving.binding(moving.side_of(cluster)?).epoch;
+    if has_newer_data && !tenant.phase.is_purged() && state.level() >= FeatureLevel::RESTORED_DELETIONS {
+        // This report comes too late to be compared with the others. With a new epoch, the migration would delete or overwrite the volumes.
+        if !is_restoring && has_waiver(state) && cluster != moving.serving().cluster {
+            return None;
+        }
+        // The deletion gave the serving cluster its epoch, so the tenant was undeleted after the backup.
+        if seen.epoch > moving.serving().epoch {
+            moving.deletion = None;
+        }
+    }
+    moving.observed(cluster, seen, tenant.spec.desired, is_restoring, state.revision())
+}
+
+/// Whether an operator has waived a report since the last restore.
+fn has_waiver(state: &State) -> bool {
+    state.records.waived_in.get(&()).is_some_and(|waived| **waived == state.incarnation())
 }
 
 /// Whether the tenant moved to the reporting cluster after the backup was taken, so that the restored state has no place for it there.

@@ -170,7 +170,7 @@ impl Applier<'_> {
 
     /// Removes the hostnames that another owner uses from a deleted tenant, before it gets routes again. Rejecting the undeletion instead
     /// would lock the data in, because a deleted tenant cannot be changed.
-    fn drop_duplicate_hostnames(&mut self, tenant: Tenant) -> Tenant {
+    pub(super) fn drop_duplicate_hostnames(&mut self, tenant: Tenant) -> Tenant {
         let taken: Vec<&String> = hostnames::duplicates(self.state, &tenant.spec).map(|(hostname, _)| hostname).collect();
         if taken.is_empty() || self.state.level() < FeatureLevel::OWNERS {
             return tenant;

@@ -157,9 +157,9 @@ fn changes_phase(state: &State, cluster: &Cluster, seen: &ObservedTenant) -> boo
     if place.is_old_copy() {
         return apply::old_copy_ending(state, cluster.id, seen).is_some();
     }
-    if let Phase::Moving(moving) = tenant.phase {
+    if let Phase::Moving(_) = tenant.phase {
         let is_restoring = apply::is_restoring(state, cluster);
-        return moving.observed(cluster.id, seen, tenant.spec.desired, is_restoring, state.revision()).is_some();
+        return apply::moving_after(state, &tenant, cluster.id, seen, is_restoring).is_some();
     }
     if apply::has_later_epoch(state, &place, seen) {
         return true;

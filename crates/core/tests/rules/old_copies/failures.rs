@@ -203,3 +203,57 @@ fn a_restore_never_deletes_an_old_copy_into_which_the_tenant_has_moved_since() {
     restore(&mut restored, &[("c0", epoch_in(&fleet, "c0"), HandedOver), left, ("c3", epoch_in(&fleet, "c3"), Running)]);
     assert_eq!([role_in(&restored, "c0"), role_in(&restored, "c3")], [None, Some(Role::Run)]);
 }
+
+/// The deleted tenant in its soak time, and with an old copy.
+fn deleted_backups() -> [Fleet; 2] {
+    [soaking(), placed_with_old_copy()].map(|mut fleet| {
+        fleet.must(delete(false));
+        fleet
+    })
+}
+
+/// An epoch that was given after the backup.
+fn later(number: u64) -> Epoch {
+    Epoch { incarnation: Incarnation(0), index: 1000 + number }
+}
+
+#[test]
+fn a_tenant_that_was_undeleted_since_the_backup_keeps_its_latest_data_and_runs_only_if_it_ran() {
+    for backup in deleted_backups() {
+        for (home, other) in [("c0", "c1"), ("c1", "c0"), ("c3", "c1")] {
+            for (phase, role) in [(Running, Role::Run), (Stopped, Role::Stopped)] {
+                let mut fleet = backup.clone();
+                restore(&mut fleet, &[(home, later(1), phase), (other, later(2), HandedOver)]);
+                assert_eq!((home_of(&fleet, "a").as_str(), role_in(&fleet, home)), (home, Some(role)));
+                report_in(&mut fleet, home, phase);
+                pass(&mut fleet, 1000 * FIRST_SOAK);
+                assert_eq!(role_in(&fleet, home), Some(role));
+                assert_eq!(fleet.tenant("a").spec.desired == Desired::Hibernated, phase == Stopped);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_tenant_that_was_not_undeleted_since_the_backup_stays_deleted() {
+    let [mut fleet, _] = deleted_backups();
+    let seen = [("c0", epoch_in(&fleet, "c0"), HandedOver), ("c1", epoch_in(&fleet, "c1"), Stopped)];
+    restore(&mut fleet, &seen);
+    assert!(moving(&fleet).deletion.is_some());
+}
+
+#[test]
+fn a_source_that_reports_newer_data_after_a_waiver_gets_no_epoch_in_which_it_would_delete_them() {
+    let mut fleet = soaking();
+    fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
+    report_after_restore(&mut fleet, "c1", Some((later(2), HandedOver)));
+    fleet.must(Ask::WaiveFence { cluster: None });
+    report_after_restore(&mut fleet, "c0", Some((later(1), Running)));
+    pass(&mut fleet, 2 * FIRST_SOAK);
+    assert!(epoch_in(&fleet, "c0") < later(1), "agents leave a namespace with a newer epoch alone");
+
+    fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
+    crate::restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
+    crate::restore_fleet::report_rest(&mut fleet);
+    assert_eq!(role_in(&fleet, "c0"), Some(Role::Run));
+}
