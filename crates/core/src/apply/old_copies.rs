@@ -158,7 +158,9 @@ pub(crate) fn old_copy_ending(state: &State, cluster: ClusterId, seen: &Observed
     }
     // The tenant has been in this cluster again since a restored backup was taken. So the volumes may be the latest, and the recorded soak
     // time says nothing about them.
-    (seen.epoch > copy.binding.epoch).then_some((tenant, OldCopyEvent::Orphaned))
+    let may_be_bound = seen.phase != ObservedPhase::Receiving;
+    let event = if may_be_bound { OldCopyEvent::UsedAgain } else { OldCopyEvent::Orphaned };
+    (seen.epoch > copy.binding.epoch).then_some((tenant, event))
 }
 
 fn event_of(copy: &OldCopy, event: OldCopyEvent) -> EventKind {

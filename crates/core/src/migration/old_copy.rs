@@ -59,6 +59,9 @@ pub enum OldCopyEvent {
     Needed,
     /// The service no longer keeps track of the copy, and will never delete it.
     Orphaned,
+    /// The tenant has been in this cluster since a restored backup was taken. The reports of all clusters decide whether the tenant is bound
+    /// there, or the copy is an orphan.
+    UsedAgain,
 }
 
 /// Why an old copy still exists. The texts are messages for people.

@@ -43,5 +43,9 @@ pub(super) fn event(cluster: &str, event: OldCopyEvent) -> (&'static str, String
             ("old-copy-needed", format!("it has lost data, so it can return to {cluster}; `roadstead describe migration` shows how"))
         }
         OldCopyEvent::Orphaned => ("old-copy-orphaned", format!("its old copy in {cluster} is an orphan now, which only you can delete")),
+        OldCopyEvent::UsedAgain => {
+            let outcome = "the tenant stays there, or else only you can delete that copy";
+            ("old-copy-used", format!("it has moved into its old copy in {cluster} since the restored backup: {outcome}"))
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Old copies when a tenant is deleted or loses data, when a cluster is lost, and after a restore.
 
+use roadstead_core::history::EventKind;
 use roadstead_core::id::{Epoch, Incarnation};
+use roadstead_core::migration::OldCopyEvent;
 use roadstead_core::plan::{PlanControl, Purpose};
 use roadstead_core::request::ObservedPhase::HandedOver;
 
@@ -256,4 +258,19 @@ fn a_source_that_reports_newer_data_after_a_waiver_gets_no_epoch_in_which_it_wou
     crate::restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
     crate::restore_fleet::report_rest(&mut fleet);
     assert_eq!(role_in(&fleet, "c0"), Some(Role::Run));
+}
+
+fn has_event(fleet: &Fleet, cluster: &str, event: OldCopyEvent) -> bool {
+    let kind = EventKind::OldCopy { cluster: id_of(fleet, cluster), event };
+    fleet.state.events_of(fleet.tenant("a").id).0.iter().any(|known| known.kind == kind)
+}
+
+#[test]
+fn after_a_restore_the_copy_in_which_the_tenant_runs_is_not_called_an_orphan() {
+    for (phase, is_orphan) in [(Running, false), (ObservedPhase::Receiving, true)] {
+        let mut fleet = placed_with_old_copy();
+        restore(&mut fleet, &[("c0", later(1), phase)]);
+        let events = [OldCopyEvent::Orphaned, OldCopyEvent::UsedAgain].map(|event| has_event(&fleet, "c0", event));
+        assert_eq!(events, [is_orphan, !is_orphan]);
+    }
 }
