@@ -113,11 +113,14 @@ impl Applier<'_> {
             self.drop_old_copy(tenant, cluster, true, self.forgotten_event(cluster));
             return None;
         }
-        if let Some(left) = self.phase_without(cluster, &tenant).and_then(|phase| phase.binding()) {
+        let place = fallback(self.state, &tenant, cluster).map(|(_, place)| place);
+        if let Some(source) = broken_source(self.state, &tenant, cluster).filter(|_| place.is_some()) {
+            // The source may still have newer data in other volumes, so it is not deleted.
+            self.add_event(tenant.id, EventKind::OldCopy { cluster: source, event: OldCopyEvent::Orphaned });
+        } else if let Some(left) = self.phase_without(cluster, &tenant).and_then(|phase| phase.binding()) {
             tenant.old_copies.retain(|copy| ![cluster, left.cluster].contains(&copy.binding.cluster));
             return Some(tenant);
         }
-        let place = fallback(self.state, &tenant, cluster).map(|(_, place)| place);
         let Some(place) = place.filter(|place| self.open_shard(place.cluster, place.shard).is_ok()) else {
             for copy in std::mem::take(&mut tenant.old_copies) {
                 self.add_event(tenant.id, event_of(&copy, OldCopyEvent::Orphaned));
@@ -161,6 +164,13 @@ pub(crate) fn old_copy_ending(state: &State, cluster: ClusterId, seen: &Observed
     let may_be_bound = seen.phase != ObservedPhase::Receiving;
     let event = if may_be_bound { OldCopyEvent::UsedAgain } else { OldCopyEvent::Orphaned };
     (seen.epoch > copy.binding.epoch).then_some((tenant, event))
+}
+
+/// The source of a tenant that was switched to the cluster `lost`, if that source has lost a volume or is deleting its volumes.
+fn broken_source(state: &State, tenant: &Tenant, lost: ClusterId) -> Option<ClusterId> {
+    let (moving, record) = migration_of(state, tenant)?;
+    let is_needed = moving.stage.is_switched() && moving.target.cluster == lost && !tenant.phase.is_purged();
+    (is_needed && (record.has_lost_copy() || moving.stage == Stage::Cleanup)).then_some(moving.source.cluster)
 }
 
 fn event_of(copy: &OldCopy, event: OldCopyEvent) -> EventKind {

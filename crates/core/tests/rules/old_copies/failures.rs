@@ -135,6 +135,24 @@ fn a_tenant_whose_cluster_is_forgotten_starts_with_its_newest_copy() {
 }
 
 #[test]
+fn a_tenant_whose_cluster_is_forgotten_prefers_an_intact_old_copy_to_a_broken_source() {
+    for is_being_deleted in [false, true] {
+        let mut fleet = soaking();
+        move_on(&mut fleet, "c2", 10, Stage::Soak);
+        if is_being_deleted {
+            pass(&mut fleet, 20);
+            assert_eq!(stage_of(&fleet, "a"), Some(Stage::Cleanup));
+        } else {
+            report_trouble(&mut fleet, "c1", Some(TroubleKind::VolumeLost));
+        }
+        forget(&mut fleet, "c2");
+        pass(&mut fleet, 2 * FIRST_SOAK);
+        assert_runs_with_first_volume(&fleet);
+        assert!(role_in(&fleet, "c1").is_none() && has_event(&fleet, "c1", OldCopyEvent::Orphaned));
+    }
+}
+
+#[test]
 fn without_room_beside_its_last_copy_a_tenant_leaves_that_copy_undeleted() {
     let mut fleet = placed_with_old_copy();
     set_cpu(&mut fleet, "c0", 99);
