@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Applier, CommandResult, check_uid, in_use, not_found};
-use crate::command::{Done, Kind, Rejection};
+use crate::command::{Done, FeatureLevel, Kind, Rejection};
 use crate::id::{ClusterId, Name};
 use crate::observed::Trouble;
 use crate::rollout::{
@@ -27,12 +27,18 @@ impl Applier<'_> {
     }
 
     fn control_rollout(&mut self, class: &Name, control: RolloutControl) -> CommandResult {
-        let (rollout, next) = check_rollout_control(self.state, class, control)?;
+        let (rollout, mut next) = check_rollout_control(self.state, class, control)?;
         if next == rollout.state {
             return Ok(Done::Changed { revision: rollout.id });
         }
         let mut rollout = rollout.clone();
-        if next == RolloutState::Running {
+        // Only a stop shows the failures to the operator, so the end of a pause accepts none.
+        let ends_pause = rollout.state != RolloutState::Stopped && self.state.level() >= FeatureLevel::FAILED_VERSIONS;
+        if next == RolloutState::Running && ends_pause {
+            if Progress::of(self.state, &rollout).has_too_many_failures() {
+                next = RolloutState::Stopped;
+            }
+        } else if next == RolloutState::Running {
             self.accept_failures(class);
             rollout.cohort = cohort_to_resume(self.state, &rollout);
         } else if next == RolloutState::Aborted {

@@ -212,11 +212,12 @@ fn cohorts(rollout: &v1::Rollout) -> Table {
 
 fn next_steps(rollout: &v1::Rollout) -> String {
     let class = &rollout.class;
+    let failures = if rollout.state() == State::Stopped { "and accepts the failures so far" } else { "unless too many have failed" };
     match rollout.state() {
         State::Running => format!("Next: roadstead rollout status {class} --watch\n"),
         State::Paused | State::Stopped => format!(
             "Next: one of these\n  roadstead rollout undo {class}      # returns the changed tenants\n  \
-             roadstead rollout resume {class}    # gives the version to further tenants, and accepts the failures so far\n"
+             roadstead rollout resume {class}    # gives the version to further tenants, {failures}\n"
         ),
         State::Unspecified | State::Done | State::Aborted => String::new(),
     }

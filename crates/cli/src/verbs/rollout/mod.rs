@@ -88,7 +88,7 @@ enum RolloutVerb {
     /// Change no further tenant until the roll-out is resumed.
     #[command(after_help = "Examples:\n  roadstead rollout pause shop")]
     Pause(ClassArgs),
-    /// Continue a roll-out that is paused or has stopped. The failures so far no longer count, and a cohort without a ready tenant
+    /// Continue a roll-out that is paused or has stopped. After a stop, failures are accepted, and a cohort without a ready tenant
     /// releases the next one.
     #[command(after_help = "Examples:\n  roadstead rollout resume shop --watch")]
     Resume(StatusArgs),
@@ -310,8 +310,10 @@ async fn control(of: &ClassArgs, action: Action, watch: bool) -> Result<(), Fail
     let client = of.common.connection.connect()?;
     let request = v1::ControlRolloutRequest { request_id: request_id(), class: of.class.clone(), action: action.into() };
     let rollout = send!(client, &format!("change rollout/{}", of.class), rollout, control_rollout, request)?.rollout.unwrap_or_default();
-    if watch || of.common.is_json() {
-        return of.common.show(&client, rollout, watch).await;
+    // Failures during a pause stop the roll-out when it is resumed.
+    let stopped = (action == Action::Resume && rollout.state() == State::Stopped).then(|| follow::verdict(&rollout));
+    if watch || of.common.is_json() || stopped.is_some() {
+        return of.common.show(&client, rollout, watch).await.and(stopped.unwrap_or(Ok(())));
     }
     print_line!("{}", headline(&rollout));
     Ok(())

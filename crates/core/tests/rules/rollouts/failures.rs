@@ -148,3 +148,18 @@ fn an_undo_names_the_tenants_that_keep_a_failed_version() {
     undo(&mut fleet);
     assert_eq!((having(&fleet, "2"), left(&fleet)), (vec![works.clone()], vec!["declared".to_owned(), works]));
 }
+
+#[test]
+fn failures_during_a_pause_stop_the_rollout_when_it_is_resumed() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    let canaries = having(&fleet, "2");
+    fleet.must(control(RolloutControl::Pause));
+    report_ready(&mut fleet, &canaries[0], "2");
+    block(&mut fleet, &canaries[1]);
+    for expected in [(2, RolloutState::Stopped), (4, RolloutState::Running)] {
+        fleet.must(control(RolloutControl::Resume));
+        pass(&mut fleet, 1);
+        assert_eq!((having(&fleet, "2").len(), state(&fleet)), expected);
+    }
+}

@@ -138,11 +138,12 @@ function actions(rollout) {
     preview: async () => failed > 0 && facts(rollout.problems.slice(0, Math.min(failed, 3)).map(({ tenant, why }) => [tenant, why])),
     run: () => control("ACTION_RESUME").then(() => `The roll-out of ${name} goes on.`),
   };
-  // A paused roll-out may have failures too, and resuming accepts them.
+  // Resuming a paused roll-out accepts no failure, so it may stop the roll-out.
+  const resumed = `The roll-out of ${name} goes on${failed > 0 ? ", unless too many tenants have failed" : ""}.`;
   const resumeAction =
-    rollout.state === "STATE_STOPPED" || failed > 0
+    rollout.state === "STATE_STOPPED"
       ? action("Resume…", () => ask(resume))
-      : action("Resume", () => perform(() => control("ACTION_RESUME"), `The roll-out of ${name} goes on.`), "primary");
+      : action("Resume", () => perform(() => control("ACTION_RESUME"), resumed), "primary");
   return [
     !rollout.undo && action("Undo…", () => ask(undo), "danger"),
     isOpen(rollout) && [
