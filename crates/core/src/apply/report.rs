@@ -35,6 +35,9 @@ impl Applier<'_> {
         if after != *cluster {
             self.keep_cluster(after);
         }
+        if cluster.silent && report.by_agent {
+            self.restart_soak(cluster.id);
+        }
         if awaited {
             self.resume_removals();
         }

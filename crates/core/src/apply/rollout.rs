@@ -8,11 +8,11 @@ use crate::id::{ClusterId, Name};
 use crate::observed::Trouble;
 use crate::rollout::{
     Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
-    RolloutState, evidence, is_troubled,
+    RolloutState, evidence, is_deleted, is_troubled, reports_readiness, soaking_members,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
-use crate::tenant::{Tenant, TenantSpec};
+use crate::tenant::{Desired, Tenant, TenantSpec};
 
 impl Applier<'_> {
     pub(super) fn rollout(&mut self, command: &RolloutCommand) -> CommandResult {
@@ -83,6 +83,34 @@ impl Applier<'_> {
             let status = MemberStatus::Changing { since: self.time(), was_troubled: false };
             let member = Member { status, place: Some((cluster, binding.shard)), ..member.clone() };
             self.state.put_member(class, tenant.id, member);
+        }
+    }
+
+    /// Takes back the readiness of a member that stops running before its soak time is over. The time begins again with its next report.
+    pub(super) fn interrupt_soak(&mut self, tenant: &Tenant) {
+        let class = &tenant.spec.class;
+        let Some(rollout) = self.state.rollout_of(class.as_str()).filter(|rollout| !rollout.state.has_ended()) else { return };
+        let Some(member) = self.state.member_of(class, tenant.id) else { return };
+        let soaks = matches!(member.status, MemberStatus::Ready { since } if since.after(rollout.options.soak) > self.time());
+        if soaks && self.state.level() >= FeatureLevel::FAILED_VERSIONS && (is_deleted(tenant) || !reports_readiness(self.state, tenant)) {
+            let member = Member { status: MemberStatus::Unverified, ..member.clone() };
+            self.state.put_member(class, tenant.id, member);
+        }
+    }
+
+    /// Begins the soak time of a cluster's members again when its silence ends: nothing shows that they have run meanwhile.
+    pub(super) fn restart_soak(&mut self, cluster: ClusterId) {
+        let (state, status) = (&*self.state, MemberStatus::Ready { since: self.time() });
+        let mut restarted = Vec::new();
+        for rollout in state.rollouts() {
+            for (tenant, member) in soaking_members(state, rollout) {
+                if tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster) {
+                    restarted.push((rollout.class.clone(), tenant.id, Member { status: status.clone(), ..member.clone() }));
+                }
+            }
+        }
+        for (class, id, member) in restarted {
+            self.state.put_member(&class, id, member);
         }
     }
 
@@ -165,7 +193,9 @@ pub(crate) fn member_becoming_ready(state: &State, cluster: ClusterId, seen: &Re
     let (binding, rollout) = (tenant.phase.binding()?, state.rollout_of(tenant.spec.class.as_str())?);
     let is_of_version = tenant.spec.version == seen.version || sabotage::has(Fault::AcceptOldReadiness);
     let is_current = binding.cluster == cluster && binding.epoch == seen.epoch && is_of_version && rollout.has_changed(state, &tenant);
-    let member = state.member_of(&rollout.class, seen.id).filter(|_| is_current)?;
+    // The report may have been sent before the tenant was hibernated or deleted.
+    let is_stopped = state.level() >= FeatureLevel::FAILED_VERSIONS && (tenant.spec.desired != Desired::Running || is_deleted(&tenant));
+    let member = state.member_of(&rollout.class, seen.id).filter(|_| is_current && !is_stopped)?;
     match member.status {
         MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => Some((tenant.spec.class, member.clone())),
         MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Skipped(_) => None,

@@ -29,4 +29,5 @@ pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
 pub(crate) use failed::is_broken;
 pub(crate) use next::{Silences, next_steps};
+pub(crate) use progress::soaking_members;
 pub(crate) use record::{fingerprint, has_trouble, is_deleted, is_troubled, reports_readiness, silent_cluster};

@@ -1,9 +1,12 @@
 //! Counts the members of a roll-out by their status.
 
-use super::{MemberStatus, Rollout};
+use super::{Member, MemberStatus, Rollout, is_deleted, silent_cluster};
+use crate::command::FeatureLevel;
+use crate::id::TenantId;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
-use crate::time::Timestamp;
+use crate::tenant::Tenant;
+use crate::time::{Millis, Timestamp};
 
 /// Numbers of members, by [`MemberStatus`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,6 +59,8 @@ pub struct Progress {
     pub max_failing: u32,
     /// When the soak time of the member that became ready last is over.
     pub soaked_at: Timestamp,
+    /// A ready member whose soak time cannot end, because its cluster is silent.
+    pub silent: Option<TenantId>,
 }
 
 impl Progress {
@@ -76,6 +81,10 @@ impl Progress {
             }
             progress.failing += u32::from(matches!(member.status, MemberStatus::Failed { counts: true, .. }));
         }
+        if state.clusters().any(|cluster| cluster.silent) {
+            let mut tenants = soaking_members(state, rollout).map(|(tenant, _)| tenant);
+            progress.silent = tenants.find(|tenant| silent_cluster(state, tenant).is_some()).map(|tenant| tenant.id);
+        }
         progress.max_failing = rollout.options.max_failing.among(progress.begun.total() - progress.begun.skipped);
         progress
     }
@@ -88,6 +97,14 @@ impl Progress {
 
     /// Whether every changed member is accounted for, so that the next cohort may begin.
     pub(crate) fn is_settled(&self, now: Timestamp) -> bool {
-        self.all.changing == 0 && !self.has_too_many_failures() && self.soaked_at <= now
+        self.all.changing == 0 && !self.has_too_many_failures() && self.soaked_at <= now && self.silent.is_none()
     }
+}
+
+/// The ready members whose soak time the roll-out still needs. Members of earlier cohorts have had theirs.
+pub(crate) fn soaking_members<'a>(state: &'a State, rollout: &'a Rollout) -> impl Iterator<Item = (Tenant, &'a Member)> {
+    let soaks = rollout.options.soak > Millis(0) && !rollout.state.has_ended() && state.level() >= FeatureLevel::FAILED_VERSIONS;
+    let members = soaks.then(|| state.members_of(&rollout.class)).into_iter().flatten();
+    let ready = members.filter(|(_, member)| member.cohort >= rollout.cohort && matches!(member.status, MemberStatus::Ready { .. }));
+    ready.filter_map(|(id, member)| Some((state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant))?, member)))
 }

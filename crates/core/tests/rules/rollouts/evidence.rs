@@ -102,3 +102,34 @@ fn a_class_with_few_running_tenants_needs_no_operator() {
     all_ready(&mut fleet, "2");
     assert_eq!((having(&fleet, "2").len(), state(&fleet)), (20, RolloutState::Done));
 }
+
+#[test]
+fn the_soak_time_begins_again_after_a_hibernation() {
+    let mut fleet = begun();
+    all_ready(&mut fleet, "2");
+    set_desired(&mut fleet, Desired::Hibernated);
+    report_ready(&mut fleet, "canary", "2");
+    pass(&mut fleet, 100);
+    set_desired(&mut fleet, Desired::Running);
+    fleet.must(control(RolloutControl::Resume));
+    all_ready(&mut fleet, "2");
+    pass(&mut fleet, 50);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Running));
+    pass(&mut fleet, 10);
+    assert!(having(&fleet, "1").len() < 4);
+}
+
+#[test]
+fn the_soak_time_begins_again_after_a_silence_although_another_tenant_is_ready() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(30), ..cohorts("100%") });
+    all_ready(&mut fleet, "2");
+    let cluster = fleet.state.cluster("c0").expect("declared").id;
+    fleet.command(Command::MarkSilent { cluster });
+    pass(&mut fleet, 40);
+    fleet.observe("t0", ObservedPhase::Running);
+    pass(&mut fleet, 25);
+    assert_eq!(state(&fleet), RolloutState::Running);
+    pass(&mut fleet, 5);
+    assert_eq!(state(&fleet), RolloutState::Done);
+}
