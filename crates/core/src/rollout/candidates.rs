@@ -3,6 +3,7 @@
 use super::evidence::runs_well;
 use super::failed::failed_versions;
 use super::{MemberStatus, has_trouble, is_deleted, reports_readiness, silent_cluster};
+use crate::command::FeatureLevel;
 use crate::digest::{self, Tag};
 use crate::id::{Name, TenantId};
 use crate::state::State;
@@ -30,8 +31,9 @@ pub(super) struct Candidates {
     pub(super) lacking: Vec<(Condition, TenantId)>,
     /// The number of tenants that have the version.
     pub(super) having: usize,
-    /// The tenants that run well with the version.
-    pub(super) proven: Vec<TenantId>,
+    /// The tenants that run well with the version, or that the latest roll-out has changed to it and has not judged yet. The next roll-out
+    /// waits for the latter, so it needs no further canary.
+    pub(super) canaries: Vec<TenantId>,
 }
 
 impl Candidates {
@@ -56,18 +58,23 @@ impl Candidates {
                 Condition::Healthy
             }
         };
-        let (mut lacking, mut having, mut proven) = (Vec::new(), 0, Vec::new());
+        let is_continued =
+            state.level() >= FeatureLevel::FAILED_VERSIONS && latest.is_some_and(|latest| latest.version == version && !latest.is_undo);
+        let (mut lacking, mut having, mut canaries) = (Vec::new(), 0, Vec::new());
         for tenant in state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant)) {
             if tenant.spec.version == version {
                 having += 1;
                 let is_unready = matches!(latest_status(&tenant), Some(MemberStatus::Changing { .. } | MemberStatus::Failed { .. }));
-                proven.extend((!is_unready && runs_well(state, &tenant)).then_some(tenant.id));
+                let is_awaited = is_continued
+                    && matches!(latest_status(&tenant), Some(MemberStatus::Changing { was_troubled: false, .. }))
+                    && reports_readiness(state, &tenant);
+                canaries.extend((is_awaited || (!is_unready && runs_well(state, &tenant))).then_some(tenant.id));
                 continue;
             }
             let shard = tenant.phase.binding().filter(|_| shard_by_shard).map(|binding| (binding.cluster, binding.shard));
             lacking.push((condition(&tenant), shard, digest::of_words(Tag::Tenant, &[tenant.id.0]), tenant.id));
         }
         lacking.sort_unstable();
-        Self { lacking: lacking.into_iter().map(|(condition, .., id)| (condition, id)).collect(), having, proven }
+        Self { lacking: lacking.into_iter().map(|(condition, .., id)| (condition, id)).collect(), having, canaries }
     }
 }

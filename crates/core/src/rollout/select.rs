@@ -39,12 +39,12 @@ pub fn select(
         return Err(Rejection::NotFound { kind: Kind::Class, name: format!("{class}@{version}") });
     }
     check_named_cohorts(state, class, &options.cohorts)?;
-    let Candidates { lacking: mut left, having: mut reached, proven } = Candidates::of(state, class, version, options.shard_by_shard);
+    let Candidates { lacking: mut left, having: mut reached, canaries } = Candidates::of(state, class, version, options.shard_by_shard);
     let all = left.len() + reached;
     let last = u8::try_from(options.cohorts.len() - 1).unwrap_or(u8::MAX);
     let mut selection = Selection::new(state, refusal);
     // Whether a healthy tenant has the version, or gets it in the cohorts so far.
-    let mut has_canary = !proven.is_empty();
+    let mut has_canary = !canaries.is_empty();
     for (position, cohort) in (0..).zip(&options.cohorts) {
         let (first, mut best) = (selection.members.len(), Condition::NotStarted);
         left.retain(|&(condition, id)| {
@@ -76,7 +76,7 @@ pub fn select(
         return Err(Rejection::Invalid { field: "options.cohorts".to_owned(), problem });
     }
     if state.level() >= FeatureLevel::FAILED_VERSIONS {
-        check_canaries(state, &options.cohorts, &selection.members, proven)?;
+        check_canaries(state, &options.cohorts, &selection.members, canaries)?;
     }
     Ok(Start { class: class.clone(), version: version.to_owned(), is_undo: false, options, members: selection.members })
 }
@@ -112,22 +112,22 @@ fn check_named_cohorts(state: &State, class: &Name, cohorts: &[Cohort]) -> Resul
     Err(Rejection::Invalid { field: format!("options.cohorts[{position}]"), problem })
 }
 
-/// Rejects a cohort that could never release the next, because no agent will report one of its tenants as ready. `proven` are the tenants that
-/// run well with the version already.
-fn check_canaries(state: &State, cohorts: &[Cohort], members: &[Chosen], mut proven: Vec<TenantId>) -> Result<(), Rejection> {
+/// Rejects a cohort that could never release the next, because no agent will report one of its tenants as ready. `canaries` are the tenants
+/// that have the version already and may show that it works.
+fn check_canaries(state: &State, cohorts: &[Cohort], members: &[Chosen], mut canaries: Vec<TenantId>) -> Result<(), Rejection> {
     let changed = || members.iter().filter(|chosen| chosen.skip.is_none());
     let is = |id: TenantId, holds: &dyn Fn(&Tenant) -> bool| state.tenant_by_id(id).is_some_and(|tenant| holds(&tenant));
     if members.iter().all(|chosen| is(chosen.id, &|tenant| lacks_agent(state, tenant))) {
         return Ok(());
     }
     for (position, cohort) in (0..changed().map(|chosen| chosen.cohort).max().unwrap_or(0)).zip(cohorts) {
-        let known = proven.len();
+        let known = canaries.len();
         let own = changed().filter(|chosen| chosen.cohort == position).map(|chosen| chosen.id);
-        proven.extend(own.filter(|id| is(*id, &|tenant| reports_readiness(state, tenant))));
+        canaries.extend(own.filter(|id| is(*id, &|tenant| reports_readiness(state, tenant))));
         let has_canary = if members.iter().any(|chosen| chosen.cohort == position) {
-            proven.len() > known
+            canaries.len() > known
         } else {
-            proven.iter().any(|id| is(*id, &|tenant| matches(state, cohort, tenant)))
+            canaries.iter().any(|id| is(*id, &|tenant| matches(state, cohort, tenant)))
         };
         if !has_canary {
             let problem = format!(

@@ -86,7 +86,10 @@ fn an_aborted_rollout_begins_again_only_with_other_options_and_still_waits_for_i
     fleet.must(control(RolloutControl::Abort));
     assert!(fleet.refused(start_request(&fleet, "2", cohorts("25%,100%"))).to_string().contains("has aborted"));
     start(&mut fleet, "2", cohorts("20%,100%"));
-    assert_eq!((having(&fleet, "2").len(), counts(&fleet).changing), (2, 2));
+    assert_eq!((having(&fleet, "2").len(), counts(&fleet).changing), (1, 1));
+    let mut broken = fleet.clone();
+    pass(&mut broken, 600);
+    assert_eq!((having(&broken, "2").len(), state(&broken)), (1, RolloutState::Stopped));
     all_ready(&mut fleet, "2");
     assert_eq!(having(&fleet, "2").len(), 4);
 }
