@@ -70,6 +70,7 @@ async fn outdated_documents_are_refused_until_they_are_written() {
     let (json_file, escaped) = (service.write("b.json", json), service.write("c.yaml", escapes));
     service.run(&["apply", "-f", &yaml, "-f", &json_file, "-f", &escaped]).await.exits(0);
     service.run(&["rollout", "job@10", "--watch"]).await.exits(0).says("5 unverified");
+    service.run(&["rollout", "job@1", "--dry-run"]).await.exits(0).says("warning: the later roll-out of job@10 has replaced job@1,");
 
     for command in [&["apply", "-f", &json_file][..], &["apply", "--dry-run", "-f", &json_file], &["diff", "-f", &json_file]] {
         service.run(command).await.exits(1).says("a roll-out has replaced its version 1 by 10");

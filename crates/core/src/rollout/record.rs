@@ -1,5 +1,7 @@
 //! The stored records of roll-outs.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::RolloutOptions;
@@ -176,6 +178,14 @@ pub(super) fn return_version<'a>(state: &'a State, tenant: &Tenant) -> Option<&'
     let previous = rolled.previous()?;
     let has_worked = |version: &&str| state.failed_version(&tenant.spec.class, version).is_none_or(|failed| !failed.is_unready(tenant.id));
     Some(rolled.replaced.iter().rev().map(String::as_str).find(has_worked).unwrap_or(previous))
+}
+
+/// The present versions of the tenants that had `version` until a roll-out replaced it. A roll-out of `version` takes these tenants back.
+#[must_use]
+pub fn later_versions(state: &State, class: &Name, version: &str) -> BTreeSet<String> {
+    let replaced = state.all_rolled_out().filter(|(_, rolled)| rolled.replaced.iter().any(|replaced| replaced == version));
+    let tenants = replaced.filter_map(|(id, _)| state.tenant_by_id(id));
+    tenants.filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant)).map(|tenant| tenant.spec.version).collect()
 }
 
 /// The value of [`Member::checked`] for a spec.

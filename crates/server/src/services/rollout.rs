@@ -12,7 +12,7 @@ use roadstead_core::command::{FeatureLevel, Outcome, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
-    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, has_failed, left_by_undo,
+    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, has_failed, later_versions, left_by_undo,
     select, select_undo,
 };
 use roadstead_core::state::State;
@@ -120,6 +120,20 @@ fn need_for(state: &State, start: &Start, may_have_failed: bool) -> Need {
     }
 }
 
+/// The warning for a roll-out of a version that a later roll-out has replaced; empty for other versions. Such a request may be a late retry.
+fn way_back_warning(state: &State, class: &Name, version: &str) -> String {
+    let later: Vec<String> = later_versions(state, class, version).iter().map(|later| format!("{class}@{later}")).collect();
+    // A failed version needs an explicit retry anyway.
+    if later.is_empty() || has_failed(state, class, version) {
+        return String::new();
+    }
+    format!(
+        "the later roll-out of {} has replaced {class}@{version}, so this roll-out takes tenants back to version {version}; if that is a \
+         mistake, `roadstead rollout undo {class}` reverses it",
+        later.join(" and ")
+    )
+}
+
 fn find<'a>(state: &'a State, class: &Name) -> Result<&'a Rollout, ApiError> {
     let missing = || ApiError::new(Code::NotFound, "NO_ROLLOUT", format!("class {:?} has no roll-out", class.as_str()));
     state.rollout_of(class.as_str()).ok_or_else(missing)
@@ -177,12 +191,14 @@ impl RolloutService for Rollouts {
             Some((class?, version?, options?))
         })?;
         let (by, state) = (&call.access.caller().principal, self.context.state(true).await?);
+        let asked = (Arc::clone(&state), class.clone(), version.clone());
+        let warning = self.context.heavy(move || Ok(way_back_warning(&asked.0, &asked.1, &asked.2))).await?;
         if let Some(rollout) = self.repeat(&state, by, &retry, &class).await? {
-            return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(rollout) }));
+            return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(rollout), warning }));
         }
         let is_same = |latest: &Rollout| !latest.is_undo && latest.version == version && latest.options == options;
         if state.rollout_of(class.as_str()).is_some_and(|latest| is_same(latest) && !latest.state.may_be_replaced()) {
-            return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(self.read(state, class).await?) }));
+            return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(self.read(state, class).await?), warning }));
         }
         let may_have_failed = call.message.retry;
         let choose = move |state: &State| {
@@ -194,7 +210,8 @@ impl RolloutService for Rollouts {
             start.map_err(|rejection| refused(state, &rejection))
         };
         let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), may_have_failed, choose).await?;
-        Ok(Response::new(v1::StartRolloutResponse { rollout }))
+        let warning = if rollout.is_some() { warning } else { String::new() };
+        Ok(Response::new(v1::StartRolloutResponse { rollout, warning }))
     }
 
     async fn control_rollout(&self, request: Request<v1::ControlRolloutRequest>) -> Result<Response<v1::ControlRolloutResponse>, Status> {

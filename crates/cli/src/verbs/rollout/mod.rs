@@ -210,7 +210,12 @@ impl Rollout {
             retry: self.retry,
         };
         match send!(client, &what, rollout, start_rollout, request) {
-            Ok(answer) => self.begin.go_on(&client, answer.rollout, &nothing).await,
+            Ok(answer) => {
+                if !answer.warning.is_empty() {
+                    print_note!("warning: {}", answer.warning);
+                }
+                self.begin.go_on(&client, answer.rollout, &nothing).await
+            }
             Err(failure) => {
                 // Show the roll-out that the command has run into, with its failed tenants.
                 let latest = if failure.exit == Exit::Failed { follow::read(&client, &class.name).await.ok() } else { None };

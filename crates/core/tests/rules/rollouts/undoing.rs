@@ -82,3 +82,12 @@ fn nothing_is_left_when_the_tenants_and_the_class_are_deleted() {
     assert_eq!(fleet.state.rollouts().count(), 0);
     fleet.check();
 }
+
+#[test]
+fn a_replaced_version_is_known_as_a_way_back() {
+    let mut fleet = fleet_of(1);
+    roll_out(&mut fleet, "2", "100%");
+    roll_out(&mut fleet, "3", "100%");
+    let later = |version| Vec::from_iter(roadstead_core::rollout::later_versions(&fleet.state, &name("shop"), version));
+    assert_eq!(["2", "3"].map(later), [vec!["3"], vec![]]);
+}
