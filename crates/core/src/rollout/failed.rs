@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{MemberStatus, Progress, Rollout, RolloutState, has_trouble, is_deleted};
+use super::{MemberStatus, Progress, Rollout, RolloutState, has_trouble};
 use crate::id::{Name, TenantId};
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Phase, Tenant};
 
 /// The record of a version that has failed. It is removed when an operator retries the version, or deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,8 @@ pub(crate) fn is_broken(state: &State, tenant: &Tenant) -> bool {
     state.failed_version(&tenant.spec.class, &tenant.spec.version).is_some_and(|failed| failed.is_unready(tenant.id))
 }
 
-/// The tenants that have a failed version and that an undo does not return, sorted by name. Empty for other roll-outs.
+/// The tenants that have a failed version and that an undo does not return, sorted by name. Deleted tenants count while they can be
+/// undeleted. Empty for other roll-outs.
 ///
 /// This reads every tenant, unless no tenant has a failed version.
 #[must_use]
@@ -81,5 +82,14 @@ pub fn left_by_undo(state: &State, undo: &Rollout) -> Vec<Tenant> {
         Some(MemberStatus::Skipped(_) | MemberStatus::Failed { .. }) => true,
         Some(MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Unverified) | None => false,
     };
-    state.tenants_after(None).filter(|tenant| has_failed_version(tenant) && !is_deleted(tenant) && !is_accounted_for(tenant)).collect()
+    state.tenants_after(None).filter(|tenant| has_failed_version(tenant) && !is_purged(tenant) && !is_accounted_for(tenant)).collect()
+}
+
+fn is_purged(tenant: &Tenant) -> bool {
+    match tenant.phase {
+        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Retained { .. } => false,
+        Phase::Moving(moving) => moving.deletion.is_some_and(|deletion| deletion.purge),
+        Phase::Releasing { purge, .. } => purge,
+        Phase::Purging { .. } => true,
+    }
 }

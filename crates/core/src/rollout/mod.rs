@@ -24,10 +24,10 @@ pub use failed::{FailedVersion, has_failed, left_by_undo};
 pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
 pub use progress::{Counts, Progress};
-pub use record::{Member, MemberStatus, RolledOut, Rollout, RolloutState, Skip, later_versions};
+pub use record::{Member, MemberStatus, RolledOut, Rollout, RolloutState, Skip, is_deleted, later_versions};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
 pub(crate) use failed::is_broken;
 pub(crate) use next::{Silences, next_steps};
 pub(crate) use progress::soaking_members;
-pub(crate) use record::{fingerprint, has_trouble, is_deleted, is_troubled, reports_readiness, silent_cluster};
+pub(crate) use record::{fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};

@@ -215,7 +215,9 @@ pub(crate) fn silent_cluster(state: &State, tenant: &Tenant) -> Option<ClusterId
     (cluster.silent && reports_readiness(state, tenant)).then_some(cluster.id)
 }
 
-pub(crate) fn is_deleted(tenant: &Tenant) -> bool {
+/// Whether a caller has deleted the tenant.
+#[must_use]
+pub fn is_deleted(tenant: &Tenant) -> bool {
     match tenant.phase {
         Phase::Pending { .. } | Phase::Bound { .. } => false,
         Phase::Moving(moving) => moving.deletion.is_some(),

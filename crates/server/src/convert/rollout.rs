@@ -10,7 +10,7 @@ use roadstead_core::constraint::limits::MAX_LABEL_LEN;
 use roadstead_core::id::TenantId;
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, Delay, Evidence, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
-    RolloutOptions, RolloutState, Skip, delay, evidence, left_by_undo, move_wait,
+    RolloutOptions, RolloutState, Skip, delay, evidence, is_deleted, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 use roadstead_core::time::{Millis, Timestamp};
@@ -151,10 +151,12 @@ pub fn wire_with_problems(state: &State, rollout: &Rollout, now: Timestamp) -> v
     let problem = |(id, failed, why)| Some(v1::RolloutProblem { tenant: state.tenant_by_id(id)?.spec.name.to_string(), failed, why });
     let left = left_by_undo(state, rollout);
     let left_problems = left.iter().map(|tenant| {
-        let why = format!(
-            "it keeps version {}, which has failed; `roadstead rollout {}@VERSION` gives it another version",
-            tenant.spec.version, rollout.class
-        );
+        let (class, version) = (&rollout.class, &tenant.spec.version);
+        let why = if is_deleted(tenant) {
+            format!("it is deleted and keeps version {version}, which has failed; if you undelete it, run `roadstead rollout undo {class}` again")
+        } else {
+            format!("it keeps version {version}, which has failed; `roadstead rollout {class}@VERSION` gives it another version")
+        };
         (tenant.id, false, why)
     });
     v1::Rollout {
