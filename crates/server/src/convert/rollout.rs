@@ -207,7 +207,10 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
                 Evidence::Sufficient | Evidence::Missing => None,
             };
             let silent = || progress.silent.map(|id| awaited_canary(state, id));
-            first_delay(state, rollout).or_else(awaited).or_else(silent).unwrap_or_else(|| "the next step follows within seconds".to_owned())
+            first_delay(state, rollout)
+                .or_else(awaited)
+                .or_else(silent)
+                .unwrap_or_else(|| "the next step follows within seconds".to_owned())
         }
         RolloutState::Paused => "an operator has paused it".to_owned(),
         RolloutState::Restored => "the service was restored from a backup; check that the roll-out is still wanted".to_owned(),

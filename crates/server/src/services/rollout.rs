@@ -12,8 +12,8 @@ use roadstead_core::command::{FeatureLevel, Outcome, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
-    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, has_failed, later_versions, left_by_undo,
-    select, select_undo,
+    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, has_failed, later_versions,
+    left_by_undo, select, select_undo,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
