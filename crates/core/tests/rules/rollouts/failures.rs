@@ -171,7 +171,6 @@ fn failures_during_a_pause_stop_the_rollout_when_it_is_resumed() {
 fn an_undo_names_a_deleted_tenant_that_could_come_back_with_the_failed_version() {
     let (mut fleet, canary) = stopped();
     fleet.release(&canary);
-    fleet.observe(&canary, ObservedPhase::Stopped);
     undo(&mut fleet);
     assert_eq!(left(&fleet), [canary.as_str()]);
     let mut purged = fleet.clone();
