@@ -1,15 +1,16 @@
 //! The report of one tenant.
 //!
 //! A tenant that is not ready yet is reported as waiting only after some time. Otherwise a thousand new tenants would cause thousands of
-//! reports.
+//! reports. A tenant whose workloads cease to be ready is reported at once, so that a roll-out notices even a short restart.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use roadstead_api::v1;
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::observed::{MAX_VOLUMES, ObservedFacts, TroubleKind, one_line};
-use roadstead_core::reconcile::{self, Condition, NamespaceSeen, TenantSeen, VolumeSeen, presence};
+use roadstead_core::reconcile::{self, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, presence};
 use roadstead_core::request::ObservedPhase;
 use roadstead_core::time::{Millis, Timestamp};
 
@@ -89,28 +90,48 @@ impl TenantReport {
 
 /// Tenants that wait to become ready.
 #[derive(Debug, Default)]
-pub(super) struct Waits(BTreeMap<TenantId, Wait>);
+pub(super) struct Waits {
+    waiting: BTreeMap<TenantId, Wait>,
+    /// The tenants that were ready at the last report, each with its [`configuration`].
+    ready: BTreeMap<TenantId, u64>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     since: Timestamp,
     /// When a new reason was last reported.
     reported: Timestamp,
+    /// Whether the workloads were ready before, and have not been changed since.
+    is_relapse: bool,
 }
 
 impl Waits {
     pub(super) fn retain(&mut self, is_named: impl Fn(TenantId) -> bool) {
-        self.0.retain(|id, _| is_named(*id));
+        self.waiting.retain(|id, _| is_named(*id));
+        self.ready.retain(|id, _| is_named(*id));
+    }
+
+    /// Notices workloads that cease to be ready by themselves, for example because a process or container restarts.
+    fn follow_readiness(&mut self, status: &TenantStatus<'_>, now: Timestamp) {
+        let id = status.intent.id;
+        if status.condition == Condition::Running {
+            self.ready.insert(id, configuration(status));
+        } else if self.ready.remove(&id).is_some_and(|ready| ready == configuration(status))
+            && status.intent.role == Role::Run
+            && matches!(status.seen.parts.get(&Part::Workloads), Some(PartSeen::Waits(_)))
+        {
+            self.get(id, now).is_relapse = true;
+        }
     }
 
     fn get(&mut self, id: TenantId, now: Timestamp) -> &mut Wait {
-        self.0.entry(id).or_insert(Wait { since: now, reported: Timestamp::default() })
+        self.waiting.entry(id).or_insert(Wait { since: now, reported: Timestamp::default(), is_relapse: false })
     }
 
-    /// Returns the trouble of a waiting tenant; `None` until the tenant has waited for [`REPORT_WAIT_AFTER`].
+    /// Returns the trouble of a waiting tenant; `None` until the tenant has waited for [`REPORT_WAIT_AFTER`], unless it was ready.
     fn waiting(&mut self, id: TenantId, why: &str, accepted: Option<&Trouble>, now: Timestamp) -> Option<Trouble> {
-        let since = self.get(id, now).since;
-        (now.since(since) >= REPORT_WAIT_AFTER).then(|| self.paced(id, (TroubleKind::Waits, why), accepted, now))
+        let Wait { since, is_relapse, .. } = *self.get(id, now);
+        (is_relapse || now.since(since) >= REPORT_WAIT_AFTER).then(|| self.paced(id, (TroubleKind::Waits, why), accepted, now))
     }
 
     /// Returns the trouble with its current reason. If it is too early to report a new reason, uses the last accepted reason.
@@ -128,8 +149,16 @@ impl Waits {
     }
 }
 
+/// A hash of what a tenant's workloads are rendered from.
+fn configuration(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (intent.class.as_str(), &intent.version, &intent.values, &intent.hostnames, seen.rendering).hash(&mut hasher);
+    hasher.finish()
+}
+
 fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>, waits: &mut Waits, now: Timestamp) -> Option<Trouble> {
     let id = status.intent.id;
+    waits.follow_readiness(status, now);
     let trouble = match &status.condition {
         Condition::Running => status.seen.warning.clone().map(|why| (TroubleKind::Warning, why)),
         Condition::Stopped | Condition::Absent => None,
@@ -141,7 +170,7 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         Condition::Blocked(why) => Some((TroubleKind::Blocked, why.clone())),
     };
     if !matches!(status.condition, Condition::Progressing(_) | Condition::Late(_)) {
-        waits.0.remove(&id);
+        waits.waiting.remove(&id);
     }
     // While a volume is being deleted, its data can still be saved. This is urgent, so the deletion replaces any other trouble in the
     // report, even the loss of another volume.

@@ -264,3 +264,23 @@ fn a_notice_is_repeated_until_a_report_is_accepted() {
     accept(&mut builder);
     assert_eq!(sent(&mut builder), None);
 }
+
+#[test]
+fn a_restart_of_a_ready_tenant_is_a_trouble_at_once_unless_the_tenant_was_changed() {
+    use roadstead_core::reconcile::{Part, PartSeen};
+    let (mut builder, facts) = (ReportBuilder::default(), ClusterFacts::default());
+    let mut has_trouble = |version: &str, is_ready: bool| {
+        let why = "process db has ended".to_owned();
+        let (part, condition) =
+            if is_ready { (PartSeen::Ready, Condition::Running) } else { (PartSeen::Waits(why.clone()), Condition::Progressing(why)) };
+        let intents = [TenantIntent { version: version.to_owned(), ..tenant(1) }];
+        let seen = TenantSeen { parts: [(Part::Workloads, part)].into(), ..TenantSeen::default() };
+        builder.repeat();
+        let report = builder.build(&cluster(&facts, &intents, vec![status(&intents[0], &seen, &condition)]), true).expect("it is required");
+        accept(&mut builder);
+        report.tenants[0].trouble.is_some()
+    };
+    assert_eq!([has_trouble("1", false), has_trouble("1", true)], [false, false], "the first start");
+    assert_eq!([has_trouble("1", false), has_trouble("1", false), has_trouble("1", true)], [true, true, false], "a restart");
+    assert!(!has_trouble("2", false), "a new version");
+}
