@@ -12,7 +12,7 @@
 //! - tenants that the intent does not name are not touched;
 //! - only [`Role::Absent`] deletes a tenant;
 //! - a volume that ever existed is never created again;
-//! - if a tenant should be stopped and has no objects, nothing is created;
+//! - if a tenant should be stopped and has no objects, nothing is created until it begins to move;
 //! - a tenant runs only under [`Role::Run`].
 
 mod disks;

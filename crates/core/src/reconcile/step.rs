@@ -116,8 +116,8 @@ fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
     let mut step = match wanted.role {
         Role::Run => run(wanted, seen, claim),
         // There is nothing to stop or to keep. Do not create the namespace: an earlier report may cause the placement service to drop the
-        // tenant, and the new namespace would then be an orphan.
-        Role::Stopped if seen.namespace == NamespaceSeen::None && seen.stopped => idle(Condition::Stopped),
+        // tenant, and the new namespace would then be an orphan. But a tenant that has never run needs its empty volumes and its secrets to move.
+        Role::Stopped if seen.namespace == NamespaceSeen::None && seen.stopped && !begins_to_leave(wanted) => idle(Condition::Stopped),
         Role::Stopped | Role::Hold | Role::Receive => stop_and_keep(wanted, seen, claim),
         Role::Absent => return remove(wanted, seen, claim),
     };
@@ -126,6 +126,11 @@ fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
         step.actions.push(Action::SettleDisks);
     }
     step
+}
+
+/// Whether the cluster is the source of a migration that has not reached the stop yet.
+fn begins_to_leave(wanted: &TenantIntent) -> bool {
+    wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && matches!(copy.stage, Stage::Reserve | Stage::PreCopy))
 }
 
 /// What [`Action::Claim`] records about migrations in the tenant's namespace: whether the volumes receive data, and the epoch in which the tenant was

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeCl
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use roadstead_class::{Rendered, SecretSource};
-use roadstead_core::intent::CopyIntent;
+use roadstead_core::intent::{CopyIntent, Role};
 use roadstead_core::migration::Side;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -99,6 +99,10 @@ async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Re
     let namespace = namespace_of(desired);
     let api: Api<PersistentVolumeClaim> = Api::namespaced(writer.client.clone(), &namespace);
     let claims = call("the tenant's claims", api.list(&ListParams::default())).await?.items;
+    // A tenant that has never run gets its namespace only when it begins to move.
+    if claims.is_empty() && desired.intent.role == Role::Stopped && desired.intent.volumes.iter().all(|volume| volume.uid.is_none()) {
+        return Ok(Vec::new());
+    }
     let record = writer.store.read().namespaces.get(&namespace).and_then(|ns| ns.recorded().cloned());
     let record = record.ok_or_else(|| errors::retry("the tenant's volumes are not known yet"))?.with(desired.intent.id, "", rendered);
     let foreign =

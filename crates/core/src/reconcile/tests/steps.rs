@@ -136,3 +136,30 @@ fn a_receiver_generates_no_secrets() {
         assert!(!step(&wanted(1, 5, role), &claimed).actions.contains(&Action::Put(Part::Secrets)), "{role:?}");
     }
 }
+
+#[test]
+fn a_stopped_tenant_that_has_never_run_gets_its_volumes_when_it_begins_to_move() {
+    use crate::migration::{Side, Stage};
+    let leaving = |stage| {
+        let copy = crate::intent::CopyIntent {
+            migration: epoch(2),
+            side: Side::Source,
+            stage,
+            peer: None,
+            peer_address: String::new(),
+            max_rate: None,
+            leave: Vec::new(),
+            forward_to: None,
+            reattach: None,
+        };
+        TenantIntent { copy: Some(copy), ..wanted(1, 1, Role::Stopped) }
+    };
+    let created = [Action::Claim, Action::Put(Part::Bounds), Action::Put(Part::Secrets), Action::MakeVolume(name("data"))];
+    assert_eq!(step(&leaving(Stage::Reserve), &nothing()).actions, created);
+    for stage in [Stage::Soak, Stage::RollBack] {
+        assert_eq!(step(&leaving(stage), &nothing()), Step { actions: vec![], condition: Condition::Stopped }, "{stage:?}");
+    }
+    let mut lost = leaving(Stage::Reserve);
+    lost.volumes[0].uid = Some(VolumeUid(1));
+    assert_eq!(step(&lost, &nothing()), Step { actions: vec![], condition: Condition::VolumeLost(name("data")) });
+}
