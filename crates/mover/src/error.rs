@@ -42,6 +42,14 @@ pub enum Error {
         /// The system's error.
         cause: io::Error,
     },
+    /// An entry of the target could not be changed because of a flag. The target has cleared all such flags.
+    #[error("volume {volume}: cleared the flag append-only or immutable of {path:?} in the old copy; the round is repeated")]
+    WasProtected {
+        /// Name of the volume.
+        volume: String,
+        /// Path of one of the entries in the volume.
+        path: String,
+    },
     /// The target's storage cannot hold an entry, and its operator has not accepted the difference. The source finds the entry, but the
     /// error is the target's, because another target may hold the entry.
     #[error("{0}")]
@@ -65,9 +73,17 @@ pub enum Error {
         /// Path in the volume.
         path: String,
     },
-    /// Source and target do not match: they have different copies, volumes or protocol versions.
+    /// Source and target do not match: they have different copies or protocol versions.
     #[error("the other side does not fit: {0}")]
     Mismatch(String),
+    /// Source and target have different volumes. A target may continue after [`Target::set_volumes`](crate::Target::set_volumes).
+    #[error("the other side does not fit: it has the volumes {other:?}, this side {own:?}")]
+    OtherVolumes {
+        /// Names of the other side's volumes.
+        other: Vec<String>,
+        /// Names of this side's volumes.
+        own: Vec<String>,
+    },
     /// The other side reported that it failed.
     #[error("the other side failed: {0}")]
     Peer(String),
@@ -85,7 +101,7 @@ pub enum Error {
 impl Error {
     /// Whether the same round may succeed if it is repeated without any other change.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Connection(_) | Self::Unreachable(_) | Self::Peer(_) | Self::Differs(_))
+        matches!(self, Self::Connection(_) | Self::Unreachable(_) | Self::Peer(_) | Self::Differs(_) | Self::WasProtected { .. })
     }
 
     /// Whether the error passes by itself. A failure of the other side counts as passing, because that side reports its own error.
@@ -103,8 +119,8 @@ impl Error {
                 Some(Errno::AGAIN | Errno::INTR | Errno::TIMEDOUT | Errno::NOMEM | Errno::MFILE | Errno::NFILE) => Outlook::Passing,
                 _ => Outlook::PassingOnce,
             },
-            Self::Changed { .. } | Self::Differs(_) | Self::Mismatch(_) => Outlook::PassingOnce,
-            Self::Peer(_) | Self::Connection(_) | Self::Unreachable(_) => Outlook::Passing,
+            Self::Changed { .. } | Self::Differs(_) | Self::Mismatch(_) | Self::OtherVolumes { .. } => Outlook::PassingOnce,
+            Self::Peer(_) | Self::Connection(_) | Self::Unreachable(_) | Self::WasProtected { .. } => Outlook::Passing,
         }
     }
 }

@@ -31,7 +31,7 @@
 //! - `manifest` and `blocks` store the state of a side's volumes after the last round. `scan` compares the volumes with this state, with
 //!   `links`, `extras` and `spool`. `jobs` distributes files to threads, and `outcome` collects their results.
 //! - `frames`, `pack` (compression), `pace` (rate limit), `tcp`, `relay` and `link` connect the sides. `decode` is for fuzzers.
-//! - `sender`, `base`, `lane` and `audit` are the source's part of a round. `receiver`, `probe`, `touched`, `writer`, `read_back` and
+//! - `sender`, `base`, `lane` and `audit` are the source's part of a round. `receiver`, `probe`, `touched`, `flags`, `writer`, `read_back` and
 //!   `verify` are the target's part.
 //!   `inventory` copies the target's manifest to the source if the source's manifest is missing or outdated. `work` runs a round in a thread.
 
@@ -70,6 +70,7 @@ mod audit;
 mod receiver;
 mod probe;
 mod touched;
+mod flags;
 mod writer;
 mod read_back;
 mod verify;
@@ -81,6 +82,7 @@ mod tests;
 
 pub use decode::decode_frames;
 pub use error::{Error, Outlook};
+pub use flags::clear_protection;
 pub use identity::{Fingerprint, Identity};
 pub use pace::RateLimit;
 pub use relay::serve_relay;

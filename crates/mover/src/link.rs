@@ -277,7 +277,7 @@ impl Connection {
             return mismatch("both sides are sources, or both are targets".to_owned());
         }
         if volumes != other_volumes {
-            return mismatch(format!("it has the volumes {other_volumes:?}, this side {volumes:?}"));
+            return Err(Error::OtherVolumes { other: other_volumes, own: volumes });
         }
         if is_lane != other_is_lane || (is_lane && session != other) {
             return Err(io::Error::other("the connection belongs to another round").into());

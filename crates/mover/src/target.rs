@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use tokio::sync::watch;
 
+use crate::folder::Volume;
 use crate::link::{CutOnDrop, Cuts, Endpoint, Lanes};
 use crate::receiver::{Receiver, TargetState};
 use crate::report::Meter;
 use crate::source::{open_manifest, prepare};
 use crate::touched::Touched;
 use crate::work::Work;
-use crate::{Error, Progress, RoundReport, Settings};
+use crate::{Error, Progress, RoundReport, Settings, VolumePath, flags};
 
 /// The side that receives the tenant's data.
 pub struct Target {
@@ -42,6 +43,15 @@ impl Target {
         self.progress.subscribe()
     }
 
+    /// Replaces the volumes that receive data. The address stays the same.
+    pub async fn set_volumes(&mut self, volumes: Vec<VolumePath>) -> Result<(), Error> {
+        let (settings, markers) = prepare(Settings { volumes, ..Settings::clone(&self.settings) })?;
+        // The next round opens the state for the new volumes.
+        drop(self.state.take(|| open_state(&self.settings)).await?);
+        (self.settings, self.markers) = (settings, markers);
+        Ok(())
+    }
+
     /// Waits for the next round of the source, writes the received data, and verifies it. Dropping the future aborts the round.
     pub async fn next_round(&mut self) -> Result<RoundReport, Error> {
         let cuts = Arc::new(Cuts::default());
@@ -56,6 +66,14 @@ impl Target {
             let result = control.greet(&settings, false, None).and_then(|session| {
                 let (settings, control, lanes, state, meter) = (&settings, &mut control, &lanes, &mut state, &meter);
                 Receiver { settings, markers: &markers, control, lanes, state, meter, session }.run()
+            });
+            let result = result.map_err(|error| {
+                if !flags::may_be_protected(&error) {
+                    return error;
+                }
+                // Clearing a flag changes the entry's stamp.
+                state.is_current = false;
+                flags::clear_after(error, &Volume::open_all(&settings.volumes, &markers).unwrap_or_default())
             });
             if let Err(error) = &result {
                 control.fail(error);

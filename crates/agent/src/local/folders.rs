@@ -5,10 +5,13 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use rustix::fs::{Mode, OFlags};
+
 /// Read, write and search permission for the owner.
 const OWNER_ALL: u32 = 0o700;
 
-/// Deletes a folder with everything in it, including read-only folders. Symbolic links are not followed.
+/// Deletes a folder with everything in it, including read-only folders and, for root, append-only and immutable entries. Symbolic
+/// links are not followed.
 ///
 /// # Errors
 /// The folder does not exist, or something in it cannot be deleted.
@@ -19,14 +22,22 @@ pub fn remove_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives the owner all permissions for a folder and the folders in it.
-fn make_writable(top: &Path) -> io::Result<()> {
+/// Clears the flags "append-only" and "immutable" of a file or folder. An entry that cannot be opened is left as it is.
+fn clear_flags(path: &Path) -> io::Result<()> {
+    let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let Ok(entry) = rustix::fs::open(path, how, Mode::empty()) else { return Ok(()) };
+    roadstead_mover::clear_protection(entry).map(drop).map_err(|why| io::Error::other(format!("{} {why}", path.display())))
+}
+
+/// Gives the owner all permissions for a folder and the folders in it, and clears the flags that prevent a deletion.
+pub(super) fn make_writable(top: &Path) -> io::Result<()> {
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
         let metadata = fs::symlink_metadata(&folder)?;
         if !metadata.is_dir() {
             continue;
         }
+        clear_flags(&folder)?;
         if metadata.permissions().mode() & OWNER_ALL != OWNER_ALL {
             fs::set_permissions(&folder, Permissions::from_mode(OWNER_ALL))?;
         }
@@ -34,6 +45,8 @@ fn make_writable(top: &Path) -> io::Result<()> {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
                 folders.push(entry.path());
+            } else if entry.file_type()?.is_file() {
+                clear_flags(&entry.path())?;
             }
         }
     }
@@ -43,6 +56,23 @@ fn make_writable(top: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn append_only_and_immutable_entries_are_deleted() {
+        use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+        let root = tempfile::tempdir().unwrap();
+        let [top, sealed, audit] = ["top", "top/sealed", "top/sealed/audit"].map(|path| root.path().join(path));
+        fs::create_dir_all(&sealed).unwrap();
+        fs::write(&audit, "one").unwrap();
+        for (path, flag) in [(audit, IFlags::APPEND), (sealed, IFlags::IMMUTABLE)] {
+            let entry = fs::File::open(path).unwrap();
+            if ioctl_getflags(&entry).and_then(|flags| ioctl_setflags(&entry, flags | flag)).is_err() {
+                return eprintln!("skipped: this process or file system cannot set the flags");
+            }
+        }
+        remove_folder(&top).unwrap();
+        assert!(!top.exists());
+    }
 
     #[test]
     fn nested_folders_become_writable_and_links_are_not_followed() {

@@ -3,8 +3,9 @@
 //!
 //! Processes are not limited: there are no quotas, network policies or memory limits. Bounds and routes are recorded and have no effect.
 //! Modules in reading order: [`folders`], [`process`], [`record`] (the file that describes a tenant), [`secrets`], [`tenant`] (one tenant's folder),
-//! this module (the cluster).
+//! this module (the cluster), [`copy`] (moves).
 
+mod copy;
 mod folders;
 mod process;
 mod record;
@@ -42,6 +43,7 @@ use record::write_whole;
 use secrets::KEY_FILE;
 use tenant::{Findings, Tenant};
 
+pub use copy::FolderCopier;
 pub use folders::remove_folder;
 
 /// How often folders and processes are checked for changes.
@@ -360,7 +362,7 @@ impl Interpreter for LocalInterpreter {
         done.await.unwrap_or_else(|error| Err(Failed::Transient { why: error.to_string(), retry_after: None }))
     }
 
-    type Copier = LocalCopier;
+    type Copier = FolderCopier;
 
     fn move_problem(&self) -> String {
         String::new()
@@ -370,14 +372,14 @@ impl Interpreter for LocalInterpreter {
         if self.relay.is_some() { Reach::Relay(self.relay.clone()) } else { Reach::Direct }
     }
 
-    async fn start_copy(&self, desired: &DesiredTenant, part: CopyPart) -> Result<LocalCopier, Failed> {
+    async fn start_copy(&self, desired: &DesiredTenant, part: CopyPart) -> Result<FolderCopier, Failed> {
         let CopyPart { side, key, identity, peer, peer_address } = part;
         let link = match (self.relay.clone(), side) {
             (Some(address), _) => Link::Relay { address },
             (None, Side::Source) => Link::Dial { address: peer_address },
             (None, Side::Target) => Link::Listen { address: COPY_ADDRESS },
         };
-        let volumes = lock(&self.tenant(desired)).data_folders(&desired.intent)?;
+        let volumes = self.folders_to_copy(desired).await?;
         let scratch = self.scratch(desired.intent.id);
         let (limits, accepted) = (roadstead_mover::Limits::default(), self.accepted_differences()?);
         let settings = roadstead_mover::Settings { key, identity, peer, link, volumes, scratch, limits, accepted };
@@ -385,7 +387,7 @@ impl Interpreter for LocalInterpreter {
             Side::Source => Source::start(settings).await.map(LocalCopier::Source),
             Side::Target => Target::start(settings).await.map(LocalCopier::Target),
         };
-        started.map_err(|error| match error.outlook() {
+        started.map(|side| FolderCopier { cluster: self.clone(), side }).map_err(|error| match error.outlook() {
             roadstead_mover::Outlook::Passing => Failed::Transient { why: error.to_string(), retry_after: None },
             _ => Failed::Refused(error.to_string()),
         })

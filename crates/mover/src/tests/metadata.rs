@@ -91,3 +91,23 @@ async fn deep_folders_arrive_until_their_path_is_too_long() {
     let (sent, _) = tokio::join!(pair.source.round(Round { number: 2, is_final: true }), pair.target.next_round());
     assert!(matches!(&sent, Err(Error::Volume { problem, .. }) if problem.len() < 200 && problem.contains("longer than")), "{sent:?}");
 }
+
+#[tokio::test]
+async fn flags_in_an_old_copy_are_cleared_if_they_prevent_a_change() {
+    use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+    let mut pair = Pair::new().await;
+    fs::write(pair.from("audit"), "one, two").unwrap();
+    fs::write(pair.to("audit"), "one").unwrap();
+    fs::create_dir(pair.to("sealed")).unwrap();
+    fs::write(pair.to("sealed/file"), "old").unwrap();
+    for (path, flag) in [("audit", IFlags::APPEND), ("sealed/file", IFlags::IMMUTABLE), ("sealed", IFlags::IMMUTABLE)] {
+        let entry = fs::File::open(pair.to(path)).unwrap();
+        if ioctl_getflags(&entry).and_then(|flags| ioctl_setflags(&entry, flags | flag)).is_err() {
+            return eprintln!("skipped: this process or file system cannot set the flags");
+        }
+    }
+    let (sent, received) = tokio::join!(pair.source.round(Round { number: 1, is_final: true }), pair.target.next_round());
+    assert!(matches!(received, Err(Error::WasProtected { .. })), "{received:?}");
+    assert_eq!([sent, received].map(|result| result.unwrap_err().outlook()), [Outlook::Passing; 2]);
+    pair.check(2, true).await;
+}

@@ -13,9 +13,10 @@ use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::reconcile::{ClassMark, Part, recorded_by_claim};
 use roadstead_mover::VolumePath;
 
-use super::{STOP_WITHIN, Tenant, VOLUME_FILE, log, routes};
+use super::{STOP_WITHIN, Tenant, VOLUME_FILE, VOLUME_PREFIX, log, routes};
 use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed};
+use crate::local::folders::make_writable;
 use crate::local::process::{Process, Program};
 use crate::local::record::{self, Record, Started, Volume, write_whole};
 use crate::local::{remove_folder, secrets};
@@ -214,6 +215,12 @@ impl Tenant {
         self.save()
     }
 
+    /// Whether the folder was claimed for the intent, and the intent's volumes were created.
+    pub(in crate::local) fn is_prepared(&self, intent: &TenantIntent) -> bool {
+        let has_volumes = intent.volumes.iter().all(|volume| self.record.volumes.contains_key(volume.name.as_str()));
+        self.record.id() == Some(intent.id) && self.record.epoch() >= intent.epoch && has_volumes
+    }
+
     /// The folders that a move copies. They include the secrets, because the target needs the secrets that the source has generated.
     pub(in crate::local) fn data_folders(&self, intent: &TenantIntent) -> Result<Vec<VolumePath>, Failed> {
         self.check_owner(intent)?;
@@ -227,7 +234,7 @@ impl Tenant {
         if let Some((name, _)) = self.record.volumes.iter().find(|(name, volume)| !self.has_volume(name, volume)) {
             return Err(Failed::Refused(format!("volume {name} is missing or was replaced; put the original volume back")));
         }
-        let volumes = self.record.volumes.keys().map(|name| VolumePath { name: format!("volumes/{name}"), path: self.volume(name) });
+        let volumes = self.record.volumes.keys().map(|name| VolumePath { name: format!("{VOLUME_PREFIX}{name}"), path: self.volume(name) });
         let secrets = VolumePath { name: "secrets".to_owned(), path: self.folder.join("secrets") };
         Ok(volumes.chain([secrets]).collect())
     }
@@ -283,7 +290,12 @@ impl Tenant {
             self.deletion_order()?.iter().try_for_each(|path| remove(path))?;
             fs::remove_dir(&self.folder)
         };
-        delete().map_err(|error| io_failed("the tenant's folder cannot be deleted", &error))?;
+        let deleted = match delete() {
+            // The file that identifies a volume cannot be deleted from a read-only or immutable folder.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => make_writable(&self.folder).and_then(|()| delete()),
+            result => result,
+        };
+        deleted.map_err(|error| io_failed("the tenant's folder cannot be deleted", &error))?;
         self.record = Record::default();
         Ok(())
     }

@@ -21,6 +21,8 @@ use super::secrets;
 
 /// A file in each volume's folder that contains the volume's uid.
 const VOLUME_FILE: &str = ".roadstead-volume";
+/// In a copy, the name of a volume's folder is this text and the volume's name.
+pub(super) const VOLUME_PREFIX: &str = "volumes/";
 /// How long processes may take to end when the agent itself ends.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)] // a test that cannot continue should panic
 
+mod copy;
 mod folder;
 
 use std::path::PathBuf;
