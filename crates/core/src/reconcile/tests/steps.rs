@@ -2,7 +2,7 @@
 
 use super::{carry_out, epoch, name, nothing, settle, wanted};
 use crate::id::VolumeUid;
-use crate::intent::Role;
+use crate::intent::{Role, TenantIntent};
 use crate::reconcile::step::step;
 use crate::reconcile::{Action, Condition, NamespaceSeen, Part, PartSeen, Step, TenantSeen, VolumeSeen, volume_being_deleted};
 
