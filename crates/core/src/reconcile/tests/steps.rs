@@ -154,7 +154,8 @@ fn a_stopped_tenant_that_has_never_run_gets_its_volumes_when_it_begins_to_move()
         };
         TenantIntent { copy: Some(copy), ..wanted(1, 1, Role::Stopped) }
     };
-    let created = [Action::Claim, Action::Put(Part::Bounds), Action::Put(Part::Secrets), Action::MakeVolume(name("data"))];
+    let [data, logs] = ["data", "logs"].map(|volume| Action::MakeVolume(name(volume)));
+    let created = [Action::Claim, Action::Put(Part::Bounds), Action::Put(Part::Secrets), data, logs];
     assert_eq!(step(&leaving(Stage::Reserve), &nothing()).actions, created);
     for stage in [Stage::Soak, Stage::RollBack] {
         assert_eq!(step(&leaving(stage), &nothing()), Step { actions: vec![], condition: Condition::Stopped }, "{stage:?}");
