@@ -90,6 +90,8 @@ impl FeatureLevel {
     pub const ROLLOUTS: Self = Self(10);
     /// Versions that have failed are recorded and not rolled out again, and a cohort needs a ready tenant to release the next cohort.
     pub const FAILED_VERSIONS: Self = Self(12);
+    /// `apply` checks that a roll-out that goes shard by shard begins no second shard.
+    pub const ONE_SHARD_AT_A_TIME: Self = Self(12);
     /// A volume that both clusters can attach is handed over instead of being copied.
     pub const HAND_OVER: Self = Self(10);
     /// The currency of a pool cannot change while the pool has bills.

@@ -1,11 +1,12 @@
 //! The steps of a roll-out that the leader has decided. Other entries may have been applied since the decision, so each step is checked
 //! again. A step that no longer holds is left out, and the leader decides again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Applier, CommandResult};
-use crate::command::Rejection;
-use crate::id::{Name, Revision, TenantId};
+use crate::command::{FeatureLevel, Rejection};
+use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
 use crate::resources::Requests;
 use crate::rollout::{
     Evidence, Member, MemberStatus, Progress, RolledOut, Rollout, RolloutState, RolloutStep, evidence, has_trouble, is_broken,
@@ -13,12 +14,15 @@ use crate::rollout::{
 };
 use crate::tenant::TenantSpec;
 
+type Shards = BTreeSet<(ClusterId, ShardId)>;
+
 impl Applier<'_> {
     pub(super) fn step_rollout(&mut self, class: &Name, id: Revision, steps: &[RolloutStep]) -> CommandResult {
         let rollout = self.state.rollout_of(class.as_str()).filter(|rollout| rollout.id == id).ok_or(Rejection::Stale)?.clone();
+        let mut shards = self.changing_shards(&rollout);
         for step in steps {
             match step {
-                RolloutStep::Change { id, expected, requests } => _ = self.change_member(&rollout, *id, *expected, *requests),
+                RolloutStep::Change { id, expected, requests } => _ = self.change_member(&rollout, *id, *expected, *requests, &mut shards),
                 RolloutStep::Skip(id, why) => self.update_member(class, *id, |_| Some(MemberStatus::Skipped(why.clone()))),
                 RolloutStep::Fail(id, why) => self.update_member(class, *id, |status| {
                     let MemberStatus::Changing { was_troubled, .. } = status else { return None };
@@ -38,11 +42,32 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Gives a waiting member its version. Returns `None` if the step no longer holds.
-    fn change_member(&mut self, rollout: &Rollout, id: TenantId, expected: Revision, requests: Requests) -> Option<()> {
+    /// The shards in which members are changing; `None` if the roll-out may change several shards at once.
+    fn changing_shards(&self, rollout: &Rollout) -> Option<Shards> {
+        (rollout.options.shard_by_shard && self.state.level() >= FeatureLevel::ONE_SHARD_AT_A_TIME).then(|| {
+            let changing =
+                self.state.members_of(&rollout.class).filter(|(_, member)| matches!(member.status, MemberStatus::Changing { .. }));
+            changing.filter_map(|(_, member)| member.place).collect()
+        })
+    }
+
+    /// Gives a waiting member its version, and adds its shard to `shards`. Returns `None` if the step no longer holds.
+    fn change_member(
+        &mut self,
+        rollout: &Rollout,
+        id: TenantId,
+        expected: Revision,
+        requests: Requests,
+        shards: &mut Option<Shards>,
+    ) -> Option<()> {
         let is_due = |member: &&Member| member.status == MemberStatus::Waiting && member.cohort <= rollout.cohort;
         let member = self.state.member_of(&rollout.class, id).filter(is_due).filter(|_| rollout.state == RolloutState::Running)?.clone();
         let tenant = self.state.tenant_by_id(id)?;
+        let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
+        let limited = shards.as_mut().zip(place).filter(|_| reports_readiness(self.state, &tenant));
+        if limited.as_ref().is_some_and(|(shards, place)| !shards.is_empty() && !shards.contains(place)) {
+            return None;
+        }
         let version = rollout.version_for(self.state, &tenant)?.to_owned();
         let rolled = RolledOut::after(self.state.rolled_out(id), rollout, &tenant.spec.version, &version);
         self.update_tenant(&TenantSpec { version, requests, ..tenant.spec.clone() }, Some(expected)).ok()?;
@@ -51,7 +76,9 @@ impl Applier<'_> {
         let was_troubled = has_trouble(self.state, id) && !is_broken(self.state, &tenant);
         let changing = MemberStatus::Changing { since: self.time(), was_troubled };
         let status = if reports_readiness(self.state, &tenant) { changing } else { MemberStatus::Unverified };
-        let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
+        if let Some((shards, place)) = limited {
+            shards.insert(place);
+        }
         self.state.put_member(&rollout.class, id, Member { place, status, ..member });
         Some(())
     }

@@ -12,7 +12,7 @@ use roadstead_core::observed::TroubleKind;
 use roadstead_core::request::{Ask, ObservedPhase};
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, FailureLimit, MAX_CHANGING_PER_CLUSTER, MemberStatus, Progress, ReadyReport, ReadyTenant, RolloutAsk,
-    RolloutControl, RolloutOptions, RolloutState, select, select_undo,
+    RolloutCommand, RolloutControl, RolloutOptions, RolloutState, RolloutStep, select, select_undo,
 };
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::Millis;
@@ -184,6 +184,16 @@ fn shard_by_shard_waits_for_each_shard() {
     assert_eq!(having(&fleet, "2"), ["t0", "t2"]);
     all_ready(&mut fleet, "2");
     assert_eq!(having(&fleet, "2").len(), 4);
+}
+
+#[test]
+fn a_step_that_was_decided_earlier_begins_no_second_shard() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", RolloutOptions { shard_by_shard: true, ..cohorts("100%") });
+    let (rollout, other) = (fleet.state.rollout_of("shop").expect("started").id, fleet.tenant("t1"));
+    let steps = vec![RolloutStep::Change { id: other.id, expected: other.changed, requests: other.spec.requests }];
+    fleet.command(Command::Rollout(RolloutCommand::Step { class: name("shop"), rollout, steps }));
+    assert_eq!(having(&fleet, "2"), ["t0", "t2"]);
 }
 
 #[test]
