@@ -56,6 +56,8 @@ impl FeatureLevel {
     pub const MIGRATION: Self = Self(9);
     /// Class, volumes and requests of a tenant can change while it moves.
     pub const UPDATES_IN_MOVES: Self = Self(12);
+    /// No tenant is switched to a target that its constraints forbid, and a moving or undeleted tenant can become misplaced.
+    pub const CONSTRAINTS_IN_MOVES: Self = Self(12);
     /// A tenant can move on in its soak time, and keeps its old copies.
     pub const OLD_COPIES: Self = Self(12);
     /// A tenant's history records what changed in its spec, when troubles began and ended, and the names of forgotten clusters.

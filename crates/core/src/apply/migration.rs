@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, moving_after, not_found};
+use super::{
+    Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, moving_after, not_found, why_target_is_forbidden,
+};
 use crate::cluster::Cluster;
 use crate::command::{FeatureLevel, Kind, Placement, Rejection};
 use crate::history::EventKind;
@@ -97,6 +99,10 @@ impl Applier<'_> {
         if step == Step::Quiesce && self.lasting_cause(id, &moving).is_some() {
             return Err(Rejection::Stale);
         }
+        let forbidden = why_target_is_forbidden(self.state, &tenant, &moving).map(|what| AbortCause::Obstacle { side: Side::Target, what });
+        if matches!(step, Step::Quiesce | Step::Activate) && forbidden.is_some() {
+            return Err(Rejection::Stale);
+        }
         if step == Step::Copy && !are_readable_in(self.state, id, moving.target.cluster) {
             return Err(Rejection::Stale);
         }
@@ -113,7 +119,8 @@ impl Applier<'_> {
             (record.stop_began, record.accepted_copy) = (Some(self.time()), record.predicted_copy());
         }
         let is_target_silent = self.state.cluster_by_id(moving.target.cluster).is_some_and(|cluster| cluster.silent);
-        let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, self.lasting_cause(id, &moving)));
+        let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving));
+        let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
         self.take_step(tenant, moving, record, step, cause)
     }
 

@@ -1,18 +1,21 @@
 //! Checks whether a tenant's constraints still hold in the cluster and shard where the tenant is. If a constraint no longer holds, the
-//! tenant is marked as misplaced, but not moved.
+//! tenant is marked as misplaced, but not moved. The same check keeps a migration from switching to a target that is no longer allowed.
 
 use super::Applier;
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
+use crate::migration::{Moving, Stage, has_lost_data};
 use crate::occupancy::places;
-use crate::tenant::{Phase, Tenant, TenantSpec};
+use crate::schedule::{Cause, describe_refusal};
+use crate::state::State;
+use crate::tenant::{Binding, Phase, Tenant, TenantSpec};
 
 impl Applier<'_> {
     /// Whether a tenant is misplaced after the record `after` has replaced `before`.
     pub(super) fn misplaced(&self, before: Option<&Tenant>, after: &Tenant) -> bool {
-        let Phase::Bound { binding, .. } = after.phase else { return after.misplaced };
+        let Some(binding) = checked_place(self.state, after) else { return after.misplaced };
         let mut ledger = self.state.ledger().clone();
         if let Some(before) = before {
             ledger.remove_places(&before.spec, &places(before));
@@ -20,12 +23,27 @@ impl Applier<'_> {
         !constraints_hold(&ledger, self.state, &after.spec, binding.cluster, binding.shard)
     }
 
+    /// Updates the flag `misplaced` of a tenant that has left its cluster, or is undeleted. Returns the event if the flag has changed.
+    pub(super) fn follow_place(&self, before: Option<&Tenant>, after: &mut Tenant) -> Option<EventKind> {
+        let before = before.filter(|_| self.state.level() >= FeatureLevel::CONSTRAINTS_IN_MOVES)?;
+        let left = before.phase.binding()?.cluster;
+        let Some(binding) = after.phase.binding() else {
+            after.misplaced = false;
+            return None;
+        };
+        if binding.cluster == left && checked_place(self.state, before).is_some() {
+            return None;
+        }
+        after.misplaced = self.misplaced(Some(before), after);
+        self.misplaced_event(after.misplaced).filter(|_| after.misplaced != before.misplaced)
+    }
+
     /// Updates the flag `misplaced` of a cluster's tenants after the cluster's spec has changed.
     pub(super) fn recheck_constraints(&mut self, cluster: ClusterId) {
         let mut ledger = self.state.ledger().clone();
         let mut changed = Vec::new();
         for tenant in self.state.tenants_of_cluster(cluster) {
-            let Phase::Bound { binding, .. } = tenant.phase else { continue };
+            let Some(binding) = checked_place(self.state, &tenant).filter(|binding| binding.cluster == cluster) else { continue };
             let places = places(&tenant);
             ledger.remove_places(&tenant.spec, &places);
             let hold = constraints_hold(&ledger, self.state, &tenant.spec, cluster, binding.shard);
@@ -44,6 +62,45 @@ impl Applier<'_> {
     pub(super) fn misplaced_event(&self, misplaced: bool) -> Option<EventKind> {
         (self.state.level() >= FeatureLevel::MISPLACED_EVENTS).then_some(EventKind::Misplaced { misplaced })
     }
+}
+
+/// The place in which a tenant's constraints should hold; `None` for a pending or deleted tenant.
+fn checked_place(state: &State, tenant: &Tenant) -> Option<Binding> {
+    match tenant.phase {
+        Phase::Bound { binding, .. } => Some(binding),
+        Phase::Moving(moving) if moving.deletion.is_none() && state.level() >= FeatureLevel::CONSTRAINTS_IN_MOVES => Some(moving.serving()),
+        Phase::Moving(_) | Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
+    }
+}
+
+/// Why a tenant's constraints forbid the switch to its target, as a message for people; `None` if they allow it.
+///
+/// A return is never forbidden, and neither is the move of a tenant that has lost data: an abort would delete what may be the only copy.
+pub(crate) fn why_target_is_forbidden(state: &State, tenant: &Tenant, moving: &Moving) -> Option<String> {
+    let is_exempt = moving.stage > Stage::FinalCopy || moving.is_return || has_lost_data(state, tenant.id);
+    if state.level() < FeatureLevel::CONSTRAINTS_IN_MOVES || is_exempt {
+        return None;
+    }
+    let (spec, Binding { cluster, shard, .. }) = (&tenant.spec, moving.target);
+    let site = state.ledger().site(cluster)?;
+    let mut refusals = Vec::new();
+    site.refusals(spec, &mut refusals);
+    if !spec.constraints.affinity.is_empty() {
+        let mut ledger = state.ledger().clone();
+        ledger.remove_places(spec, &places(tenant));
+        let neighbours = Neighbours::of(&ledger, state, spec);
+        neighbours.cluster_refusals(site, cluster, &mut refusals);
+        neighbours.shard_refusals(site, cluster, shard, &mut refusals);
+    }
+    // An owner limit holds only when a place is chosen. The members of a group go on even if one of them is deleted.
+    let is_in_group = state.records.move_groups.get(&tenant.id).is_some();
+    let forbids = |refusal: &&Refusal| match Cause::of(refusal) {
+        Cause::Taint | Cause::OwnerLimit | Cause::SpendingLimit => false,
+        Cause::Together => !is_in_group,
+        _ => matches!(refusal, Refusal::Constraint { .. }),
+    };
+    let why = describe_refusal(refusals.iter().find(forbids)?);
+    Some(format!("the tenant's constraints no longer allow {}: {why}", site.spec.name))
 }
 
 /// Whether all constraints of a tenant hold in a shard. The ledger must not count this tenant.

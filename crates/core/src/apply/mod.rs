@@ -73,6 +73,7 @@ pub(crate) use findings::{check_findings, side_with_news};
 pub(crate) use fleet::{check_class_version, check_egress, check_move_policy, check_policy, check_pool};
 pub(crate) use join::{check_exchange, check_token};
 pub(crate) use migration::{check_copies, is_new_progress, record_after};
+pub(crate) use misplaced::why_target_is_forbidden;
 pub(crate) use notices::{changes_short_volumes, check_notices};
 pub(crate) use observed::{check_details, check_entry, check_growth, check_observation, check_volumes, facts_after};
 pub(crate) use old_copies::old_copy_ending;
@@ -304,7 +305,8 @@ impl<'a> Applier<'a> {
         let packed = self.state.tenants.get(tenant.id);
         let before = packed.map(|packed| Arc::new(packed.tenant()));
         let mut history = packed.map(Packed::history).unwrap_or_default();
-        for kind in events.into_iter().chain(self.late_announcement(before.as_deref(), &tenant)) {
+        let misplaced = self.follow_place(before.as_deref(), &mut tenant);
+        for kind in events.into_iter().chain(misplaced).chain(self.late_announcement(before.as_deref(), &tenant)) {
             history.push(&self.event(kind));
         }
         let after = Arc::new(tenant);

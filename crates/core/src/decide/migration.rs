@@ -77,6 +77,9 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             policy,
         },
     );
+    if !matches!(step, Err(Waits::Paused | Waits::Silent(_))) && apply::why_target_is_forbidden(state, tenant, &moving).is_some() {
+        return Some(Ok(Step::RollBack));
+    }
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });
     // Waiting for the policy's window is in vain if the maintenance windows are never open at that time.
     let step = step.map_err(|waits| match (&waits, state.migration_of(tenant.id)) {

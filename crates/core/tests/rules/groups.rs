@@ -212,3 +212,17 @@ fn a_group_in_its_soak_time_goes_back_only_as_a_whole() {
     assert!(stages(&fleet).iter().all(|stage| stage.is_none_or(|stage| stage > Stage::FinalCopy)));
     fleet.check();
 }
+
+#[test]
+fn a_member_that_is_undeleted_away_from_its_group_is_misplaced() {
+    let mut fleet = pair();
+    fleet.release("app");
+    fleet.observe("app", ObservedPhase::Stopped);
+    fleet.must(Ask::MoveTenant { name: name("db"), to: Some(name("c1")), options: MoveOptions::default() });
+    carry(&mut fleet, "db", Stage::Soak);
+    fleet.must(Ask::ControlMigration { name: name("db"), control: Control::EndSoak });
+    carry(&mut fleet, "db", Stage::RollBack);
+    fleet.must(Ask::UndeleteTenant { name: name("app") });
+    assert!(fleet.tenant("app").misplaced);
+    fleet.check();
+}

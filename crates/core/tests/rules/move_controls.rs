@@ -1,11 +1,13 @@
 //! What operators can and cannot change while a tenant moves.
 
 use roadstead_core::command::Command;
+use roadstead_core::constraint::Constraints;
 use roadstead_core::intent::Role;
 use roadstead_core::migration::{Control, MoveOptions, MoverState, ObservedMover, Side, Stage};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{Running, Stopped};
 use roadstead_core::request::{Ask, Observation};
+use roadstead_core::tenant::TenantSpec;
 
 use super::common::*;
 use super::moving_fleet::*;
@@ -143,4 +145,49 @@ fn the_stop_is_measured_from_the_order_to_stop_until_the_tenant_is_ready() {
     assert_eq!((stage_after(&mut fleet, 7), measured(&fleet)), (Stage::Activate, None));
     advance_to(&mut fleet, Stage::Soak);
     assert_eq!((stage_after(&mut fleet, 5), measured(&fleet).map(|stop| stop.0)), (Stage::Soak, Some(7000)));
+}
+
+fn pin(fleet: &mut Fleet, cluster: &str) {
+    let constraints = Constraints { cluster: Some(name(cluster)), ..Constraints::default() }.into();
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..spec("a") }), expected: None });
+}
+
+#[test]
+fn a_move_is_aborted_if_new_constraints_forbid_its_target() {
+    for stage in [Stage::Reserve, Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy] {
+        let mut fleet = at_stage(stage);
+        pin(&mut fleet, "c1");
+        assert_eq!((stage_after(&mut fleet, 0), fleet.tenant("a").misplaced), (stage, true));
+        pin(&mut fleet, "c0");
+        fleet.settle();
+        let cause = abort_cause(&fleet).to_string();
+        assert!(cause.starts_with("the tenant's constraints no longer allow c1: ") && cause.contains("pinned to c0"), "{cause}");
+        assert!(!fleet.tenant("a").misplaced);
+        fleet.check();
+    }
+}
+
+#[test]
+fn new_constraints_do_not_delete_a_copy_that_may_be_the_only_one() {
+    let mut silent = at_stage(Stage::PreCopy);
+    let mut damaged = silent.clone();
+    silent.command(Command::MarkSilent { cluster: moving(&silent).source.cluster });
+    damaged.report_facts("a", &[], Some((TroubleKind::VolumeDeleting, "data")));
+    for mut fleet in [silent, damaged] {
+        pin(&mut fleet, "c0");
+        assert_eq!(stage_after(&mut fleet, 0), Stage::PreCopy);
+    }
+}
+
+#[test]
+fn a_tenant_is_misplaced_in_its_soak_time_and_after_a_return() {
+    let mut fleet = at_stage(Stage::Soak);
+    pin(&mut fleet, "c0");
+    assert!(fleet.tenant("a").misplaced);
+    pin(&mut fleet, "c1");
+    assert!(!fleet.tenant("a").misplaced);
+    fleet.must(control(Control::Back));
+    advance_to(&mut fleet, Stage::Activate);
+    assert!(fleet.tenant("a").misplaced);
+    fleet.check();
 }
