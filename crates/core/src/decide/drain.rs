@@ -15,6 +15,7 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
 use crate::migration::{AbortCause, MoveOptions, Stage, recent_obstacles, settled_place};
+use crate::plan::{MoveState, RunState};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -204,6 +205,21 @@ pub fn forecast_drain_by(
     (forecast.awaiting_room, forecast.renting) = (served.len() as u32, renting);
     forecast.movable += forecast.awaiting_room;
     forecast
+}
+
+/// A message for people about each running plan that may hold up a drain, because operators' plans get their turn first.
+#[must_use]
+pub fn plans_before_drain(state: &State, cluster: ClusterId) -> Vec<String> {
+    let running = state.plans().filter(|(_, run)| run.state == RunState::Running && !run.is_automatic());
+    let messages = running.filter_map(|(stored, run)| {
+        let mut moves = stored.plan.moves.iter().zip(&run.moves);
+        let (first, _) = moves.find(|(planned, state)| planned.source == cluster && **state == MoveState::Waiting)?;
+        let (plan, tenant) = (&stored.plan.name, &first.tenant);
+        Some(format!(
+            "plan {plan} waits to move tenant {tenant}, and goes before the drain; see `roadstead plan show {plan}`, or abort the plan"
+        ))
+    });
+    messages.collect()
 }
 
 /// The windows that keep tenants in a cluster, with one entry for each tenant, the earliest opening first. A tenant waits either to begin

@@ -16,7 +16,7 @@ use crate::group::{
 use crate::id::{ClusterId, Name, TenantId};
 use crate::maintenance::Schedule;
 use crate::migration::MoveOptions;
-use crate::schedule::{describe_reason, describe_refusal};
+use crate::schedule::{Cause, describe_reason, describe_refusal};
 use crate::shared_storage::Way;
 use crate::state::State;
 use crate::tenant::Tenant;
@@ -33,7 +33,7 @@ pub(super) type Members = Vec<(Tenant, Target)>;
 pub(super) struct NoTarget {
     /// The message about the first member.
     pub(super) why: Rejection,
-    /// Whether all members could move if a cluster took them.
+    /// Whether a cluster refuses the members for lack of room.
     pub(super) lacks_room: bool,
 }
 
@@ -155,11 +155,13 @@ impl WorkingCopy {
         unusable.into_iter().filter_map(|id| state.cluster_by_id(id)).for_each(|cluster| close(&mut ledger, state, cluster));
         let cluster_name = |id| state.cluster_by_id(id).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
         let (whole, mut refusal) = (Tenant { spec: as_one_tenant(group), ..first.clone() }, None);
+        let mut lacks_room = false;
         for _ in 0..MAX_TRIALS {
             let best = match self.place_elsewhere(state, &ledger, &whole, sources[0], to) {
                 Ok((best, _)) => best,
                 Err(why) => {
                     let reason = if let Rejection::Unplaceable { reason } = why { reason } else { Vec::new() };
+                    lacks_room |= Cause::all_in(&reason).into_iter().any(Cause::is_lack_of_room);
                     refusal.get_or_insert_with(|| describe_reason(&reason, &cluster_name));
                     break;
                 }
@@ -174,12 +176,13 @@ impl WorkingCopy {
                 }
                 Err((position, why)) => {
                     let (cluster, member) = (cluster_name(best.cluster), &group[position].spec.name);
+                    lacks_room |= Cause::of(&why).is_lack_of_room();
                     refusal.get_or_insert_with(|| format!("{cluster} refuses {member}: {}", describe_refusal(&why)));
                     state.cluster_by_id(best.cluster).into_iter().for_each(|cluster| close(&mut ledger, state, cluster));
                 }
             }
         }
-        Err(fails(true, format!("no cluster takes them all: {}", refusal.unwrap_or_default())))
+        Err(fails(lacks_room, format!("no cluster takes them all: {}", refusal.unwrap_or_default())))
     }
 
     /// Begins the moves of a tenant's group, or postpones the tenant's next search. `found` is `None` if the group has no target.

@@ -57,7 +57,7 @@ use crate::time::Timestamp;
 pub use admission::{explain_admission, headroom_to_keep};
 pub(crate) use begin::check_movable;
 pub use begin::{QueueReport, QueuedBecause};
-pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, forecast_drain_by};
+pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, forecast_drain_by, plans_before_drain};
 pub use initiative::{Contacts, leader_principal};
 pub use migration::{abort_time, is_migration_in_trouble, next_step};
 pub use move_counts::LimitReached;

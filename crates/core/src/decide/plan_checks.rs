@@ -15,6 +15,7 @@ use super::move_counts::{LimitReached, MoveCounts, Route};
 use super::move_forecast::missing;
 use crate::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::command::Rejection;
+use crate::constraint::{AffinityKind, AffinityTarget};
 use crate::group::{groups_of, may_have_companions};
 use crate::id::{ClusterId, Epoch, Name, Owner};
 use crate::maintenance::{Closed, Schedule};
@@ -23,6 +24,7 @@ use crate::observed::one_line;
 use crate::occupancy::place_in;
 use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, has_data};
 use crate::sabotage::{self, Fault};
+use crate::schedule::Cause;
 use crate::shared_storage::way_of_next_move;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -289,7 +291,10 @@ impl<'a> Progress<'a> {
         match working.find_any_group_target(self.state, groups, Some(planned.target), None, &[]) {
             None => Err(alone),
             Some(Ok(members)) => self.check_group(members, counts),
-            Some(Err(none)) if none.lacks_room && matches!(alone, Turn::MuchLater(_)) => Err(alone),
+            Some(Err(none)) if none.lacks_room && self.is_left_by(planned, |_| true) => {
+                let target = self.state.cluster_by_id(planned.target);
+                Err(target.map_or(alone, |target| Turn::MuchLater(Wait::Room(target.spec.name.clone()))))
+            }
             Some(Err(none)) => never(if let Rejection::InUse { problem, .. } = none.why { problem } else { none.why.to_string() }),
         }
     }
@@ -328,7 +333,7 @@ impl<'a> Progress<'a> {
                 never(format!("{name} has more tenants than the plan expects, and would exceed its high-water mark"))
             }
             Ok(found) => Ok(found),
-            Err(Rejection::Unplaceable { .. }) if !target.spec.cordoned && self.will_have_more_room(planned) => {
+            Err(Rejection::Unplaceable { reason }) if self.will_have_room(planned, tenant, &reason) => {
                 Err(Turn::MuchLater(Wait::Room(name.clone())))
             }
             Err(why @ Rejection::Unplaceable { .. }) => {
@@ -362,12 +367,28 @@ impl<'a> Progress<'a> {
         self.state.tenants_of_cluster(cluster).filter(|tenant| is_leaving(tenant, cluster)).count() as u32
     }
 
-    /// Whether moved tenants will give up room in the target of a move. A tenant with a place in a lost cluster does so only when the
-    /// failover has ended, so the failover must not wait for that tenant.
-    fn will_have_more_room(&self, planned: &Move) -> bool {
+    /// Whether the `reason` for which a move's target refuses a tenant may pass when moved tenants give up their room there.
+    fn will_have_room(&self, planned: &Move, tenant: &Tenant, reason: &[u8]) -> bool {
+        // The search was limited to the target, so no other cluster has one of these causes.
+        let causes = Cause::all_in(reason);
+        let is_in_the_way = |other: &Tenant| {
+            causes.iter().any(|cause| match cause {
+                Cause::Apart => avoids(tenant, other) || avoids(other, tenant),
+                Cause::OwnerLimit => other.spec.owner == tenant.spec.owner,
+                cause => cause.is_lack_of_room(),
+            })
+        };
+        self.is_left_by(planned, is_in_the_way)
+    }
+
+    /// Whether a moved tenant that matches will give up room in the target of a move. A tenant with a place in a lost cluster does so only
+    /// when the failover has ended, so the failover must not wait for that tenant.
+    fn is_left_by(&self, planned: &Move, matches: impl Fn(&Tenant) -> bool) -> bool {
         let leaving = self.state.tenants_of_cluster(planned.target).filter(|tenant| is_leaving(tenant, planned.target));
         let left = self.state.tenants_with_old_copies().filter(|tenant| tenant.old_copy_in(planned.target).is_some());
-        leaving.chain(left).any(|tenant| !self.plan.purpose.is_failover() || place_in(&tenant, planned.source).is_none())
+        leaving
+            .chain(left)
+            .any(|tenant| matches(&tenant) && (!self.plan.purpose.is_failover() || place_in(&tenant, planned.source).is_none()))
     }
 
     /// The number of the plan's waiting moves that match.
@@ -375,6 +396,14 @@ impl<'a> Progress<'a> {
         self.plan.moves.iter().zip(&self.run.moves).filter(|(planned, state)| **state == MoveState::Waiting && matches(planned)).count()
             as u32
     }
+}
+
+/// Whether an `apart` term of a tenant names another tenant or its owner.
+fn avoids(tenant: &Tenant, other: &Tenant) -> bool {
+    tenant.spec.constraints.affinity.iter().filter(|term| term.kind == AffinityKind::Apart).any(|term| match &term.target {
+        AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => *name == other.spec.name,
+        AffinityTarget::Owner(owner) => *owner == other.spec.owner,
+    })
 }
 
 fn is_leaving(tenant: &Tenant, cluster: ClusterId) -> bool {

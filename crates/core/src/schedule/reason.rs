@@ -105,6 +105,18 @@ impl Cause {
         }
     }
 
+    /// Whether a cluster may take the tenant when any other tenants have left it.
+    pub(crate) fn is_lack_of_room(self) -> bool {
+        let is_resource = matches!(self, Self::Cpu | Self::Memory | Self::Pods | Self::Storage | Self::Attachments | Self::Volumes);
+        is_resource || matches!(self, Self::Overfull | Self::TenantCap | Self::Shards | Self::Headroom)
+    }
+
+    /// The causes in an encoded [`Reason::Unplaceable`]; empty for any other reason.
+    pub(crate) fn all_in(reason: &[u8]) -> Vec<Self> {
+        let Some(Reason::Unplaceable { causes, .. }) = Reason::decode(reason) else { return Vec::new() };
+        causes.into_iter().map(|(cause, _)| cause).collect()
+    }
+
     /// The cause for a kind of constraint, which is the field `which` of [`Refusal::Constraint`].
     pub(crate) fn of_constraint(which: &str) -> Self {
         match which {

@@ -226,3 +226,27 @@ fn a_member_that_is_undeleted_away_from_its_group_is_misplaced() {
     assert!(fleet.tenant("app").misplaced);
     fleet.check();
 }
+
+#[test]
+fn a_planned_group_waits_for_room_but_not_for_a_target_that_its_rules_forbid() {
+    let mut full = pair();
+    set_cap(&mut full, &["c2", "c3"], 1);
+    let plan = made(&full, Purpose::Drain { cluster: name("c0") });
+    for (tenant, cluster) in [("leaves", "c1"), ("far", "c3")] {
+        full.must(Ask::AdoptTenant { spec: Box::new(spec(tenant)), cluster: name(cluster), shard: None });
+    }
+    full.must(Ask::MoveTenant { name: name("leaves"), to: Some(name("c2")), options: MoveOptions::default() });
+    let mut forbidden = full.clone();
+    set_cap(&mut full, &["c1"], 2);
+    apply(&mut full, plan.clone());
+    assert!(waits_for(&full, 0).contains("needs room in c1"), "{}", waits_for(&full, 0));
+
+    let mut db = forbidden.tenant("db").spec;
+    let mut constraints = (*db.constraints).clone();
+    let target = AffinityTarget::Tenant(name("far"));
+    constraints.affinity.push(AffinityTerm { kind: AffinityKind::Together, target, topology: TopologyKey::Cluster });
+    db.constraints = constraints.into();
+    forbidden.must(Ask::UpdateTenant { spec: Box::new(db), expected: None });
+    apply(&mut forbidden, plan);
+    assert_eq!((run_of(&forbidden, "p").state, stages(&forbidden)), (RunState::Done, [None; 2]));
+}

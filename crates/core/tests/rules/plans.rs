@@ -4,8 +4,8 @@ use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::decide::{WorkingCopy, next_step};
+use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
+use roadstead_core::decide::{WorkingCopy, next_step, plans_before_drain};
 use roadstead_core::history::EventKind;
 use roadstead_core::id::Incarnation;
 use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
@@ -146,6 +146,23 @@ fn a_move_waits_until_the_tenant_before_it_has_freed_its_room_after_the_soak_tim
     carry(&mut fleet, "b", Stage::RollBack);
     act(&mut fleet);
     assert_eq!((stage_of(&fleet, "b"), states(&fleet, "p")), (None, vec!["Done".to_owned(), "Moving".to_owned()]));
+}
+
+#[test]
+fn a_move_waits_for_a_leaving_tenant_only_if_that_tenant_is_in_its_way() {
+    for (kind, other, waits) in [(AffinityKind::Together, "far", false), (AffinityKind::Apart, "stays", false), (AffinityKind::Apart, "b", true)] {
+        let mut fleet = fleet_with(&[("a", "c0"), ("b", "c1"), ("stays", "c1"), ("far", "c3")]);
+        fleet.must(Ask::MoveTenant { name: name("b"), to: Some(name("c2")), options: MoveOptions { soak: DAY, ..MoveOptions::default() } });
+        carry(&mut fleet, "b", Stage::Soak);
+        let plan = plan_of(&fleet, "p", &[("a", "c1")]);
+        let affinity = vec![AffinityTerm { kind, target: AffinityTarget::Tenant(name(other)), topology: TopologyKey::Cluster }];
+        let constraints = Constraints { affinity, ..Constraints::default() }.into();
+        fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..spec("a") }), expected: None });
+        apply(&mut fleet, plan);
+        let state = states(&fleet, "p").remove(0);
+        assert!(state.contains(if waits { "Waiting" } else { "c1 no longer takes the tenant" }), "{other}: {state}");
+        assert_eq!(plans_before_drain(&fleet.state, id_of(&fleet, "c0")).concat().contains("plan p waits to move tenant a"), waits);
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use roadstead_api::v1::migration_service_server::MigrationService;
 use roadstead_core::capacity::egress_warnings;
 use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::decide::{
-    DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance,
+    DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance, plans_before_drain,
 };
 use roadstead_core::drain::DrainOrder;
 use roadstead_core::group::GroupRequest;
@@ -102,7 +102,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
         window_wait: window_wait(state, cluster, &forecast, now),
-        warnings: egress_warnings(state, forecast.targets, now),
+        warnings: [egress_warnings(state, forecast.targets, now), plans_before_drain(state, cluster)].concat(),
         awaiting_room: forecast.awaiting_room,
         renting: forecast.renting,
         soak: Some(wire_duration(state.drain_soak(cluster))),
