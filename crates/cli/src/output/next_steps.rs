@@ -29,6 +29,7 @@ fn for_tenant(tenant: &v1::Tenant) -> String {
         Some(v1::trouble::Kind::Blocked) => {
             "correct what `status.trouble.why` names. The agent retries by itself, at least every five minutes.".to_owned()
         }
+        Some(v1::trouble::Kind::VolumeLost) if let Some(next) = with_old_volumes(name, status) => next,
         Some(v1::trouble::Kind::VolumeLost) => format!(
             "save the volume's data from running pods, its PersistentVolume or a backup: Roadstead creates no empty volume in its place. \
              Restore the data into a new tenant, and only then delete this tenant:\n  roadstead delete tenant {name} --purge"
@@ -40,6 +41,18 @@ fn for_tenant(tenant: &v1::Tenant) -> String {
         }
     };
     format!("\nNext: {next}\n")
+}
+
+/// The next steps for a tenant that has lost a volume; `None` if no other cluster has old volumes of the tenant.
+fn with_old_volumes(name: &str, status: &v1::TenantStatus) -> Option<String> {
+    let switched = status.r#move.as_ref().filter(|it| matches!(it.stage(), v1::MigrationStage::Activate | v1::MigrationStage::Soak));
+    let newest = status.old_copies.iter().rfind(|copy| !copy.deleting).map(|copy| &copy.cluster);
+    let cluster = switched.map(|it| &it.source).or(newest)?;
+    let when = if switched.is_some() { "" } else { " That works once no other move is in progress, and the old cluster has room." };
+    Some(format!(
+        "cluster {cluster} has an old copy, which a purge would delete. Unless that copy has lost a volume too, the tenant can start with \
+         it, and loses what it wrote since it left {cluster}.{when}\n  roadstead describe migration {name}\n  roadstead migration revert {name}"
+    ))
 }
 
 /// How to approve the removals that wait in a cluster; empty if no removal waits.
@@ -98,5 +111,14 @@ mod tests {
         for healthy in [tenant(Placed, None), tenant(Placed, Some(Kind::Waits))] {
             assert_eq!(after(&healthy), "");
         }
+    }
+
+    #[test]
+    fn a_tenant_with_an_old_copy_is_not_advised_to_purge() {
+        let trouble = Some(v1::Trouble { kind: v1::trouble::Kind::VolumeLost.into(), ..v1::Trouble::default() });
+        let old_copies = vec![v1::OldCopy { cluster: "eu-1".to_owned(), ..v1::OldCopy::default() }];
+        let status = Some(v1::TenantStatus { trouble, old_copies, ..v1::TenantStatus::default() });
+        let next = for_tenant(&v1::Tenant { name: "acme".to_owned(), status, ..v1::Tenant::default() });
+        assert!(next.contains("eu-1") && next.contains("migration revert acme") && !next.contains("--purge"), "{next}");
     }
 }

@@ -129,6 +129,9 @@ pub(crate) fn check_control(
         Control::Back | Control::Revert if record.has_lost_copy() => {
             Some("one of its old volumes is lost; finish this migration, then move the tenant again")
         }
+        Control::Back if has_lost_volume(state, tenant) && state.level() >= FeatureLevel::OLD_COPIES => Some(
+            "it has lost a volume in its target, so its data cannot be copied back; `roadstead migration revert` starts it with its old volumes",
+        ),
         Control::Revert if !has_lost_volume(state, tenant) => {
             Some("it has not lost a volume in its target; `roadstead migration back` returns it with everything that it wrote")
         }

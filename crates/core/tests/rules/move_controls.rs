@@ -93,6 +93,7 @@ fn a_tenant_that_has_lost_a_volume_in_its_target_starts_with_its_old_volumes_aft
     let refusal = |fleet: &mut Fleet, ask| fleet.refused(ask).to_string();
     assert!(refusal(&mut fleet, confirmed(control(Control::Revert))).contains("has not lost a volume"));
     fleet.report_facts("a", &[], Some((TroubleKind::VolumeLost, "data")));
+    assert!(refusal(&mut fleet, control(Control::Back)).contains("`roadstead migration revert`"));
     assert!(refusal(&mut fleet, confirmed(control(Control::Revert))).contains("that it is stopped"));
     observe(&mut fleet, Side::Target, Stopped);
     assert!(refusal(&mut fleet, control(Control::Revert)).contains("lose everything that it wrote since"));

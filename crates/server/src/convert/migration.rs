@@ -246,8 +246,7 @@ fn trouble_of_old_place(record: &Migration) -> String {
     let Some(trouble) = &record.other_facts.trouble else { return String::new() };
     match trouble.kind {
         TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost => {
-            "the old cluster has lost a volume or secret, so the tenant cannot return; its data in the new cluster is not affected"
-                .to_owned()
+            "the old cluster has lost a volume or secret, so the tenant cannot return".to_owned()
         }
         TroubleKind::Waits | TroubleKind::Blocked | TroubleKind::HeldBack | TroubleKind::Warning => {
             format!("in the old cluster: {}", trouble.why)
