@@ -337,7 +337,7 @@ impl Forget {
         let tenants = client.tenants(&format!("cluster = \"{name}\""), false, usize::MAX).await?;
         let (leaving, remaining): (Vec<v1::Tenant>, Vec<v1::Tenant>) = tenants.into_iter().partition(is_deleted);
         let verb = if self.dry_run { "would" } else { "will" };
-        out(&fate_of_tenants(&name, verb, remaining.len(), leaving.len()));
+        out(&fate_of_tenants(&name, verb, &remaining, leaving.len()));
         let request = v1::DeleteClusterRequest { request_id: request_id(), name: name.clone(), forget: true, dry_run: self.dry_run };
         send!(client, &format!("forget cluster/{name}"), fleet, delete_cluster, request)?;
         if self.dry_run {
@@ -423,15 +423,36 @@ fn is_deleted(tenant: &v1::Tenant) -> bool {
     }
 }
 
+/// Whether a tenant has volumes in another cluster: an old copy, or the other side of a migration.
+fn has_other_copy(tenant: &v1::Tenant, cluster: &str) -> bool {
+    let has_copy = |status: &v1::TenantStatus| status.old_copies.iter().any(|copy| copy.cluster != cluster && !copy.deleting);
+    tenant.status.as_ref().is_some_and(|status| status.r#move.is_some() || has_copy(status))
+}
+
+/// Whether a tenant runs in another cluster, or should run there.
+fn is_elsewhere(tenant: &v1::Tenant, cluster: &str) -> bool {
+    tenant.status.as_ref().and_then(|status| status.binding.as_ref()).is_some_and(|binding| binding.cluster != cluster)
+}
+
 /// What happens to the tenants of a cluster that is forgotten.
-fn fate_of_tenants(cluster: &str, verb: &str, remaining: usize, deleted: usize) -> String {
+fn fate_of_tenants(cluster: &str, verb: &str, remaining: &[v1::Tenant], deleted: usize) -> String {
     let tenants = |count: usize| if count == 1 { "1 tenant".to_owned() } else { format!("{count} tenants") };
-    if remaining + deleted == 0 {
+    if remaining.len() + deleted == 0 {
         return format!("cluster/{cluster} has no tenants\n");
     }
-    let mut text = format!("cluster/{cluster} has {}\n", tenants(remaining + deleted));
-    if remaining > 0 {
-        let count = tenants(remaining);
+    let mut text = format!("cluster/{cluster} has {}\n", tenants(remaining.len() + deleted));
+    let (elsewhere, here): (Vec<_>, Vec<_>) = remaining.iter().partition(|tenant| is_elsewhere(tenant, cluster));
+    let (with_copy, without_copy): (Vec<_>, Vec<_>) = here.into_iter().partition(|tenant| has_other_copy(tenant, cluster));
+    if !elsewhere.is_empty() {
+        text.push_str(&format!("  {} {verb} stay in other clusters, and lose only a copy\n", tenants(elsewhere.len())));
+    }
+    if !with_copy.is_empty() {
+        let count = tenants(with_copy.len());
+        text.push_str(&format!("  {count} {verb} start with an older copy in another cluster, and lose what was written since\n"));
+        text.push_str(&format!("    if that copy is incomplete or its cluster has no room, the volumes {verb} be empty\n"));
+    }
+    if !without_copy.is_empty() {
+        let count = tenants(without_copy.len());
         text.push_str(&format!("  {count} {verb} be placed in other clusters as soon as there is room, and start with empty volumes\n"));
     }
     if deleted > 0 {
@@ -447,6 +468,15 @@ mod tests {
 
     fn tenant(phase: v1::Phase) -> v1::Tenant {
         v1::Tenant { status: Some(v1::TenantStatus { phase: phase.into(), ..v1::TenantStatus::default() }), ..v1::Tenant::default() }
+    }
+
+    #[test]
+    fn forget_announces_empty_volumes_only_for_tenants_without_another_copy() {
+        let mut moved = tenant(v1::Phase::Running);
+        moved.status.get_or_insert_default().old_copies.push(v1::OldCopy { cluster: "eu-2".to_owned(), ..v1::OldCopy::default() });
+        let text = fate_of_tenants("eu-1", "will", &[moved], 0);
+        assert!(text.contains("1 tenant will start with an older copy") && !text.contains("with empty volumes"), "{text}");
+        assert!(fate_of_tenants("eu-1", "will", &[tenant(v1::Phase::Running)], 0).contains("start with empty volumes"));
     }
 
     #[test]
