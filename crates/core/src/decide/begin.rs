@@ -22,7 +22,7 @@ use crate::migration::{
 };
 use crate::occupancy::{Share, place_in, places};
 use crate::plan::Run;
-use crate::schedule::{self, PlacementCache};
+use crate::schedule::{self, Cause, PlacementCache, Reason};
 use crate::shared_storage::{StorageCommand, Way, way_of_next_move};
 use crate::state::State;
 use crate::tenant::{Binding, Phase, Tenant, TenantSpec};
@@ -313,7 +313,7 @@ impl WorkingCopy {
             spec.constraints = constraints.into();
         }
         let mut placement = schedule::place(&mut PlacementCache::default(), ledger, &self.proposed.combined_with(state), &spec)
-            .map_err(|none| Rejection::Unplaceable { reason: none.reason })?;
+            .map_err(|none| Rejection::Unplaceable { reason: name_avoided(state, ledger, &spec, none.reason) })?;
         placement.policy = state.policy().changed;
         let route = Route { source: source.cluster, shard: source.shard, target: placement.cluster };
         Ok((placement, route))
@@ -325,6 +325,21 @@ pub(super) fn close(ledger: &mut Ledger, state: &State, cluster: &Cluster) {
     let mut closed = cluster.clone();
     closed.spec.cordoned = true;
     ledger.put_cluster(&closed, state.pool(closed.spec.pool.as_str()).map(|pool| &**pool));
+}
+
+/// Corrects the reason of a search in `ledger`, which counts the clusters that [`close`] has closed as cordoned.
+fn name_avoided(state: &State, ledger: &Ledger, spec: &TenantSpec, reason: Vec<u8>) -> Vec<u8> {
+    let decoded = Reason::decode(&reason).filter(|_| state.level() >= FeatureLevel::CONSTRAINTS_IN_MOVES);
+    let Some(Reason::Unplaceable { clusters, mut causes, closest }) = decoded else { return reason };
+    let Some((_, cordoned)) = causes.iter_mut().find(|(cause, _)| *cause == Cause::Cordoned) else { return reason };
+    let is_open = |id| state.cluster_by_id(id).is_some_and(|cluster| !cluster.spec.cordoned && !cluster.fenced);
+    let closed = ledger.sites().filter(|(id, site)| site.spec.cordoned && is_open(*id));
+    let avoided = closed.filter(|(_, site)| site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod)).count();
+    let avoided = (avoided as u32).min(*cordoned);
+    *cordoned -= avoided;
+    causes.push((Cause::Avoided, avoided));
+    causes.retain(|(_, count)| *count > 0);
+    Reason::Unplaceable { clusters, causes, closest }.encode()
 }
 
 /// Checks the maintenance windows of a tenant, of its cluster, and of its target if that is known.

@@ -53,6 +53,7 @@ impl Changed {
             | Cause::Taint
             | Cause::OtherConstraint
             | Cause::SpendingLimit
+            | Cause::Avoided
             | Cause::Cordoned
             | Cause::Draining => Self::Spec,
         }

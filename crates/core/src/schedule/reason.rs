@@ -79,6 +79,8 @@ pub enum Cause {
     Headroom,
     /// The cluster is rented, and its pool crosses a spending limit. Requires [`crate::command::FeatureLevel::SPENDING_CHECKS`].
     SpendingLimit,
+    /// A moving tenant is in the cluster, or must avoid it. Requires [`crate::command::FeatureLevel::CONSTRAINTS_IN_MOVES`].
+    Avoided,
 }
 
 impl Cause {
@@ -172,6 +174,7 @@ impl Cause {
             Self::Volumes => "without a free volume that is large enough",
             Self::Headroom => "keeping their room for a failure",
             Self::SpendingLimit => "in a pool that crosses its spending limit",
+            Self::Avoided => "that the tenant leaves or must avoid",
         }
     }
 }

@@ -101,3 +101,14 @@ fn a_longer_wait_before_the_way_home_ends_the_plan_that_is_under_way() {
     let plan = fleet.state.plans().next().expect("stored").0.plan.name.to_string();
     assert_eq!(run_of(&fleet, &plan).halt, Some(Halt::TurnedOff));
 }
+
+#[test]
+fn the_forecast_for_a_rented_cluster_does_not_count_on_the_room_in_that_cluster() {
+    let mut fleet = spilled_fleet(cloud(), 1);
+    fleet.support_moves();
+    let renting = |fleet: &Fleet| forecast_drain(&fleet.state, id_of(fleet, "aws-1"), |_| None).renting;
+    let before = renting(&fleet);
+    assert_eq!(before, ["room for 1 tenant is rented in pool aws (new nodes: 1, new clusters: 1)"]);
+    drain(&mut fleet, "aws-1", false);
+    assert_eq!(renting(&fleet), before);
+}

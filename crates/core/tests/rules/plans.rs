@@ -5,7 +5,7 @@ use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
 use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::decide::{WorkingCopy, next_step, plans_before_drain};
+use roadstead_core::decide::{WorkingCopy, forecast_move, next_step, plans_before_drain};
 use roadstead_core::history::EventKind;
 use roadstead_core::id::Incarnation;
 use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
@@ -150,7 +150,9 @@ fn a_move_waits_until_the_tenant_before_it_has_freed_its_room_after_the_soak_tim
 
 #[test]
 fn a_move_waits_for_a_leaving_tenant_only_if_that_tenant_is_in_its_way() {
-    for (kind, other, waits) in [(AffinityKind::Together, "far", false), (AffinityKind::Apart, "stays", false), (AffinityKind::Apart, "b", true)] {
+    for (kind, other, waits) in
+        [(AffinityKind::Together, "far", false), (AffinityKind::Apart, "stays", false), (AffinityKind::Apart, "b", true)]
+    {
         let mut fleet = fleet_with(&[("a", "c0"), ("b", "c1"), ("stays", "c1"), ("far", "c3")]);
         fleet.must(Ask::MoveTenant { name: name("b"), to: Some(name("c2")), options: MoveOptions { soak: DAY, ..MoveOptions::default() } });
         carry(&mut fleet, "b", Stage::Soak);
@@ -339,4 +341,14 @@ fn a_policy_from_an_older_client_keeps_the_settings_for_plans() {
     set_policy(&mut fleet, PlanPolicy { moves_per_owner: 3, ..PlanPolicy::DEFAULT });
     one_at_a_time(&mut fleet);
     assert_eq!(fleet.state.plan_policy().moves_per_owner, 3);
+}
+
+#[test]
+fn the_refusal_of_a_move_calls_only_cordoned_clusters_cordoned() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    for other in ["c1", "c2", "c3"] {
+        change_cluster(&mut fleet, ClusterSpec { cordoned: true, ..cluster(other, 10) });
+    }
+    let lacks = forecast_move(&fleet.state, &name("a"), None).expect("a forecast").lacks;
+    assert_eq!(lacks, ["none of 4 clusters fits: 3 cordoned, 1 that the tenant leaves or must avoid"]);
 }

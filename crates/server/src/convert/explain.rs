@@ -125,6 +125,7 @@ fn cause_name(cause: Cause) -> &'static str {
         Cause::Volumes => "volumes",
         Cause::Headroom => "headroom",
         Cause::SpendingLimit => "spending_limit",
+        Cause::Avoided => "avoided",
     }
 }
 

@@ -145,6 +145,14 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Lets a rented cluster take no tenants, as a drain does.
+    pub(super) fn cordon(&mut self, id: ClusterId) {
+        if let Some(index) = self.rented.iter().position(|rented| rented.cluster.id == id) {
+            self.rented[index].cluster.spec.cordoned = true;
+            self.resize(index, self.rented[index].nodes);
+        }
+    }
+
     /// Puts a tenant into the first rented cluster that has room. Returns false if no cluster has.
     pub(super) fn take(&mut self, spec: &TenantSpec) -> bool {
         let found = self.rented.iter().map(|rented| rented.cluster.id).find(|id| has_room(&self.ledger, self.residents, spec, *id));

@@ -51,11 +51,14 @@ impl WorkingCopy {
         way: Option<Way>,
     ) -> (BTreeSet<TenantId>, Vec<String>) {
         let (now, residents) = (state.time(), self.proposed.combined_with(state));
+        let sources: BTreeSet<_> = tenants.iter().filter_map(|tenant| tenant.phase.binding()).map(|binding| binding.cluster).collect();
         let demands = self.demand_of(state, tenants.into_iter(), way, usize::MAX);
         if demands.is_empty() {
             return Default::default();
         }
         let mut draft = Draft::new(state, &self.ledger, &residents, now);
+        // Before the drain has begun, its cluster is not cordoned yet.
+        sources.into_iter().for_each(|source| draft.cordon(source));
         let unserved = buy::serve(&mut draft, demands.iter().map(|demand| &demand.spec).collect(), Limits::Apply);
         let served = demands.iter().filter(|demand| !unserved.iter().any(|spec| std::ptr::eq(*spec, &demand.spec)));
         let mut served: BTreeSet<TenantId> = served.flat_map(|demand| demand.tenants.iter().copied()).collect();
