@@ -52,6 +52,7 @@ pub mod approval;
 pub mod secret;
 pub mod request;
 pub mod decide;
+mod level;
 pub mod command;
 pub mod state;
 pub mod apply;
