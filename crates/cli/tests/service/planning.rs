@@ -128,9 +128,9 @@ async fn exit_codes_tell_an_empty_cluster_from_one_with_tenants_and_a_repeated_d
 
     run(&service, "drain old --wait").await.exits(1).says("tenants still run");
     run(&service, "drain old --stop").await.exits(0);
-    run(&service, "drain old").await.exits(1).says("roadstead drain old --resume");
+    run(&service, "drain old --keep-stopped").await.exits(1).says("continue it with `roadstead drain old`");
     run(&service, "delete tenant pinned").await.exits(0);
-    run(&service, "drain old --resume --wait").await.exits(0);
+    run(&service, "drain old --wait").await.exits(0).says("--keep-stopped");
     run(&service, &format!("plan apply {plan} --wait --require-empty")).await.exits(0);
     folders.end().await;
     service.stop().await;

@@ -28,7 +28,7 @@ const MAX_LISTED: usize = 50;
   roadstead drain eu-1 --volumes hand-over   # copies no data
   roadstead drain eu-1 --soak 1h     # deletes the old volumes sooner
   roadstead drain eu-1 --stop        # begins no further move
-  roadstead drain eu-1 --resume      # continues
+  roadstead drain eu-1               # continues
   roadstead uncordon eu-1            # ends the drain
 
 The tenants move within the policy's limits for moves at once. If they fit nowhere, a pool rents room.
@@ -50,9 +50,9 @@ pub struct Drain {
     /// Begin no further move. Migrations in progress go on.
     #[arg(long, conflicts_with_all = ["dry_run", "watch", "wait"])]
     stop: bool,
-    /// Continue a drain that was stopped.
+    /// For pipelines: fail if the drain is stopped, instead of continuing it.
     #[arg(long, conflicts_with_all = ["dry_run", "stop"])]
-    resume: bool,
+    keep_stopped: bool,
     /// Show progress bars until every tenant that can move has left the cluster.
     #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
@@ -75,7 +75,7 @@ impl Drain {
         if self.stop {
             self.change(&client, &name).await?;
             out(&format!("the drain of cluster/{name} is stopped; migrations in progress continue\n"));
-            out(&format!("`roadstead migration abort TENANT` ends one of them; `roadstead drain {name} --resume` continues the drain\n"));
+            out(&format!("`roadstead migration abort TENANT` ends one of them; `roadstead drain {name}` continues the drain\n"));
             return Ok(());
         }
         let forecast = read(&client, &name, self.volumes).await?;
@@ -95,9 +95,14 @@ impl Drain {
             return Ok(());
         }
         // An older server ignores `keep_stopped`, so no request is sent if the stop is known already.
-        let drain = if forecast.stopped && !self.resume { forecast.clone() } else { self.change(&client, &name).await? };
+        let drain = if forecast.stopped && self.keep_stopped { forecast.clone() } else { self.change(&client, &name).await? };
         if drain.stopped {
             return Err(stopped(&name));
+        }
+        if forecast.stopped {
+            print_note!(
+                "warning: the drain was stopped, and continues now; with --keep-stopped, this command leaves a stopped drain alone"
+            );
         }
         if self.soak.is_some() && drain.soak.is_none() {
             print_note!("warning: the service is too old for --soak, and keeps the old volumes for 24h");
@@ -116,7 +121,7 @@ impl Drain {
             stop: self.stop,
             volumes: ways::to_wire(self.volumes),
             soak: self.soak.map(duration_to_wire),
-            keep_stopped: !self.resume,
+            keep_stopped: self.keep_stopped,
         };
         let answer = send!(client, &format!("drain cluster/{name}"), migration, drain_cluster, request)?;
         Ok(answer.drain.unwrap_or_default())
@@ -124,7 +129,7 @@ impl Drain {
 }
 
 fn stopped(name: &str) -> Failure {
-    Failure::failed(format!("the drain of cluster/{name} is stopped")).hint(format!("continue it with `roadstead drain {name} --resume`"))
+    Failure::failed(format!("the drain of cluster/{name} is stopped")).hint(format!("continue it with `roadstead drain {name}`"))
 }
 
 async fn read(client: &Client, name: &str, way: Option<Way>) -> Result<v1::Drain, Failure> {
@@ -159,7 +164,7 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
                 return Ok(());
             }
             let hint = if drain.stopped {
-                format!("the drain is stopped; continue it with `roadstead drain {name} --resume --watch`")
+                format!("the drain is stopped; continue it with `roadstead drain {name} --watch`")
             } else {
                 format!("remove the causes, then run `roadstead drain {name} --watch` again")
             };
