@@ -161,7 +161,7 @@ fn no_phase_that_an_old_copy_reports_changes_the_tenant() {
 #[test]
 fn every_old_cluster_forwards_to_the_present_one() {
     let mut fleet = soaking();
-    ["c0", "c1", "c2"].into_iter().for_each(|cluster| drop(fleet.must(report_entry(cluster, &format!("{cluster}.example")))));
+    ["c0", "c1", "c2"].into_iter().for_each(|cluster| _ = fleet.must(report_entry(cluster, &format!("{cluster}.example"))));
     let targets = |fleet: &Fleet| ["c0", "c1"].map(|cluster| intent_in(fleet, cluster)?.forward_to().map(<[String]>::concat));
     move_on(&mut fleet, "c2", 10, Stage::PreCopy);
     assert_eq!(targets(&fleet), [Some("c1.example".to_owned()), None]);
