@@ -6,7 +6,7 @@
 
 use crate::command::Rejection;
 use crate::state::State;
-use crate::tenant::{Phase, Tenant, TenantSpec};
+use crate::tenant::{Tenant, TenantSpec};
 
 /// The end of the rejection's text. The text names neither the other tenant nor its owner, because the caller may have no access to them.
 pub const TAKEN: &str = "belongs to another owner; use another hostname, or ask an operator to remove it from the tenant that has it";
@@ -20,11 +20,7 @@ pub fn is_wildcard(hostname: &str) -> bool {
 /// The hostnames of a tenant that another owner uses too, each with a tenant of that owner that is not deleted. Only earlier releases
 /// accepted such tenants.
 pub fn duplicates<'a>(state: &'a State, spec: &'a TenantSpec) -> impl Iterator<Item = (&'a String, Tenant)> {
-    let is_in_use = |other: &Tenant| match other.phase {
-        Phase::Pending { .. } | Phase::Bound { .. } => true,
-        Phase::Moving(moving) => moving.deletion.is_none(),
-        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => false,
-    };
+    let is_in_use = |other: &Tenant| !other.phase.is_deleted();
     spec.hostnames.iter().filter_map(move |name| Some((name, state.tenants.with_hostname(name, Some(&spec.owner)).find(is_in_use)?)))
 }
 

@@ -139,6 +139,16 @@ impl Phase {
         }
     }
 
+    /// Whether a caller has deleted the tenant. A moving tenant counts from the moment at which its deletion is accepted.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        match self {
+            Self::Releasing { .. } | Self::Retained { .. } | Self::Purging { .. } => true,
+            Self::Moving(moving) => moving.deletion.is_some(),
+            Self::Pending { .. } | Self::Bound { .. } => false,
+        }
+    }
+
     /// Whether all volumes of the tenant are deleted, without retention.
     #[must_use]
     pub fn is_purged(&self) -> bool {

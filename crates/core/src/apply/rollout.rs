@@ -8,7 +8,7 @@ use crate::id::{ClusterId, Name};
 use crate::observed::Trouble;
 use crate::rollout::{
     Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
-    RolloutState, evidence, is_deleted, is_troubled, reports_readiness, soaking_members,
+    RolloutState, evidence, is_troubled, reports_readiness, soaking_members,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -92,7 +92,10 @@ impl Applier<'_> {
         let Some(rollout) = self.state.rollout_of(class.as_str()).filter(|rollout| !rollout.state.has_ended()) else { return };
         let Some(member) = self.state.member_of(class, tenant.id) else { return };
         let soaks = matches!(member.status, MemberStatus::Ready { since } if since.after(rollout.options.soak) > self.time());
-        if soaks && self.state.level() >= FeatureLevel::FAILED_VERSIONS && (is_deleted(tenant) || !reports_readiness(self.state, tenant)) {
+        if soaks
+            && self.state.level() >= FeatureLevel::FAILED_VERSIONS
+            && (tenant.phase.is_deleted() || !reports_readiness(self.state, tenant))
+        {
             let member = Member { status: MemberStatus::Unverified, ..member.clone() };
             self.state.put_member(class, tenant.id, member);
         }
@@ -194,7 +197,8 @@ pub(crate) fn member_becoming_ready(state: &State, cluster: ClusterId, seen: &Re
     let is_of_version = tenant.spec.version == seen.version || sabotage::has(Fault::AcceptOldReadiness);
     let is_current = binding.cluster == cluster && binding.epoch == seen.epoch && is_of_version && rollout.has_changed(state, &tenant);
     // The report may have been sent before the tenant was hibernated or deleted.
-    let is_stopped = state.level() >= FeatureLevel::FAILED_VERSIONS && (tenant.spec.desired != Desired::Running || is_deleted(&tenant));
+    let is_stopped =
+        state.level() >= FeatureLevel::FAILED_VERSIONS && (tenant.spec.desired != Desired::Running || tenant.phase.is_deleted());
     let member = state.member_of(&rollout.class, seen.id).filter(|_| is_current && !is_stopped)?;
     match member.status {
         MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => Some((tenant.spec.class, member.clone())),

@@ -63,12 +63,7 @@ impl<'a> Survivors<'a> {
             ledger.add(&tenant.spec, Share::Full, place.cluster, place.shard);
             copy = Some(place.cluster);
         }
-        let is_deleted = match tenant.phase {
-            Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
-            Phase::Moving(moving) => moving.deletion.is_some(),
-            Phase::Pending { .. } | Phase::Bound { .. } => false,
-        };
-        let restart = if is_deleted {
+        let restart = if tenant.phase.is_deleted() {
             Err("it has been deleted".to_owned())
         } else {
             copy.map_or_else(|| self.place(cache, ledger, &tenant.spec), Ok)

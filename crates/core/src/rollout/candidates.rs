@@ -2,7 +2,7 @@
 
 use super::evidence::runs_well;
 use super::failed::failed_versions;
-use super::{MemberStatus, has_trouble, is_deleted, reports_readiness, silent_cluster};
+use super::{MemberStatus, has_trouble, reports_readiness, silent_cluster};
 use crate::command::FeatureLevel;
 use crate::digest::{self, Tag};
 use crate::id::{Name, TenantId};
@@ -61,7 +61,7 @@ impl Candidates {
         let is_continued =
             state.level() >= FeatureLevel::FAILED_VERSIONS && latest.is_some_and(|latest| latest.version == version && !latest.is_undo);
         let (mut lacking, mut having, mut canaries) = (Vec::new(), 0, Vec::new());
-        for tenant in state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant)) {
+        for tenant in state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted()) {
             if tenant.spec.version == version {
                 having += 1;
                 let is_unready = matches!(latest_status(&tenant), Some(MemberStatus::Changing { .. } | MemberStatus::Failed { .. }));

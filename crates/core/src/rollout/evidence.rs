@@ -6,7 +6,7 @@
 //! `apply` uses this rule, so a change needs a new feature level.
 
 use super::select::matches;
-use super::{MemberStatus, Rollout, has_trouble, is_deleted, reports_readiness};
+use super::{MemberStatus, Rollout, has_trouble, reports_readiness};
 use crate::command::FeatureLevel;
 use crate::id::TenantId;
 use crate::migration::Stage;
@@ -51,7 +51,7 @@ pub fn evidence(state: &State, rollout: &Rollout) -> Evidence {
 
 fn best(state: &State, rollout: &Rollout, tenants: impl Iterator<Item = Tenant>) -> Evidence {
     let mut best = Evidence::Missing;
-    for tenant in tenants.filter(|tenant| !is_deleted(tenant) && reports_readiness(state, tenant)) {
+    for tenant in tenants.filter(|tenant| !tenant.phase.is_deleted() && reports_readiness(state, tenant)) {
         let is_ready = match state.member_of(&rollout.class, tenant.id).map(|member| &member.status) {
             Some(MemberStatus::Ready { .. }) if rollout.has_changed(state, &tenant) => true,
             Some(MemberStatus::Unverified) if rollout.has_changed(state, &tenant) => false,

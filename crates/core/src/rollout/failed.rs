@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{MemberStatus, Progress, Rollout, RolloutState, has_trouble};
 use crate::id::{Name, TenantId};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
+use crate::tenant::Tenant;
 
 /// The record of a version that has failed. It is removed when an operator retries the version, or deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,14 +82,8 @@ pub fn left_by_undo(state: &State, undo: &Rollout) -> Vec<Tenant> {
         Some(MemberStatus::Skipped(_) | MemberStatus::Failed { .. }) => true,
         Some(MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Unverified) | None => false,
     };
-    state.tenants_after(None).filter(|tenant| has_failed_version(tenant) && !is_purged(tenant) && !is_accounted_for(tenant)).collect()
-}
-
-fn is_purged(tenant: &Tenant) -> bool {
-    match tenant.phase {
-        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Retained { .. } => false,
-        Phase::Moving(moving) => moving.deletion.is_some_and(|deletion| deletion.purge),
-        Phase::Releasing { purge, .. } => purge,
-        Phase::Purging { .. } => true,
-    }
+    state
+        .tenants_after(None)
+        .filter(|tenant| has_failed_version(tenant) && !tenant.phase.is_purged() && !is_accounted_for(tenant))
+        .collect()
 }

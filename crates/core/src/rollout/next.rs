@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::select::spec_with;
 use super::{
-    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_deleted, is_troubled,
+    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_troubled,
     reports_readiness, silent_cluster,
 };
 use crate::command::{Kind, Rejection};
@@ -87,7 +87,7 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
         MemberStatus::Failed { .. } => None,
         MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,
     };
-    let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant)) else {
+    let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !tenant.phase.is_deleted()) else {
         return Some(leave_out(state, rollout, id, member));
     };
     if !rollout.has_changed(state, &tenant) {
@@ -121,7 +121,7 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
 fn leave_out(state: &State, rollout: &Rollout, id: TenantId, member: &Member) -> RolloutStep {
     let is_last = usize::from(member.cohort) + 1 == rollout.options.cohorts.len();
     let mut cohort = state.members_of(&rollout.class).filter(|(_, other)| other.cohort == member.cohort);
-    if is_last || cohort.any(|(id, _)| state.tenant_by_id(id).is_some_and(|tenant| !is_deleted(&tenant))) {
+    if is_last || cohort.any(|(id, _)| state.tenant_by_id(id).is_some_and(|tenant| !tenant.phase.is_deleted())) {
         return RolloutStep::Remove(id);
     }
     let name = state.tenant_by_id(id).map_or_else(|| id.to_string(), |tenant| tenant.spec.name.to_string());
@@ -154,7 +154,7 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
         if steps.len() >= MAX_STEPS || !has_turn(member.place) {
             continue;
         }
-        let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant)) else {
+        let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !tenant.phase.is_deleted()) else {
             steps.push(leave_out(state, rollout, id, member));
             continue;
         };

@@ -1,6 +1,6 @@
 //! Counts the members of a roll-out by their status.
 
-use super::{Member, MemberStatus, Rollout, is_deleted, silent_cluster};
+use super::{Member, MemberStatus, Rollout, silent_cluster};
 use crate::command::FeatureLevel;
 use crate::id::TenantId;
 use crate::sabotage::{self, Fault};
@@ -106,5 +106,5 @@ pub(crate) fn soaking_members<'a>(state: &'a State, rollout: &'a Rollout) -> imp
     let soaks = rollout.options.soak > Millis(0) && !rollout.state.has_ended() && state.level() >= FeatureLevel::FAILED_VERSIONS;
     let members = soaks.then(|| state.members_of(&rollout.class)).into_iter().flatten();
     let ready = members.filter(|(_, member)| member.cohort >= rollout.cohort && matches!(member.status, MemberStatus::Ready { .. }));
-    ready.filter_map(|(id, member)| Some((state.tenant_by_id(id).filter(|tenant| !is_deleted(tenant))?, member)))
+    ready.filter_map(|(id, member)| Some((state.tenant_by_id(id).filter(|tenant| !tenant.phase.is_deleted())?, member)))
 }

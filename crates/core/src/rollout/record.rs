@@ -11,7 +11,7 @@ use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
 use crate::observed::{Trouble, TroubleKind};
 use crate::request::Principal;
 use crate::state::State;
-use crate::tenant::{Desired, Phase, Tenant, TenantSpec};
+use crate::tenant::{Desired, Tenant, TenantSpec};
 use crate::time::Timestamp;
 
 /// The maximum number of replaced versions that are stored for a tenant.
@@ -185,7 +185,7 @@ pub(super) fn return_version<'a>(state: &'a State, tenant: &Tenant) -> Option<&'
 pub fn later_versions(state: &State, class: &Name, version: &str) -> BTreeSet<String> {
     let replaced = state.all_rolled_out().filter(|(_, rolled)| rolled.replaced.iter().any(|replaced| replaced == version));
     let tenants = replaced.filter_map(|(id, _)| state.tenant_by_id(id));
-    tenants.filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant)).map(|tenant| tenant.spec.version).collect()
+    tenants.filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted()).map(|tenant| tenant.spec.version).collect()
 }
 
 /// The value of [`Member::checked`] for a spec.
@@ -213,14 +213,4 @@ pub(crate) fn has_trouble(state: &State, id: TenantId) -> bool {
 pub(crate) fn silent_cluster(state: &State, tenant: &Tenant) -> Option<ClusterId> {
     let cluster = state.cluster_by_id(tenant.phase.binding()?.cluster)?;
     (cluster.silent && reports_readiness(state, tenant)).then_some(cluster.id)
-}
-
-/// Whether a caller has deleted the tenant.
-#[must_use]
-pub fn is_deleted(tenant: &Tenant) -> bool {
-    match tenant.phase {
-        Phase::Pending { .. } | Phase::Bound { .. } => false,
-        Phase::Moving(moving) => moving.deletion.is_some(),
-        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
-    }
 }

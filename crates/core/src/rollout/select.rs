@@ -5,9 +5,7 @@
 use super::candidates::{Candidates, Condition};
 use super::evidence::lacks_agent;
 use super::record::return_version;
-use super::{
-    BasisPoints, Chosen, Cohort, FailureLimit, Rollout, RolloutOptions, Skip, Start, fingerprint, is_broken, is_deleted, reports_readiness,
-};
+use super::{BasisPoints, Chosen, Cohort, FailureLimit, Rollout, RolloutOptions, Skip, Start, fingerprint, is_broken, reports_readiness};
 use crate::apply::check_update;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::resolve;
@@ -88,7 +86,9 @@ pub fn select_undo(state: &State, rollout: &Rollout, refusal: impl FnMut(&Tenant
     let changed = state.all_rolled_out().filter_map(|(id, _)| state.tenant_by_id(id));
     let returning = changed.filter_map(|tenant| Some((return_version(state, &tenant)?, tenant)));
     let has_version = |tenant: &Tenant| {
-        tenant.spec.class == rollout.class && (tenant.spec.version == rollout.version || is_broken(state, tenant)) && !is_deleted(tenant)
+        tenant.spec.class == rollout.class
+            && (tenant.spec.version == rollout.version || is_broken(state, tenant))
+            && !tenant.phase.is_deleted()
     };
     let mut selection = Selection::new(state, refusal);
     for (previous, tenant) in returning.filter(|(_, tenant)| has_version(tenant)).take(MAX_MEMBERS) {
@@ -105,7 +105,7 @@ pub fn select_undo(state: &State, rollout: &Rollout, refusal: impl FnMut(&Tenant
 
 /// Rejects an owner or a label that no tenant of the class has. After such a typing error, the next cohort would begin without canaries.
 fn check_named_cohorts(state: &State, class: &Name, cohorts: &[Cohort]) -> Result<(), Rejection> {
-    let tenants = || state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !is_deleted(tenant));
+    let tenants = || state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted());
     let is_empty = |cohort: &Cohort| !matches!(cohort, Cohort::Share(_)) && !tenants().any(|tenant| matches(state, cohort, &tenant));
     let Some(position) = cohorts.iter().position(is_empty) else { return Ok(()) };
     let problem = format!("{} selects no tenant of class {class}; correct it, or leave it out", cohorts[position]);

@@ -10,7 +10,7 @@ use roadstead_core::constraint::limits::MAX_LABEL_LEN;
 use roadstead_core::id::TenantId;
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, Delay, Evidence, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
-    RolloutOptions, RolloutState, Skip, delay, evidence, is_deleted, left_by_undo, move_wait,
+    RolloutOptions, RolloutState, Skip, delay, evidence, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 use roadstead_core::time::{Millis, Timestamp};
@@ -152,7 +152,7 @@ pub fn wire_with_problems(state: &State, rollout: &Rollout, now: Timestamp) -> v
     let left = left_by_undo(state, rollout);
     let left_problems = left.iter().map(|tenant| {
         let (class, version) = (&rollout.class, &tenant.spec.version);
-        let why = if is_deleted(tenant) {
+        let why = if tenant.phase.is_deleted() {
             format!("it is deleted and keeps version {version}, which has failed; if you undelete it, run `roadstead rollout undo {class}` again")
         } else {
             format!("it keeps version {version}, which has failed; `roadstead rollout {class}@VERSION` gives it another version")
