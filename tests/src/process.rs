@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use roadstead_server::config::free_loopback_address;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// A test fails if it waits longer than this for a condition. The limit only detects hangs: on an idle machine, conditions hold within
 /// seconds.
@@ -65,7 +65,7 @@ impl Process {
         Ok(self.ended)
     }
 
-    /// Sends a signal.
+    /// Sends a signal. After SIGSTOP, waits until every thread has stopped: the threads run on until one of them handles the signal.
     ///
     /// # Errors
     /// If the process has already ended.
@@ -74,7 +74,12 @@ impl Process {
             bail!("{} has already ended ({status}):\n{}", self.name, self.log_tail());
         }
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("the process id is not valid")?;
-        kill_process(pid, signal).with_context(|| format!("failed to signal {}", self.name))
+        kill_process(pid, signal).with_context(|| format!("failed to signal {}", self.name))?;
+        if signal == Signal::STOP {
+            let stopped_or_ended = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(pid), stopped_or_ended).with_context(|| format!("failed to wait until {} has stopped", self.name))?;
+        }
+        Ok(())
     }
 
     /// Sends SIGKILL and waits until the process has ended.

@@ -132,7 +132,8 @@ async fn a_paused_api_server_answers_after_it_is_resumed() -> Result<()> {
     plane.pause()?;
     let (how, late) = (PostParams::default(), config_map("late"));
     let mut asked = Box::pin(maps.create(&how, &late));
-    assert!(tokio::time::timeout(Duration::from_secs(1), &mut asked).await.is_err());
+    let early = tokio::time::timeout(Duration::from_secs(1), &mut asked).await;
+    assert!(early.is_err(), "the paused server answered: {early:?}");
     plane.resume()?;
     assert_eq!(asked.await?.metadata.name.as_deref(), Some("late"));
     Ok(())
