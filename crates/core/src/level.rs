@@ -89,7 +89,7 @@ impl FeatureLevel {
     /// Intents name the entry that set a tenant's class version, so that agents notice when a restore has undone that entry.
     pub const CLASS_MARKS: Self = Self(11);
     /// After a restore, a tenant that was undeleted since the backup keeps its latest data, and runs only if it is reported as running. A
-    /// migration does not take over volumes that are reported too late.
+    /// migration does not take over volumes that are reported too late, or whose report was waived.
     pub const RESTORED_DELETIONS: Self = Self(12);
 }
 

@@ -73,6 +73,7 @@ impl Applier<'_> {
             let Some(cluster) = self.state.cluster_by_id(id) else { continue };
             let after = Cluster { fenced: false, ..Cluster::clone(cluster) };
             self.keep_cluster(after);
+            self.drop_copies_to(id);
             self.record_waiver();
         }
         if name.is_none() && self.state.awaits_rented_clusters() {

@@ -166,8 +166,8 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Stores a tenant whose migration has taken [`Step::Finish`].
-    fn end_migration(&mut self, tenant: Tenant, after: After) {
+    /// Stores a tenant whose migration has ended.
+    pub(super) fn end_migration(&mut self, tenant: Tenant, after: After) {
         self.state.records.migrations.remove(&tenant.id);
         match after {
             After::Bound { binding, running } => {

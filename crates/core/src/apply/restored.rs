@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{DataClaim, Moving, Sighting, Stage, Step};
+use crate::migration::{After, DataClaim, Moving, Sighting, Stage, Step};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::state::State;
@@ -123,6 +123,24 @@ impl Applier<'_> {
         tenant
     }
 
+    /// Ends the migrations that copy to a cluster whose report is waived, as if they had never begun.
+    ///
+    /// The switch may have happened since the backup, and a rollback would then delete the latest data. So the target's volumes become an
+    /// orphan. The source keeps its epoch: if it has handed the tenant over, it does not start the tenant again.
+    pub(super) fn drop_copies_to(&mut self, cluster: ClusterId) {
+        if self.state.level() < FeatureLevel::RESTORED_DELETIONS {
+            return;
+        }
+        for tenant in self.state.tenants_of_cluster(cluster).collect::<Vec<_>>() {
+            if let Phase::Moving(moving) = tenant.phase
+                && moving.target.cluster == cluster
+                && moving.stage < Stage::Activate
+            {
+                self.end_migration(tenant, After::Bound { binding: moving.source, running: moving.is_running() });
+            }
+        }
+    }
+
     /// Records that an operator has waived a report in this incarnation.
     pub(super) fn record_waiver(&mut self) {
         if self.state.level() >= FeatureLevel::MIGRATION {
@@ -170,14 +188,16 @@ pub(crate) fn moving_after(
     is_restoring: bool,
 ) -> Option<Moving> {
     let Phase::Moving(mut moving) = tenant.phase else { return None };
-    let has_newer_data = seen.phase.has_latest_data() && seen.epoch > moving.binding(moving.side_of(cluster)?).epoch;
-    if has_newer_data && !tenant.phase.is_purged() && state.level() >= FeatureLevel::RESTORED_DELETIONS {
+    let is_newer = seen.epoch > moving.binding(moving.side_of(cluster)?).epoch;
+    if is_newer && !tenant.phase.is_purged() && state.level() >= FeatureLevel::RESTORED_DELETIONS {
+        // A cluster that has handed the tenant over has the only complete copy until its target has started the tenant.
+        let may_be_latest = seen.phase.has_latest_data() || seen.phase == ObservedPhase::HandedOver;
         // This report comes too late to be compared with the others. With a new epoch, the migration would delete or overwrite the volumes.
-        if !is_restoring && has_waiver(state) && cluster != moving.serving().cluster {
+        if may_be_latest && !is_restoring && has_waiver(state) && cluster != moving.serving().cluster {
             return None;
         }
         // The deletion gave the serving cluster its epoch, so the tenant was undeleted after the backup.
-        if seen.epoch > moving.serving().epoch {
+        if seen.phase.has_latest_data() && seen.epoch > moving.serving().epoch {
             moving.deletion = None;
         }
     }

@@ -264,3 +264,34 @@ fn after_a_restore_an_aborted_copy_of_which_nothing_is_left_does_not_count_as_sw
         fleet.check();
     }
 }
+
+#[test]
+fn a_waiver_ends_a_copy_to_its_cluster_and_leaves_the_volumes_there_alone() {
+    for stage in [Stage::Reserve, Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy] {
+        let backup = backup(Some(stage));
+        let (source, target) = (moving(&backup).source, moving(&backup).target);
+        let mut fleet = restored(&backup);
+        report_after_restore(&mut fleet, "c0", Some((later(1), HandedOver)));
+        fleet.must(Ask::WaiveFence { cluster: None });
+        report_after_restore(&mut fleet, "c1", Some((target.epoch, Running)));
+        fleet.settle();
+        assert!(fleet.state.migration_of(fleet.tenant("a").id).is_none(), "an abort would delete the volumes in the target");
+        assert!(for_cluster(&fleet.state, target.cluster).tenants.is_empty());
+        assert_eq!(fleet.tenant("a").phase.binding(), Some(source), "with a new epoch, the source would run its outdated data");
+        fleet.check();
+    }
+}
+
+#[test]
+fn after_a_waiver_a_source_whose_target_never_started_keeps_the_only_complete_copy() {
+    let reports = [Some((later(2), HandedOver)), Some((later(1), Receiving)), None];
+    let mut fleet = restored(&backup(Some(Stage::Soak)));
+    report_after_restore(&mut fleet, "c1", reports[1]);
+    fleet.must(Ask::WaiveFence { cluster: None });
+    report_after_restore(&mut fleet, "c0", reports[0]);
+    assert!(moving(&fleet).source.epoch < later(2), "agents leave a namespace with a newer epoch alone");
+
+    fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
+    CLUSTERS.into_iter().zip(reports).for_each(|(cluster, seen)| report_after_restore(&mut fleet, cluster, seen));
+    assert_eq!(super::plan_fleet::home_of(&fleet, "a"), "c0");
+}

@@ -2,7 +2,7 @@
 
 use super::common::*;
 use roadstead_core::history::EventKind;
-use roadstead_core::id::{Epoch, Incarnation};
+use roadstead_core::id::Epoch;
 use roadstead_core::intent::{Role, TenantIntent, for_cluster};
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{
@@ -119,7 +119,7 @@ pub(super) fn stop_with_failure(fleet: &mut Fleet, epoch: Epoch) {
 pub(super) fn report_after_restore(fleet: &mut Fleet, cluster: &str, seen: Option<(Epoch, ObservedPhase)>) {
     let id = fleet.tenant("a").id;
     let tenants = seen.map(|(epoch, phase)| ObservedTenant { id, epoch, phase }).into_iter().collect();
-    fleet.must(Ask::Report(Box::new(Report { complete: Some(Incarnation(1)), ..report(cluster, None, tenants) })));
+    fleet.must(Ask::Report(Box::new(Report { complete: Some(fleet.state.incarnation()), ..report(cluster, None, tenants) })));
 }
 
 /// A migration with [`OPTIONS`] in this stage.
