@@ -160,6 +160,11 @@ impl Moves {
         self.postponed.get(&id).is_none_or(|(at, _)| *at <= now)
     }
 
+    /// Whether a tenant's move is postponed briefly. Plans ignore longer pauses: those come from a drain that has found no place earlier.
+    pub(super) fn is_tried_again_soon(&self, id: TenantId, now: Timestamp) -> bool {
+        self.postponed.get(&id).is_some_and(|(at, pause)| *at > now && *pause == FIRST_PAUSE)
+    }
+
     /// The queued moves that may be tried now, in order, with the present place of each tenant.
     pub(super) fn queued(&self, now: Timestamp) -> Vec<(TenantId, ClusterId, ShardId)> {
         let waiting = self.queue.order.iter().filter(|(_, id)| self.may_be_tried(*id, now));

@@ -50,7 +50,7 @@ impl WorkingCopy {
                 break;
             }
             // The queue postpones a move without a place again and again, before plans get their turn. Such a tenant must still be skipped.
-            if !self.moves.may_be_tried(planned.id, pass.now) && pass.state.queued_move(planned.id).is_none() {
+            if self.moves.is_tried_again_soon(planned.id, pass.now) && pass.state.queued_move(planned.id).is_none() {
                 continue;
             }
             let turn = progress.check(planned, &pass.counts).and_then(|tenant| {

@@ -64,6 +64,22 @@ fn stages(fleet: &Fleet) -> [Option<Stage>; 3] {
 }
 
 #[test]
+fn a_plan_does_not_wait_for_the_next_search_of_a_drain_that_has_found_no_room() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    for cluster in ["c2", "c3"] {
+        fleet.must(Ask::CordonCluster { name: name(cluster), cordoned: true });
+    }
+    (0..10).for_each(|number| adopt(&mut fleet, &format!("t{number}"), "c1"));
+    fleet.must(drain("c0"));
+    (0..6).for_each(|_| act(&mut fleet));
+    fleet.release("t0");
+    fleet.observe("t0", roadstead_core::request::ObservedPhase::Stopped);
+    let plan = plan_of(&fleet, "p", &[("a", "c1")]);
+    apply(&mut fleet, plan);
+    assert_eq!(states(&fleet, "p"), ["Moving"]);
+}
+
+#[test]
 fn a_plan_lists_the_tenants_that_arrive_or_return_after_it_was_made() {
     let mut fleet = fleet_with(&[("planned", "c0"), ("arrives", "c1")]);
     fleet.must(store(drain_plan(&fleet, "p", "c0")));
