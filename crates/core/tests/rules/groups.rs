@@ -136,7 +136,7 @@ fn neither_a_deleted_member_nor_an_abort_after_a_restore_ends_the_moves_of_the_o
     let mut restored = deleted.clone();
     deleted.release("db");
     restored.command(Command::Incarnate { incarnation: Incarnation(1) });
-    restored.must(Ask::WaiveFence { cluster: None });
+    super::restore_fleet::report_rest(&mut restored);
     restored.must(abort("db"));
     for fleet in [deleted, restored] {
         assert_eq!(stages(&fleet), [Some(Stage::Reserve), Some(Stage::RollBack)]);
