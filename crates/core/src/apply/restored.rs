@@ -105,12 +105,7 @@ impl Applier<'_> {
     /// The epoch shows that the tenant was undeleted. If it does not run, it may have been deleted again or hibernated, and the report does
     /// not say which. So it is hibernated: it neither starts nor loses its data.
     pub(super) fn undelete_reported(&mut self, tenant: Tenant, seen: ObservedPhase) -> Tenant {
-        let is_deleted = match tenant.phase {
-            Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => true,
-            Phase::Moving(moving) => moving.deletion.is_some(),
-            Phase::Pending { .. } | Phase::Bound { .. } => false,
-        };
-        if !is_deleted || self.state.level() < FeatureLevel::RESTORED_DELETIONS {
+        if !tenant.phase.is_deleted() || self.state.level() < FeatureLevel::RESTORED_DELETIONS {
             return tenant;
         }
         let mut tenant = self.drop_duplicate_hostnames(tenant);
