@@ -259,23 +259,9 @@ mod tests {
 
     fn with(manifest: Manifest) -> Rendered {
         Rendered {
-            digest: String::new(),
-            class_digest: String::new(),
             namespace: object("v1", "Namespace", &json!({})),
             parts: BTreeMap::from([(Part::Workloads, vec![manifest])]),
-            unescaped: BTreeMap::new(),
-            secrets: Vec::new(),
-            volumes: BTreeMap::new(),
-            certificates: Vec::new(),
-            moving_secrets: Default::default(),
-            warnings: Vec::new(),
-            ceded: Vec::new(),
-            ready_conditions: Vec::new(),
-            ready_within: None,
-            stop_steps: Vec::new(),
-            stop_within: None,
-            max_stop: None,
-            local: BTreeMap::new(),
+            ..Rendered::default()
         }
     }
 

@@ -13,7 +13,7 @@ use crate::given_secret::GivenSecret;
 use crate::secret_text::{GeneratedValue, SecretText};
 
 /// Identifies an object in a tenant's namespace, or the namespace itself.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectId {
     /// API version, for example `apps/v1`.
     pub api_version: String,
@@ -31,7 +31,7 @@ impl fmt::Display for ObjectId {
 }
 
 /// The desired object, with exactly the fields that Roadstead manages.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Manifest {
     /// Identifies the object.
     pub id: ObjectId,
@@ -129,7 +129,7 @@ pub struct LocalProcess {
 }
 
 /// All objects that one tenant should have.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rendered {
     /// Digest of all other fields except `class_digest`, as 32 hexadecimal digits. Equal digests mean equal objects.
     pub digest: String,

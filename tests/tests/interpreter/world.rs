@@ -340,22 +340,11 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         json!({"spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "fast", "resources": {"requests": {"storage": "1Gi"}}}});
     let rendered = Rendered {
         digest: format!("{namespace}-1"),
-        class_digest: String::new(),
         namespace: space,
         parts: BTreeMap::from([(Part::Bounds, bounds), (Part::Workloads, workloads), (Part::Routes, routes)]),
-        unescaped: BTreeMap::new(),
         secrets: vec![smtp, secret(namespace, id)],
         volumes: BTreeMap::from([(name("data"), of("v1", "PersistentVolumeClaim", "data", claim))]),
-        certificates: Vec::new(),
-        moving_secrets: Default::default(),
-        warnings: Vec::new(),
-        ceded: Vec::new(),
-        ready_conditions: Vec::new(),
-        ready_within: None,
-        stop_steps: Vec::new(),
-        stop_within: None,
-        max_stop: None,
-        local: BTreeMap::new(),
+        ..Rendered::default()
     };
     let intent = TenantIntent {
         id: TenantId(id),

@@ -49,7 +49,6 @@ pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
 #[cfg(test)]
 #[allow(clippy::unwrap_used)] // a test that cannot continue should panic
 mod tests {
-    use std::collections::BTreeMap;
 
     use roadstead_class::ObjectId;
     use serde_json::json;
@@ -83,23 +82,10 @@ mod tests {
         let id = ObjectId { api_version: "apps/v1".to_owned(), kind: kind.to_owned(), name: "web".to_owned() };
         let manifest = Manifest { id: id.clone(), body: body(image, replicas, ESCAPED) };
         let rendered = Rendered {
-            digest: String::new(),
-            class_digest: String::new(),
             namespace: manifest.clone(),
             parts: [(Part::Workloads, vec![manifest.clone()])].into(),
             unescaped: [(id, body(image, replicas, RAW))].into(),
-            secrets: Vec::new(),
-            volumes: BTreeMap::new(),
-            certificates: Vec::new(),
-            moving_secrets: Default::default(),
-            warnings: Vec::new(),
-            ceded: Vec::new(),
-            ready_conditions: Vec::new(),
-            ready_within: None,
-            stop_steps: Vec::new(),
-            stop_within: None,
-            max_stop: None,
-            local: BTreeMap::new(),
+            ..Rendered::default()
         };
         let cluster = store.read();
         let ns = &cluster.namespaces["acme"];

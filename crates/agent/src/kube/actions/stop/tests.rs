@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -28,23 +27,11 @@ fn desired() -> DesiredTenant {
     let manifest = |id: ObjectId| Manifest { id, body: json!({}) };
     let flush = Exec { target: "Deployment/web".to_owned(), run: vec!["flush".to_owned()], undo: Vec::new() };
     let rendered = Rendered {
-        digest: String::new(),
-        class_digest: String::new(),
         namespace: manifest(core_object("Namespace", NAMESPACE)),
         parts: [(Part::Workloads, vec![manifest(web())])].into(),
-        unescaped: BTreeMap::new(),
-        secrets: Vec::new(),
-        volumes: BTreeMap::new(),
-        certificates: Vec::new(),
-        moving_secrets: Default::default(),
-        warnings: Vec::new(),
-        ceded: Vec::new(),
-        ready_conditions: Vec::new(),
-        ready_within: None,
         stop_steps: vec![StopStep::Exec(flush)],
         stop_within: Some(TIMEOUT),
-        max_stop: None,
-        local: BTreeMap::new(),
+        ..Rendered::default()
     };
     DesiredTenant { intent: stopped_tenant(), rendered: Ok(Arc::new(rendered)) }
 }
