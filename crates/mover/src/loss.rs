@@ -23,10 +23,12 @@ pub(crate) enum Loss {
     ReservedSpace,
     Label,
     Fraction,
+    HiddenLink,
+    UnknownLinks,
 }
 
 /// Every loss with its text for operators.
-const TEXTS: [(Loss, &str); 14] = [
+const TEXTS: [(Loss, &str); 16] = [
     (Loss::Private, "left out with all content, because the name is reserved"),
     (Loss::Owner, "owners are not kept, as the target's operator has accepted"),
     (Loss::Mode, "modes are not kept, as the target's operator has accepted"),
@@ -34,6 +36,8 @@ const TEXTS: [(Loss, &str); 14] = [
     (Loss::NfsAcl, "NFSv4 ACLs are not copied"),
     (Loss::Time, "modification times are not kept, as the target's operator has accepted"),
     (Loss::HardLink, "hard links become separate files, as the target's operator has accepted"),
+    (Loss::HiddenLink, "names that seem to be hard links become separate files, because the source reports a link count of 1"),
+    (Loss::UnknownLinks, "hard links, if there are any, become separate files, because the source reports a link count of 1 for all files"),
     (Loss::OutsideLink, "hard links are not copied, because the other names were not found in the volume"),
     (Loss::Flags, "file flags (lsattr) are not copied"),
     (Loss::Subvolume, "subvolumes and snapshots become plain folders"),

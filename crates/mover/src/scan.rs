@@ -17,7 +17,7 @@ use crate::clock::is_settled;
 use crate::entry::{Entry, Kind, Metadata, compare_paths};
 use crate::extras;
 use crate::folder::{Found, Volume};
-use crate::links::Links;
+use crate::links::{HiddenLinks, Links};
 use crate::loss::{Loss, Losses, Tally};
 use crate::manifest::{Content, Known, Record, RecordWriter, Records, Stamp};
 use crate::outcome::Contents;
@@ -131,7 +131,8 @@ pub(crate) fn scan(volume: &Volume, old: Records, trust: Trust, spool: &Path, co
         has_change_times: !volume.is_fuse,
     };
     let (links, devices) = (Links::new(volume.has_unique_inodes), HashSet::from([volume.device]));
-    let mut scanner = Scanner { volume, old, trust, scan, kept: 0, links, devices };
+    let hidden_links = (trust.is_source && !volume.has_unique_inodes).then(HiddenLinks::default);
+    let mut scanner = Scanner { volume, old, trust, scan, kept: 0, links, hidden_links, devices };
     let mut counted = 0;
     volume.walk(&mut |found| {
         counted += 1;
@@ -144,6 +145,9 @@ pub(crate) fn scan(volume: &Volume, old: Records, trust: Trust, spool: &Path, co
     scanner.drop_until(None).map_err(broken)?;
     scanner.flush_kept().map_err(broken)?;
     scanner.links.incomplete().into_iter().for_each(|path| scanner.scan.tally.add(Loss::OutsideLink, path));
+    if let Some(hidden) = &scanner.hidden_links {
+        hidden.finish(&mut scanner.scan.tally);
+    }
     Ok(scanner.scan)
 }
 
@@ -155,6 +159,8 @@ struct Scanner<'v> {
     /// Number of unchanged records that the next `Keep` step will cover.
     kept: u64,
     links: Links,
+    /// `None` in the target, and on local file systems, whose link counts are right.
+    hidden_links: Option<HiddenLinks>,
     /// Device numbers of the folders that were visited.
     devices: HashSet<u64>,
 }
@@ -174,6 +180,9 @@ impl Scanner<'_> {
         }
         let stamp = volume.stamp(&found.stat);
         self.scan.has_change_times |= stamp.changed_ns != stamp.modified_ns;
+        if let Some(hidden) = &mut self.hidden_links {
+            hidden.visit(found, stamp, &mut self.scan.tally);
+        }
         let first_name = self.first_name(found, stamp)?;
         let old = self.old.current().filter(|old| old.path == found.path);
         if let Some(old) = &old

@@ -106,6 +106,25 @@ async fn a_change_is_found_on_storage_without_change_times() {
 }
 
 #[tokio::test]
+async fn hard_links_that_the_source_hides_are_named_in_every_round_and_never_joined() {
+    let Some(disk) = or_not_run(Mount::fuse("--hide-hard-links", None)) else { return };
+    let mut pair = Pair::new().await;
+    pair.point(&disk.folder("from"), "from");
+    for name in ["a", "b"] {
+        fs::write(pair.from(name), name).unwrap();
+    }
+    let unknown = pair.round(1, false).await.0.differences;
+    assert!(matches!(&unknown[..], [text] if text.contains("hard links, if there are any")), "{unknown:?}");
+    fs::hard_link(pair.from("a"), pair.from("c")).unwrap();
+    for number in [2, 3] {
+        let named = pair.round(number, number == 3).await.0.differences;
+        assert!(matches!(&named[..], [text] if text.contains("seem to be hard links") && text.ends_with(r#": "c""#)), "{named:?}");
+        assert_eq!(["a", "b", "c"].map(|name| fs::read_to_string(pair.to(name)).unwrap()), ["a", "b", "a"]);
+        assert_eq!(fs::metadata(pair.to("c")).unwrap().nlink(), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_mount_inside_of_a_volume_is_refused_by_name() {
     let Some(outer) = or_not_run(Mount::image("mkfs.ext4 -q", 8)) else { return };
     let mut pair = Pair::new().await;

@@ -2,7 +2,7 @@
 //! namespace of its own, and reads and writes the volumes in the folders in which the kubelet has mounted them for other pods. Therefore the
 //! tenant's namespace needs no exception from its Pod Security level.
 
-use roadstead_class::pod_size;
+use roadstead_class::{Rendered, pod_size};
 use roadstead_core::id::TenantId;
 use serde_json::{Value, json};
 
@@ -217,4 +217,13 @@ pub(super) fn node_mover(settings: &MoveSettings, tenant: TenantId, mounts: &Mou
 #[must_use]
 pub fn mover(settings: &MoveSettings, tenant: TenantId, holder_uid: &str, node: &str) -> Value {
     node_mover(settings, tenant, &Mounts { volumes: vec![(holder_uid.to_owned(), String::new())], ..Mounts::default() }, node)
+}
+
+/// A note about the attributes that a mover cannot see with its [`CAPABILITIES`]; `None` if the tenant's pods cannot see them either. The
+/// level of the namespace decides, because controllers may create pods that the class does not list.
+pub(super) fn hidden_attributes(rendered: &Rendered) -> Option<String> {
+    let level = &rendered.namespace.body["metadata"]["labels"]["pod-security.kubernetes.io/enforce"];
+    let note =
+        "trusted.* attributes, if there are any, are not copied: the class is privileged and can use them, but movers cannot see them";
+    (level != "restricted" && level != "baseline").then(|| note.to_owned())
 }

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::layout::{self, Group};
-use super::manifests::holder_requests;
+use super::manifests::{hidden_attributes, holder_requests};
 use super::mounter::Mounter;
 use super::pods::{CopyPods, POLL_INTERVAL};
 use super::room::{ROOM_ANNOTATION, Room};
@@ -110,6 +110,7 @@ impl PodCopier {
         let (secrets, volumes) = join(work.generated_secrets(), self.interpreter.offer_volumes(desired, round.is_final)).await;
         let (mut secrets, volumes) = (secrets?, volumes?);
         volumes::add_list(&mut secrets, &volumes);
+        let copies_files = !volumes::copied(&volumes).is_empty();
         self.use_volumes(desired, volumes).await?;
         self.shared.meter.limit(desired.intent.copy.as_ref().and_then(|copy| copy.max_rate));
         let mut rounds = Vec::new();
@@ -121,7 +122,9 @@ impl PodCopier {
         // If several streams have failed, report the error that is least likely to pass.
         results.sort_by_key(|result| std::cmp::Reverse(result.as_ref().err().map(|error| error.outlook)));
         let reports = results.into_iter().collect::<Result<_, _>>()?;
-        Ok(combine(&reports).ok_or_else(|| errors::retry("the movers have reported different rounds"))?)
+        let mut report = combine(&reports).ok_or_else(|| errors::retry("the movers have reported different rounds"))?;
+        report.differences.extend(desired.rendered.as_deref().ok().filter(|_| copies_files).and_then(hidden_attributes));
+        Ok(report)
     }
 
     /// Receives a round. Ends all streams as soon as the volumes must not receive data.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use roadstead_class::{Manifest, ObjectId};
+use roadstead_class::{Manifest, ObjectId, Rendered};
 use roadstead_core::id::Name;
 use roadstead_core::intent::VolumeIntent;
 use roadstead_core::reconcile::Sharers;
@@ -235,4 +235,14 @@ fn only_volumes_that_the_tenant_has_not_used_receive_data() {
     assert!(refusal(json!({}), 0, None).unwrap().contains("was started here"));
     assert!(refusal(receiving(), 1, None).unwrap().contains("is not claimed"));
     assert_eq!(refusal(receiving(), 0, pod("n1", true, false)).unwrap(), "pod db exists");
+}
+
+#[test]
+fn trusted_attributes_are_named_only_if_the_tenants_pods_may_use_them() {
+    let is_named = |level: &str| {
+        let mut rendered = Rendered::default();
+        rendered.namespace.body = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": level}}});
+        manifests::hidden_attributes(&rendered).is_some()
+    };
+    assert_eq!(["restricted", "baseline", "privileged"].map(is_named), [false, false, true]);
 }
