@@ -69,4 +69,13 @@ mod tests {
         limit.set(None);
         assert_eq!(limit.0.reserve(usize::MAX, now), Duration::ZERO);
     }
+
+    #[test]
+    fn a_limit_holds_from_the_first_packet_however_long_the_source_was_idle_or_unlimited() {
+        let limit = RateLimit(Arc::new(Pace::new(None)));
+        let now = Instant::now() + Duration::from_secs(3600);
+        limit.0.reserve(1 << 30, now);
+        limit.set(Some(1_000_000));
+        assert_eq!(limit.0.reserve(1_000_000, now) + BURST, Duration::from_secs(1));
+    }
 }

@@ -129,10 +129,12 @@ impl WorkingCopy {
     /// Begins moves that wait, and divides the bandwidth among all moves in progress.
     pub(super) fn begin_moves(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
         if !self.moves.is_pass_due(state, now) {
-            return Vec::new();
+            // A new copy cannot wait for the next pass, because it would send without a limit until then.
+            return if lacks_rate { Vec::from_iter(self.divide_bandwidth(state)) } else { Vec::new() };
         }
         let mut pass = Pass { state, now, counts: self.moves.counts(state), searches: 0, commands: Vec::new() };
         self.begin_queued_moves(&mut pass);
+        let lacks_rate = std::mem::take(&mut self.moves.lacks_rate);
         // Operators' orders get the room and the turns first.
         self.run_plans(&mut pass, |run| !run.is_automatic());
         self.begin_drains(&mut pass);

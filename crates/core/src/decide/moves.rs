@@ -64,6 +64,8 @@ pub(super) struct Moves {
     last_pass: Option<Timestamp>,
     /// Whether the next pass is due after [`EARLY_PASS_AFTER`].
     is_pass_early: bool,
+    /// Whether a copy without a rate has begun or changed since the bandwidth was last divided.
+    pub(super) lacks_rate: bool,
 }
 
 impl Moves {
@@ -82,7 +84,10 @@ impl Moves {
     /// Updates the indexes after a change of a tenant. `after` is `None` if the tenant was dropped.
     pub(super) fn follow(&mut self, state: &State, id: TenantId, after: Option<&Tenant>) {
         match after.and_then(|after| Route::of(&after.phase)) {
-            Some(route) => drop(self.counted.insert(id, route)),
+            Some(route) => {
+                self.counted.insert(id, route);
+                self.lacks_rate |= state.migration_of(id).is_some_and(|record| record.max_rate.is_none());
+            }
             None => self.is_pass_early |= self.counted.remove(&id).is_some(),
         }
         let moving = after.and_then(|after| match &after.phase {

@@ -157,6 +157,20 @@ fn copies_share_the_bandwidth_of_their_link() {
 }
 
 #[test]
+fn a_copy_has_its_share_of_the_bandwidth_before_it_may_send() {
+    let mut fleet = fleet(UNLIMITED_MOVES);
+    let bandwidth = MoveBandwidth { fleet: Some(64 << 20), link: None };
+    let moves = Box::new(MovePolicy { bandwidth, at_once: UNLIMITED_MOVES, ..MovePolicy::DEFAULT });
+    fleet.must(Ask::PutWholePolicy { spec: Box::new(fleet.state.policy().spec.clone()), moves, expected: None });
+    // No time passes, so the second move begins between two passes of the leader.
+    for (tenant, share) in [("t0", 64 << 20), ("t1", 32 << 20)] {
+        fleet.must(Ask::MoveTenant { name: name(tenant), to: Some(name("c1")), options: MoveOptions::default() });
+        fleet.advance();
+        assert_eq!(fleet.state.migration_of(fleet.tenant(tenant).id).expect("it moves").max_rate, Some(share));
+    }
+}
+
+#[test]
 fn copies_on_all_links_share_the_bandwidth_of_the_fleet() {
     let mut fleet = fleet(UNLIMITED_MOVES);
     let bandwidth = MoveBandwidth { fleet: Some(64 << 20), link: Some(48 << 20) };

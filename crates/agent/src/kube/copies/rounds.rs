@@ -112,7 +112,6 @@ impl PodCopier {
         volumes::add_list(&mut secrets, &volumes);
         let copies_files = !volumes::copied(&volumes).is_empty();
         self.use_volumes(desired, volumes).await?;
-        self.shared.meter.limit(desired.intent.copy.as_ref().and_then(|copy| copy.max_rate));
         let mut rounds = Vec::new();
         for stream in &mut self.idle {
             let secrets = if stream.name == SECRETS { std::mem::take(&mut secrets) } else { SecretData::new() };
