@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use roadstead_core::decide::is_migration_in_trouble;
+use roadstead_core::decide::{QueueReport, is_migration_in_trouble};
 use roadstead_core::maintenance::conflicting_planned_moves;
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::state::State;
@@ -42,7 +42,9 @@ impl TroubleMetrics {
         }
         let ids: BTreeSet<_> = state.migrations().map(|(id, _)| id).chain(state.queued_moves().map(|(id, _)| id)).collect();
         let moving = ids.into_iter().filter_map(|id| state.tenant_by_id(id));
-        let troubled = moving.filter(|tenant| is_migration_in_trouble(state, tenant, state.time())).count();
+        let refused = state.queued_moves().next().map(|_| QueueReport::new(state).refused()).unwrap_or_default();
+        let troubled =
+            moving.filter(|tenant| refused.contains_key(&tenant.id) || is_migration_in_trouble(state, tenant, state.time())).count();
         self.migrations.set(i64::try_from(troubled + conflicting_planned_moves(state, state.time())).unwrap_or(i64::MAX));
     }
 }

@@ -4,6 +4,8 @@
 //! Once a second, the leader makes a pass. A pass goes through the queue and begins every move that the limits allow, in order. Moves that
 //! cannot begin do not hold up the moves behind them.
 
+use std::collections::BTreeMap;
+
 use super::group::{queued_group, routes};
 use super::holds::Counted;
 use super::move_counts::{LimitReached, MoveCounts, Route};
@@ -30,6 +32,9 @@ use crate::time::Timestamp;
 
 /// The maximum number of moves for which one pass searches a place: some milliseconds of work.
 const MAX_SEARCHES: usize = 16;
+
+/// The maximum number of queued moves for which one list or one scrape of the metrics searches a place.
+const MAX_REPORTED_SEARCHES: usize = 64;
 
 /// Why a move waits in the queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,13 +133,13 @@ impl WorkingCopy {
 
     /// Begins moves that wait, and divides the bandwidth among all moves in progress.
     pub(super) fn begin_moves(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
+        let lacks_rate = std::mem::take(&mut self.moves.lacks_rate);
         if !self.moves.is_pass_due(state, now) {
             // A new copy cannot wait for the next pass, because it would send without a limit until then.
             return if lacks_rate { Vec::from_iter(self.divide_bandwidth(state)) } else { Vec::new() };
         }
         let mut pass = Pass { state, now, counts: self.moves.counts(state), searches: 0, commands: Vec::new() };
         self.begin_queued_moves(&mut pass);
-        let lacks_rate = std::mem::take(&mut self.moves.lacks_rate);
         // Operators' orders get the room and the turns first.
         self.run_plans(&mut pass, |run| !run.is_automatic());
         self.begin_drains(&mut pass);
@@ -388,6 +393,18 @@ impl<'a> QueueReport<'a> {
         let queued = self.state.queued_move(tenant.id)?;
         let closed = |member: &Tenant| check_windows(self.state, member, queued.to, &queued.options, now).err();
         closed(tenant).or_else(|| self.state.companions_of(tenant.id).find_map(|other| closed(&other)))
+    }
+
+    /// The queued moves that find no target, with the reasons. Only the first moves that no limit holds back are examined. A move without a
+    /// target stays in the queue while others begin, so it gets among these.
+    #[must_use]
+    pub fn refused(&self) -> BTreeMap<TenantId, Rejection> {
+        let queue = self.working.moves.queued(self.state.time()).into_iter().filter_map(|(id, ..)| self.state.tenant_by_id(id));
+        let refusal = |tenant: Tenant| match self.because(&tenant) {
+            QueuedBecause::Refused(rejection) => Some((tenant.id, rejection)),
+            QueuedBecause::Limit(_) | QueuedBecause::Due => None,
+        };
+        queue.filter(|tenant| self.limit(tenant).is_none()).take(MAX_REPORTED_SEARCHES).filter_map(refusal).collect()
     }
 
     /// Why a queued move has not begun. This includes a search for a place.

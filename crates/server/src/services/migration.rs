@@ -13,6 +13,7 @@ use roadstead_core::decide::{
 use roadstead_core::drain::DrainOrder;
 use roadstead_core::group::GroupRequest;
 use roadstead_core::id::{ClusterId, Name, TenantId};
+use roadstead_core::maintenance::Closed;
 use roadstead_core::migration::MoveOptions;
 use roadstead_core::occupancy::place_in;
 use roadstead_core::request::Ask;
@@ -136,13 +137,20 @@ fn migration_of(state: &State, name: &Name, now: Timestamp) -> Result<v1::Migrat
     queued().or_else(|| migration::wire(state, &tenant, now, &names)).ok_or_else(not_moving)
 }
 
-/// The human-readable reason why a move waits in the queue.
-fn why_queued(state: &State, because: QueuedBecause) -> String {
-    match because {
-        QueuedBecause::Limit(limit) => limit.to_string(),
-        QueuedBecause::Refused(rejection) => explain(state, &rejection),
-        QueuedBecause::Due => "it begins within seconds".to_owned(),
-    }
+/// Adds to a queued move why it waits. A missing target is a trouble even while windows are closed. Windows that never overlap are a
+/// trouble already, and are the better explanation.
+fn describe_wait(migration: &mut v1::Migration, state: &State, closed: Option<Closed>, because: Option<QueuedBecause>) {
+    migration.waits_for = match (closed, because) {
+        (Some(closed), _) if migration.in_trouble => closed.to_string(),
+        (_, Some(QueuedBecause::Refused(rejection))) => {
+            migration.in_trouble = true;
+            explain(state, &rejection)
+        }
+        (Some(closed), _) => closed.to_string(),
+        (None, Some(QueuedBecause::Limit(limit))) => limit.to_string(),
+        (None, Some(QueuedBecause::Due)) => "it begins within seconds".to_owned(),
+        (None, None) => ITS_TURN.to_owned(),
+    };
 }
 
 /// The moves from and to a cluster, or all moves: first the moves in progress, then the queue in its order.
@@ -162,11 +170,14 @@ fn moves(state: &State, cluster: Option<ClusterId>) -> Vec<TenantId> {
 fn page(state: &State, cluster: Option<ClusterId>, skipped: usize, size: usize, now: Timestamp) -> (Vec<v1::Migration>, usize) {
     let (ids, names) = (moves(state, cluster), cluster_names(state));
     let report = (state.queued_moves().next().is_some()).then(|| QueueReport::new(state));
+    let refused = report.as_ref().map(QueueReport::refused).unwrap_or_default();
     let wire = |tenant: Tenant| {
-        let limit = report.as_ref().and_then(|report| report.limit(&tenant));
-        let closed = report.as_ref().and_then(|report| report.closed_windows(&tenant, now)).map(|closed| closed.to_string());
-        let waits_for = closed.or(limit.map(|limit| limit.to_string())).unwrap_or_else(|| ITS_TURN.to_owned());
-        migration::wire_queued(state, &tenant, waits_for, now, &names).or_else(|| migration::wire(state, &tenant, now, &names))
+        let Some((mut queued, report)) = migration::wire_queued(state, &tenant, String::new(), now, &names).zip(report.as_ref()) else {
+            return migration::wire(state, &tenant, now, &names);
+        };
+        let because = refused.get(&tenant.id).cloned().map(QueuedBecause::Refused).or(report.limit(&tenant).map(QueuedBecause::Limit));
+        describe_wait(&mut queued, state, report.closed_windows(&tenant, now), because);
+        Some(queued)
     };
     let tenants = ids.iter().skip(skipped).take(size).filter_map(|id| state.tenant_by_id(*id));
     (tenants.filter_map(wire).collect(), ids.len())
@@ -246,12 +257,7 @@ impl MigrationService for Migrations {
         let mut migration = migration_of(&state, &name, now)?;
         if let Some(tenant) = state.tenant(name.as_str()).filter(|tenant| state.queued_move(tenant.id).is_some()) {
             let report = QueueReport::new(&state);
-            let closed = report.closed_windows(&tenant, now).map(|closed| closed.to_string());
-            migration.waits_for = closed.unwrap_or_else(|| {
-                let because = report.because(&tenant);
-                migration.in_trouble = matches!(because, QueuedBecause::Refused(_));
-                why_queued(&state, because)
-            });
+            describe_wait(&mut migration, &state, report.closed_windows(&tenant, now), Some(report.because(&tenant)));
         }
         Ok(Response::new(v1::GetMigrationResponse { migration: Some(migration) }))
     }

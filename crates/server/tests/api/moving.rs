@@ -3,6 +3,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::migration_service_client::MigrationServiceClient;
+use roadstead_server::metrics::Metrics;
 use tonic::Code;
 
 use crate::harness::until;
@@ -93,6 +94,47 @@ async fn moves_above_the_limit_wait_with_the_reason_and_can_be_aborted() {
     let odd = v1::MoveOptions { window: "22:00 Mars".into(), ..Default::default() };
     let refused = client.move_tenant(v1::MoveTenantRequest { options: Some(odd), ..to("b", "c1") }).await.unwrap_err();
     assert_eq!(fields(&refused), ["options.window"]);
+}
+
+async fn assert_metric(world: &World, line: &str) {
+    let metrics = Metrics::default();
+    metrics.scrape(&*world.group.read(0).await, 0);
+    let text = metrics.encode();
+    assert!(text.contains(&format!("\nroadstead_{line}\n")), "{line} is not in:\n{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queued_move_without_a_target_is_in_trouble_in_lists_and_metrics() {
+    let (mut world, mut client) = world().await;
+    client.move_tenant(to("a", "c1")).await.unwrap();
+    client.move_tenant(to("b", "")).await.unwrap();
+    assert_metric(&world, "migrations_in_trouble 0").await;
+    for cluster in ["c1", "c2"] {
+        world.fleet.cordon_cluster(v1::CordonClusterRequest { name: cluster.into(), ..Default::default() }).await.unwrap();
+    }
+    let action = v1::control_migration_request::Action::Abort.into();
+    client.control_migration(v1::ControlMigrationRequest { name: "a".into(), action, ..Default::default() }).await.unwrap();
+    assert_metric(&world, "migrations_in_trouble 1").await;
+    let single = client.get_migration(v1::GetMigrationRequest { name: "b".into() }).await.unwrap().into_inner().migration.unwrap();
+    let listed = client.list_migrations(v1::ListMigrationsRequest::default()).await.unwrap().into_inner().migrations.pop().unwrap();
+    for queued in [single, listed] {
+        assert!(queued.tenant == "b" && queued.in_trouble && queued.waits_for.contains("cordoned"), "{queued:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_metrics_count_tenants_by_their_present_trouble() {
+    let (mut world, _) = world().await;
+    let tenant = world.get("a").await;
+    let epoch = tenant.status.and_then(|status| status.binding).and_then(|binding| binding.epoch);
+    let mut agent = AgentServiceClient::new(world.connect("agent", "c0", &[]).await);
+    for (kind, blocked, lost) in [(Some(v1::trouble::Kind::Blocked), 1, 0), (Some(v1::trouble::Kind::VolumeLost), 0, 1), (None, 0, 0)] {
+        let trouble = kind.map(|kind| v1::Trouble { kind: kind.into(), why: "why".into(), ..Default::default() });
+        let tenants = vec![v1::SeenTenant { uid: tenant.uid.clone(), epoch, trouble, ..Default::default() }];
+        agent.observe(v1::ObserveRequest { uid: "uid-c0".into(), tenants, ..Default::default() }).await.unwrap();
+        assert_metric(&world, &format!("tenants_in_trouble{{kind=\"blocked\"}} {blocked}")).await;
+        assert_metric(&world, &format!("tenants_in_trouble{{kind=\"volume_lost\"}} {lost}")).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
