@@ -249,11 +249,13 @@ fn unpacked(source: &Source, node: Node) -> Result<Vec<Node>, Problem> {
     if text("kind") != Some(LIST_KIND) || text("apiVersion") != Some(API_VERSION) {
         return Ok(vec![node]);
     }
-    match node.get("items") {
-        Some(Node { value: Value::List(items), .. }) => Ok(items.clone()),
+    let place = Some(node.place_of("items"));
+    let Value::Map(entries) = node.value else { return Ok(Vec::new()) };
+    match entries.into_iter().find(|entry| entry.key == "items").map(|entry| entry.value.value) {
+        Some(Value::List(items)) => Ok(items),
         Some(_) | None => {
             let message = "must be a list of documents".to_owned();
-            Err(Problem { file: source.file.clone(), place: Some(node.place_of("items")), field: "items".to_owned(), message })
+            Err(Problem { file: source.file.clone(), place, field: "items".to_owned(), message })
         }
     }
 }

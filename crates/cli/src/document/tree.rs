@@ -12,8 +12,8 @@ use serde_saphyr::{Location, Spanned};
 
 /// Maximum number of documents in a file. This limit and the next three limits bound the memory that a wrong file can use.
 pub const MAX_DOCUMENTS: usize = 200_000;
-/// Maximum number of YAML nodes in a file.
-pub const MAX_NODES: usize = 20_000_000;
+/// Maximum number of YAML nodes in a file: 100 for each of 50,000 tenants. A node needs about 130 bytes.
+pub const MAX_NODES: usize = 5_000_000;
 /// Maximum number of bytes in all scalars of a file: the size limit of files.
 pub const MAX_SCALAR_BYTES: usize = 256 << 20;
 /// Maximum nesting of a document.
@@ -131,11 +131,15 @@ impl Node {
 /// # Errors
 /// The text is not valid YAML, contains a duplicate key, or exceeds a limit. The error contains the position.
 pub fn parse(source: &str) -> Result<Vec<Node>, (Place, String)> {
+    parse_within(source, MAX_NODES)
+}
+
+fn parse_within(source: &str, max_nodes: usize) -> Result<Vec<Node>, (Place, String)> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_documents: MAX_DOCUMENTS,
-            max_nodes: MAX_NODES,
-            max_events: MAX_NODES * 2,
+            max_nodes: max_nodes,
+            max_events: max_nodes * 2 + MAX_DOCUMENTS * 2,
             max_depth: MAX_DEPTH,
             max_total_scalar_bytes: MAX_SCALAR_BYTES,
             max_total_comment_bytes: MAX_SCALAR_BYTES,
@@ -308,6 +312,8 @@ impl<'de> Visitor<'de> for RawVisitor {
             size.add::<A::Error>("", &item.value)?;
             items.push(item);
         }
+        // Spare capacity would make a file of short lists and maps three times as large.
+        items.shrink_to_fit();
         Ok(Raw::List(items, size))
     }
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Raw, A::Error> {
@@ -316,6 +322,7 @@ impl<'de> Visitor<'de> for RawVisitor {
             size.add::<A::Error>(&entry.0.value, &entry.1.value)?;
             entries.push(entry);
         }
+        entries.shrink_to_fit();
         Ok(Raw::Map(entries, size))
     }
 }
@@ -366,6 +373,16 @@ mod tests {
                 let (item, mut size) = (Raw::Map(vec![(key(first_key), null())], half), Size::default());
                 assert_eq!((0..2).try_for_each(|_| size.add::<serde::de::value::Error>("", &item)).is_ok(), fits, "{first_key}");
             }
+        }
+    }
+
+    #[test]
+    fn the_documents_of_a_file_share_its_limit_and_parsing_ends_there() {
+        // Each document has ten nodes. Aliases count with what they stand for.
+        for document in ["---\n[1, 2, 3, 4, 5, 6, 7, 8, 9]\n", "---\n[&a [1, 2], *a, *a]\n"] {
+            assert!(parse_within(&document.repeat(7), 100).is_ok());
+            let (place, message) = parse_within(&document.repeat(1000), 100).expect_err("too many nodes");
+            assert!(message.contains("keys and values: split the file") && place.line <= 22, "{place:?}: {message}");
         }
     }
 
