@@ -449,7 +449,7 @@ fn fate_of_tenants(cluster: &str, verb: &str, remaining: &[v1::Tenant], deleted:
     if !with_copy.is_empty() {
         let count = tenants(with_copy.len());
         text.push_str(&format!("  {count} {verb} start with an older copy in another cluster, and lose what was written since\n"));
-        text.push_str(&format!("    if that copy is incomplete or its cluster has no room, the volumes {verb} be empty\n"));
+        text.push_str(&format!("    if no copy is complete, the volumes {verb} be empty\n"));
     }
     if !without_copy.is_empty() {
         let count = tenants(without_copy.len());

@@ -356,21 +356,27 @@ impl Applier<'_> {
 
     /// The phase of a moving tenant after one of its clusters is gone for good; `None` if the tenant must wait for a new place.
     pub(super) fn phase_without(&self, cluster: ClusterId, tenant: &Tenant) -> Option<Phase> {
-        let (moving, record) = migration_of(self.state, tenant)?;
-        let left = match moving.side_of(cluster)? {
-            Side::Target => moving.source,
-            Side::Source if moving.stage.is_switched() => moving.target,
-            // The target of a return still has the volumes from before the first move.
-            Side::Source if moving.is_return && !record.has_lost_copy() => moving.target,
-            // The last complete round is all that is left of the tenant's data.
-            Side::Source => record.has_complete_copy().then_some(moving.target)?,
-        };
+        let (moving, left) = place_without(self.state, cluster, tenant)?;
         let binding = Binding { epoch: self.revision(), ..left };
         Some(match moving.deletion {
             None => Phase::Bound { binding, running: false },
             Some(Deletion { since, purge }) => Phase::Releasing { binding, since, purge },
         })
     }
+}
+
+/// The migration of a tenant, and its other place if the tenant can stay there after `cluster` is gone for good.
+pub(super) fn place_without(state: &State, cluster: ClusterId, tenant: &Tenant) -> Option<(Moving, Binding)> {
+    let (moving, record) = migration_of(state, tenant)?;
+    let left = match moving.side_of(cluster)? {
+        Side::Target => moving.source,
+        Side::Source if moving.stage.is_switched() => moving.target,
+        // The target of a return still has the volumes from before the first move.
+        Side::Source if moving.is_return && !record.has_lost_copy() => moving.target,
+        // The last complete round is all that is left of the tenant's data.
+        Side::Source => record.has_complete_copy().then_some(moving.target)?,
+    };
+    Some((moving, left))
 }
 
 /// Checks that a tenant's phase and its old copies allow a move to `target`. `way` is the way that the request named, if any.

@@ -76,7 +76,7 @@ pub(crate) use migration::{check_copies, is_new_progress, record_after};
 pub(crate) use misplaced::why_target_is_forbidden;
 pub(crate) use notices::{changes_short_volumes, check_notices};
 pub(crate) use observed::{check_details, check_entry, check_growth, check_observation, check_volumes, facts_after};
-pub(crate) use old_copies::old_copy_ending;
+pub(crate) use old_copies::{check_room_beside_copies, old_copy_ending};
 pub(crate) use plan::check_plans_supported;
 pub(crate) use report::{check_uid, has_later_epoch, is_restoring, may_be_adopted};
 pub(crate) use restored::{has_moved, moving_after};

@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use super::migration::migration_of;
-use super::{Applier, CommandResult};
-use crate::command::Rejection;
+use super::migration::{migration_of, place_without};
+use super::{Applier, CommandResult, in_use};
+use crate::command::{Kind, Rejection};
 use crate::history::EventKind;
-use crate::id::{ClusterId, Revision};
+use crate::id::{ClusterId, Name, Revision};
 use crate::migration::{
-    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, Stage, Step, fallback, needed_copy, old_copy_wait, source_as_old_copy,
+    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, Stage, Step, fallback, fallback_in, needed_copy, old_copy_wait,
+    source_as_old_copy,
 };
 use crate::observed::TenantFacts;
+use crate::occupancy::{Share, places};
+use crate::plan::has_data;
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::shared_storage::{Reattachment, Way, vacated_of};
 use crate::state::State;
@@ -164,6 +167,34 @@ pub(crate) fn old_copy_ending(state: &State, cluster: ClusterId, seen: &Observed
     let may_be_bound = seen.phase != ObservedPhase::Receiving;
     let event = if may_be_bound { OldCopyEvent::UsedAgain } else { OldCopyEvent::Orphaned };
     (seen.epoch > copy.binding.epoch).then_some((tenant, event))
+}
+
+/// Checks that every tenant that depends on an old copy when the cluster `lost` is forgotten has room beside that copy. Without room, the
+/// tenant would start with empty or broken volumes although intact ones exist.
+pub(crate) fn check_room_beside_copies(state: &State, name: &Name, lost: ClusterId) -> Result<(), Rejection> {
+    let mut ledger = state.ledger().clone();
+    for tenant in state.tenants_of_cluster(lost).filter(|tenant| depends_on_old_copy(state, tenant, lost)) {
+        let Some(copy) = tenant.old_copies.iter().rfind(|copy| copy.binding.cluster != lost && copy.is_usable()) else { continue };
+        ledger.remove_places(&tenant.spec, &places(&tenant));
+        let Some((_, place)) = fallback_in(state, &ledger, &tenant, lost) else {
+            let other = state.cluster_by_id(copy.binding.cluster).map_or("", |cluster| cluster.spec.name.as_str());
+            let problem = format!(
+                "tenant {} has its last intact copy in {other}, which has no room to run it; make room there, or delete the tenant first",
+                tenant.spec.name
+            );
+            return Err(in_use(Kind::Cluster, name.as_str(), problem));
+        };
+        ledger.add(&tenant.spec, Share::Full, place.cluster, place.shard);
+    }
+    Ok(())
+}
+
+/// Whether only old copies can have the data of a tenant that is not deleted, after the cluster `lost` is gone.
+fn depends_on_old_copy(state: &State, tenant: &Tenant, lost: ClusterId) -> bool {
+    matches!(tenant.phase, Phase::Bound { .. } | Phase::Moving(Moving { deletion: None, .. }))
+        && tenant.old_copy_in(lost).is_none()
+        && places(tenant).iter().any(|place| has_data(state, tenant, place.binding.cluster))
+        && (place_without(state, lost, tenant).is_none() || broken_source(state, tenant, lost).is_some())
 }
 
 /// The source of a tenant that was switched to the cluster `lost`, if that source has lost a volume or is deleting its volumes.

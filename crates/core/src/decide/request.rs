@@ -58,6 +58,7 @@ impl WorkingCopy {
                 let cluster = find_cluster(state, name)?;
                 let tenants = state.tenants.of_cluster(cluster).count();
                 apply::check_delete(name, tenants, *forget)?;
+                apply::check_room_beside_copies(state, name, cluster)?;
                 Command::DeleteCluster { name: name.clone(), forget: *forget }
             }
             Ask::PutPool { spec, expected } => {

@@ -153,10 +153,33 @@ fn a_tenant_whose_cluster_is_forgotten_prefers_an_intact_old_copy_to_a_broken_so
 }
 
 #[test]
+fn a_cluster_is_not_forgotten_while_a_tenant_has_no_room_beside_its_last_intact_copy() {
+    let mut switched = soaking();
+    move_on(&mut switched, "c2", 10, Stage::Soak);
+    set_cpu(&mut switched, "c0", 99);
+    let mut with_broken_source = switched.clone();
+    report_trouble(&mut with_broken_source, "c1", Some(TroubleKind::VolumeLost));
+    forget(&mut switched, "c2");
+    assert_eq!(role_in(&switched, "c1"), Some(Role::Run), "an intact source needs no old copy");
+    for (mut fleet, lost) in [(with_broken_source, "c2"), (placed_with_old_copy(), "c1")] {
+        set_cpu(&mut fleet, "c0", 99);
+        let why = refusal(&mut fleet, Ask::DeleteCluster { name: name(lost), forget: true });
+        assert!(why.contains("tenant a has its last intact copy in c0"), "{why}");
+        let mut deleted = fleet.clone();
+        deleted.must(delete(false));
+        forget(&mut deleted, lost);
+        set_cpu(&mut fleet, "c0", 100);
+        forget(&mut fleet, lost);
+        assert_runs_with_first_volume(&fleet);
+    }
+}
+
+#[test]
 fn without_room_beside_its_last_copy_a_tenant_leaves_that_copy_undeleted() {
     let mut fleet = placed_with_old_copy();
     set_cpu(&mut fleet, "c0", 99);
-    forget(&mut fleet, "c1");
+    // The room can vanish after the leader has checked the request.
+    fleet.command(Command::DeleteCluster { name: name("c1"), forget: true });
     assert!(matches!(fleet.tenant("a").phase, Phase::Pending { .. }));
     pass(&mut fleet, 2 * FIRST_SOAK);
     assert_eq!(role_in(&fleet, "c0"), None, "agents do not touch what their intent does not name");
