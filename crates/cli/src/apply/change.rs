@@ -48,7 +48,9 @@ pub fn check_not_deleted(tenant: &v1::Tenant) -> Result<(), Failure> {
     let next = if status::is_purged(tenant) {
         format!("`roadstead delete tenant {name} --purge --wait` waits until the tenant is removed; then apply again")
     } else {
-        format!("restore it with `roadstead undelete {name}`, or remove it with `roadstead delete tenant {name} --purge` and apply again")
+        format!(
+            "restore it with `roadstead undelete {name}`, or remove it with `roadstead delete tenant {name} --purge` and apply again; only operators and admins may undelete"
+        )
     };
     Err(Failure::failed(format!("tenant {name:?} {how}")).hint(next))
 }

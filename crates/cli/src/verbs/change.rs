@@ -52,6 +52,7 @@ impl Delete {
         let client = self.connection.connect()?;
         let begun = Instant::now();
         let (mut released, mut damaged, mut all) = (Vec::new(), BTreeSet::new(), BatchResult::default());
+        let mut may_undelete = true;
         for (kind, name) in named {
             // Read the tenant before the deletion, because a deleted pending tenant no longer exists.
             let before = if kind == Kind::Tenant { client.tenant(&name, false).await.ok() } else { None };
@@ -71,8 +72,10 @@ impl Delete {
             out(&format!("{}/{name} deleted{dry}\n", kind.lower()));
             if kind == Kind::Tenant {
                 let before = before.unwrap_or_default();
-                let retain = if self.purge { None } else { retention(&client, &before).await };
-                out(&indented(&fate_of_volumes(&name, &before, retain, self.purge)));
+                let retain = if self.purge { Ok(None) } else { retention(&client, &before).await };
+                // Of the roles that may delete, only `client` may not read classes, and only `client` may not undelete.
+                may_undelete &= !retain.as_ref().is_err_and(|failure| failure.exit == Exit::Permission);
+                out(&indented(&fate_of_volumes(&name, &before, retain.ok().flatten(), self.purge, may_undelete)));
                 damaged.extend(loses_volume(&before).then(|| name.clone()));
                 released.push(name);
             }
@@ -88,7 +91,7 @@ impl Delete {
                             out(&if damaged.contains(name) {
                                 format!("tenant/{name} is stopped; its remaining volumes are kept until {until}\n")
                             } else {
-                                format!("tenant/{name} is stopped; `roadstead undelete {name}` restores it until {until}\n")
+                                format!("tenant/{name} is stopped; {} it until {until}\n", restorer(name, may_undelete))
                             });
                         }
                     }
@@ -381,17 +384,22 @@ fn unprotects(name: &str) -> String {
     )
 }
 
-/// The retention time of a tenant's class. `None` if the certificate may not read classes.
-async fn retention(client: &Client, tenant: &v1::Tenant) -> Option<Span> {
-    let spec = tenant.spec.as_ref()?;
-    let class = client.class(&ClassRef { name: spec.class.clone(), version: spec.version.clone() }, false).await.ok()?;
-    class.retain.as_ref().map(duration_from_wire)
+/// The retention time of a tenant's class. Fails if the certificate may not read classes.
+async fn retention(client: &Client, tenant: &v1::Tenant) -> Result<Option<Span>, Failure> {
+    let Some(spec) = &tenant.spec else { return Ok(None) };
+    let class = client.class(&ClassRef { name: spec.class.clone(), version: spec.version.clone() }, false).await?;
+    Ok(class.retain.as_ref().map(duration_from_wire))
+}
+
+/// The beginning of a sentence about how a deleted tenant is restored.
+fn restorer(name: &str, may_undelete: bool) -> String {
+    if may_undelete { format!("`roadstead undelete {name}` restores") } else { "an operator can restore".to_owned() }
 }
 
 /// What happens to the volumes of a deleted tenant, and until when the tenant can be restored.
-fn fate_of_volumes(name: &str, before: &v1::Tenant, retain: Option<Span>, purge: bool) -> String {
+fn fate_of_volumes(name: &str, before: &v1::Tenant, retain: Option<Span>, purge: bool, may_undelete: bool) -> String {
     let status = before.status.clone().unwrap_or_default();
-    let back = format!("until then, `roadstead undelete {name}` restores the tenant");
+    let back = format!("until then, {} the tenant", restorer(name, may_undelete));
     match (status.phase(), status.retained_until, retain) {
         (v1::Phase::Pending, _, _) => "the tenant was in no cluster and had no volumes; it cannot be restored".to_owned(),
         _ if status::is_purged(before) => "its volumes are being removed already; the tenant cannot be restored".to_owned(),
@@ -482,7 +490,7 @@ mod tests {
     #[test]
     fn delete_prints_until_when_a_tenant_can_be_restored() {
         let week = Some(Span(7 * 24 * 3600 * 1000));
-        let text = |phase, retain, purge| fate_of_volumes("acme", &tenant(phase), retain, purge);
+        let text = |phase, retain, purge| fate_of_volumes("acme", &tenant(phase), retain, purge, true);
         let kept = text(v1::Phase::Running, week, false);
         assert!(kept.contains("kept for 7d") && kept.contains("`roadstead undelete acme`"), "{kept}");
         assert!(text(v1::Phase::Running, None, false).contains("for the retention of its class"));
@@ -493,11 +501,11 @@ mod tests {
         let mut damaged = tenant(v1::Phase::Running);
         let trouble = v1::Trouble { stop_loses_volume: true, ..v1::Trouble::default() };
         damaged.status = damaged.status.map(|status| v1::TenantStatus { trouble: Some(trouble), ..status });
-        let lost = fate_of_volumes("acme", &damaged, week, false);
+        let lost = fate_of_volumes("acme", &damaged, week, false, true);
         assert!(lost.contains("is lost") && !lost.contains("undelete"), "{lost}");
         let mut retained = tenant(v1::Phase::Retained);
         let until = Some(prost_types::Timestamp { seconds: 1_800_000_000, nanos: 0 });
         retained.status = retained.status.map(|status| v1::TenantStatus { retained_until: until, ..status });
-        assert!(fate_of_volumes("acme", &retained, week, false).contains("kept until 2027-01-15T08:00:00Z"));
+        assert!(fate_of_volumes("acme", &retained, week, false, true).contains("kept until 2027-01-15T08:00:00Z"));
     }
 }

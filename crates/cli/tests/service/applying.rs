@@ -63,7 +63,7 @@ pub(super) async fn a_partly_applied_input_has_exit_code_1(service: &Service) {
 }
 
 /// Certificate and key of a client for tenants of `acme` only.
-fn client_of_acme(service: &Service) -> (String, String) {
+pub(super) fn client_of_acme(service: &Service) -> (String, String) {
     let mut pki = roadstead_cli::pki::Store::open(&service.trial.folder.join("pki")).expect("the authority");
     let subject = Subject { owners: vec!["acme".to_owned()], ..Subject::new(Role::Client, "portal") };
     let client = pki.ensure(&subject, 30).expect("a certificate");

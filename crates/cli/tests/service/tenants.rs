@@ -31,7 +31,9 @@ pub(super) async fn a_deleted_tenant_cannot_be_applied(service: &Service) {
     service.run(&["apply", "-f", &file, "--wait"]).await.exits(0);
     service.run(&["describe", "tenant", "leaver"]).await.exits(0).says("namespace: leaver-0");
     service.run(&["get", "tenant", "leaver", "-o", "wide"]).await.exits(0).says("NAMESPACE").says(" leaver-0");
-    service.run(&["delete", "tenant", "leaver", "--wait"]).await.exits(0);
+    let (cert, key) = applying::client_of_acme(service);
+    let deleted = service.run(&["delete", "tenant", "leaver", "--wait", "--cert", &cert, "--key", &key]).await.exits(0);
+    assert!(deleted.out.contains("an operator can restore it until 2") && !deleted.out.contains("undelete"), "{}", deleted.out);
     let next = "next: restore it with `roadstead undelete leaver`, or remove it with `roadstead delete tenant leaver --purge` and apply \
                 again";
     for verb in ["apply", "diff"] {
