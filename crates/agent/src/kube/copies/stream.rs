@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::{Api, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use roadstead_mover::{ACCEPT_ANNOTATION, Accepted, CopyKey, Round, RoundReport};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -85,7 +85,11 @@ impl Stream {
         if let Some(call) = self.call.take().filter(|(known, _)| *known == mover) {
             return Ok(call);
         }
-        let accepted = if start.is_source || volume.is_none() { Accepted::default() } else { accepted(pods, &self.name).await? };
+        let accepted = if start.is_source || volume.is_none() {
+            Accepted::default()
+        } else {
+            accepted(&pods.writer.client, &pods.namespace, &self.name).await?
+        };
         let mut call = MoverCall::new(&pods.writer.client, &mover).await?;
         let start = Start { key: stream_key(start.key, &self.name), volume, accepted, ..start.clone() };
         call.order(&Order::Start(Box::new(start)), &mut meter.begin(&self.name)).await?;
@@ -94,13 +98,13 @@ impl Stream {
 }
 
 /// The differences that the StorageClass of a claim accepts.
-async fn accepted(pods: &CopyPods, claim: &str) -> Result<Accepted, Failed> {
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(pods.writer.client.clone(), &pods.namespace);
+async fn accepted(client: &Client, namespace: &str, claim: &str) -> Result<Accepted, Failed> {
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let claim = requests::call(&format!("PersistentVolumeClaim/{claim}"), claims.get(claim)).await?;
     let Some(name) = claim.spec.and_then(|spec| spec.storage_class_name).filter(|name| !name.is_empty()) else {
         return Ok(Accepted::default());
     };
-    let classes: Api<StorageClass> = Api::all(pods.writer.client.clone());
+    let classes: Api<StorageClass> = Api::all(client.clone());
     // The class of a static volume may be only a name.
     let class = requests::call_opt(&format!("StorageClass/{name}"), classes.get(&name)).await?;
     let text = class.as_ref().and_then(|class| class.annotations().get(ACCEPT_ANNOTATION)).map_or("", String::as_str);
@@ -113,4 +117,39 @@ fn stream_key(key: CopyKey, name: &str) -> CopyKey {
     let mut tenant = key.tenant.into_bytes();
     tenant[..8].copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..8]);
     CopyKey { tenant: Uuid::from_bytes(tenant), ..key }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::client::Body;
+    use serde_json::json;
+    use tonic::codegen::http::{Request, Response};
+
+    use super::*;
+
+    /// Stands in for an API server. Each claim in `acme` has the StorageClass of its own name.
+    fn answer(path: &str) -> Response<Body> {
+        let class = |text: &str| json!({"metadata": {"annotations": {"roadstead.dev/accept-differences": text}}, "provisioner": "p"});
+        let (status, body) = match path.rsplit_once('/').expect("a path") {
+            ("/api/v1/namespaces/acme/persistentvolumeclaims", "classless") => (200, json!({"spec": {}})),
+            ("/api/v1/namespaces/acme/persistentvolumeclaims", name) => (200, json!({"spec": {"storageClassName": name}})),
+            ("/apis/storage.k8s.io/v1/storageclasses", "efs") => (200, class("owners, hard-links")),
+            ("/apis/storage.k8s.io/v1/storageclasses", "typo") => (200, class("owner")),
+            ("/apis/storage.k8s.io/v1/storageclasses", "plain") => (200, json!({"provisioner": "p"})),
+            _ => (404, json!({"status": "Failure", "reason": "NotFound", "code": 404})),
+        };
+        Response::builder().status(status).body(Body::from(body.to_string().into_bytes())).expect("a response")
+    }
+
+    #[tokio::test]
+    async fn the_storage_class_of_a_claim_names_the_accepted_differences() {
+        let server = tower::service_fn(|request: Request<Body>| std::future::ready(Ok::<_, tower::BoxError>(answer(request.uri().path()))));
+        let client = Client::new(server, "default");
+        assert_eq!(accepted(&client, "acme", "efs").await, Ok(Accepted { owners: true, hard_links: true, ..Accepted::default() }));
+        for claim in ["plain", "classless", "missing"] {
+            assert_eq!(accepted(&client, "acme", claim).await, Ok(Accepted::default()), "{claim}");
+        }
+        let refused = accepted(&client, "acme", "typo").await;
+        assert!(matches!(&refused, Err(Failed::Refused(why)) if why.contains(r#"StorageClass typo: "owner""#)), "{refused:?}");
+    }
 }
