@@ -8,7 +8,7 @@ use crate::id::{ClusterId, Name};
 use crate::observed::Trouble;
 use crate::rollout::{
     Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
-    RolloutState, evidence, is_troubled, reports_readiness, soaking_members,
+    RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, soaking_members,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -89,8 +89,7 @@ impl Applier<'_> {
     /// Takes back the readiness of a member that stops running before its soak time is over. The time begins again with its next report.
     pub(super) fn interrupt_soak(&mut self, tenant: &Tenant) {
         let class = &tenant.spec.class;
-        let Some(rollout) = self.state.rollout_of(class.as_str()).filter(|rollout| !rollout.state.has_ended()) else { return };
-        let Some(member) = self.state.member_of(class, tenant.id) else { return };
+        let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
         let soaks = matches!(member.status, MemberStatus::Ready { since } if since.after(rollout.options.soak) > self.time());
         if soaks
             && self.state.level() >= FeatureLevel::FAILED_VERSIONS
@@ -99,6 +98,28 @@ impl Applier<'_> {
             let member = Member { status: MemberStatus::Unverified, ..member.clone() };
             self.state.put_member(class, tenant.id, member);
         }
+    }
+
+    /// Waits again for a member that a move stops or starts. Both its soak time and its time to become ready begin again.
+    pub(super) fn await_moved_member(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
+        let class = &tenant.spec.class;
+        let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
+        let run = |tenant: &Tenant| (is_stopped_by_move(tenant), tenant.phase.binding().map(|binding| binding.cluster));
+        if self.state.level() < FeatureLevel::FAILED_VERSIONS || before.is_none_or(|before| run(before) == run(tenant)) {
+            return;
+        }
+        let (place, was_troubled) = match member.status {
+            // The roll-out does not change this member any more, so the member takes no turn from the tenants of a shard.
+            MemberStatus::Ready { since } if since.after(rollout.options.soak) > self.time() => (None, false),
+            MemberStatus::Changing { was_troubled, .. } => (member.place, was_troubled),
+            MemberStatus::Waiting
+            | MemberStatus::Ready { .. }
+            | MemberStatus::Unverified
+            | MemberStatus::Failed { .. }
+            | MemberStatus::Skipped(_) => return,
+        };
+        let member = Member { status: MemberStatus::Changing { since: self.time(), was_troubled }, place, ..member.clone() };
+        self.state.put_member(class, tenant.id, member);
     }
 
     /// Begins the soak time of a cluster's members again when its silence ends: nothing shows that they have run meanwhile.
@@ -132,6 +153,12 @@ impl Applier<'_> {
     pub(super) fn keep_rollout(&mut self, rollout: Rollout) {
         self.state.records.rollouts.insert(rollout.class.clone(), Arc::new(rollout));
     }
+}
+
+/// A tenant as a member of a roll-out that still follows whether its members are ready.
+fn watched_member<'a>(state: &'a State, tenant: &Tenant) -> Option<(&'a Rollout, &'a Member)> {
+    let rollout = state.rollout_of(tenant.spec.class.as_str()).filter(|rollout| !rollout.state.has_ended())?;
+    Some((rollout, state.member_of(&rollout.class, tenant.id)?))
 }
 
 /// The cohort with which a roll-out goes on. If it has stopped without a ready tenant, it would stop again in the same cohort, so the
@@ -196,9 +223,9 @@ pub(crate) fn member_becoming_ready(state: &State, cluster: ClusterId, seen: &Re
     let (binding, rollout) = (tenant.phase.binding()?, state.rollout_of(tenant.spec.class.as_str())?);
     let is_of_version = tenant.spec.version == seen.version || sabotage::has(Fault::AcceptOldReadiness);
     let is_current = binding.cluster == cluster && binding.epoch == seen.epoch && is_of_version && rollout.has_changed(state, &tenant);
-    // The report may have been sent before the tenant was hibernated or deleted.
-    let is_stopped =
-        state.level() >= FeatureLevel::FAILED_VERSIONS && (tenant.spec.desired != Desired::Running || tenant.phase.is_deleted());
+    // The report may have been sent before the tenant was hibernated, deleted, or stopped by its move.
+    let is_stopped = state.level() >= FeatureLevel::FAILED_VERSIONS
+        && (tenant.spec.desired != Desired::Running || tenant.phase.is_deleted() || is_stopped_by_move(&tenant));
     let member = state.member_of(&rollout.class, seen.id).filter(|_| is_current && !is_stopped)?;
     match member.status {
         MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => Some((tenant.spec.class, member.clone())),

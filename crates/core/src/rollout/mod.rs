@@ -24,7 +24,7 @@ pub use failed::{FailedVersion, has_failed, left_by_undo};
 pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
 pub use progress::{Counts, Progress};
-pub use record::{Member, MemberStatus, RolledOut, Rollout, RolloutState, Skip, later_versions};
+pub use record::{Member, MemberStatus, RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, later_versions};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
 pub(crate) use failed::is_broken;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::select::spec_with;
 use super::{
-    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_troubled,
-    reports_readiness, silent_cluster,
+    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_stopped_by_move,
+    is_troubled, reports_readiness, silent_cluster,
 };
 use crate::command::{Kind, Rejection};
 use crate::id::{ClusterId, TenantId};
@@ -105,7 +105,7 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     let silent_until = silences.get(&tenant.phase.binding()?.cluster).copied().unwrap_or_default();
     // The same holds for a move that has stopped the tenant: the time begins again when the move starts the tenant.
     let restarted = match tenant.phase {
-        Phase::Moving(moving) if matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy) => now,
+        _ if is_stopped_by_move(&tenant) => now,
         Phase::Moving(moving) if moving.stage == Stage::Activate => state.migration_of(id).map_or(since, |migration| migration.stage_since),
         _ => since,
     };

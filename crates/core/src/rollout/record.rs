@@ -8,10 +8,11 @@ use super::RolloutOptions;
 use crate::command::Rejection;
 use crate::digest::{self, Tag};
 use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
+use crate::migration::Stage;
 use crate::observed::{Trouble, TroubleKind};
 use crate::request::Principal;
 use crate::state::State;
-use crate::tenant::{Desired, Tenant, TenantSpec};
+use crate::tenant::{Desired, Phase, Tenant, TenantSpec};
 use crate::time::Timestamp;
 
 /// The maximum number of replaced versions that are stored for a tenant.
@@ -90,7 +91,8 @@ impl RolloutState {
 pub struct Member {
     /// Position of the tenant's cohort.
     pub cohort: u8,
-    /// Where the tenant was when the roll-out began, or when the tenant was changed; `None` for a pending tenant.
+    /// Where the tenant was when the roll-out began, or when the tenant was changed; `None` for a pending tenant, and for a ready tenant
+    /// that a move has stopped.
     pub place: Option<(ClusterId, ShardId)>,
     /// A digest of the tenant's class, version and values at the time when the values were checked against the new version.
     pub checked: u64,
@@ -202,6 +204,12 @@ pub(crate) fn is_troubled(trouble: Option<&Trouble>) -> bool {
 pub(crate) fn reports_readiness(state: &State, tenant: &Tenant) -> bool {
     let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
     tenant.spec.desired == Desired::Running && cluster.is_some_and(|cluster| cluster.has_agent)
+}
+
+/// Whether a move is stopping the tenant, or keeps it stopped for the last copy.
+#[must_use]
+pub fn is_stopped_by_move(tenant: &Tenant) -> bool {
+    matches!(tenant.phase, Phase::Moving(moving) if matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy))
 }
 
 /// Whether a tenant's agent reports a trouble that keeps the tenant from being ready.

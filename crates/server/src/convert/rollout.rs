@@ -10,7 +10,7 @@ use roadstead_core::constraint::limits::MAX_LABEL_LEN;
 use roadstead_core::id::TenantId;
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, Delay, Evidence, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
-    RolloutOptions, RolloutState, Skip, delay, evidence, left_by_undo, move_wait,
+    RolloutOptions, RolloutState, Skip, delay, evidence, is_stopped_by_move, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 use roadstead_core::time::{Millis, Timestamp};
@@ -246,12 +246,17 @@ fn awaited_canary(state: &State, id: TenantId) -> String {
     format!("waits for a report that tenant {} is ready{silence}", tenant.spec.name)
 }
 
-/// The first changed member that is not ready and has a trouble, with that trouble.
+/// The first changed member for which it is known why it is not ready, with the cause.
 fn first_trouble(state: &State, rollout: &Rollout) -> Option<String> {
     let mut changing = state.members_of(&rollout.class).filter(|(_, member)| matches!(member.status, MemberStatus::Changing { .. }));
     changing.find_map(|(id, _)| {
-        let trouble = state.facts_of(id)?.trouble.as_ref()?;
-        Some(format!("tenant {}: {}", state.tenant_by_id(id)?.spec.name, trouble.why))
+        let tenant = state.tenant_by_id(id)?;
+        let why = match delay(state, &tenant) {
+            _ if is_stopped_by_move(&tenant) => "its move has stopped it".to_owned(),
+            Some(Delay::Silent(cluster)) => format!("the agent of cluster {} is silent", cluster_names(state)(cluster)),
+            Some(Delay::Moves) | None => state.facts_of(id)?.trouble.as_ref()?.why.clone(),
+        };
+        Some(format!("tenant {}: {why}", tenant.spec.name))
     })
 }
 

@@ -124,3 +124,31 @@ fn the_time_in_which_a_move_stops_a_changed_tenant_does_not_count_against_it() {
     undo(&mut fleet);
     assert_eq!((having(&fleet, "1").len(), stage_of(&fleet, "t0")), (1, Some(Stage::Activate)), "an undo reaches the moving tenant");
 }
+
+#[test]
+fn the_soak_time_begins_again_after_a_move_has_stopped_the_canary() {
+    for is_aborted in [false, true] {
+        let mut fleet = fleet_of(1);
+        fleet.support_moves();
+        let minute = Millis::from_secs(60);
+        start(&mut fleet, "2", RolloutOptions { soak: minute, ready_within: minute, ..cohorts("100%") });
+        all_ready(&mut fleet, "2");
+        fleet.must(Ask::MoveTenant { name: name("t0"), to: None, options: MoveOptions::default() });
+        carry(&mut fleet, "t0", Stage::FinalCopy);
+        report_ready(&mut fleet, "t0", "2");
+        pass(&mut fleet, 100);
+        assert_eq!((counts(&fleet).changing, state(&fleet)), (1, RolloutState::Running), "a late report proves nothing");
+        if is_aborted {
+            fleet.must(Ask::ControlMigration { name: name("t0"), control: Control::Abort });
+        } else {
+            carry(&mut fleet, "t0", Stage::Activate);
+        }
+        pass(&mut fleet, 10);
+        all_ready(&mut fleet, "2");
+        carry(&mut fleet, "t0", Stage::Soak);
+        pass(&mut fleet, 50);
+        assert_eq!(state(&fleet), RolloutState::Running);
+        pass(&mut fleet, 10);
+        assert_eq!(state(&fleet), RolloutState::Done);
+    }
+}
