@@ -7,7 +7,7 @@ use crate::command::{Done, FeatureLevel, Kind, Rejection};
 use crate::id::{ClusterId, Name};
 use crate::observed::Trouble;
 use crate::rollout::{
-    Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
+    Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
     RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, soaking_members,
 };
 use crate::sabotage::{self, Fault};
@@ -39,7 +39,7 @@ impl Applier<'_> {
                 next = RolloutState::Stopped;
             }
         } else if next == RolloutState::Running {
-            self.accept_failures(class);
+            self.accept_failures(&rollout);
             rollout.cohort = cohort_to_resume(self.state, &rollout);
         } else if next == RolloutState::Aborted {
             self.record_failure(&rollout, false);
@@ -48,11 +48,21 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Lets the members that have failed so far no longer count against the limit.
-    fn accept_failures(&mut self, class: &Name) {
+    /// Lets the members that have failed so far no longer count against the limit. A member that keeps crashing may be ready at the moment.
+    fn accept_failures(&mut self, rollout: &Rollout) {
+        let (class, now) = (&rollout.class, self.time());
         let accepted = self.state.members_of(class).filter_map(|(id, member)| {
-            let MemberStatus::Failed { why, counts: true } = &member.status else { return None };
-            Some((id, Member { status: MemberStatus::Failed { why: why.clone(), counts: false }, ..member.clone() }))
+            let mut accepted = member.clone();
+            if let MemberStatus::Failed { counts, .. } = &mut accepted.status {
+                *counts = false;
+            }
+            if let Some(relapse) = accepted.relapse.as_mut().filter(|relapse| now.since(relapse.since) >= rollout.options.ready_within) {
+                relapse.is_accepted = true;
+                if let MemberStatus::Changing { was_troubled, .. } = &mut accepted.status {
+                    *was_troubled = true;
+                }
+            }
+            (accepted != *member).then_some((id, accepted))
         });
         for (id, member) in accepted.collect::<Vec<_>>() {
             self.state.put_member(class, id, member);
@@ -74,14 +84,13 @@ impl Applier<'_> {
     /// Lets a roll-out wait again for a ready member whose cluster reports a trouble: a version may fail some time after its start.
     pub(super) fn doubt_readiness(&mut self, cluster: ClusterId, tenant: &Tenant, trouble: Option<&Trouble>) {
         let class = &tenant.spec.class;
-        let is_watched = self.state.rollout_of(class.as_str()).is_some_and(|rollout| !rollout.state.has_ended());
-        let Some(binding) = tenant.phase.binding().filter(|binding| is_watched && binding.cluster == cluster && is_troubled(trouble))
-        else {
-            return;
-        };
-        if let Some(member) = self.state.member_of(class, tenant.id).filter(|member| matches!(member.status, MemberStatus::Ready { .. })) {
-            let status = MemberStatus::Changing { since: self.time(), was_troubled: false };
-            let member = Member { status, place: Some((cluster, binding.shard)), ..member.clone() };
+        let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
+        let Some(binding) = tenant.phase.binding().filter(|binding| binding.cluster == cluster && is_troubled(trouble)) else { return };
+        if matches!(member.status, MemberStatus::Ready { .. }) {
+            let relapse = member.open_relapse(&rollout.options, self.time()).unwrap_or(Relapse { since: self.time(), is_accepted: false });
+            let status = MemberStatus::Changing { since: relapse.since, was_troubled: relapse.is_accepted };
+            let relapse = (self.state.level() >= FeatureLevel::FAILED_VERSIONS).then_some(relapse);
+            let member = Member { status, place: Some((cluster, binding.shard)), relapse, ..member.clone() };
             self.state.put_member(class, tenant.id, member);
         }
     }
@@ -95,7 +104,7 @@ impl Applier<'_> {
             && self.state.level() >= FeatureLevel::FAILED_VERSIONS
             && (tenant.phase.is_deleted() || !reports_readiness(self.state, tenant))
         {
-            let member = Member { status: MemberStatus::Unverified, ..member.clone() };
+            let member = Member { status: MemberStatus::Unverified, relapse: None, ..member.clone() };
             self.state.put_member(class, tenant.id, member);
         }
     }
@@ -118,7 +127,7 @@ impl Applier<'_> {
             | MemberStatus::Failed { .. }
             | MemberStatus::Skipped(_) => return,
         };
-        let member = Member { status: MemberStatus::Changing { since: self.time(), was_troubled }, place, ..member.clone() };
+        let member = Member { status: MemberStatus::Changing { since: self.time(), was_troubled }, place, relapse: None, ..member.clone() };
         self.state.put_member(class, tenant.id, member);
     }
 

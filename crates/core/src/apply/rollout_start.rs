@@ -32,7 +32,11 @@ impl Applier<'_> {
             let Some(tenant) = self.state.tenant_by_id(chosen.id) else { continue };
             let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
             let status = chosen.skip.clone().map_or(MemberStatus::Waiting, MemberStatus::Skipped);
-            self.state.put_member(&start.class, chosen.id, Member { cohort: chosen.cohort, place, checked: chosen.checked, status });
+            self.state.put_member(
+                &start.class,
+                chosen.id,
+                Member { cohort: chosen.cohort, place, checked: chosen.checked, status, relapse: None },
+            );
         }
         self.keep_rollout(Rollout {
             id: self.revision(),
@@ -74,7 +78,7 @@ fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, Rolle
             MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,
         };
         let rolled = state.rolled_out(id).filter(|rolled| rolled.by == latest.id)?;
-        Some((id, Member { cohort, status, ..member.clone() }, rolled.clone()))
+        Some((id, Member { cohort, status, relapse: None, ..member.clone() }, rolled.clone()))
     });
     unready.collect()
 }

@@ -37,7 +37,7 @@ impl FailedVersion {
         }
         let unready = state.members_of(&rollout.class).filter(|(id, member)| match member.status {
             MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => true,
-            MemberStatus::Ready { .. } => has_trouble(state, *id),
+            MemberStatus::Ready { .. } => has_trouble(state, *id) || member.open_relapse(&rollout.options, state.time()).is_some(),
             MemberStatus::Waiting | MemberStatus::Skipped(_) => false,
         });
         Self::V1 { unready: unready.map(|(id, _)| id).collect() }

@@ -4,12 +4,13 @@
 //! until their agents report them as ready *with the new version*. The flag `running` of a tenant is no such evidence: it stays set while
 //! the old version still runs. An undo is a roll-out in which every member gets its previous version.
 //!
-//! Requires [`crate::command::FeatureLevel::ROLLOUTS`]. Modules in reading order: `options` (cohorts and limits), `record` (what is stored),
-//! `command` (requests and commands), `failed` (versions that have failed), `candidates` and `select` (the choice of members), `progress`
-//! (counts), `evidence` (when a cohort releases the next), `next` (the leader's next steps).
+//! Requires [`crate::command::FeatureLevel::ROLLOUTS`]. Modules in reading order: `options` (cohorts and limits), `record` and `member`
+//! (what is stored), `command` (requests and commands), `failed` (versions that have failed), `candidates` and `select` (the choice of
+//! members), `progress` (counts), `evidence` (when a cohort releases the next), `next` (the leader's next steps).
 
 mod options;
 mod record;
+mod member;
 mod command;
 mod failed;
 mod candidates;
@@ -21,10 +22,11 @@ mod next;
 pub use command::{Chosen, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start};
 pub use evidence::{Evidence, evidence};
 pub use failed::{FailedVersion, has_failed, left_by_undo};
+pub use member::{Member, MemberStatus, Relapse};
 pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
 pub use progress::{Counts, Progress};
-pub use record::{Member, MemberStatus, RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, later_versions};
+pub use record::{RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, later_versions};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
 pub(crate) use failed::is_broken;

@@ -112,7 +112,8 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     let within = rollout.options.ready_within;
     (now.since(since.max(silent_until).max(restarted)) >= within).then(|| {
         let cause = trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
-        RolloutStep::Fail(id, format!("not ready within {within}{cause}"))
+        let after = if member.relapse.is_some() { " of its first trouble, or not for long" } else { "" };
+        RolloutStep::Fail(id, format!("not ready within {within}{after}{cause}"))
     })
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::RolloutOptions;
 use crate::command::Rejection;
 use crate::digest::{self, Tag};
-use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
+use crate::id::{ClusterId, Name, Revision, TenantId};
 use crate::migration::Stage;
 use crate::observed::{Trouble, TroubleKind};
 use crate::request::Principal;
@@ -86,50 +86,6 @@ impl RolloutState {
     }
 }
 
-/// A tenant of a roll-out.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
-    /// Position of the tenant's cohort.
-    pub cohort: u8,
-    /// Where the tenant was when the roll-out began, or when the tenant was changed; `None` for a pending tenant, and for a ready tenant
-    /// that a move has stopped.
-    pub place: Option<(ClusterId, ShardId)>,
-    /// A digest of the tenant's class, version and values at the time when the values were checked against the new version.
-    pub checked: u64,
-    /// How far the tenant is.
-    pub status: MemberStatus,
-}
-
-/// How far a member is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberStatus {
-    /// Not changed yet.
-    Waiting,
-    /// Changed, and not reported as ready yet, or no longer ready.
-    Changing {
-        /// Since when.
-        since: Timestamp,
-        /// Whether the tenant had a trouble before the change. A failure then says nothing about the new version.
-        was_troubled: bool,
-    },
-    /// Reported as ready with the new version.
-    Ready {
-        /// Since when.
-        since: Timestamp,
-    },
-    /// Changed, but no agent will report it as ready: it is hibernated, pending, or in a cluster without an agent.
-    Unverified,
-    /// Blocked, or not ready in time. The member may still become ready.
-    Failed {
-        /// The cause, as a message for people.
-        why: String,
-        /// Whether the failure counts against the limit: the tenant had no trouble before, and the roll-out was not resumed since.
-        counts: bool,
-    },
-    /// The roll-out leaves the tenant alone.
-    Skipped(Skip),
-}
-
 /// Why a member is skipped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Skip {
@@ -190,7 +146,7 @@ pub fn later_versions(state: &State, class: &Name, version: &str) -> BTreeSet<St
     tenants.filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted()).map(|tenant| tenant.spec.version).collect()
 }
 
-/// The value of [`Member::checked`] for a spec.
+/// The value of [`super::Member::checked`] for a spec.
 pub(crate) fn fingerprint(spec: &TenantSpec) -> u64 {
     digest::of(Tag::Tenant, &(&spec.class, &spec.version, &spec.values))
 }

@@ -199,7 +199,7 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
             format!("waits for {} to become ready{trouble}", tenants(progress.all.changing))
         }
         RolloutState::Running if progress.soaked_at > now && progress.begun.waiting == 0 && rollout.options.soak > Millis(0) => {
-            format!("the tenants must stay ready for {}", rollout.options.soak)
+            format!("the tenants must stay ready for {}{}", rollout.options.soak, first_relapse(state, rollout, now))
         }
         RolloutState::Running => {
             let awaited = || match evidence(state, rollout) {
@@ -220,7 +220,7 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
         RolloutState::Stopped if evidence(state, rollout) == Evidence::Missing => {
             "no tenant of the cohort is ready with the version: they are hibernated, pending, deleted, skipped or failed".to_owned()
         }
-        RolloutState::Stopped => "too few tenants were ready; it can be resumed now".to_owned(),
+        RolloutState::Stopped => format!("too few tenants were ready; it can be resumed now{}", first_relapse(state, rollout, now)),
         RolloutState::Done | RolloutState::Aborted => String::new(),
     }
 }
@@ -258,6 +258,13 @@ fn first_trouble(state: &State, rollout: &Rollout) -> Option<String> {
         };
         Some(format!("tenant {}: {why}", tenant.spec.name))
     })
+}
+
+/// Names the first member that may be ready only between two crashes; empty if there is none.
+fn first_relapse(state: &State, rollout: &Rollout, now: Timestamp) -> String {
+    let mut relapsed = state.members_of(&rollout.class).filter(|(_, member)| member.open_relapse(&rollout.options, now).is_some());
+    let tenant = relapsed.find_map(|(id, _)| state.tenant_by_id(id));
+    tenant.map(|tenant| format!("; tenant {} has had a trouble since it first was ready", tenant.spec.name)).unwrap_or_default()
 }
 
 /// What a roll-out that has just begun will wait for, apart from its own tenants' readiness; empty if there is nothing.

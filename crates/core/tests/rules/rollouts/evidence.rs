@@ -133,3 +133,49 @@ fn the_soak_time_begins_again_after_a_silence_although_another_tenant_is_ready()
     pass(&mut fleet, 5);
     assert_eq!(state(&fleet), RolloutState::Done);
 }
+
+/// The canary crashes, and is ready again for some seconds.
+fn crash(fleet: &mut Fleet, then_ready_seconds: u64) {
+    fleet.report_facts("canary", &[], Some((TroubleKind::Waits, "process db has ended")));
+    pass(fleet, 1);
+    report_ready(fleet, "canary", "2");
+    fleet.report_facts("canary", &[], None);
+    pass(fleet, then_ready_seconds);
+}
+
+#[test]
+fn a_canary_that_keeps_crashing_fails_when_its_time_to_become_ready_is_over() {
+    let mut fleet = begun();
+    all_ready(&mut fleet, "2");
+    for _ in 0..12 {
+        crash(&mut fleet, 50);
+    }
+    assert_eq!(state(&fleet), RolloutState::Running);
+    fleet.state = copy_of(&fleet.state);
+    crash(&mut fleet, 50);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
+}
+
+#[test]
+fn a_tenant_that_keeps_crashing_no_longer_stops_a_resumed_rollout() {
+    let mut fleet = fleet_of(1);
+    add(&mut fleet, staff(Desired::Running), "c0");
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("100%") });
+    all_ready(&mut fleet, "2");
+    (0..13).for_each(|_| crash(&mut fleet, 50));
+    assert_eq!(state(&fleet), RolloutState::Stopped);
+    fleet.must(control(RolloutControl::Resume));
+    crash(&mut fleet, 50);
+    assert_eq!(state(&fleet), RolloutState::Done);
+}
+
+#[test]
+fn rare_troubles_do_not_add_up_to_a_failure() {
+    let mut fleet = begun();
+    all_ready(&mut fleet, "2");
+    fleet.must(control(RolloutControl::Pause));
+    crash(&mut fleet, 600);
+    fleet.report_facts("canary", &[], Some((TroubleKind::Waits, "process db has ended")));
+    pass(&mut fleet, 590);
+    assert_eq!((counts(&fleet).changing, counts(&fleet).failed), (1, 0));
+}
