@@ -166,7 +166,9 @@ impl Applier<'_> {
 
 /// A tenant as a member of a roll-out that still follows whether its members are ready.
 fn watched_member<'a>(state: &'a State, tenant: &Tenant) -> Option<(&'a Rollout, &'a Member)> {
-    let rollout = state.rollout_of(tenant.spec.class.as_str()).filter(|rollout| !rollout.state.has_ended())?;
+    // The members of an aborted roll-out show whether its version may be rolled out again.
+    let is_aborted = |rollout: &Rollout| rollout.state == RolloutState::Aborted && state.level() >= FeatureLevel::FAILED_VERSIONS;
+    let rollout = state.rollout_of(tenant.spec.class.as_str()).filter(|rollout| !rollout.state.has_ended() || is_aborted(rollout))?;
     Some((rollout, state.member_of(&rollout.class, tenant.id)?))
 }
 

@@ -6,9 +6,12 @@ use super::rollout::rollout_in_progress;
 use super::{Applier, CommandResult, in_use, invalid, not_found};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::id::TenantId;
-use crate::rollout::{FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed};
+use crate::rollout::{
+    FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed, troubled_canary,
+};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
+use crate::tenant::Tenant;
 
 impl Applier<'_> {
     pub(super) fn start_rollout(&mut self, start: &Start, is_retry: bool) -> CommandResult {
@@ -100,12 +103,21 @@ pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -
         Some(latest) if !latest.state.has_ended() => Ok(()),
         _ if is_retry => Ok(()),
         _ if has_failed(state, class, version) => refused(format!(
-            "a roll-out of version {version} has stopped or was undone; roll out a corrected version, or try this version again with {retry}"
+            "a roll-out of version {version} has stopped or was undone, or has left tenants with troubles; roll out a corrected version, or \
+             try this version again with {retry}"
         )),
         Some(latest) if latest.state == RolloutState::Aborted && latest.options == start.options => {
             refused(format!("an operator has aborted this roll-out of version {version}; {retry} begins it again"))
         }
-        Some(_) | None => Ok(()),
+        Some(latest) if latest.state == RolloutState::Done => Ok(()),
+        _ if state.level() < FeatureLevel::FAILED_VERSIONS || start.members.is_empty() => Ok(()),
+        Some(_) | None => troubled_canary(state, class, version).map_or(Ok(()), |Tenant { spec, .. }| {
+            let name = spec.name;
+            refused(format!(
+                "tenant {name} has a trouble with version {version}, and no tenant runs well with it; see `roadstead events {name}`, or try \
+                 this version on further tenants with {retry}"
+            ))
+        }),
     }
 }
 

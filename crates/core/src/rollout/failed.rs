@@ -1,13 +1,15 @@
-//! Versions that have failed: their roll-out has stopped and was not resumed, or was undone.
+//! Versions that have failed: their roll-out has stopped and was not resumed, was undone, or was aborted and has too many tenants with troubles.
 //!
 //! The latest roll-out of a class shows by its state whether its version has failed. A record is stored when that state would be lost: when
-//! the roll-out is aborted or replaced. Records require [`crate::command::FeatureLevel::FAILED_VERSIONS`].
+//! the roll-out is aborted or replaced. Records require [`FeatureLevel::FAILED_VERSIONS`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::evidence::runs_well;
 use super::{MemberStatus, Progress, Rollout, RolloutState, has_trouble};
+use crate::command::FeatureLevel;
 use crate::id::{Name, TenantId};
 use crate::state::State;
 use crate::tenant::Tenant;
@@ -47,10 +49,36 @@ impl FailedVersion {
 /// Whether a version has failed. No roll-out gives such a version to a tenant, unless an operator resumes or retries it.
 #[must_use]
 pub fn has_failed(state: &State, class: &Name, version: &str) -> bool {
-    let shows_failure =
-        |latest: &Rollout| latest.is_undo || latest.state == RolloutState::Stopped || Progress::of(state, latest).has_too_many_failures();
+    let shows_failure = |latest: &Rollout| {
+        let mut progress = Progress::of(state, latest);
+        progress.failing += failing_after_abort(state, latest);
+        latest.is_undo || latest.state == RolloutState::Stopped || progress.has_too_many_failures()
+    };
     state.failed_version(class, version).is_some()
         || state.rollout_of(class.as_str()).is_some_and(|latest| latest.version == version && shows_failure(latest))
+}
+
+/// The number of members of an aborted roll-out that have got a trouble with its version. The leader no longer judges these members.
+fn failing_after_abort(state: &State, rollout: &Rollout) -> u32 {
+    if rollout.state != RolloutState::Aborted || state.level() < FeatureLevel::FAILED_VERSIONS {
+        return 0;
+    }
+    let troubled = state.members_of(&rollout.class).filter(|(id, member)| match member.status {
+        MemberStatus::Changing { was_troubled, .. } => !was_troubled && has_trouble(state, *id),
+        MemberStatus::Ready { .. } => member.open_relapse(&rollout.options, state.time()).is_some_and(|relapse| !relapse.is_accepted),
+        MemberStatus::Waiting | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_) => false,
+    });
+    let failing = troubled.filter_map(|(id, _)| state.tenant_by_id(id)).filter(|tenant| rollout.has_changed(state, tenant));
+    u32::try_from(failing.count()).unwrap_or(u32::MAX)
+}
+
+/// A tenant that a roll-out has changed to a version and that has a trouble, if no tenant runs well with the version. This holds whatever has
+/// become of the tenant's roll-out.
+pub(crate) fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Tenant> {
+    let has_version = |tenant: &Tenant| tenant.spec.class == *class && tenant.spec.version == version && !tenant.phase.is_deleted();
+    let troubled = state.all_rolled_out().filter(|(id, rolled)| !rolled.is_undo && has_trouble(state, *id));
+    let canary = troubled.filter_map(|(id, _)| state.tenant_by_id(id)).find(has_version)?;
+    (!state.tenants_after(None).any(|tenant| has_version(&tenant) && runs_well(state, &tenant))).then_some(canary)
 }
 
 /// The versions of a class that have failed.

@@ -29,7 +29,7 @@ pub use progress::{Counts, Progress};
 pub use record::{RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, later_versions};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
-pub(crate) use failed::is_broken;
+pub(crate) use failed::{is_broken, troubled_canary};
 pub(crate) use next::{Silences, next_steps};
 pub(crate) use progress::soaking_members;
 pub(crate) use record::{fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};

@@ -180,3 +180,39 @@ fn an_undo_names_a_deleted_tenant_that_could_come_back_with_the_failed_version()
     undo(&mut fleet);
     assert_eq!(having(&fleet, "1").len(), 12);
 }
+
+/// A fleet of four tenants in which a roll-out of version 2 was aborted while its canary was ready, and the canary's name.
+fn aborted() -> (Fleet, String) {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("25%,100%") });
+    all_ready(&mut fleet, "2");
+    fleet.must(control(RolloutControl::Abort));
+    let canary = having(&fleet, "2").remove(0);
+    (fleet, canary)
+}
+
+#[test]
+fn a_canary_that_fails_after_the_abort_keeps_its_version_from_a_second_canary() {
+    for is_between_crashes in [false, true] {
+        let (mut fleet, canary) = aborted();
+        fleet.report_facts(&canary, &[], Some((TroubleKind::Waits, "process db has ended")));
+        if is_between_crashes {
+            report_ready(&mut fleet, &canary, "2");
+            fleet.report_facts(&canary, &[], None);
+        }
+        assert!(fleet.refused(start_request(&fleet, "2", cohorts("50%,100%"))).to_string().contains("shop@2 --retry"));
+        fleet.must(retry_request(&fleet, "2", cohorts("50%,100%")));
+    }
+}
+
+#[test]
+fn a_troubled_canary_keeps_its_version_from_a_second_canary_also_after_another_rollout() {
+    let (mut fleet, canary) = aborted();
+    fleet.must(start_request(&fleet, "3", cohorts("100%")));
+    fleet.must(control(RolloutControl::Abort));
+    block(&mut fleet, &canary);
+    let refused = fleet.refused(start_request(&fleet, "2", cohorts("25%,100%"))).to_string();
+    assert!(refused.contains(&format!("tenant {canary} has a trouble with version 2")), "{refused}");
+    fleet.report_facts(&canary, &[], None);
+    fleet.must(start_request(&fleet, "2", cohorts("25%,100%")));
+}
