@@ -67,8 +67,9 @@ impl Applier<'_> {
     }
 }
 
-/// The members that the latest roll-out has changed to the version of `start`, and that are not ready. They join the last cohort of
-/// the new roll-out: otherwise they would pass for tenants that run well, and their failures would no longer be listed.
+/// The members that the latest roll-out has changed to the version of `start`, and that are not ready, or not for the soak time. They
+/// join the last cohort of the new roll-out: otherwise they would pass for tenants that run well, and their failures would no
+/// longer be listed.
 fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, RolledOut)> {
     let is_continued = |latest: &&Rollout| latest.version == start.version && !latest.is_undo && !start.is_undo;
     let latest = state.rollout_of(start.class.as_str()).filter(is_continued);
@@ -77,6 +78,7 @@ fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, Rolle
     let unready = state.members_of(&start.class).filter_map(|(id, member)| {
         let status = match &member.status {
             MemberStatus::Changing { .. } => member.status.clone(),
+            MemberStatus::Ready { since } if since.after(start.options.soak) > state.time() => member.status.clone(),
             MemberStatus::Failed { why, .. } => MemberStatus::Failed { why: why.clone(), counts: false },
             MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,
         };

@@ -216,3 +216,13 @@ fn a_troubled_canary_keeps_its_version_from_a_second_canary_also_after_another_r
     fleet.report_facts(&canary, &[], None);
     fleet.must(start_request(&fleet, "2", cohorts("25%,100%")));
 }
+
+#[test]
+fn an_abort_and_a_new_start_do_not_skip_the_soak_time_of_the_canary() {
+    let (mut fleet, _) = aborted();
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("20%,100%") });
+    pass(&mut fleet, 50);
+    assert_eq!(having(&fleet, "2").len(), 1);
+    pass(&mut fleet, 10);
+    assert_eq!(having(&fleet, "2").len(), 4);
+}
