@@ -51,6 +51,8 @@ pub(super) struct Process {
     since: Instant,
     /// How often the process has ended since it last ran for longer than [`LONGEST_PAUSE`].
     ended: u32,
+    /// How often this agent has restarted the process.
+    pub(super) restarts: u32,
     /// Why the process has ended the last time.
     cause: Option<String>,
 }
@@ -68,7 +70,7 @@ pub(super) enum Health {
 impl Process {
     /// Starts a process that appends its output to `log`.
     pub(super) fn start(program: Program, folder: &Path, log: &Path) -> io::Result<Self> {
-        let mut process = Self { program, identity: None, child: None, since: Instant::now(), ended: 0, cause: None };
+        let mut process = Self { program, identity: None, child: None, since: Instant::now(), ended: 0, restarts: 0, cause: None };
         process.spawn(folder, log)?;
         Ok(process)
     }
@@ -76,7 +78,15 @@ impl Process {
     /// Adopts a process that an earlier agent has started, if it still runs.
     pub(super) fn adopt(program: Program, identity: Identity) -> Option<Self> {
         let is_running = start_time(identity.pid) == Some(identity.started);
-        is_running.then(|| Self { program, identity: Some(identity), child: None, since: Instant::now(), ended: 0, cause: None })
+        is_running.then(|| Self {
+            program,
+            identity: Some(identity),
+            child: None,
+            since: Instant::now(),
+            ended: 0,
+            restarts: 0,
+            cause: None,
+        })
     }
 
     pub(super) fn identity(&self) -> Option<Identity> {
@@ -117,7 +127,7 @@ impl Process {
         let pause = (FIRST_PAUSE * 2_u32.saturating_pow(self.ended.saturating_sub(1).min(10))).min(LONGEST_PAUSE);
         if self.since.elapsed() >= pause {
             match self.spawn(folder, log) {
-                Ok(()) => {}
+                Ok(()) => self.restarts = self.restarts.saturating_add(1),
                 Err(error) => {
                     self.cause = Some(error.to_string());
                     self.since = Instant::now();

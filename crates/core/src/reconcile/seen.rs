@@ -104,6 +104,8 @@ pub struct TenantSeen {
     pub stop_blocker: Option<String>,
     /// A problem that does not keep the tenant from running, as a message for people.
     pub warning: Option<String>,
+    /// How often each pod or process has restarted, by a name for people such as `pod web-0`. Has no entry without a restart.
+    pub restarts: BTreeMap<String, u32>,
     /// A hash of the rendered objects that the tenant's objects were compared with, if that is known. If the hash is the same as before, a
     /// difference was caused by a change in the cluster, not by a new intent.
     pub rendering: Option<u64>,

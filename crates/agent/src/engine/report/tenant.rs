@@ -1,7 +1,8 @@
 //! The report of one tenant.
 //!
 //! A tenant that is not ready yet is reported as waiting only after some time. Otherwise a thousand new tenants would cause thousands of
-//! reports. A tenant whose workloads cease to be ready is reported at once, so that a roll-out notices even a short restart.
+//! reports. A tenant whose workloads cease to be ready is reported at once, so that a roll-out notices even a short restart. A
+//! restart that begins and ends between two reports shows in [`TenantSeen::restarts`], and is reported afterwards.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,6 +23,8 @@ use crate::wire::{self, truncate_why};
 const REPORT_WAIT_AFTER: Millis = Millis::from_secs(5);
 /// While a tenant waits, new reasons are reported at most this often.
 const REPORT_REASON_EVERY: Millis = Millis::from_secs(10);
+/// A restart that is already over is reported as a trouble for this time, so that the leader of the placement service acts on it.
+const REPORT_RESTART_FOR: Millis = Millis::from_secs(5);
 /// The longest reason in a shortened report, in bytes.
 const MAX_SHORT_WHY_BYTES: usize = 32;
 
@@ -92,8 +95,18 @@ impl TenantReport {
 #[derive(Debug, Default)]
 pub(super) struct Waits {
     waiting: BTreeMap<TenantId, Wait>,
-    /// The tenants that were ready at the last report, each with its [`configuration`].
-    ready: BTreeMap<TenantId, u64>,
+    /// The tenants that were ready at the last report.
+    ready: BTreeMap<TenantId, Ready>,
+}
+
+#[derive(Debug)]
+struct Ready {
+    /// See [`configuration`].
+    configuration: u64,
+    /// See [`TenantSeen::restarts`].
+    restarts: BTreeMap<String, u32>,
+    /// A restart during which the tenant was not seen as unready: when it was noticed, and the trouble to report.
+    missed: Option<(Timestamp, Trouble)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -112,16 +125,27 @@ impl Waits {
     }
 
     /// Notices workloads that cease to be ready by themselves, for example because a process or container restarts.
-    fn follow_readiness(&mut self, status: &TenantStatus<'_>, now: Timestamp) {
-        let id = status.intent.id;
+    ///
+    /// Returns the trouble of a tenant that is ready again after a restart that no report has shown.
+    fn follow_readiness(&mut self, status: &TenantStatus<'_>, accepted: Option<&Trouble>, now: Timestamp) -> Option<Trouble> {
+        let (id, configuration, restarts) = (status.intent.id, configuration(status), &status.seen.restarts);
+        let before = self.ready.remove(&id).filter(|before| before.configuration == configuration);
         if status.condition == Condition::Running {
-            self.ready.insert(id, configuration(status));
-        } else if self.ready.remove(&id).is_some_and(|ready| ready == configuration(status))
+            let missed = before.and_then(|before| {
+                let risen = restarts.iter().find(|(name, count)| before.restarts.get(*name).is_none_or(|known| known < *count));
+                let new = risen.map(|(name, _)| (now, (TroubleKind::Waits, truncate_why(&format!("{name} has restarted")))));
+                new.or(before.missed.filter(|(since, trouble)| accepted != Some(trouble) || now.since(*since) < REPORT_RESTART_FOR))
+            });
+            self.ready.insert(id, Ready { configuration, restarts: restarts.clone(), missed: missed.clone() });
+            return missed.map(|(_, trouble)| trouble);
+        }
+        if before.is_some()
             && status.intent.role == Role::Run
             && matches!(status.seen.parts.get(&Part::Workloads), Some(PartSeen::Waits(_)))
         {
             self.get(id, now).is_relapse = true;
         }
+        None
     }
 
     fn get(&mut self, id: TenantId, now: Timestamp) -> &mut Wait {
@@ -158,9 +182,9 @@ fn configuration(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> u64 {
 
 fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>, waits: &mut Waits, now: Timestamp) -> Option<Trouble> {
     let id = status.intent.id;
-    waits.follow_readiness(status, now);
+    let restart = waits.follow_readiness(status, accepted, now);
     let trouble = match &status.condition {
-        Condition::Running => status.seen.warning.clone().map(|why| (TroubleKind::Warning, why)),
+        Condition::Running => restart.or_else(|| status.seen.warning.clone().map(|why| (TroubleKind::Warning, why))),
         Condition::Stopped | Condition::Absent => None,
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),

@@ -30,6 +30,8 @@ pub(crate) struct SlimPod {
     pub(crate) revision: Box<str>,
     /// Whether the pod cannot be scheduled, or a container does not start or keeps ending. False for a pod that only starts slowly.
     pub(crate) cannot_start: bool,
+    /// How often the containers have restarted. Always 0 for the pods of Jobs and of moves, which do not serve the tenant's clients.
+    pub(crate) restarts: u32,
 }
 
 impl SlimPod {
@@ -49,6 +51,7 @@ impl SlimPod {
             trouble: trouble(pod).map(Box::from),
             revision: pod.labels().get("controller-revision-hash").map_or("", String::as_str).into(),
             cannot_start: pod.status.as_ref().is_some_and(cannot_start),
+            restarts: restarts(pod),
         }
     }
 
@@ -99,6 +102,12 @@ fn trouble(pod: &Pod) -> Option<String> {
         Some(container) => format!("pod {name}: container {} is not ready", container.name),
         None => format!("pod {name} is not ready"),
     })
+}
+
+fn restarts(pod: &Pod) -> u32 {
+    let status = pod.status.iter().filter(|_| !pod.labels().contains_key(MOVES_LABEL) && !owner(pod).starts_with("Job/"));
+    let containers = status.flat_map(|status| status.init_container_statuses.iter().chain(&status.container_statuses).flatten());
+    containers.map(|container| container.restart_count.unsigned_abs()).fold(0, u32::saturating_add)
 }
 
 fn cannot_start(status: &PodStatus) -> bool {
@@ -152,6 +161,15 @@ mod tests {
         };
         assert!(running(json!({"running": {}})));
         assert!(!running(json!({"waiting": {"reason": "CrashLoopBackOff"}})));
+    }
+
+    #[test]
+    fn the_restarts_of_a_ready_pod_are_counted_with_those_of_its_sidecars() {
+        let container = |restarts: u32| json!({"name": "web", "image": "shop:1", "imageID": "", "ready": true, "restartCount": restarts});
+        assert_eq!(
+            pod(json!({"phase": "Running", "containerStatuses": [container(2)], "initContainerStatuses": [container(1)]})).restarts,
+            3
+        );
     }
 
     #[test]

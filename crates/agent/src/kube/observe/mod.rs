@@ -88,6 +88,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     let (receiving, handed_over) = ns.object.as_ref().map(|object| (object.receiving, object.handed_over)).unwrap_or_default();
     let stopped = blocker.is_none();
     let mut seen = TenantSeen { namespace: owner, stopped, stop_blocker, rendering, receiving, handed_over, ..TenantSeen::default() };
+    seen.restarts = ns.pods.iter().filter(|(_, pod)| pod.restarts > 0).map(|(name, pod)| (format!("pod {name}"), pod.restarts)).collect();
     seen.class_mark = ns.object.as_ref().and_then(|object| object.class_mark.clone());
     for (name, claim) in comparison.claims(&desired.intent.volumes) {
         let known = desired.intent.volumes.iter().find(|volume| volume.name == name).and_then(|volume| volume.uid);

@@ -48,7 +48,9 @@ impl Tenant {
             (NamespaceSeen::Ours(self.record.epoch()), self.record.receiving, self.record.handed_over());
         let warning = desired.and_then(|desired| self.warning(desired));
         let class_mark = self.record.class_mark();
-        TenantSeen { namespace, parts, volumes, stopped, receiving, handed_over, class_mark, warning, ..TenantSeen::default() }
+        let restarted = self.processes.iter().filter(|(_, process)| process.restarts > 0);
+        let restarts = restarted.map(|(name, process)| (format!("process {name}"), process.restarts)).collect();
+        TenantSeen { namespace, parts, volumes, stopped, receiving, handed_over, class_mark, warning, restarts, ..TenantSeen::default() }
     }
 
     /// A problem with a secret that does not keep the tenant from running.

@@ -284,3 +284,29 @@ fn a_restart_of_a_ready_tenant_is_a_trouble_at_once_unless_the_tenant_was_change
     assert_eq!([has_trouble("1", false), has_trouble("1", false), has_trouble("1", true)], [true, true, false], "a restart");
     assert!(!has_trouble("2", false), "a new version");
 }
+
+#[test]
+fn a_restart_between_two_reports_is_a_trouble_until_the_service_has_had_time_to_act_on_it() {
+    let (mut builder, facts, intents) = (ReportBuilder::default(), ClusterFacts::default(), [tenant(1)]);
+    // Returns the reported trouble; empty if the tenant is reported without a trouble, and `None` if it is not reported.
+    let mut report = |seconds: u64, restarts: &[(&str, u32)], is_accepted: bool| {
+        let seen =
+            TenantSeen { restarts: restarts.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect(), ..TenantSeen::default() };
+        let tenants = vec![status(&intents[0], &seen, &Condition::Running)];
+        let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..cluster(&facts, &intents, tenants) }, false)?;
+        if is_accepted {
+            accept(&mut builder)
+        } else {
+            builder.failed()
+        }
+        Some(report.tenants[0].trouble.clone().unwrap_or_default().why)
+    };
+    assert_eq!(report(0, &[("pod a", 3), ("pod b", 1)], true).as_deref(), Some(""), "restarts before the tenant was ready");
+    let later = [("pod b", 2)];
+    assert_eq!(report(1, &later, false).as_deref(), Some("pod b has restarted"));
+    assert_eq!(report(10, &later, true).as_deref(), Some("pod b has restarted"), "the first report was lost");
+    assert_eq!(report(11, &later, true).as_deref(), Some(""));
+    assert_eq!(report(12, &[("pod c", 1)], true).as_deref(), Some("pod c has restarted"));
+    assert_eq!(report(13, &[("pod c", 1)], true), None);
+    assert_eq!(report(17, &[("pod c", 1)], true).as_deref(), Some(""));
+}
