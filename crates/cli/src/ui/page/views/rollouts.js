@@ -155,11 +155,12 @@ function actions(rollout) {
   ];
 }
 
-/** @param {{rollout: T.Rollout | undefined}} answer */
-function dryRun({ rollout }) {
+/** @param {{rollout: T.Rollout | undefined, warning?: string}} answer */
+function dryRun({ rollout, warning }) {
   if (!rollout) return notice("quiet", "No tenant needs a change.");
   const skipped = rollout.counts?.skipped ?? 0;
   return [
+    !!warning && notice("warn", warning),
     facts(rollout.cohorts.map(({ name, counts }) => [`Cohort ${name}`, count(counts?.total ?? 0, "tenant")])),
     skipped > 0 && notice("warn", `The version does not fit ${count(skipped, "tenant")}. They keep their version.`),
     rollout.leftBehind > 0 && notice("warn", `A failed version stays with ${count(rollout.leftBehind, "tenant")}.`),
