@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Applier, CommandResult, check_uid, in_use, not_found};
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
 use crate::id::{ClusterId, Name};
-use crate::observed::Trouble;
+use crate::observed::{Trouble, TroubleKind};
 use crate::rollout::{
     Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
     RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, soaking_members,
@@ -92,7 +92,18 @@ impl Applier<'_> {
             let relapse = (self.state.level() >= FeatureLevel::FAILED_VERSIONS).then_some(relapse);
             let member = Member { status, place: Some((cluster, binding.shard)), relapse, ..member.clone() };
             self.state.put_member(class, tenant.id, member);
+        } else if member.status == MemberStatus::Unverified && self.is_blocked_at_start(tenant, trouble) {
+            let status = MemberStatus::Changing { since: self.time(), was_troubled: false };
+            let member = Member { status, place: None, ..member.clone() };
+            self.state.put_member(class, tenant.id, member);
         }
+    }
+
+    /// Whether a tenant that was woken or placed after its change cannot run. A mere wait does not count: in a large class, some tenant is
+    /// always starting, and the cohort would never end.
+    fn is_blocked_at_start(&self, tenant: &Tenant, trouble: Option<&Trouble>) -> bool {
+        let is_blocked = trouble.is_some_and(|trouble| trouble.kind == TroubleKind::Blocked && trouble.since == self.time());
+        is_blocked && reports_readiness(self.state, tenant) && self.state.level() >= FeatureLevel::FAILED_VERSIONS
     }
 
     /// Takes back the readiness of a member that stops running before its soak time is over. The time begins again with its next report.

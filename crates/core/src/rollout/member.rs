@@ -12,8 +12,8 @@ use crate::time::Timestamp;
 pub struct Member {
     /// Position of the tenant's cohort.
     pub cohort: u8,
-    /// Where the tenant was when the roll-out began, or when the tenant was changed; `None` for a pending tenant, and for a ready tenant
-    /// that a move has stopped.
+    /// Where the tenant was when the roll-out began, or when the tenant was changed; `None` for a pending tenant, and for a tenant
+    /// for which the roll-out waits again because it has moved or was woken.
     pub place: Option<(ClusterId, ShardId)>,
     /// A digest of the tenant's class, version and values at the time when the values were checked against the new version.
     pub checked: u64,

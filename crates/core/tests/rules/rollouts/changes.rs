@@ -152,3 +152,15 @@ fn the_soak_time_begins_again_after_a_move_has_stopped_the_canary() {
         assert_eq!(state(&fleet), RolloutState::Done);
     }
 }
+
+#[test]
+fn a_tenant_that_is_woken_during_the_rollout_and_cannot_start_has_failed() {
+    let mut fleet = fleet_of(1);
+    add(&mut fleet, TenantSpec { desired: Desired::Hibernated, ..spec("asleep") }, "c0");
+    start(&mut fleet, "2", cohorts("100%"));
+    fleet.must(edit(&fleet, "asleep", |spec| spec.desired = Desired::Running));
+    fleet.report_facts("asleep", &[], Some((TroubleKind::Waits, "a pod starts")));
+    assert_eq!(status(&fleet, "asleep"), MemberStatus::Unverified);
+    block(&mut fleet, "asleep");
+    assert_eq!((counts(&fleet).failed, state(&fleet)), (1, RolloutState::Stopped));
+}
