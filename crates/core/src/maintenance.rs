@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
-use crate::plan::{Move, MoveState, RunState};
+use crate::migration::Stage;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 use crate::window::Window;
 
@@ -118,24 +118,43 @@ impl std::error::Error for Closed {}
 pub struct Schedule<'a> {
     state: &'a State,
     groups: Vec<Vec<&'a MaintenanceWindow>>,
+    /// The tenants that move together; empty for a single tenant.
+    members: BTreeSet<Name>,
 }
 
 impl<'a> Schedule<'a> {
-    /// The windows of a tenant, if one is given, and of these clusters.
+    /// The windows of a tenant, if one is given, and of these clusters. If the tenant moves in a group, the windows of the members that
+    /// still wait for their stop count too.
     #[must_use]
     pub fn of(state: &'a State, tenant: Option<&Tenant>, clusters: &[ClusterId]) -> Self {
+        let waits = |other: &Tenant| match (other.phase, state.migration_of(other.id)) {
+            (Phase::Moving(moving), Some(migration)) if moving.stage < Stage::Activate => {
+                moving.stage <= Stage::PreCopy && !migration.is_switch_requested
+            }
+            _ => true,
+        };
+        let companions: Vec<Tenant> = tenant.into_iter().flat_map(|tenant| state.companions_of(tenant.id)).filter(waits).collect();
+        Self::of_group(state, tenant.into_iter().chain(&companions), clusters)
+    }
+
+    /// The windows of tenants that move at once, and of these clusters. With several tenants, their present clusters count too.
+    #[must_use]
+    pub fn of_group<'t>(state: &'a State, tenants: impl IntoIterator<Item = &'t Tenant>, clusters: &[ClusterId]) -> Self {
         let naming = |names: fn(&WindowSpec) -> &BTreeSet<Name>, name: &Name| -> Vec<&'a MaintenanceWindow> {
             state.maintenance_windows().filter(|window| names(&window.spec).contains(name)).collect()
         };
-        let of_tenant = tenant.map(|tenant| {
+        let tenants: Vec<&Tenant> = tenants.into_iter().collect();
+        let members = if tenants.len() > 1 { tenants.as_slice() } else { &[] };
+        let of_tenants = tenants.iter().map(|tenant| {
             let own = naming(|spec| &spec.tenants, &tenant.spec.name);
             if own.is_empty() { naming(|spec| &spec.classes, &tenant.spec.class) } else { own }
         });
-        let of_clusters = clusters.iter().filter_map(|id| state.cluster_by_id(*id));
-        let mut groups: Vec<_> = of_clusters.map(|cluster| naming(|spec| &spec.clusters, &cluster.spec.name)).chain(of_tenant).collect();
-        groups.retain(|group| !group.is_empty());
-        groups.dedup_by(|one, other| one.iter().map(|window| &window.spec.name).eq(other.iter().map(|window| &window.spec.name)));
-        Self { state, groups }
+        let sources = members.iter().filter_map(|member| Some(member.phase.binding()?.cluster));
+        let of_clusters = clusters.iter().copied().chain(sources).filter_map(|id| state.cluster_by_id(id));
+        let mut groups: Vec<_> = of_clusters.map(|cluster| naming(|spec| &spec.clusters, &cluster.spec.name)).chain(of_tenants).collect();
+        let mut seen = BTreeSet::new();
+        groups.retain(|group| !group.is_empty() && seen.insert(group.iter().map(|window| window.spec.name.clone()).collect::<Vec<_>>()));
+        Self { state, groups, members: members.iter().map(|member| member.spec.name.clone()).collect() }
     }
 
     /// Whether the move may happen now.
@@ -163,7 +182,9 @@ impl<'a> Schedule<'a> {
         }
         let for_stops = self.state.move_policy().window.as_ref().filter(|_| self.first_opening(now, None).is_some());
         let windows = for_stops.map_or_else(|| self.to_string(), |window| format!("{self} and the policy's moves.window ({window})"));
-        Some(Closed { windows, opens_in: None })
+        let members: Vec<&str> = self.members.iter().map(Name::as_str).collect();
+        let whose = if members.is_empty() { String::new() } else { format!(", for the group {}", members.join(", ")) };
+        Some(Closed { windows: windows + &whose, opens_in: None })
     }
 
     /// Time until the move may begin; `None` if it could never begin, or never stop its tenant.
@@ -220,9 +241,9 @@ pub(crate) fn closed_clusters(state: &State, now: Timestamp) -> Vec<ClusterId> {
     clusters.filter(|cluster| !Schedule::of(state, None, &[*cluster]).is_open(now)).collect()
 }
 
-/// The clusters with windows to which a tenant can never move, because the windows of that move are never open together.
-pub(crate) fn conflicting_clusters(state: &State, tenant: &Tenant, now: Timestamp) -> Vec<ClusterId> {
-    let Some(source) = tenant.phase.binding().map(|binding| binding.cluster) else { return Vec::new() };
+/// The clusters with windows to which a tenant or a group can never move, because the windows of that move are never open together.
+pub(crate) fn conflicting_clusters(state: &State, tenants: &[Tenant], now: Timestamp) -> Vec<ClusterId> {
+    let Some(source) = tenants.first().and_then(|tenant| tenant.phase.binding()).map(|binding| binding.cluster) else { return Vec::new() };
     // Many clusters have the same windows, so each set of windows is examined once.
     let mut windows = BTreeMap::<ClusterId, Vec<&Name>>::new();
     for window in state.maintenance_windows() {
@@ -232,21 +253,10 @@ pub(crate) fn conflicting_clusters(state: &State, tenant: &Tenant, now: Timestam
     }
     let mut verdicts = BTreeMap::new();
     let conflicts = |(cluster, windows): (ClusterId, Vec<_>)| {
-        let examine = || Schedule::of(state, Some(tenant), &[source, cluster]).stop_opens_in(now).is_none();
+        let examine = || Schedule::of_group(state, tenants, &[source, cluster]).stop_opens_in(now).is_none();
         (*verdicts.entry(windows).or_insert_with(examine)).then_some(cluster)
     };
     windows.into_iter().filter_map(conflicts).collect()
-}
-
-/// The number of moves in running plans that cannot begin, because their windows are never open together.
-#[must_use]
-pub fn conflicting_planned_moves(state: &State, now: Timestamp) -> usize {
-    let running = state.plans().filter(|(_, run)| run.state == RunState::Running && state.maintenance_windows().next().is_some());
-    let moves = running.flat_map(|(stored, run)| stored.plan.moves.iter().zip(&run.moves).filter(|_| !stored.plan.purpose.is_failover()));
-    let conflicts = |planned: &Move| {
-        Schedule::of(state, state.tenant_by_id(planned.id).as_ref(), &[planned.source, planned.target]).conflict(now).is_some()
-    };
-    moves.filter(|(planned, progress)| **progress == MoveState::Waiting && conflicts(planned)).count()
 }
 
 /// The lag of replicated time, if any window is in use and the recorded lag is wrong. `now` and `wall_clock` must be the same moment.

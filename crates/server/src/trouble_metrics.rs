@@ -6,8 +6,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use roadstead_core::decide::{QueueReport, is_migration_in_trouble};
-use roadstead_core::maintenance::conflicting_planned_moves;
 use roadstead_core::observed::TroubleKind;
+use roadstead_core::plan::conflicting_planned_moves;
 use roadstead_core::state::State;
 
 /// All labels with their kinds of troubles, so that kinds without tenants are reported as 0.

@@ -59,15 +59,20 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     run(&service, &format!("plan diff {small} {drain}")).await.exits(0).says("moves: 1 equal, 2 different").says("stays");
     assert_eq!(json(&service, "plan list").await["items"].as_array().map(Vec::len), Some(2));
 
-    // These two windows are never open together, whenever the test runs.
+    // These two windows are closed while the test runs, and are never open together.
+    let hour = std::time::UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs() / 3600;
+    let [early, late] = [6, 8].map(|ahead| format!("{0:02}:00-{0:02}:30 UTC", (hour + ahead) % 24));
     let windows = [
-        window("early", "times: ['01:00-02:00 UTC'], clusters: [old]"),
-        window("late", "times: ['Mon-Sun 03:00-04:00 UTC'], classes: [job]"),
+        window("early", &format!("times: ['{early}'], clusters: [old]")),
+        window("late", &format!("times: ['Mon-Sun {late}'], classes: [job]")),
     ];
     service.with_input("apply", &windows.join("---\n")).await.exits(0).says("window/early created");
+    run(&service, &format!("plan apply {drain}")).await.exits(1).says("never open together: early");
+    run(&service, "delete window late").await.exits(0);
     run(&service, &format!("plan apply {drain}")).await.exits(0);
+    service.with_input("apply", &windows[1]).await.exits(0);
     until_shown(&service, &["plan", "show", &drain], "State       Running").await;
-    run(&service, &format!("plan show {drain}")).await.exits(0).says("never open together: early (01:00-02:00 UTC) and late");
+    run(&service, &format!("plan show {drain}")).await.exits(0).says(&format!("never open together: early ({early}) and late"));
     run(&service, "move one --dry-run").await.exits(1).says("its maintenance windows are never open together");
     run(&service, "drain old --dry-run").await.exits(0).says("4 cannot move").says("never open together: early");
     run(&service, &format!("describe {drain}")).await.exits(0).says("Applied by  admin:me");

@@ -179,7 +179,7 @@ impl WorkingCopy {
         let (state, now) = (pass.state, pass.now);
         let mut closed = if options.needs_maintenance_window() { closed_clusters(state, now) } else { Vec::new() };
         if options.needs_maintenance_window() && state.move_policy().window.is_some() {
-            closed.extend(conflicting_clusters(state, tenant, now));
+            closed.extend(conflicting_clusters(state, std::slice::from_ref(tenant), now));
         }
         if let Some(group) = queued_group(state, tenant) {
             let found = self.find_group_target(state, &group, to, None, &closed).ok();
@@ -391,8 +391,7 @@ impl<'a> QueueReport<'a> {
     #[must_use]
     pub fn closed_windows(&self, tenant: &Tenant, now: Timestamp) -> Option<Closed> {
         let queued = self.state.queued_move(tenant.id)?;
-        let closed = |member: &Tenant| check_windows(self.state, member, queued.to, &queued.options, now).err();
-        closed(tenant).or_else(|| self.state.companions_of(tenant.id).find_map(|other| closed(&other)))
+        check_windows(self.state, tenant, queued.to, &queued.options, now).err()
     }
 
     /// The queued moves that find no target, with the reasons. Only the first moves that no limit holds back are examined. A move without a
@@ -415,13 +414,18 @@ impl<'a> QueueReport<'a> {
         }
         let queued = self.state.queued_move(tenant.id);
         let to = queued.and_then(|queued| queued.to);
+        let needs_window = queued.is_some_and(|queued| queued.options.needs_maintenance_window());
         if let Some(group) = queued_group(self.state, tenant) {
-            return match self.working.find_group_target(self.state, &group, to, None, &[]) {
-                Err(none) => QueuedBecause::Refused(none.why),
+            let mut found = self.working.find_group_target(self.state, &group, to, None, &[]).map_err(|none| none.why);
+            if needs_window {
+                found = found.and_then(|members| self.working.make_timely(self.state, tenant, members, to, None, self.state.time()));
+            }
+            return match found {
+                Err(why) => QueuedBecause::Refused(why),
                 Ok(members) => self.counts.check_all(&routes(&members)).err().map_or(QueuedBecause::Due, QueuedBecause::Limit),
             };
         }
-        let found = if queued.is_some_and(|queued| queued.options.needs_maintenance_window()) {
+        let found = if needs_window {
             self.working.find_timely_target(self.state, tenant, to, None, self.state.time())
         } else {
             self.working.find_target(self.state, tenant, to)

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::WorkingCopy;
 use super::begin::{Pass, check_movable, refused};
-use super::group::{Members, check_timely, queued_group};
+use super::group::{Members, queued_group};
 use crate::apply::check_stop;
 use crate::command::Rejection;
 use crate::group::{groups_of, may_have_companions, possible_members};
@@ -107,7 +107,7 @@ impl WorkingCopy {
             Err(why @ Rejection::Unplaceable { .. }) if may_have_companions(state, &tenant.spec) => {
                 let groups = groups_of(tenant, candidates.iter().filter(|other| !self.holds.contains_key(&other.id)));
                 let members = self.find_any_group_target(state, groups, None, way, &[]).ok_or(why)?.map_err(|none| none.why)?;
-                check_timely(state, &members, state.time()).map(|()| members)
+                self.make_timely(state, tenant, members, None, way, state.time())
             }
             Err(why) => Err(why),
         }

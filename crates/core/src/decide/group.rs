@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::begin::{Pass, Target, check_windows, close, refused};
+use super::begin::{Pass, Target, close, refused};
 use super::move_counts::Route;
 use super::request::{Decided, find_cluster};
 use super::{Decision, WorkingCopy};
@@ -43,7 +43,7 @@ impl WorkingCopy {
         let GroupRequest { name, with, to, options, way } = request;
         let (tenant, options, way) = (apply::find_tenant(state, name)?, MoveOptions { accepts_loss, ..options.clone() }, *way);
         let target = to.as_ref().map(|to| find_cluster(state, to)).transpose()?;
-        let members = self.find_targets(state, &tenant, with, target, way)?;
+        let mut members = self.find_targets(state, &tenant, with, target, way)?;
         if !accepts_loss {
             members.iter().try_for_each(|(member, _)| apply::check_stop(state, member))?;
         }
@@ -51,7 +51,7 @@ impl WorkingCopy {
             return self.move_tenant_by(state, name, to.as_ref(), &options, way, now);
         }
         if options.needs_maintenance_window() {
-            check_timely(state, &members, now)?;
+            members = self.make_timely(state, &tenant, members, target, way, now)?;
         }
         let is_due = !self.moves.has_queue() && self.moves.counts(state).check_all(&routes(&members)).is_ok();
         let command = if is_due && are_windows_open(state, &members, &options, now) {
@@ -223,12 +223,10 @@ pub(super) fn queued_group(state: &State, tenant: &Tenant) -> Option<Vec<Tenant>
     Some([tenant.clone()].into_iter().chain(companions).collect())
 }
 
-/// Refuses a group with a member whose windows are never open together.
-pub(super) fn check_timely(state: &State, members: &Members, now: Timestamp) -> Result<(), Rejection> {
-    members.iter().try_for_each(|(member, (_, route))| {
-        let conflict = Schedule::of(state, Some(member), &[route.source, route.target]).conflict(now);
-        conflict.map_or(Ok(()), |closed| Err(refused(member, &closed.to_string())))
-    })
+/// The maintenance windows of all members, and of their clusters.
+pub(super) fn schedule_of<'a>(state: &'a State, members: &Members) -> Schedule<'a> {
+    let clusters: Vec<ClusterId> = routes(members).into_iter().flat_map(|route| [route.source, route.target]).collect();
+    Schedule::of_group(state, members.iter().map(|(member, _)| member), &clusters)
 }
 
 pub(super) fn routes(members: &Members) -> Vec<Route> {
@@ -236,5 +234,5 @@ pub(super) fn routes(members: &Members) -> Vec<Route> {
 }
 
 fn are_windows_open(state: &State, members: &Members, options: &MoveOptions, now: Timestamp) -> bool {
-    members.iter().all(|(member, (_, route))| check_windows(state, member, Some(route.target), options, now).is_ok())
+    !options.needs_maintenance_window() || schedule_of(state, members).check(now).is_ok()
 }

@@ -100,11 +100,12 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
 /// in trouble if its windows are never open together.
 #[must_use]
 pub fn is_migration_in_trouble(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    let Phase::Moving(moving) = tenant.phase else {
-        let queued = state.queued_move(tenant.id).filter(|queued| queued.options.needs_maintenance_window());
-        let clusters = queued.zip(tenant.phase.binding()).map(|(queued, at)| [at.cluster, queued.to.unwrap_or(at.cluster)]);
-        return clusters.is_some_and(|clusters| Schedule::of(state, Some(tenant), &clusters).conflict(now).is_some());
-    };
+    let queued = state.queued_move(tenant.id).filter(|queued| queued.options.needs_maintenance_window());
+    let clusters = queued.zip(tenant.phase.binding()).map(|(queued, at)| [at.cluster, queued.to.unwrap_or(at.cluster)]);
+    if clusters.is_some_and(|clusters| Schedule::of(state, Some(tenant), &clusters).conflict(now).is_some()) {
+        return true;
+    }
+    let Phase::Moving(moving) = tenant.phase else { return false };
     state.migration_of(tenant.id).is_some_and(|record| is_overdue(&moving, record, now))
         || !troubles(state, tenant.id, &moving).is_empty()
         || matches!(next_step(state, tenant, now), Some(Err(waits)) if waits.needs_operator())

@@ -92,7 +92,8 @@ pub fn forecast_move_with(
     };
     // Whether windows apply depends on the move's options, so the caller checks them.
     let timely = working.find_timely_target(state, &tenant, to, way, state.time()).map(|target| vec![(tenant.clone(), target)]);
-    let members = match timely.or_else(|_| working.find_targets(state, &tenant, with, to, way)) {
+    let prefer_timely = |best: Vec<_>| working.make_timely(state, &tenant, best.clone(), to, way, state.time()).unwrap_or(best);
+    let members = match timely.or_else(|_| working.find_targets(state, &tenant, with, to, way).map(prefer_timely)) {
         Ok(members) => members,
         Err(rejection) => {
             let lacks = missing(state, &working, &tenant, source, to, &rejection);

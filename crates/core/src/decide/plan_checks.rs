@@ -6,6 +6,7 @@
 //! No operator watches a plan that the leader has applied. If such a plan waited for ever, so would all later plans for its clusters. So its
 //! moves are also skipped if a cluster of the plan is silent, or if their windows are never open together.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use super::WorkingCopy;
@@ -17,12 +18,12 @@ use crate::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::command::Rejection;
 use crate::constraint::{AffinityKind, AffinityTarget};
 use crate::group::{groups_of, may_have_companions};
-use crate::id::{ClusterId, Epoch, Name, Owner};
+use crate::id::{ClusterId, Epoch, Name, Owner, TenantId};
 use crate::maintenance::{Closed, Schedule};
 use crate::migration::{blocked_targets, fallback};
 use crate::observed::one_line;
 use crate::occupancy::place_in;
-use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, has_data};
+use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, group_conflicts, has_data};
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::shared_storage::way_of_next_move;
@@ -88,6 +89,8 @@ pub(super) struct Progress<'a> {
     silent: Option<&'a Name>,
     /// The egress of the moves in progress. It lacks the moves that this pass began, but [`crate::apply`] counts those too.
     unbilled: Egress,
+    /// Computed when the first possible member of a group is checked.
+    group_conflicts: OnceCell<BTreeMap<TenantId, Closed>>,
 }
 
 impl<'a> Progress<'a> {
@@ -97,7 +100,7 @@ impl<'a> Progress<'a> {
         let is_automatic = run.is_automatic();
         let silent = plan.clusters.iter().find(|outlook| state.cluster_by_id(outlook.id).is_some_and(|cluster| cluster.silent));
         let (silent, unbilled) = (silent.map(|outlook| &outlook.name), Egress::default().with_moves_in_progress(state));
-        Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent, unbilled }
+        Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent, unbilled, group_conflicts: OnceCell::new() }
     }
 
     /// Counts a move that begins in this pass.
@@ -134,7 +137,9 @@ impl<'a> Progress<'a> {
     }
 
     fn check_windows(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
-        match Schedule::of(self.state, Some(tenant), &[planned.source, planned.target]).check(self.now) {
+        let conflicts = || self.group_conflicts.get_or_init(|| group_conflicts(self.state, self.plan, self.run, self.now));
+        let of_group = may_have_companions(self.state, &tenant.spec).then(conflicts).and_then(|all| all.get(&tenant.id).cloned());
+        match of_group.map_or_else(|| Schedule::of(self.state, Some(tenant), &[planned.source, planned.target]).check(self.now), Err) {
             Ok(()) => Ok(()),
             Err(closed) if closed.opens_in.is_none() && self.is_automatic => never(closed.to_string()),
             Err(closed) => Err(Turn::MuchLater(Wait::Window(closed))),

@@ -12,7 +12,7 @@ use crate::id::{ClusterId, Incarnation, Name, Revision, ShardId};
 use crate::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
 use crate::migration::{Control, MoveOptions, Stage};
 use crate::occupancy::{Share, place_in};
-use crate::plan::PlanCommand;
+use crate::plan::{PlanCommand, PlanControl, PlanRequest, check_applicable};
 use crate::request::Ask;
 use crate::resources::{PodSize, Requests, Resources};
 use crate::schedule;
@@ -102,6 +102,9 @@ impl WorkingCopy {
             Ask::QueueMoves { moves } => return self.queue_plan(state, moves),
             Ask::Plan(request) => {
                 apply::check_plans_supported(state)?;
+                if let PlanRequest::Control { name, control: PlanControl::Apply } = request {
+                    check_applicable(state, name, now)?;
+                }
                 Command::Plan(PlanCommand::Requested(request.clone()))
             }
             Ask::ReportNotices(report) => return reports::report_notices(state, report),

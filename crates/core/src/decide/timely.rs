@@ -2,6 +2,7 @@
 
 use super::WorkingCopy;
 use super::begin::{Target, refused};
+use super::group::{Members, schedule_of};
 use crate::command::Rejection;
 use crate::id::ClusterId;
 use crate::maintenance::{Schedule, conflicting_clusters};
@@ -23,7 +24,23 @@ impl WorkingCopy {
         let conflict = |(_, route): &Target| Schedule::of(state, Some(tenant), &[route.source, route.target]).conflict(now);
         let best = self.find_target_by(state, tenant, to, way)?;
         let Some(closed) = conflict(&best) else { return Ok(best) };
-        let other = self.find_target_outside(state, tenant, to, way, &conflicting_clusters(state, tenant, now));
+        let other = self.find_target_outside(state, tenant, to, way, &conflicting_clusters(state, std::slice::from_ref(tenant), now));
         other.ok().filter(|other| conflict(other).is_none()).ok_or_else(|| refused(tenant, &closed.to_string()))
+    }
+
+    /// Keeps the places that were found for the group of `tenant`, or finds other places. Refuses a group that would wait forever.
+    pub(super) fn make_timely(
+        &self,
+        state: &State,
+        tenant: &Tenant,
+        best: Members,
+        to: Option<ClusterId>,
+        way: Option<Way>,
+        now: Timestamp,
+    ) -> Result<Members, Rejection> {
+        let Some(closed) = schedule_of(state, &best).conflict(now) else { return Ok(best) };
+        let group: Vec<Tenant> = best.into_iter().map(|(member, _)| member).collect();
+        let other = self.find_group_target(state, &group, to, way, &conflicting_clusters(state, &group, now));
+        other.ok().filter(|other| schedule_of(state, other).conflict(now).is_none()).ok_or_else(|| refused(tenant, &closed.to_string()))
     }
 }

@@ -6,7 +6,8 @@
 //!
 //! Modules in reading order: `policy` (goals, budgets, the rebalancer), `record` (the plan), `run` (its progress), `command` (requests and
 //! commands), `read` (queries of the state), `make` (from an order to a plan), `remaining` (the tenants that a plan leaves),
-//! `upgrade` (upgrades in place), `failover` (which data a lost cluster has), `automatic` (plans that the leader makes by itself).
+//! `windows` (moves whose windows no longer overlap), `upgrade` (upgrades in place), `failover` (which data a lost cluster has),
+//! `automatic` (plans that the leader makes by itself).
 
 mod policy;
 mod record;
@@ -15,6 +16,7 @@ mod command;
 mod read;
 mod make;
 mod remaining;
+mod windows;
 mod upgrade;
 mod failover;
 mod automatic;
@@ -29,3 +31,5 @@ pub use record::{Limits, MAX_MOVES, MAX_PLANS, MAX_STAYING, MAX_TEXT_BYTES, Move
 pub use remaining::{Remaining, awaited_departure, remaining};
 pub use run::{Approval, Ending, Halt, MoveState, PlannedMove, Run, RunState, Setback, Skip};
 pub use upgrade::explain_upgrade;
+pub use windows::conflicting_planned_moves;
+pub(crate) use windows::{check_applicable, group_conflicts};

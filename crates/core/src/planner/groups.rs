@@ -9,7 +9,8 @@ use super::layout::Layout;
 use super::proposal::StayReason;
 use super::sequence::Sequence;
 use crate::group::{groups_of, other_names};
-use crate::id::TenantId;
+use crate::id::{ClusterId, TenantId};
+use crate::maintenance::Schedule;
 use crate::tenant::Tenant;
 
 /// Adds a move for each member of each group that finds room. No candidate of the layout may have moved. Returns why the other groups stay.
@@ -26,7 +27,7 @@ pub(super) fn add_groups(layout: &mut Layout<'_>, sequence: &mut Sequence) -> BT
         }
         for group in groups_of(tenant, tenants.iter().filter(|other| !moved.contains(&other.id))) {
             let members: Vec<usize> = group.iter().map(|member| numbers[&member.id]).collect();
-            let limit = match add_group(layout, sequence, &members) {
+            let limit = match add_group(layout, sequence, &group, &members) {
                 Ok(()) => {
                     moved.extend(group.iter().map(|member| member.id));
                     break;
@@ -43,13 +44,17 @@ pub(super) fn add_groups(layout: &mut Layout<'_>, sequence: &mut Sequence) -> BT
     reasons
 }
 
-/// Moves a group to the cheapest cluster that takes it. The error is the budget that prevents this, or `None` if no cluster takes the group.
-fn add_group(layout: &mut Layout<'_>, sequence: &mut Sequence, members: &[usize]) -> Result<(), Option<StayReason>> {
+/// Moves a group to the cheapest cluster that takes it. The error is `None` if no cluster takes the group.
+fn add_group(layout: &mut Layout<'_>, sequence: &mut Sequence, group: &[Tenant], members: &[usize]) -> Result<(), Option<StayReason>> {
     let cost = |target: usize| members.iter().try_fold(0, |sum: i64, member| Some(sum.saturating_add(layout.entry(*member, target)?)));
     let mut targets: Vec<(i64, usize)> = layout.problem.targets.iter().filter_map(|target| Some((cost(*target)?, *target))).collect();
     targets.sort_unstable();
-    let mut limit = None;
+    let (task, mut limit, mut conflict) = (layout.problem.task, None, None);
     for (_, target) in targets {
+        if let Some(closed) = Schedule::of_group(task.state, group, &[ClusterId(target as u32)]).conflict(task.snapshot.now) {
+            conflict.get_or_insert(closed);
+            continue;
+        }
         let mark = layout.mark();
         match sequence.with_group(layout, members, target) {
             Ok(extended) => {
@@ -60,5 +65,5 @@ fn add_group(layout: &mut Layout<'_>, sequence: &mut Sequence, members: &[usize]
         }
         layout.revert(mark);
     }
-    Err(limit.map(StayReason::Budget))
+    Err(limit.map(StayReason::Budget).or_else(|| conflict.map(|closed| StayReason::Obstacle(closed.to_string()))))
 }

@@ -167,6 +167,7 @@ impl Sequence {
             layout.put(member, target);
             let planned = extended.describe(layout, shift, self.awaited.iter().copied().collect(), reason, LEAVING_GAIN);
             let (wave, trip) = extended.trip(layout, shift, stage, &planned);
+            let trip = Trip { windows: Schedule::of_group(task.state, &tenants, &[planned.source, planned.target]), ..trip };
             let done_after = extended.timetable.add(task.state.move_policy(), &trip, task.budget.time).ok_or(Some(Limit::Time))?;
             extended.record(layout, member, Move { reason, done_after, ..planned }, [shard; 2], wave);
         }

@@ -16,7 +16,7 @@ use roadstead_core::request::{Ask, ObservedPhase};
 use roadstead_core::tenant::{Phase, TenantSpec};
 
 /// `app` and `db` run in `c0`, and a term of `db` ties them together.
-fn tied_by(target: AffinityTarget, topology: TopologyKey) -> Fleet {
+pub(super) fn tied_by(target: AffinityTarget, topology: TopologyKey) -> Fleet {
     let mut fleet = fleet_with(&[("app", "c0")]);
     let constraints =
         Constraints { affinity: vec![AffinityTerm { kind: AffinityKind::Together, target, topology }], ..Constraints::default() };
@@ -26,11 +26,11 @@ fn tied_by(target: AffinityTarget, topology: TopologyKey) -> Fleet {
     fleet
 }
 
-fn pair() -> Fleet {
+pub(super) fn pair() -> Fleet {
     tied_by(AffinityTarget::Tenant(name("app")), TopologyKey::Cluster)
 }
 
-fn move_both(to: Option<&str>) -> Ask {
+pub(super) fn move_both(to: Option<&str>) -> Ask {
     let (with, options) = (vec![name("app")], MoveOptions::default());
     Ask::MoveGroup(Box::new(GroupRequest { name: name("db"), with, to: to.map(name), options, way: None }))
 }

@@ -1,13 +1,17 @@
 //! Outside of its maintenance windows, no tenant begins to move and no tenant is stopped. The fleet's time begins on a Thursday.
 
 use super::common::*;
+use super::groups::{move_both, pair, tied_by};
 use super::plan_fleet::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
+use roadstead_core::constraint::{AffinityTarget, TopologyKey};
 use roadstead_core::decide::{closed_windows_of_drain, forecast_drain, is_migration_in_trouble, next_step};
-use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, conflicting_planned_moves, is_open, lag_to_record};
+use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
 use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
-use roadstead_core::plan::{Limits, Order, Plan, PlanCommand, PlanPolicy, PlanRequest, Purpose, RunState, make_at};
+use roadstead_core::plan::{
+    Limits, Order, Plan, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, RunState, conflicting_planned_moves, make_at,
+};
 use roadstead_core::planner::Goals;
 use roadstead_core::policy::MovePolicy;
 use roadstead_core::request::Ask;
@@ -321,4 +325,87 @@ fn a_plan_counts_the_wait_for_the_policys_window() {
     let mut fleet = fleet_with(&[("a", "c0")]);
     limit_stops(&mut fleet, (5, 6));
     assert_eq!(plan_at(&fleet, drain_c0(), 60, None).duration.0 / HOUR, 4);
+}
+
+/// The group of `app` and `db` in `c0`. `app` may move from 02:00 to 04:00, and `db` from 03:00 to 05:00.
+fn pair_with_windows() -> Fleet {
+    let mut fleet = pair();
+    declare(&mut fleet, WindowSpec { tenants: [name("app")].into(), ..daily("early", (2, 4)) });
+    declare(&mut fleet, WindowSpec { tenants: [name("db")].into(), ..daily("late", (3, 5)) });
+    fleet
+}
+
+fn separate_windows(fleet: &mut Fleet) {
+    declare(fleet, WindowSpec { tenants: [name("db")].into(), ..daily("late", (10, 11)) });
+}
+
+#[test]
+fn a_group_whose_windows_never_overlap_is_refused_by_moves_drains_and_plans() {
+    let mut fleet = pair_with_windows();
+    let earlier = made(&fleet, drain_c0());
+    fleet.must(store(earlier));
+    separate_windows(&mut fleet);
+    let (forecast, plan) = (forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None), made(&fleet, drain_c0()));
+    let mut whys = vec![fleet.refused(move_both(None)).to_string(), fleet.refused(control("p", PlanControl::Apply)).to_string()];
+    whys.extend(forecast.stuck.iter().map(|stuck| stuck.why.to_string()).chain(plan.staying.into_iter().map(|staying| staying.why)));
+    assert_eq!(whys.len(), 6);
+    assert!(whys.iter().all(|why| why.contains("never open together") && why.contains("for the group app, db")), "{whys:?}");
+}
+
+#[test]
+fn a_plan_is_not_applied_after_the_windows_of_a_move_have_stopped_overlapping() {
+    let mut fleet = fleet_with_nights();
+    let plan = made(&fleet, drain_c0());
+    fleet.must(store(plan));
+    limit_stops(&mut fleet, (5, 6));
+    assert!(fleet.refused(control("p", PlanControl::Apply)).to_string().contains("tenant a cannot move, because its maintenance windows"));
+    limit_stops(&mut fleet, (3, 6));
+    fleet.must(control("p", PlanControl::Apply));
+}
+
+#[test]
+fn a_group_goes_to_a_cluster_that_is_open_when_all_members_are() {
+    let mut fleet = pair_with_windows();
+    // Each member alone has an hour in common with `c1` and `c2`.
+    for (window, hours) in [("before", (2, 3)), ("after", (4, 5))] {
+        declare(&mut fleet, WindowSpec { clusters: [name("c1"), name("c2")].into(), ..daily(window, hours) });
+    }
+    assert_eq!(made(&fleet, drain_c0()).moves.iter().map(|planned| planned.target).collect::<Vec<_>>(), [id_of(&fleet, "c3"); 2]);
+    fleet.must(move_both(None));
+    act_at(&mut fleet, 2);
+    assert!(fleet.moving().is_empty());
+    act_at(&mut fleet, 3);
+    assert!(matches!(fleet.tenant("db").phase, Phase::Moving(moving) if moving.target.cluster == id_of(&fleet, "c3")));
+}
+
+#[test]
+fn a_queued_planned_or_copied_group_is_in_trouble_when_its_windows_stop_overlapping() {
+    let (mut queued, mut planned) = (pair_with_windows(), pair_with_windows());
+    queued.must(move_both(None));
+    let plan = made(&planned, drain_c0());
+    apply(&mut planned, plan);
+    let mut copied = queued.clone();
+    act_at(&mut copied, 3);
+    assert!(!is_migration_in_trouble(&queued.state, &queued.tenant("app"), queued.time));
+    for fleet in [&mut queued, &mut planned, &mut copied] {
+        separate_windows(fleet);
+    }
+    carry(&mut copied, "app", Stage::Soak);
+    for fleet in [queued, copied] {
+        assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("app"), fleet.time));
+    }
+    assert_eq!(conflicting_planned_moves(&planned.state, planned.time), 2);
+    assert!(waits_for(&planned, 0).contains("never open together"), "{}", waits_for(&planned, 0));
+}
+
+#[test]
+fn tenants_that_stay_in_their_common_region_move_in_their_own_windows() {
+    let mut fleet = tied_by(AffinityTarget::Tenant(name("app")), TopologyKey::Region);
+    declare(&mut fleet, WindowSpec { tenants: [name("app")].into(), ..daily("early", (2, 4)) });
+    separate_windows(&mut fleet);
+    let plan = plan_of(&fleet, "p", &[("app", "c1"), ("db", "c1")]);
+    fleet.must(store(plan));
+    fleet.must(control("p", PlanControl::Apply));
+    act_at(&mut fleet, 2);
+    assert_eq!(fleet.moving(), ["app"]);
 }

@@ -74,7 +74,7 @@ pub(super) async fn forecast(
     let mut found = find_target(context, &state, name, with, to, way).await?;
     let Answers { obstacles, unchecked, max_stop, choices } = ask_both(context, &state, &tenant, &found, options, way).await;
     found.leave_out_reattached(&state, &tenant, &choices);
-    let MoveForecast { source, target, bytes, price_micros, mut lacks, loses_volume, limit, .. } = found;
+    let MoveForecast { source, target, bytes, price_micros, mut lacks, loses_volume, limit, companions } = found;
     if loses_volume && !options.accepts_loss {
         lacks.push("one of its volumes is being deleted, and is lost when the tenant stops; confirm with --i-know".to_owned());
     }
@@ -89,7 +89,11 @@ pub(super) async fn forecast(
     };
     let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
     let clusters: Vec<ClusterId> = [source].into_iter().chain(target).collect();
-    let closed = Schedule::of(&state, Some(&tenant), &clusters).check(now).err().filter(|_| options.needs_maintenance_window());
+    let companions: Vec<Tenant> = companions.iter().filter_map(|other| state.tenant(other.as_str())).collect();
+    let closed = Schedule::of_group(&state, [&tenant].into_iter().chain(&companions), &clusters)
+        .check(now)
+        .err()
+        .filter(|_| options.needs_maintenance_window());
     let (conflict, closed) = if closed.as_ref().is_some_and(|closed| closed.opens_in.is_none()) { (closed, None) } else { (None, closed) };
     lacks.extend(conflict.map(|conflict| conflict.to_string()));
     let waits_for = closed.map(|closed| closed.to_string()).or(limit.map(|limit| limit.to_string())).unwrap_or_default();

@@ -114,6 +114,9 @@ impl WorkingCopy {
                 continue;
             };
             seen.extend(group.iter().map(|member| member.id));
+            if Schedule::of_group(state, &group, &[]).conflict(state.time()).is_some() {
+                continue;
+            }
             let trial = Trial::new(state, ledger.clone(), &residents, &group);
             match state.clusters().find_map(|cluster| Some((cluster.id, trial.fit(cluster.id).ok()?))) {
                 Some((cluster, shards)) => {
