@@ -1,8 +1,11 @@
 //! Checks whether a tenant's constraints still hold in the cluster and shard where the tenant is. If a constraint no longer holds, the
 //! tenant is marked as misplaced, but not moved. The same check keeps a migration from switching to a target that is no longer allowed.
 
-use super::Applier;
+use std::collections::BTreeSet;
+
+use super::{Applier, Change};
 use crate::command::FeatureLevel;
+use crate::group::{ties, whereabouts};
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
@@ -20,7 +23,31 @@ impl Applier<'_> {
         if let Some(before) = before {
             ledger.remove_places(&before.spec, &places(before));
         }
-        !constraints_hold(&ledger, self.state, &after.spec, binding.cluster, binding.shard)
+        !constraints_hold(&ledger, self.state, &after.spec, binding.cluster, binding.shard) || is_split(self.state, after)
+    }
+
+    /// Updates the flag `misplaced` on both sides of each `Together` term that a command may have broken or mended. `earlier_changes` is
+    /// the number of changes before that command.
+    pub(super) fn follow_ties(&mut self, earlier_changes: usize) {
+        let mut concerned = BTreeSet::new();
+        for change in &self.changes[earlier_changes..] {
+            let Change::Tenant { before, after, .. } = change else { continue };
+            if before.as_deref().zip(after.as_deref()).is_some_and(|(before, after)| has_same_ties(before, after)) {
+                continue;
+            }
+            for tenant in before.iter().chain(after) {
+                for (other, is_broken) in ties(self.state, tenant) {
+                    concerned.extend([&**tenant, &other].into_iter().filter(|side| is_broken || side.misplaced).map(|side| side.id));
+                }
+            }
+        }
+        for id in concerned {
+            let Some(tenant) = self.state.tenant_by_id(id) else { continue };
+            let misplaced = self.misplaced(Some(&tenant), &tenant);
+            if misplaced != tenant.misplaced {
+                self.keep_tenant(Tenant { misplaced, ..tenant }, self.misplaced_event(misplaced));
+            }
+        }
     }
 
     /// Updates the flag `misplaced` of a tenant that has left its cluster, or is undeleted. Returns the event if the flag has changed.
@@ -48,7 +75,7 @@ impl Applier<'_> {
             ledger.remove_places(&tenant.spec, &places);
             let hold = constraints_hold(&ledger, self.state, &tenant.spec, cluster, binding.shard);
             ledger.add_places(&tenant.spec, &places);
-            if hold == tenant.misplaced {
+            if hold == tenant.misplaced && !(hold && is_split(self.state, &tenant)) {
                 changed.push(tenant);
             }
         }
@@ -62,6 +89,18 @@ impl Applier<'_> {
     pub(super) fn misplaced_event(&self, misplaced: bool) -> Option<EventKind> {
         (self.state.level() >= FeatureLevel::MISPLACED_EVENTS).then_some(EventKind::Misplaced { misplaced })
     }
+}
+
+fn is_split(state: &State, tenant: &Tenant) -> bool {
+    ties(state, tenant).iter().any(|(_, is_broken)| *is_broken)
+}
+
+/// Whether a change of a tenant leaves its affinity terms, and the terms that name it, as they were.
+fn has_same_ties(before: &Tenant, after: &Tenant) -> bool {
+    let counted = |tenant: &Tenant| places(tenant).into_iter().map(|place| (place.binding.cluster, place.binding.shard, place.share));
+    whereabouts(before) == whereabouts(after)
+        && counted(before).eq(counted(after))
+        && before.spec.constraints.affinity == after.spec.constraints.affinity
 }
 
 /// The place in which a tenant's constraints should hold; `None` for a pending or deleted tenant.

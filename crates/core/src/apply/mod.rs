@@ -220,6 +220,7 @@ impl<'a> Applier<'a> {
         let earlier_changes = self.changes.len();
         let result = self.command(command);
         self.follow_groups(earlier_changes);
+        self.follow_ties(earlier_changes);
         match result {
             Ok(done) => Outcome::Done(done),
             Err(rejection) => {

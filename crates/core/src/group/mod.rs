@@ -3,10 +3,12 @@
 //! One log entry begins the migrations of all members, after room was found for all of them in one cluster. The members are then stopped
 //! together and switched together. If the move of one member is aborted before the switch, the moves of the others are aborted too.
 //!
-//! Modules in reading order: `members` (which tenants form a group), `trial` (whether a cluster takes a group).
+//! Modules in reading order: `members` (which tenants form a group), `trial` (whether a cluster takes a group), `split` (whether
+//! members are apart).
 
 mod members;
 mod trial;
+mod split;
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,7 @@ use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
 pub(crate) use members::{as_one_tenant, groups_of, left_by_companions, may_have_companions, other_names, possible_members};
+pub(crate) use split::{ties, whereabouts};
 pub(crate) use trial::Trial;
 
 /// The maximum number of tenants that move together. The leader compares every member with every other member before each stop.

@@ -75,6 +75,13 @@ impl Ledger {
         shards.map(|(cluster, ..)| cluster).collect()
     }
 
+    /// The clusters with residents whose `Together` terms name a tenant.
+    pub(crate) fn clusters_tied_to(&self, spec: &TenantSpec) -> BTreeSet<ClusterId> {
+        let terms = self.terms_for_tenant(&spec.name).into_iter().flat_map(|terms| terms.for_owner(&spec.owner));
+        let shards = terms.filter(|(kind, ..)| *kind == AffinityKind::Together).flat_map(|(_, _, shards)| shards.iter());
+        shards.map(|(cluster, ..)| cluster).collect()
+    }
+
     /// Whether two clusters have shards in the same domain.
     pub(crate) fn share_a_domain(&self, topology: &TopologyKey, one: ClusterId, other: ClusterId) -> bool {
         domain(topology, self.site(one), one, ShardId(0)) == domain(topology, self.site(other), other, ShardId(0))

@@ -213,6 +213,44 @@ fn a_group_in_its_soak_time_goes_back_only_as_a_whole() {
     fleet.check();
 }
 
+fn misplaced(fleet: &Fleet) -> [bool; 2] {
+    ["app", "db"].map(|tenant| fleet.tenant(tenant).misplaced)
+}
+
+#[test]
+fn a_split_shows_on_each_member_until_they_are_together_again_or_one_is_deleted() {
+    for (deleted, moved) in [("app", "db"), ("db", "app")] {
+        let mut fleet = pair();
+        fleet.release(deleted);
+        fleet.observe(deleted, ObservedPhase::Stopped);
+        fleet.must(Ask::MoveTenant { name: name(moved), to: Some(name("c1")), options: MoveOptions::default() });
+        carry(&mut fleet, moved, Stage::Soak);
+        fleet.must(Ask::UndeleteTenant { name: name(deleted) });
+        set_cap(&mut fleet, &["c0", "c1"], 9);
+        assert_eq!(misplaced(&fleet), [true; 2], "also in the soak time");
+        let mut alone = fleet.clone();
+        alone.release(deleted);
+        alone.observe(deleted, ObservedPhase::Stopped);
+        assert!(!alone.tenant(moved).misplaced);
+        fleet.must(Ask::MoveTenant { name: name(deleted), to: Some(name("c1")), options: MoveOptions::default() });
+        carry(&mut fleet, deleted, Stage::Soak);
+        assert_eq!(misplaced(&fleet), [false; 2]);
+        fleet.check();
+    }
+}
+
+#[test]
+fn a_group_is_never_misplaced_while_it_moves_but_is_when_one_member_returns() {
+    let mut fleet = pair();
+    fleet.must(move_both(Some("c1")));
+    carry_both(&mut fleet, Stage::Soak);
+    let mut events = ["app", "db"].into_iter().flat_map(|tenant| fleet.state.events_of(fleet.tenant(tenant).id).0);
+    assert!(!events.any(|event| matches!(event.kind, EventKind::Misplaced { .. })));
+    fleet.must(Ask::ControlMigration { name: name("app"), control: Control::Back });
+    carry(&mut fleet, "app", Stage::Soak);
+    assert_eq!((home_of(&fleet, "app").as_str(), misplaced(&fleet)), ("c0", [true; 2]));
+}
+
 #[test]
 fn a_member_that_is_undeleted_away_from_its_group_is_misplaced() {
     let mut fleet = pair();
@@ -223,7 +261,7 @@ fn a_member_that_is_undeleted_away_from_its_group_is_misplaced() {
     fleet.must(Ask::ControlMigration { name: name("db"), control: Control::EndSoak });
     carry(&mut fleet, "db", Stage::RollBack);
     fleet.must(Ask::UndeleteTenant { name: name("app") });
-    assert!(fleet.tenant("app").misplaced);
+    assert_eq!(misplaced(&fleet), [true; 2]);
     fleet.check();
 }
 
