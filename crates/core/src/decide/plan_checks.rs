@@ -129,11 +129,12 @@ impl<'a> Progress<'a> {
     }
 
     fn check_egress(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
-        match check_planned_egress(self.state, tenant, (planned.source, planned.target), &self.unbilled, self.now) {
-            Ok(()) => Ok(()),
-            Err(overdraft) if self.is_automatic => never(overdraft.to_string()),
-            Err(overdraft) => Err(Turn::MuchLater(Wait::Egress(overdraft))),
-        }
+        check_planned_egress(self.state, tenant, (planned.source, planned.target), &self.unbilled, self.now)
+            .or_else(|overdraft| self.overdrawn(overdraft))
+    }
+
+    fn overdrawn(&self, overdraft: Overdraft) -> Result<(), Turn> {
+        if self.is_automatic { never(overdraft.to_string()) } else { Err(Turn::MuchLater(Wait::Egress(overdraft))) }
     }
 
     fn check_windows(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
@@ -276,7 +277,7 @@ impl<'a> Progress<'a> {
         let alone = match self.find_place(working, planned, tenant) {
             Ok(target) => return Ok(vec![(tenant.clone(), target)]),
             Err(turn @ Turn::Later(_)) => return Err(turn),
-            Err(turn) if !self.plan.purpose.empties() || !may_have_companions(self.state, &tenant.spec) => return Err(turn),
+            Err(turn) if !self.plan.purpose.moves_groups() || !may_have_companions(self.state, &tenant.spec) => return Err(turn),
             Err(turn) => turn,
         };
         let waiting =
@@ -295,7 +296,7 @@ impl<'a> Progress<'a> {
         }
         match working.find_any_group_target(self.state, groups, Some(planned.target), None, &[]) {
             None => Err(alone),
-            Some(Ok(members)) => self.check_group(members, counts),
+            Some(Ok(members)) => self.check_group(working, planned, members, counts),
             Some(Err(none)) if none.lacks_room && self.is_left_by(planned, |_| true) => {
                 let target = self.state.cluster_by_id(planned.target);
                 Err(target.map_or(alone, |target| Turn::MuchLater(Wait::Room(target.spec.name.clone()))))
@@ -305,12 +306,13 @@ impl<'a> Progress<'a> {
     }
 
     /// Checks the limits that the members of a group reach only together.
-    fn check_group(&self, members: Members, counts: &MoveCounts<'_>) -> Result<Members, Turn> {
+    fn check_group(&self, working: &WorkingCopy, planned: &Move, members: Members, counts: &MoveCounts<'_>) -> Result<Members, Turn> {
+        self.check_mark(working, planned.target, members.len() as u32)?;
         counts.check_all(&routes(&members)).map_err(|limit| Turn::Later(Wait::Limit(limit)))?;
         let mut unbilled = self.unbilled.clone();
         for (member, (_, route)) in &members {
             check_planned_egress(self.state, member, (route.source, route.target), &unbilled, self.now)
-                .map_err(|overdraft| Turn::MuchLater(Wait::Egress(overdraft)))?;
+                .or_else(|overdraft| self.overdrawn(overdraft))?;
             unbilled.add(self.state, member, route.source, route.target);
         }
         Ok(members)
@@ -334,10 +336,7 @@ impl<'a> Progress<'a> {
             Ok(_) if planned.relieves_source && self.is_relieved(working, planned.source) => {
                 never(format!("{} is no longer above its high-water mark", self.plan.cluster_name(planned.source)))
             }
-            Ok(_) if self.crosses_mark(working, planned.target) => {
-                never(format!("{name} has more tenants than the plan expects, and would exceed its high-water mark"))
-            }
-            Ok(found) => Ok(found),
+            Ok(found) => self.check_mark(working, planned.target, 1).map(|()| found),
             Err(Rejection::Unplaceable { reason }) if self.will_have_room(planned, tenant, &reason) => {
                 Err(Turn::MuchLater(Wait::Room(name.clone())))
             }
@@ -350,13 +349,16 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Whether one more tenant would bring a target above its high-water mark, although the plan does not foresee this.
-    fn crosses_mark(&self, working: &WorkingCopy, target: ClusterId) -> bool {
-        let Some((cluster, outlook)) = self.state.cluster_by_id(target).zip(self.plan.cluster(target)) else { return false };
+    /// Checks that `more` tenants do not bring a target above its high-water mark, unless the plan foresees this.
+    fn check_mark(&self, working: &WorkingCopy, target: ClusterId, more: u32) -> Result<(), Turn> {
+        let Some((cluster, outlook)) = self.state.cluster_by_id(target).zip(self.plan.cluster(target)) else { return Ok(()) };
         let allowed = cluster.spec.high_water.max(outlook.tenants_after);
         let tenants = working.ledger.tenants(target);
         let staying = || tenants.saturating_sub(self.leaving(target) + self.waiting(|planned| planned.source == target));
-        self.plan.purpose.is_optional() && tenants >= allowed && staying() >= allowed
+        if self.plan.purpose.is_optional() && tenants + more > allowed && staying() + more > allowed {
+            return never(format!("{} has more tenants than the plan expects, and would exceed its high-water mark", cluster.spec.name));
+        }
+        Ok(())
     }
 
     /// Whether a source stays within its high-water mark even if no further tenant leaves it.

@@ -14,6 +14,7 @@ use crate::observed::one_line;
 use crate::occupancy::{Share, places};
 use crate::planner::{self, Budget, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
 use crate::sabotage::{self, Fault};
+use crate::schedule::Cause;
 use crate::shared_storage::needs_no_copy;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -224,6 +225,10 @@ fn add_notes(state: &State, plan: &mut Plan, proposal: &Proposal) {
     if proposal.resting > 0 && matches!(plan.purpose, Purpose::Rebalance | Purpose::Fill { .. }) {
         let (resting, rest) = (proposal.resting, state.plan_policy().budget.rest);
         plan.notes.push(format!("tenants that move, or rest after a move (plans.rest: {rest}) stay: {resting}"));
+    }
+    let is_tied = |why: &StayReason| matches!(why, StayReason::NoRoom(causes) if causes.contains(Cause::Together.describe()));
+    if !plan.purpose.moves_groups() && proposal.stays.iter().any(|stay| is_tied(&stay.why)) {
+        plan.notes.push("this kind of plan moves no tenants that must stay together; name them all in one `roadstead move`".to_owned());
     }
     if plan.purpose.cordons() && plan.purpose.version_in_place().is_none() {
         let when = if state.level() >= FeatureLevel::COMPLETE_DRAINS { "is applied" } else { "starts" };

@@ -113,6 +113,11 @@ impl Purpose {
         }
     }
 
+    /// Whether the plan moves tenants that must stay together.
+    pub(crate) fn moves_groups(&self) -> bool {
+        self.empties() || matches!(self, Self::Home(_))
+    }
+
     /// Whether the plan is a failover.
     #[must_use]
     pub fn is_failover(&self) -> bool {

@@ -163,9 +163,14 @@ impl Sequence {
         for (position, shard) in shards {
             let shift @ (member, _) = (members[position], target);
             layout.lacks(layout.spending(member, target)).map_or(Ok(()), |limit| Err(Some(limit)))?;
+            let cost = layout.cost;
             layout.lift(member);
+            if task.keeps_marks() && layout.entry(member, target).is_none() {
+                return Err(None);
+            }
             layout.put(member, target);
-            let planned = extended.describe(layout, shift, self.awaited.iter().copied().collect(), reason, LEAVING_GAIN);
+            let gain = Points((cost - layout.cost).max(0));
+            let planned = extended.describe(layout, shift, self.awaited.iter().copied().collect(), reason, gain);
             let (wave, trip) = extended.trip(layout, shift, stage, &planned);
             let trip = Trip { windows: Schedule::of_group(task.state, &tenants, &[planned.source, planned.target]), ..trip };
             let done_after = extended.timetable.add(task.state.move_policy(), &trip, task.budget.time).ok_or(Some(Limit::Time))?;

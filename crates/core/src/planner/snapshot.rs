@@ -20,7 +20,7 @@ pub struct Snapshot<'a> {
     pub now: Timestamp,
     /// The failure that the fleet must survive, if any.
     pub survive: Option<Failure>,
-    /// Whether the caller can begin several moves at once, so that tenants that must stay together can leave an emptied cluster.
+    /// Whether the caller can begin several moves at once, so that tenants that must stay together can leave an emptied or rented cluster.
     pub moves_groups: bool,
     /// Returns the reason if the caller knows that a tenant cannot move, for example because of its class. This crate does not read the
     /// templates of classes. The function is called once for each tenant that might move.

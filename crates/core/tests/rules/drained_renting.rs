@@ -1,13 +1,15 @@
 //! A drain rents room in a full fleet, and does not keep a rented cluster longer than the way home would.
 
 use super::common::*;
-use super::plan_fleet::{act, id_of, made, run_of};
+use super::plan_fleet::{act, home_of, id_of, made, run_of};
 use super::renting_fleet::*;
-use roadstead_core::capacity::{Cloud, CloudQuota, Obstacle, OrderStage};
+use roadstead_core::capacity::{Cloud, CloudQuota, Obstacle, OrderStage, Prices};
+use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
 use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
 use roadstead_core::decide::{DrainForecast, forecast_drain};
-use roadstead_core::plan::{Automatic, Halt, PlanCommand, Purpose};
+use roadstead_core::migration::Stage;
+use roadstead_core::plan::{Automatic, Halt, PlanCommand, PlanRequest, Purpose};
 use roadstead_core::request::Ask;
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::Millis;
@@ -111,4 +113,41 @@ fn the_forecast_for_a_rented_cluster_does_not_count_on_the_room_in_that_cluster(
     assert_eq!(before, ["room for 1 tenant is rented in pool aws (new nodes: 1, new clusters: 1)"]);
     drain(&mut fleet, "aws-1", false);
     assert_eq!(renting(&fleet), before);
+}
+
+/// The group of `t-0` and `t-1` runs in `aws-1` together with `t-2`, and `c1` has had room for long. Returns the plan for the way home.
+fn group_abroad(prices: Prices, high_water: u32) -> (Fleet, Option<PlanRequest>) {
+    let mut fleet = spilled_fleet(Cloud { prices, ..cloud() }, 3);
+    let term = AffinityTerm { kind: AffinityKind::Together, target: AffinityTarget::Tenant(name("t-0")), topology: TopologyKey::Cluster };
+    let constraints = Constraints { affinity: vec![term], ..Constraints::default() }.into();
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { constraints, ..spec("t-1") }), expected: None });
+    fleet.add_cluster(cluster("c1", 100), 2000);
+    fleet.support_moves();
+    fleet.limit_moves(UNLIMITED_MOVES);
+    pass(&mut fleet, 1);
+    pass(&mut fleet, cloud().home_after.0 / 1000 + 1);
+    fleet.must(Ask::PutCluster { spec: Box::new(ClusterSpec { high_water, ..cluster("c1", 100) }), expected: None });
+    let request = Automatic::default().next(&fleet.state, fleet.time);
+    (fleet, request)
+}
+
+#[test]
+fn a_group_goes_home_if_its_own_rent_or_that_of_the_emptied_cluster_pays_for_it() {
+    for prices in [Prices { cluster_hour: 0, ..cloud().prices }, Prices { node_hour: 0, ..cloud().prices }] {
+        let (mut fleet, request) = group_abroad(prices, 100);
+        fleet.command(Command::Plan(PlanCommand::Requested(request.expect("the way home"))));
+        let tenants = ["t-0", "t-1", "t-2"];
+        for _wave in 0..2 {
+            act(&mut fleet);
+            tenants.into_iter().cycle().take(9).for_each(|tenant| carry(&mut fleet, tenant, Stage::Soak));
+        }
+        assert_eq!(tenants.map(|tenant| home_of(&fleet, tenant)), ["c1"; 3], "{:?}", fleet.state.plans().next());
+    }
+}
+
+#[test]
+fn a_group_stays_abroad_if_its_move_does_not_pay_or_would_cross_a_mark() {
+    assert!(group_abroad(Prices { cluster_hour: 0, node_hour: 1, ..cloud().prices }, 100).1.is_none());
+    let (_, Some(PlanRequest::Store { plan, .. })) = group_abroad(cloud().prices, 2) else { panic!("no plan") };
+    assert!(plan.moves.len() <= 2, "{:?}", plan.moves);
 }

@@ -288,3 +288,11 @@ fn a_planned_group_waits_for_room_but_not_for_a_target_that_its_rules_forbid() {
     apply(&mut forbidden, plan);
     assert_eq!((run_of(&forbidden, "p").state, stages(&forbidden)), (RunState::Done, [None; 2]));
 }
+
+#[test]
+fn a_rebalance_says_that_it_moves_no_groups() {
+    let mut fleet = pair();
+    fleet.must(Ask::PutCluster { spec: Box::new(ClusterSpec { high_water: 1, ..cluster("c0", 10) }), expected: None });
+    let notes = made(&fleet, Purpose::Rebalance).notes;
+    assert!(notes.iter().any(|note| note.contains("moves no tenants that must stay together")), "{notes:?}");
+}
