@@ -115,23 +115,23 @@ impl WorkingCopy {
 }
 
 /// Whether a tenant has recently stayed in its cluster after an abort, or has returned to it. What an operator did before the drain began
-/// does not count, because the drain is the later order.
+/// does not count, because the drain is the later order. Nor does an abort before a move that has succeeded.
 fn was_just_aborted(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
     let Some(home) = tenant.phase.binding().map(|binding| binding.cluster) else { return false };
     let is_during_drain = |time| state.drain_of(home).is_some_and(|drain| time > drain.since);
-    let mut has_left = false;
-    state.events_of(tenant.id).0.iter().any(|event| {
-        let is_setback = match &event.kind {
-            EventKind::RolledBack { cause, .. } => {
-                !matches!(cause, AbortCause::Requested | AbortCause::Companion(_)) || is_during_drain(event.time)
-            }
+    let (mut has_left, mut setback) = (false, None);
+    for event in state.events_of(tenant.id).0 {
+        match event.kind {
+            EventKind::RolledBack { cause: AbortCause::Requested | AbortCause::Companion(_), .. } if !is_during_drain(event.time) => {}
+            EventKind::RolledBack { .. } => setback = Some(event.time),
             EventKind::Switched { from, to } => {
-                std::mem::replace(&mut has_left, *from == home) && *to == home && is_during_drain(event.time)
+                let has_returned = std::mem::replace(&mut has_left, from == home) && to == home;
+                setback = (has_returned && is_during_drain(event.time)).then_some(event.time);
             }
-            _ => false,
-        };
-        is_setback && now.since(event.time) < PAUSE_AFTER_ABORT
-    })
+            _ => {}
+        }
+    }
+    setback.is_some_and(|time| now.since(time) < PAUSE_AFTER_ABORT)
 }
 
 /// Finds out which tenants can leave a cluster. Each such tenant takes up room in its new cluster before the next tenant is examined.

@@ -1,15 +1,16 @@
 //! All tenants leave a cluster that is being drained.
 
 use super::common::*;
+use super::plan_fleet::{fleet_with, id_of};
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, FeatureLevel, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;
 use roadstead_core::decide::{WorkingCopy, forecast_drain};
 use roadstead_core::id::ClusterId;
-use roadstead_core::migration::Control;
+use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::Ask;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
+use roadstead_core::tenant::{Phase, TenantSpec};
 use roadstead_core::time::Millis;
 
 /// Tenants `t0` to `t4` are in `c0`; `t4` may run nowhere else.
@@ -128,11 +129,8 @@ fn an_aborted_tenant_is_left_alone_for_some_time() {
     fleet.act_later();
     fleet.must(Ask::ControlMigration { name: name("t0"), control: Control::Abort });
     let id = fleet.tenant("t0").id;
-    let roadstead_core::tenant::Phase::Moving(moving) = fleet.tenant("t0").phase else { panic!("it rolls back") };
-    use roadstead_core::request::{
-        ObservedPhase::{Absent, Running},
-        ObservedTenant,
-    };
+    let Phase::Moving(moving) = fleet.tenant("t0").phase else { panic!("it rolls back") };
+    use ObservedPhase::{Absent, Running};
     for (cluster, epoch, phase) in [("c1", moving.target.epoch, Absent), ("c0", moving.source.epoch, Running)] {
         fleet.must(Ask::Report(Box::new(report(cluster, None, vec![ObservedTenant { id, epoch, phase }]))));
     }
@@ -142,4 +140,25 @@ fn an_aborted_tenant_is_left_alone_for_some_time() {
     fleet.act_later();
     assert_eq!(fleet.moving(), ["t0", "t1", "t2", "t3"]);
     fleet.check();
+}
+
+#[test]
+fn an_abort_does_not_delay_a_drain_after_a_later_move_has_succeeded() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    let move_to = |cluster| Ask::MoveTenant { name: name("a"), to: Some(name(cluster)), options: MoveOptions::default() };
+    fleet.must(move_to("c1"));
+    carry(&mut fleet, "a", Stage::Quiesce);
+    fleet.time = fleet.time.after(Millis::from_secs(300));
+    fleet.settle();
+    let (id, Phase::Moving(moving)) = (fleet.tenant("a").id, fleet.tenant("a").phase) else { panic!("it rolls back") };
+    for (cluster, epoch, phase) in [("c1", moving.target.epoch, ObservedPhase::Absent), ("c0", moving.source.epoch, ObservedPhase::Running)]
+    {
+        fleet.must(Ask::Report(Box::new(report(cluster, None, vec![ObservedTenant { id, epoch, phase }]))));
+    }
+    fleet.act_later();
+    let movable = |fleet: &Fleet, cluster| forecast_drain(&fleet.state, id_of(fleet, cluster), |_| None).movable;
+    assert_eq!((fleet.moving().len(), movable(&fleet, "c0")), (0, 0));
+    fleet.must(move_to("c2"));
+    carry(&mut fleet, "a", Stage::Soak);
+    assert_eq!(movable(&fleet, "c2"), 1);
 }
