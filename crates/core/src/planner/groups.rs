@@ -1,7 +1,7 @@
 //! Moves tenants that must stay together out of an emptied cluster, or home from rented clusters.
 //!
 //! The search moves one tenant at a time, so it leaves such tenants where they are. They get the room and the budget that the other moves
-//! have left, and form the last wave.
+//! have left, and form the last wave. So does a tenant that fits only into the room of its own old copy, which the search counts as used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,7 @@ use super::sequence::Sequence;
 use crate::group::{groups_of, other_names};
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::Schedule;
+use crate::occupancy::{place_in, places};
 use crate::tenant::Tenant;
 
 type Reasons = BTreeMap<TenantId, StayReason>;
@@ -20,7 +21,16 @@ pub(super) fn add_groups(layout: &mut Layout<'_>, sequence: &mut Sequence) -> Re
     let task = layout.problem.task;
     match task.emptied() {
         _ if !task.snapshot.moves_groups => Reasons::new(),
-        Some(cluster) => add_groups_of(layout, sequence, cluster.row(), false),
+        Some(cluster) => {
+            let reasons = add_groups_of(layout, sequence, cluster.row(), false);
+            for tenant in layout.residents(cluster.row()) {
+                if layout.is_home(tenant) && places(&layout.candidate(tenant).examined.tenant).len() > 1 {
+                    // The report says why such a tenant stays.
+                    _ = add_group(layout, sequence, &[tenant], false);
+                }
+            }
+            reasons
+        }
         None if task.homecoming().is_some() => {
             (0..layout.problem.hosts.len()).flat_map(|cluster| bring_home(layout, sequence, cluster)).collect()
         }
@@ -80,9 +90,16 @@ fn tenants_of(layout: &Layout<'_>, candidates: &[usize]) -> Vec<Tenant> {
     candidates.iter().map(|tenant| layout.candidate(*tenant).examined.tenant.clone()).collect()
 }
 
+/// Like [`Layout::entry`], but leaves it to the ledger whether a tenant fits into a cluster in which it still has a place.
+fn entry(layout: &Layout<'_>, tenant: usize, target: usize) -> Option<i64> {
+    let candidate = layout.candidate(tenant);
+    let goes_back = || place_in(&candidate.examined.tenant, ClusterId(target as u32)).is_some() && layout.problem.allows(candidate, target);
+    layout.entry(tenant, target).or_else(|| goes_back().then(|| layout.problem.toll(candidate, target)))
+}
+
 /// Moves a group to the cheapest cluster that takes it. The error is `None` if no cluster takes the group.
 fn add_group(layout: &mut Layout<'_>, sequence: &mut Sequence, members: &[usize], must_pay: bool) -> Result<(), Option<StayReason>> {
-    let cost = |target: usize| members.iter().try_fold(0, |sum: i64, member| Some(sum.saturating_add(layout.entry(*member, target)?)));
+    let cost = |target: usize| members.iter().try_fold(0, |sum: i64, member| Some(sum.saturating_add(entry(layout, *member, target)?)));
     let mut targets: Vec<(i64, usize)> = layout.problem.targets.iter().filter_map(|target| Some((cost(*target)?, *target))).collect();
     targets.sort_unstable();
     let (task, group, mut limit, mut conflict) = (layout.problem.task, tenants_of(layout, members), None, None);

@@ -19,7 +19,7 @@ use crate::group::Trial;
 use crate::id::{ClusterId, ShardId, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::Schedule;
-use crate::occupancy::{Share, places};
+use crate::occupancy::{Share, place_in, places};
 use crate::state::State;
 use crate::tenant::Phase;
 use crate::time::Millis;
@@ -184,8 +184,11 @@ impl Sequence {
         let (state, examined, target) = (layout.problem.task.state, &layout.candidate(tenant).examined, planned.target);
         let (spec, source) = (&examined.tenant.spec, (examined.cluster, examined.shard));
         self.hard.leave(spec, source);
-        self.hard.enter(state, spec, (target, shard));
-        self.peak.enter(state, spec, (target, peak_shard));
+        // A tenant that moves back in its soak time counts in its target already.
+        if place_in(&examined.tenant, target).is_none_or(|place| place.share != Share::Full) {
+            self.hard.enter(state, spec, (target, shard));
+            self.peak.enter(state, spec, (target, peak_shard));
+        }
         self.settled.remove(spec, Share::Full, source.0, source.1);
         self.settled.add(spec, Share::Full, target, shard);
         self.moved.insert(examined.tenant.id);

@@ -296,3 +296,23 @@ fn a_rebalance_says_that_it_moves_no_groups() {
     let notes = made(&fleet, Purpose::Rebalance).notes;
     assert!(notes.iter().any(|note| note.contains("moves no tenants that must stay together")), "{notes:?}");
 }
+
+#[test]
+fn a_plan_moves_tenants_in_their_soak_time_back_into_the_room_that_they_still_hold() {
+    let (mut singles, mut group) = (fleet_with(&[("app", "c0"), ("db", "c0")]), pair());
+    for tenant in ["app", "db"] {
+        singles.must(Ask::MoveTenant { name: name(tenant), to: Some(name("c1")), options: MoveOptions::default() });
+    }
+    group.must(move_both(Some("c1")));
+    for mut fleet in [singles, group] {
+        carry_both(&mut fleet, Stage::Soak);
+        fleet.must(Ask::PutCluster { spec: Box::new(ClusterSpec { shard_cap: 2, ..cluster("c0", 2) }), expected: None });
+        for cluster in ["c2", "c3"] {
+            fleet.must(Ask::CordonCluster { name: name(cluster), cordoned: true });
+        }
+        let plan = made(&fleet, Purpose::Drain { cluster: name("c1") });
+        assert_eq!((plan.moves.len(), plan.staying_count), (2, 0));
+        apply(&mut fleet, plan);
+        assert_eq!(target(&fleet).0, "c0");
+    }
+}
