@@ -86,6 +86,7 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     run(&service, &format!("plan apply {drain} --watch")).await.exits(1).says("tenant/one is in new").says("1 of the 3 moves");
     let leftovers = "Done: it leaves 1 tenant in old; the sources keep the room and the old volumes of 2 tenants";
     run(&service, &format!("plan show {drain}")).await.exits(0).says(leftovers);
+    run(&service, "plan failover old --dry-run").await.exits(0).says("gives up only their copies: 2 tenants");
     service.with_input("apply", &small_class("2")).await.exits(0);
     run(&service, "rollout job@2 --dry-run").await.exits(0).says("would change 3 of 3 tenants (dry run)\n");
     run(&service, "describe migration one").await.exits(0).says(" in old, kept until ");

@@ -20,6 +20,9 @@ use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 
+/// Why a failover lists a tenant that does not run in the lost cluster.
+pub const RUNS_ELSEWHERE: &str = "it runs elsewhere; only a copy of its data is there";
+
 const MINUTE: Millis = Millis::from_secs(60);
 
 /// Returns the reason if a tenant's class version prevents every move. The caller provides this function, because this crate does not read
@@ -261,9 +264,7 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         let why = if has_data { "starts with empty volumes, if its loss is accepted" } else { "has no volumes, and loses nothing" };
         plan.moves.extend(target.and_then(|target| plain_move(&tenant, target, why)));
         let why = match (tenant.phase, casualty.map(|casualty| casualty.data)) {
-            (Phase::Moving(moving), _) if moving.serving().cluster != lost => {
-                "it runs elsewhere; only a copy of its data is there".to_owned()
-            }
+            (Phase::Moving(moving), _) if moving.serving().cluster != lost => RUNS_ELSEWHERE.to_owned(),
             (_, Some(Data::OlderCopy(other))) => {
                 format!(
                     "its latest writes are only there; if their loss is accepted, it starts in {} with an older copy",

@@ -25,7 +25,7 @@ pub use automatic::{Automatic, Wish};
 pub use command::{PlanCommand, PlanControl, PlanRequest};
 pub(crate) use failover::{has_data, is_unreachable, unlisted_tenant};
 pub(crate) use make::copy_cost;
-pub use make::{ClassObstacle, Order, make, make_at, name_for};
+pub use make::{ClassObstacle, Order, RUNS_ELSEWHERE, make, make_at, name_for};
 pub use policy::{PlanPolicy, Rebalancer, RebalancerMode};
 pub use record::{Limits, MAX_MOVES, MAX_PLANS, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, StoredPlan};
 pub use remaining::{Remaining, awaited_departure, remaining};

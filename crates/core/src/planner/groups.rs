@@ -20,7 +20,8 @@ type Reasons = BTreeMap<TenantId, StayReason>;
 pub(super) fn add_groups(layout: &mut Layout<'_>, sequence: &mut Sequence) -> Reasons {
     let task = layout.problem.task;
     match task.emptied() {
-        _ if !task.snapshot.moves_groups => Reasons::new(),
+        // Without any target, the report has the better reason, such as a version that no cluster has.
+        _ if !task.snapshot.moves_groups || layout.problem.targets.is_empty() => Reasons::new(),
         Some(cluster) => {
             let reasons = add_groups_of(layout, sequence, cluster.row(), false);
             for tenant in layout.residents(cluster.row()) {

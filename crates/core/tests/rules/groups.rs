@@ -316,3 +316,9 @@ fn a_plan_moves_tenants_in_their_soak_time_back_into_the_room_that_they_still_ho
         assert_eq!(target(&fleet).0, "c0");
     }
 }
+
+#[test]
+fn an_upgrade_blames_the_version_and_not_the_group_if_no_cluster_has_the_version() {
+    let plan = made(&pair(), Purpose::Upgrade { cluster: name("c0"), version: "v1.35".to_owned(), in_place: false });
+    assert_eq!(plan.staying[0].why, "no cluster takes it: 3 with another version");
+}

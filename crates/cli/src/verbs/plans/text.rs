@@ -1,6 +1,7 @@
 //! A plan as text for people: a summary, the clusters before and after, the moves by route, the tenants that stay, and the next step.
 
 use roadstead_api::v1;
+use roadstead_core::plan::RUNS_ELSEWHERE;
 
 use crate::document::duration_from_wire;
 use crate::document::plans::Budget;
@@ -136,7 +137,7 @@ fn summary(plan: &v1::Plan) -> String {
         lines.push(("Soak time", duration_from_wire(&spec.soak.unwrap_or_default()).to_string()));
     }
     lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
-    if spec.kind() == v1::PlanKind::Failover && !plan.staying.is_empty() {
+    if spec.kind() == v1::PlanKind::Failover && plan.staying.iter().any(|stays| stays.why != RUNS_ELSEWHERE) {
         let note = "moves of the tenants below `Staying` happen only with --accept-loss; the clusters are shown after all moves";
         lines.push(("Note", note.to_owned()));
     }
@@ -211,15 +212,17 @@ fn route(plan: &v1::Plan, moves: &[&v1::PlanMove], max_rows: usize) -> String {
 }
 
 fn staying(plan: &v1::Plan, max_rows: usize) -> String {
-    let mut table = Table::new(&["TENANT", "DATA", "WHY"]);
-    plan.staying.iter().take(max_rows).for_each(|stays| table.row(vec![stays.tenant.clone(), rounded(stays.bytes), stays.why.clone()]));
-    let count = (plan.totals.unwrap_or_default().staying as usize).max(plan.staying.len());
-    let title = match kind_of(plan) {
-        _ if count == 0 => return String::new(),
-        v1::PlanKind::Failover => format!("Staying, unless their loss is accepted: {}", tenants(count)),
-        _ => format!("Staying: {}", tenants(count)),
+    let list = |title: &str, listed: &[&v1::StayingTenant], count: usize| {
+        let mut table = Table::new(&["TENANT", "DATA", "WHY"]);
+        listed.iter().take(max_rows).for_each(|stays| table.row(vec![stays.tenant.clone(), rounded(stays.bytes), stays.why.clone()]));
+        (count > 0).then(|| section(plan, &format!("{title}: {}", tenants(count)), &table, count - listed.len().min(max_rows)))
     };
-    section(plan, &title, &table, count - plan.staying.len().min(max_rows))
+    let (elsewhere, here): (Vec<_>, Vec<_>) = plan.staying.iter().partition(|stays| stays.why == RUNS_ELSEWHERE);
+    let count = (plan.totals.unwrap_or_default().staying as usize).max(plan.staying.len()) - elsewhere.len();
+    let title = if kind_of(plan) == v1::PlanKind::Failover { "Staying, unless their loss is accepted" } else { "Staying" };
+    let lists =
+        [list(title, &here, count), list("Running elsewhere; --accept-loss gives up only their copies", &elsewhere, elsewhere.len())];
+    lists.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
 pub(super) fn tenants(count: usize) -> String {
