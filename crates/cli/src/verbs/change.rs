@@ -8,6 +8,7 @@ use roadstead_api::v1;
 use serde::Serialize;
 
 use super::kinds::{Word, named, of_kind, one_of_kind};
+use super::plans::uncordon_warning;
 use crate::apply::put::{place_of, send};
 use crate::client::{Client, Connection, Services, request_id};
 use crate::document::quantity::Span;
@@ -217,6 +218,11 @@ impl Cordon {
                 send!(client, &what, fleet, uncordon_cluster, request)
                     .map(|answer| after_uncordon(was_draining, &answer.cluster.unwrap_or_default()))
             };
+            if answer.is_ok() && !cordoned {
+                // The cluster is uncordoned, so a failure to read the plans must not fail the command.
+                let plans = client.plans(false).await.unwrap_or_default();
+                plans.iter().filter_map(|plan| uncordon_warning(plan, &name)).for_each(|warning| print_note!("warning: {warning}"));
+            }
             all.add(answer.map(|detail| out(&format!("cluster/{name} {verb}ed{detail}\n"))))?;
         }
         all.finish()

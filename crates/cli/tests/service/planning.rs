@@ -73,6 +73,8 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
     service.with_input("apply", &windows[1]).await.exits(0);
     until_shown(&service, &["plan", "show", &drain], "State       Running").await;
     run(&service, &format!("plan show {drain}")).await.exits(0).says(&format!("never open together: early ({early}) and late"));
+    run(&service, "uncordon old").await.exits(0).says(&format!("warning: {drain} still moves tenants out of old"));
+    run(&service, "cordon old").await.exits(0);
     run(&service, "move one --dry-run").await.exits(1).says("its maintenance windows are never open together");
     run(&service, "drain old --dry-run").await.exits(0).says("4 cannot move").says("never open together: early");
     run(&service, &format!("describe {drain}")).await.exits(0).says("Applied by  admin:me");

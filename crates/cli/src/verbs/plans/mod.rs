@@ -20,6 +20,7 @@ pub use document::PlanDocument;
 pub use follow::until_ended;
 pub use read::{asked_for, get};
 pub use text::show;
+pub(super) use text::uncordon_warning;
 
 use crate::failure::Failure;
 

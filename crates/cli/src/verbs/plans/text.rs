@@ -264,6 +264,19 @@ pub(super) fn empties(plan: &v1::Plan) -> bool {
     matches!(kind_of(plan), v1::PlanKind::Drain | v1::PlanKind::Evacuate | v1::PlanKind::Upgrade) && !is_in_place
 }
 
+/// What follows if a cluster is uncordoned while a plan empties it; `None` for other plans.
+pub(crate) fn uncordon_warning(plan: &v1::Plan, cluster: &str) -> Option<String> {
+    let is_active = matches!(state_of(plan), v1::PlanState::Queued | v1::PlanState::Running | v1::PlanState::Paused);
+    let concerns = plan.spec.as_ref()?.cluster == cluster && empties(plan) && kind_of(plan) != v1::PlanKind::Evacuate;
+    let (name, until) = (&plan.name, if plan.status.as_ref()?.start_time.is_none() { " until the plan starts" } else { "" });
+    (is_active && concerns).then(|| {
+        format!(
+            "plan/{name} still moves tenants out of {cluster}. New tenants can be placed there{until}, and the plan will leave them; run \
+             `roadstead cordon {cluster}` or `roadstead plan abort {name}`"
+        )
+    })
+}
+
 /// A warning if a plan that should empty a cluster or shard leaves tenants there; otherwise empty.
 fn incomplete(plan: &v1::Plan) -> String {
     let (spec, staying) = (plan.spec.clone().unwrap_or_default(), plan.totals.unwrap_or_default().staying as usize);
