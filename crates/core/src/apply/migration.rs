@@ -366,7 +366,7 @@ impl Applier<'_> {
 }
 
 /// The migration of a tenant, and its other place if the tenant can stay there after `cluster` is gone for good.
-pub(super) fn place_without(state: &State, cluster: ClusterId, tenant: &Tenant) -> Option<(Moving, Binding)> {
+pub(crate) fn place_without(state: &State, cluster: ClusterId, tenant: &Tenant) -> Option<(Moving, Binding)> {
     let (moving, record) = migration_of(state, tenant)?;
     let left = match moving.side_of(cluster)? {
         Side::Target => moving.source,

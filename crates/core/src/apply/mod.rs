@@ -72,7 +72,7 @@ pub(crate) use control::{check_control, check_queue_control, finishes_only_old_c
 pub(crate) use findings::{check_findings, side_with_news};
 pub(crate) use fleet::{check_class_version, check_egress, check_move_policy, check_policy, check_pool};
 pub(crate) use join::{check_exchange, check_token};
-pub(crate) use migration::{check_copies, is_new_progress, record_after};
+pub(crate) use migration::{check_copies, is_new_progress, place_without, record_after};
 pub(crate) use misplaced::why_target_is_forbidden;
 pub(crate) use notices::{changes_short_volumes, check_notices};
 pub(crate) use observed::{check_details, check_entry, check_growth, check_observation, check_volumes, facts_after};

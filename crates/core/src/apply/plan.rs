@@ -12,7 +12,7 @@ use crate::id::{Name, TenantId};
 use crate::migration::{AbortCause, Stage, Step};
 use crate::plan::{
     Approval, Ending, Halt, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState, Skip,
-    StoredPlan, is_unreachable, unlisted_tenant,
+    StoredPlan, is_unreachable, unlisted_loss,
 };
 use crate::request::Principal;
 use crate::state::State;
@@ -292,12 +292,7 @@ fn check_failover(state: &State, plan: &Plan, accepts_loss: bool) -> Result<(), 
             format!("the agent of cluster {name} reports, so the cluster is not stopped; use `roadstead plan drain {name}`"),
         ));
     }
-    match unlisted_tenant(state, plan).filter(|_| accepts_loss) {
-        Some(tenant) => {
-            Err(refused(plan, format!("tenant {tenant} has data in the cluster, and the plan does not list it; make a new plan")))
-        }
-        None => Ok(()),
-    }
+    unlisted_loss(state, plan).filter(|_| accepts_loss).map_or(Ok(()), |halt| Err(refused(plan, halt.to_string())))
 }
 
 fn refused(plan: &Plan, problem: impl Into<String>) -> Rejection {

@@ -12,8 +12,7 @@
 //! migration), `progress` (how far the copy is), `findings` (what movers find out), `trouble` (what holds a migration up), `stop_time` (how
 //! long the tenant will be stopped), `abort` (why a migration ended early), `observe` (reports of phases), `check` (the evidence for each
 //! step), `next` (what the leader proposes), `update` (changes of the class during a move), `old_copy` (moving on in the soak
-//! time). Requires
-//! [`crate::command::FeatureLevel::MIGRATION`].
+//! time), `loss` (the copies that survive a lost cluster). Requires [`crate::command::FeatureLevel::MIGRATION`].
 
 mod queue;
 mod stage;
@@ -28,6 +27,7 @@ mod check;
 mod next;
 mod update;
 mod old_copy;
+mod loss;
 
 pub use abort::AbortCause;
 pub(crate) use abort::recent_obstacles;
@@ -35,6 +35,7 @@ pub use check::{Missing, check};
 pub(crate) use check::{has_lost_data, needs_old_volumes};
 pub use findings::{Findings, FindingsReport, MAX_DIFFERENCES, ObservedFindings, Outlook, bounded_differences, differences};
 pub(crate) use findings::{StoredFindings, known_findings};
+pub(crate) use loss::surviving_copies;
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{DataClaim, Sighting};
 pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes, settled_place};

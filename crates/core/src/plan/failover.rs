@@ -2,12 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::Plan;
+use super::{Halt, Plan};
 use crate::cluster::Cluster;
+use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Revision, TenantId};
+use crate::migration::surviving_copies;
 use crate::state::State;
 use crate::tenant::Tenant;
+
+/// How a failover lists a tenant that has an intact copy elsewhere. The name of that cluster follows. Stored plans contain this text.
+pub(super) const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss is accepted, it starts in ";
 
 /// Whether no agent contradicts the claim that a cluster is stopped.
 pub(crate) fn is_unreachable(cluster: &Cluster) -> bool {
@@ -20,8 +25,22 @@ pub(crate) fn has_data(state: &State, tenant: &Tenant, cluster: ClusterId) -> bo
     class.is_none_or(|class| !class.volumes.is_empty()) || !state.volumes_in(tenant, cluster).is_empty()
 }
 
+/// Why a failover would now lose more data than its plan lists, if it would.
+pub(crate) fn unlisted_loss(state: &State, plan: &Plan) -> Option<Halt> {
+    unlisted_tenant(state, plan).map(Halt::UnlistedData).or_else(|| tenant_without_copy(state, plan).map(Halt::CopyUnusable))
+}
+
+/// A tenant that the plan starts with an older copy, and that would get no such copy any more.
+fn tenant_without_copy(state: &State, plan: &Plan) -> Option<Name> {
+    let lost = plan.subject().filter(|_| state.level() >= FeatureLevel::OLD_COPIES)?.id;
+    let (copies, _) = surviving_copies(state, lost);
+    let listed = plan.staying.iter().filter(|staying| staying.why.starts_with(STARTS_WITH_COPY) && !copies.contains_key(&staying.id));
+    let needs_copy = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.phase.binding().is_some_and(|at| at.cluster == lost);
+    listed.filter_map(|staying| state.tenant_by_id(staying.id)).find(needs_copy).map(|tenant| tenant.spec.name)
+}
+
 /// A tenant that has data in the cluster of a failover, although the plan does not list that data.
-pub(crate) fn unlisted_tenant(state: &State, plan: &Plan) -> Option<Name> {
+fn unlisted_tenant(state: &State, plan: &Plan) -> Option<Name> {
     let cluster = plan.subject()?.id;
     let listed: BTreeSet<TenantId> = plan.staying.iter().map(|staying| staying.id).collect();
     // If a tenant has switched to the cluster since, the plan lists only its copy, and not its latest writes.

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::failover::STARTS_WITH_COPY;
 use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, is_unreachable, upgrade};
-use crate::apply::check_plans_supported;
+use crate::apply::{check_plans_supported, place_without};
 use crate::capacity::egress_warnings;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::{forecast_drain, price, volume_bytes};
@@ -265,17 +266,20 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         plan.moves.extend(target.and_then(|target| plain_move(&tenant, target, why)));
         let why = match (tenant.phase, casualty.map(|casualty| casualty.data)) {
             (Phase::Moving(moving), _) if moving.serving().cluster != lost => RUNS_ELSEWHERE.to_owned(),
-            (_, Some(Data::OlderCopy(other))) => {
-                format!(
-                    "its latest writes are only there; if their loss is accepted, it starts in {} with an older copy",
-                    cluster_name(state, other)
-                )
-            }
+            (_, Some(Data::OlderCopy(other))) => format!("{STARTS_WITH_COPY}{} with an older copy", cluster_name(state, other)),
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()
             }
             _ if target.is_some() && !has_data => continue,
-            _ if target.is_some() => "its data is only there".to_owned(),
+            _ if let Some(copy) = tenant.old_copies.iter().rfind(|copy| copy.is_usable()) => {
+                let other = cluster_name(state, copy.binding.cluster);
+                format!("it would start without its older copy in {other}, where it has no room to run; make room there, and plan again")
+            }
+            _ if let Some((_, other)) = place_without(state, lost, &tenant) => {
+                let other = cluster_name(state, other.cluster);
+                format!("if its loss is accepted, it gets its damaged copy in {other}, and stays stopped while a volume is missing there")
+            }
+            _ if casualty.is_some_and(|casualty| casualty.restart_in.is_some()) => "its data is only there".to_owned(),
             _ => {
                 let data = if has_data { "its data is only there, and " } else { "" };
                 format!("{data}no cluster takes it: {}", casualty.map_or("it moves", |casualty| &casualty.why_not))

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Move, Plan, StoredPlan, is_unreachable, unlisted_tenant};
+use super::{Move, Plan, StoredPlan, is_unreachable, unlisted_loss};
 use crate::decide::leader_principal;
 use crate::id::{Name, Revision};
 use crate::migration::AbortCause;
@@ -161,6 +161,9 @@ pub enum Halt {
     /// An operator has turned off the automatic work that the plan belongs to.
     #[error("an operator has turned this automatic work off")]
     TurnedOff,
+    /// A failover would start a tenant without the copy that the plan lists.
+    #[error("tenant {0} can no longer start with the older copy that the plan lists; make a new plan")]
+    CopyUnusable(Name),
 }
 
 /// How a running plan ends by itself.
@@ -273,8 +276,8 @@ impl Run {
         if self.moves.iter().any(MoveState::is_open) && !forgets {
             return None;
         }
-        let unlisted = if self.accepts_loss() { unlisted_tenant(state, plan) } else { None };
-        Some(unlisted.map_or(Ending::Done, |tenant| Ending::Aborted(Halt::UnlistedData(tenant))))
+        let unlisted = if self.accepts_loss() { unlisted_loss(state, plan) } else { None };
+        Some(unlisted.map_or(Ending::Done, Ending::Aborted))
     }
 
     /// A canary whose move has failed, or the first canary if all of them were skipped.

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::proposal::{Casualty, ClusterChange, Data, Error, Proposal};
 use super::report::fullness;
 use crate::decide::volume_bytes;
-use crate::id::{ClusterId, Name, Owner, ShardId};
+use crate::id::{ClusterId, Name, Owner, ShardId, TenantId};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
-use crate::migration::fallback_in;
-use crate::occupancy::{Role, Share, places};
+use crate::migration::surviving_copies;
+use crate::occupancy::Share;
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant, TenantSpec};
+use crate::tenant::{Tenant, TenantSpec};
 
 pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     state.cluster_by_id(lost).ok_or(Error::NoSuchCluster(lost))?;
@@ -20,15 +20,8 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     let serves_here = |tenant: &Tenant| tenant.phase.binding().is_some_and(|binding| binding.cluster == lost);
     let mut tenants: Vec<Tenant> = state.tenants_of_cluster(lost).filter(serves_here).collect();
     tenants.sort_by_key(|tenant| Reverse(tenant.spec.priority));
-    let mut ledger = state.ledger().clone();
-    for tenant in state.tenants_of_cluster(lost) {
-        let mut kept = places(&tenant);
-        ledger.remove_places(&tenant.spec, &kept);
-        kept.retain(|place| place.binding.cluster != lost && (!serves_here(&tenant) || copy_of(state, &tenant).is_some()));
-        ledger.add_places(&tenant.spec, &kept);
-    }
-    ledger.remove_cluster(lost);
-    let mut fleet = Survivors { state, lost, placed: PlacedTenants::default(), arrivals: BTreeMap::new() };
+    let (copies, mut ledger) = surviving_copies(state, lost);
+    let mut fleet = Survivors { state, lost, copies, placed: PlacedTenants::default(), arrivals: BTreeMap::new() };
     let mut cache = PlacementCache::default();
     let failover: Vec<Casualty> = tenants.iter().map(|tenant| fleet.casualty(&mut cache, &mut ledger, tenant)).collect();
     let changed: BTreeSet<ClusterId> = failover.iter().filter_map(|casualty| casualty.restart_in).chain([lost]).collect();
@@ -39,30 +32,18 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     Ok(Proposal { revision: state.revision(), clusters: changed.into_iter().map(change).collect(), failover, ..Proposal::default() })
 }
 
-/// The other cluster of a moving tenant, if that cluster has a complete copy of the volumes.
-fn copy_of(state: &State, tenant: &Tenant) -> Option<ClusterId> {
-    let (Phase::Moving(moving), Some(migration)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
-    let other = places(tenant).into_iter().find(|place| place.binding.cluster != moving.serving().cluster)?;
-    let is_complete =
-        if moving.stage.is_switched() || moving.is_return { !migration.has_lost_copy() } else { migration.has_complete_copy() };
-    (is_complete && other.role != Role::Absent).then_some(other.binding.cluster)
-}
-
 /// The tenants of the other clusters, and the lost cluster's tenants that were placed so far.
 struct Survivors<'a> {
     state: &'a State,
     lost: ClusterId,
+    copies: BTreeMap<TenantId, ClusterId>,
     placed: PlacedTenants,
     arrivals: BTreeMap<ClusterId, Vec<&'a TenantSpec>>,
 }
 
 impl<'a> Survivors<'a> {
     fn casualty(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, tenant: &'a Tenant) -> Casualty {
-        let (bytes, mut copy) = (volume_bytes(self.state, tenant), copy_of(self.state, tenant));
-        if let Some((_, place)) = fallback_in(self.state, ledger, tenant, self.lost).filter(|_| copy.is_none() && bytes > 0) {
-            ledger.add(&tenant.spec, Share::Full, place.cluster, place.shard);
-            copy = Some(place.cluster);
-        }
+        let (bytes, copy) = (volume_bytes(self.state, tenant), self.copies.get(&tenant.id).copied());
         let restart = if tenant.phase.is_deleted() {
             Err("it has been deleted".to_owned())
         } else {

@@ -198,6 +198,34 @@ fn a_failover_prefers_an_old_copy_to_empty_volumes() {
 }
 
 #[test]
+fn a_failover_loses_no_more_than_its_plan_says_when_the_room_beside_an_old_copy_vanishes() {
+    let mut fleet = placed_with_old_copy();
+    silence(&mut fleet, "c1");
+    let failover = |fleet: &Fleet| plan_fleet::made(fleet, Purpose::Failover { cluster: name("c1") });
+    let accept = || plan_fleet::control("p", PlanControl::FailOver { accepts_loss: true });
+    fleet.must(plan_fleet::store(failover(&fleet)));
+    let mut accepted = fleet.clone();
+    set_cpu(&mut fleet, "c0", 99);
+    assert!(refusal(&mut fleet, accept()).contains("tenant a can no longer start with the older copy"));
+    assert!(failover(&fleet).staying[0].why.contains("would start without its older copy in c0"));
+
+    accepted.must(accept());
+    set_cpu(&mut accepted, "c0", 99);
+    plan_fleet::act(&mut accepted);
+    assert_eq!(plan_fleet::run_of(&accepted, "p").state, roadstead_core::plan::RunState::Aborted);
+    assert_eq!(accepted.tenant("a").old_copies.len(), 1);
+}
+
+#[test]
+fn a_failover_says_that_a_tenant_stays_stopped_with_a_damaged_copy() {
+    let mut fleet = soaking();
+    report_trouble(&mut fleet, "c0", Some(TroubleKind::VolumeLost));
+    silence(&mut fleet, "c1");
+    let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") });
+    assert!(plan.staying[0].why.contains("damaged copy in c0, and stays stopped"), "{plan:?}");
+}
+
+#[test]
 fn a_confirmed_stop_switches_into_an_old_copy_for_good() {
     let mut fleet = soaking();
     move_on(&mut fleet, "c0", 10, Stage::Quiesce);
