@@ -25,6 +25,7 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
 
     std::fs::write(new.join("since"), "written since the move")?;
     world.run(&["migration", "back", "acme", "--wait"])?;
+    assert!(world.run(&["migration", "back", "acme", "--wait"])?.contains("was sent back already"));
     assert_eq!(world.volume("acme")?.as_ref(), Some(&old));
     assert_eq!(content(&old, "since").as_deref(), Some("written since the move"));
     Ok(())

@@ -153,11 +153,20 @@ impl MigrationVerb {
 impl Back {
     async fn run(&self) -> Result<(), Failure> {
         let Switch { target, i_know } = &self.switch;
-        if !self.wait {
-            return target.control(Action::Back, *i_know).await;
-        }
+        let name = one_of_kind(Kind::Tenant, &target.name)?;
         let (client, deadline) = (target.connection.connect()?, Instant::now() + target.connection.timeout);
-        let begun = request_control(&client, &one_of_kind(Kind::Tenant, &target.name)?, Action::Back, *i_know).await?;
+        // A second return would send the tenant to the cluster that it has just left. So a repeated command only reports the first return.
+        let begun = match read::read(&client, &name).await {
+            Ok(found) if found.reverse && !i_know => {
+                out(&format!("tenant/{name} was sent back already, and {}; --i-know reverses this return\n", sentence(&found)));
+                Some(found)
+            }
+            _ if !self.wait => return control(&client, name, Action::Back, *i_know).await,
+            _ => request_control(&client, &name, Action::Back, *i_know).await?,
+        };
+        if !self.wait {
+            return Ok(());
+        }
         until_moved(&client, Vec::from_iter(begun), &mut Display::new(false, false), Some(deadline)).await.1
     }
 }

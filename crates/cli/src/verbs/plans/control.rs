@@ -87,8 +87,20 @@ impl Apply {
         match client.send_plan_control(request).await {
             Ok(applied) if !watch => return control.report(&applied),
             Ok(_) => {}
-            // The plan may have ended before this command began to watch it.
-            Err(refusal) if watch && refusal.exit == Exit::Failed && is_done(&client, &control.plan).await => {}
+            Err(refusal)
+                if refusal.exit == Exit::Failed
+                    && let Some(done) = done_plan(&client, &control.plan).await =>
+            {
+                // A failover that has accepted the loss has forgotten its cluster.
+                let cluster = done.spec.unwrap_or_default().cluster;
+                if accept_loss && client.cluster(&cluster, false).await.is_ok() {
+                    return Err(refusal.hint(format!("it ran without --accept-loss; make a new plan: roadstead plan failover {cluster}")));
+                }
+                // The plan may have ended before this command began to watch it.
+                if !watch {
+                    return Err(refusal);
+                }
+            }
             Err(failure) => return Err(failure),
         }
         let ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
@@ -100,6 +112,6 @@ impl Apply {
     }
 }
 
-async fn is_done(client: &Client, name: &str) -> bool {
-    client.plan(name).await.is_ok_and(|plan| text::state_of(&plan) == v1::PlanState::Done)
+async fn done_plan(client: &Client, name: &str) -> Option<v1::Plan> {
+    client.plan(name).await.ok().filter(|plan| text::state_of(plan) == v1::PlanState::Done)
 }
