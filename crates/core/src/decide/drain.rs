@@ -169,8 +169,9 @@ pub fn forecast_drain_by(
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
             _ if is_here && was_just_aborted(state, &tenant, state.time()) => {
-                let what =
-                    format!("its last migration was aborted, and is repeated after {PAUSE_AFTER_ABORT}; `roadstead events` shows why");
+                let what = format!(
+                    "its last migration was aborted or undone, and is repeated after {PAUSE_AFTER_ABORT}; `roadstead events` shows why"
+                );
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
             _ if is_here => match working.forecast_departure(state, &tenant, &candidates, way) {
