@@ -91,6 +91,8 @@ impl FeatureLevel {
     /// After a restore, a tenant that was undeleted since the backup keeps its latest data, and runs only if it is reported as running. A
     /// migration does not take over volumes that are reported too late, or whose report was waived.
     pub const RESTORED_DELETIONS: Self = Self(12);
+    /// A restore stops the drains of the backup, and cancels its queued moves.
+    pub const RESTORED_DRAINS: Self = Self(12);
 }
 
 /// The level of the first release.

@@ -1,7 +1,9 @@
 //! Commands about the service itself: expiry, feature levels, incarnations, fences.
 
+use std::sync::Arc;
+
 use super::{Applier, CommandResult, not_found};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Drain};
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
 use crate::id::{ClusterId, Incarnation, Name, TenantId};
 use crate::tenant::Phase;
@@ -47,6 +49,7 @@ impl Applier<'_> {
         self.pause_restored_rollouts();
         self.halt_plans_after_restore();
         self.dissolve_groups();
+        self.halt_moves_after_restore();
         // Also fence clusters without tenants: they may have received tenants since the backup.
         let all: Vec<ClusterId> = self.state.clusters().map(|cluster| cluster.id).collect();
         for id in all {
@@ -56,6 +59,20 @@ impl Applier<'_> {
             self.keep_cluster(after);
         }
         Ok(self.done())
+    }
+
+    /// Stops the drains and cancels the queued moves, because operators may have ended them since the backup. Only operators order either.
+    /// Groups must be dissolved first, so that a cancelled move rolls no other migration back.
+    fn halt_moves_after_restore(&mut self) {
+        if self.state.level() < FeatureLevel::RESTORED_DRAINS {
+            return;
+        }
+        for (id, since) in self.state.drains().map(|(id, drain)| (id, drain.since)).collect::<Vec<_>>() {
+            self.state.records.drains.insert(id, Arc::new(Drain { since, is_stopped: true }));
+        }
+        for id in self.state.queued_moves().map(|(id, _)| id).collect::<Vec<_>>() {
+            self.cancel_queued_move(id);
+        }
     }
 
     pub(super) fn waive_fence(&mut self, name: Option<&Name>) -> CommandResult {

@@ -2,6 +2,7 @@
 
 use roadstead_core::command::{Command, Envelope};
 use roadstead_core::decide::leader_principal;
+use roadstead_core::history::EventKind;
 use roadstead_core::id::Epoch;
 use roadstead_core::migration::Stage;
 use roadstead_core::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
@@ -70,6 +71,34 @@ fn a_queued_move_is_dropped_if_the_tenant_has_moved_since_the_backup() {
     fleet.limit_moves(UNLIMITED_MOVES);
     act(&mut fleet);
     assert_eq!((home_of(&fleet, "a"), stage_of(&fleet, "a")), ("c2".to_owned(), None));
+}
+
+#[test]
+fn a_drain_of_the_backup_moves_no_tenant_until_an_operator_continues_it() {
+    let (mut backup, drain) = (fleet_with(&[("a", "c0")]), || Ask::DrainCluster { name: name("c0"), stop: false });
+    backup.must(drain());
+    let mut fleet = restored_and_reported(&backup);
+    act(&mut fleet);
+    assert_eq!(stage_of(&fleet, "a"), None);
+    assert!(fleet.state.cluster("c0").expect("declared").spec.draining, "the cluster takes no new tenants");
+    fleet.must(drain());
+    act(&mut fleet);
+    assert_eq!(stage_of(&fleet, "a"), Some(Stage::Reserve));
+}
+
+#[test]
+fn a_restore_cancels_queued_moves_and_keeps_migrations() {
+    let mut backup = fleet_with(&[("first", "c0"), ("a", "c0")]);
+    backup.limit_moves(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    for tenant in ["first", "a"] {
+        backup.must(Ask::MoveTenant { name: name(tenant), to: None, options: OPTIONS });
+    }
+    let mut fleet = restored_and_reported(&backup);
+    fleet.limit_moves(UNLIMITED_MOVES);
+    act(&mut fleet);
+    assert_eq!(fleet.moving(), ["first"]);
+    assert_eq!(fleet.state.events_of(fleet.tenant("a").id).0.pop().expect("an event").kind, EventKind::MoveCancelled);
+    fleet.check();
 }
 
 #[test]
