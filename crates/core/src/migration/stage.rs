@@ -180,6 +180,11 @@ impl Moving {
         self.serving_seen() == Some(ObservedPhase::Stopped)
     }
 
+    /// Whether the tenant may have processes where it should run: no report in the present epoch shows otherwise.
+    pub(crate) fn may_run(&self) -> bool {
+        !matches!(self.serving_seen(), Some(ObservedPhase::Stopped | ObservedPhase::Absent | ObservedPhase::HandedOver))
+    }
+
     /// The tenant's places: source, then target. Both count in full until the migration ends, so that the tenant can always return.
     #[must_use]
     pub fn places(&self, desired: Desired) -> Places {

@@ -6,7 +6,7 @@ use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, FeatureLevel, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;
 use roadstead_core::decide::{WorkingCopy, forecast_drain};
-use roadstead_core::id::ClusterId;
+use roadstead_core::id::{ClusterId, ShardId};
 use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::policy::MovesAtOnce;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
@@ -161,4 +161,20 @@ fn an_abort_does_not_delay_a_drain_after_a_later_move_has_succeeded() {
     fleet.must(move_to("c2"));
     carry(&mut fleet, "a", Stage::Soak);
     assert_eq!(movable(&fleet, "c2"), 1);
+}
+
+#[test]
+fn a_deleted_tenant_is_stopping_until_its_agent_reports_the_stop() {
+    let mut fleet = fleet();
+    fleet.must(Ask::MoveTenant { name: name("t2"), to: None, options: MoveOptions::default() });
+    for (tenant, purge, report) in
+        [("t0", false, ObservedPhase::Stopped), ("t1", true, ObservedPhase::Absent), ("t2", false, ObservedPhase::Stopped)]
+    {
+        fleet.observe(tenant, ObservedPhase::Running);
+        fleet.must(Ask::ReleaseTenant { name: name(tenant), purge, expected: None });
+        let stopping = |fleet: &Fleet, shard| fleet.state.stopping_count(c0(fleet), shard);
+        assert_eq!((stopping(&fleet, None), stopping(&fleet, Some(ShardId(99)))), (1, 0), "{tenant}");
+        fleet.observe(tenant, report);
+        assert_eq!(stopping(&fleet, None), 0, "{tenant}");
+    }
 }

@@ -93,7 +93,10 @@ fn wire_stored(state: &State, stored: &StoredPlan, run: &Run, left: Option<&[Rem
     let count =
         |counts: fn(&Remaining) -> bool| left.map(|left| u32::try_from(left.iter().filter(|it| counts(it)).count()).unwrap_or(u32::MAX));
     let (head, staying) = (wire_head(&stored.plan), count(|_| true).unwrap_or(stored.plan.staying_count));
+    let emptied = stored.plan.subject().filter(|_| left.is_some());
+    let shard = if let Purpose::Evacuate { shard, .. } = stored.plan.purpose { Some(shard) } else { None };
     let status = v1::PlanStatus {
+        stopping: emptied.map_or(0, |cluster| state.stopping_count(cluster.id, shard)),
         remaining: count(|it| !it.is_deleted),
         unforeseen: count(|it| !it.is_foreseen).unwrap_or(0),
         ..wire_status(state, stored, run, staying)

@@ -100,6 +100,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         moving: forecast.moving,
         moved: forecast.moved,
         deleted: forecast.deleted,
+        stopping: state.stopping_count(cluster, None),
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
         window_wait: window_wait(state, cluster, &forecast, now),

@@ -156,11 +156,12 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
         if drain.renting != shown.renting {
             display.print(&renting(&drain));
         }
-        if drain.movable + drain.moving == 0 || drain.stopped || drain.start_time.is_none() {
+        let awaited = drain.movable + drain.moving + drain.stopping;
+        if awaited == 0 || drain.stopped || drain.start_time.is_none() {
             display.finish();
             out(&summary(&drain));
             out(&stuck(&drain));
-            if drain.stuck == 0 && drain.movable + drain.moving == 0 {
+            if drain.stuck + awaited == 0 {
                 return Ok(());
             }
             let hint = if drain.stopped {
@@ -187,7 +188,8 @@ fn summary(drain: &v1::Drain) -> String {
         (drain.moving, "move"),
         (drain.stuck, "cannot move"),
         (drain.moved, "have moved and keep their old volumes here"),
-        (drain.deleted, "are deleted and keep their volumes here"),
+        (drain.stopping, "are deleted and not reported as stopped yet"),
+        (drain.deleted.saturating_sub(drain.stopping), "are deleted and keep their volumes here"),
     ];
     let parts: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
     let tenants = if parts.is_empty() { "no tenants".to_owned() } else { format!("tenants: {}", parts.join(", ")) };

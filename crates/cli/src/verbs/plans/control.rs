@@ -6,7 +6,7 @@ use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 
-use super::follow::{check_emptiness, follow, verdict};
+use super::follow::{check_emptiness, follow, until_stopped, verdict};
 use super::read::print;
 use super::{plan_name, text};
 use crate::client::{Client, Connection};
@@ -103,7 +103,10 @@ impl Apply {
             }
             Err(failure) => return Err(failure),
         }
-        let ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
+        let mut ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
+        if require_empty {
+            ended = until_stopped(&client, ended, deadline).await?;
+        }
         if !control.is_for_people() {
             print(&ended, control.output)?;
         }

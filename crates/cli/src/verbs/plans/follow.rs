@@ -62,6 +62,24 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
     ended
 }
 
+/// Reads a plan that is done until no deleted tenant may run in the place that it empties. Does not wait if other tenants stay there.
+pub(super) async fn until_stopped(client: &Client, mut plan: v1::Plan, deadline: Option<Instant>) -> Result<v1::Plan, Failure> {
+    let mut printed = 0;
+    while let Some(&v1::PlanStatus { stopping: stopping @ 1.., remaining: Some(0), .. }) = plan.status.as_ref() {
+        let wait = format!("plan/{} is done; deleted tenants that are not reported as stopped yet: {stopping}", plan.name);
+        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            let hint = "`roadstead get tenants --phase releasing` lists them; run this command again to go on waiting";
+            return Err(Failure::new(Exit::Unavailable, format!("the time is up; {wait}")).hint(hint));
+        }
+        if std::mem::replace(&mut printed, stopping) != stopping {
+            print_note!("{wait}");
+        }
+        tokio::time::sleep(READ_EVERY).await;
+        plan = client.plan(&plan.name).await?;
+    }
+    Ok(plan)
+}
+
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
 pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     let (name, status) = (&plan.name, plan.status.clone().unwrap_or_default());

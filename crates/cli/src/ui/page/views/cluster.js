@@ -94,12 +94,13 @@ function drainCard(drain) {
     [
       ["moved", drain.moved, "good"],
       ["moving", drain.moving, "busy"],
+      ["deleted, not stopped yet", drain.stopping, "busy"],
       ["cannot move", drain.stuck, "bad"],
       ["waiting", drain.movable, "quiet"],
     ],
     true,
   );
-  const isEmpty = drain.moving + drain.stuck + drain.movable === 0;
+  const isEmpty = drain.moving + drain.stuck + drain.movable + drain.stopping === 0;
   return card(
     "Drain",
     [
