@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_server::convert::cluster::orphan_warning;
 use serde::Serialize;
 
 use super::kinds::{Word, named, of_kind, one_of_kind};
@@ -126,7 +127,11 @@ impl Delete {
             }
             Kind::Cluster => {
                 let request = v1::DeleteClusterRequest { request_id, name: owned, forget: false, dry_run };
+                let info = client.cluster(name, false).await.ok().and_then(|cluster| cluster.status?.info);
                 send!(client, &what, fleet, delete_cluster, request)?;
+                if let Some(warning) = info.and_then(|info| orphan_warning(name, info.orphans)) {
+                    print_note!("warning: {warning}");
+                }
             }
             Kind::Tenant => {
                 let (purge, i_know) = (self.purge, self.i_know);

@@ -288,11 +288,13 @@ pub(super) fn check_no_orders(state: &State, pool: &Name) -> Result<(), Rejectio
 
 /// Rejects the deletion of a rented cluster that has namespaces of unknown tenants, because their volumes would be deleted with it.
 pub(super) fn check_no_orphans(state: &State, cluster: &Cluster) -> Result<(), Rejection> {
-    let orphans = state.info_of(cluster.id).map_or(0, |info| info.orphans);
+    let orphans = state.orphan_count(cluster.id);
     if cluster.rented.is_none() || orphans == 0 {
         return Ok(());
     }
-    let problem = format!("it is rented, and would be destroyed with {orphans} orphans; adopt them or delete their namespaces first");
+    // Rejections are stored for retries, so older levels keep their text.
+    let first = if state.level() >= FeatureLevel::COMPLETE_DRAINS { "save their data and" } else { "adopt them or" };
+    let problem = format!("it is rented, and would be destroyed with {orphans} orphans; {first} delete their namespaces first");
     Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem))
 }
 

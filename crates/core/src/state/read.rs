@@ -324,6 +324,12 @@ impl State {
         self.records.cluster_infos.get(&id).map(|info| &**info)
     }
 
+    /// The number of orphans that a cluster's agent has reported. It is not known which of them run.
+    #[must_use]
+    pub fn orphan_count(&self, id: ClusterId) -> u32 {
+        self.info_of(id).map_or(0, |info| info.orphans)
+    }
+
     /// Whether a cluster reports this version of Kubernetes: `v1.3` matches `v1.3.2` and `1.3+k3s1`, but not `v1.35.0`. [`crate::apply`] uses
     /// this function, so its results must never change.
     #[must_use]

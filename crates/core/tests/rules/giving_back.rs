@@ -134,7 +134,12 @@ fn a_cluster_stays_while_it_has_orphans_or_is_silent() {
     leave(&mut fleet, "t-0");
     report_orphans(&mut fleet, 1);
     assert!(is_release_refused(&mut fleet));
-    assert!(fleet.refused(Ask::DeleteCluster { name: name("aws-1"), forget: false }).to_string().contains("1 orphans"));
+    assert!(
+        fleet
+            .refused(Ask::DeleteCluster { name: name("aws-1"), forget: false })
+            .to_string()
+            .contains("1 orphans; save their data and delete")
+    );
     report_orphans(&mut fleet, 0);
     fleet.command(Command::MarkSilent { cluster: fleet.state.cluster("aws-1").expect("rented").id });
     assert!(is_release_refused(&mut fleet));

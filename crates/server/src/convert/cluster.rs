@@ -253,3 +253,15 @@ fn wire_node(node: &NodeSize) -> v1::NodeSize {
         count: node.count,
     }
 }
+
+/// A message for people about the orphans of a cluster; `None` if it has none. Only the agent knows their names.
+#[must_use]
+pub fn orphan_warning(cluster: &str, orphans: u32) -> Option<String> {
+    let (count, them) = if orphans == 1 { ("1 orphan".to_owned(), "it") } else { (format!("{orphans} orphans"), "them") };
+    (orphans > 0).then(|| {
+        format!(
+            "cluster {cluster} has {count} that may still run, and the service neither moves nor stops orphans; find {them} in the \
+             agent's log under `orphaned tenants found`, save the data that you need, and delete {them} by hand"
+        )
+    })
+}

@@ -18,6 +18,7 @@ use roadstead_core::tenant::Phase;
 use roadstead_core::time::Timestamp;
 
 use super::check::{At, Check};
+use super::cluster::orphan_warning;
 use super::rollout::tenants;
 use super::{cluster_names, migration, plan_policy, wire_duration, wire_revision, wire_timestamp};
 
@@ -97,6 +98,7 @@ fn wire_stored(state: &State, stored: &StoredPlan, run: &Run, left: Option<&[Rem
     let shard = if let Purpose::Evacuate { shard, .. } = stored.plan.purpose { Some(shard) } else { None };
     let status = v1::PlanStatus {
         stopping: emptied.map_or(0, |cluster| state.stopping_count(cluster.id, shard)),
+        orphans: emptied.map_or(0, |cluster| state.orphan_count(cluster.id)),
         remaining: count(|it| !it.is_deleted),
         unforeseen: count(|it| !it.is_foreseen).unwrap_or(0),
         ..wire_status(state, stored, run, staying)
@@ -185,7 +187,9 @@ fn wire_spec(plan: &Plan) -> v1::PlanSpec {
     }
 }
 
-fn with_lists(state: &State, plan: &Plan, head: v1::Plan) -> v1::Plan {
+fn with_lists(state: &State, plan: &Plan, mut head: v1::Plan) -> v1::Plan {
+    let emptied = plan.subject().filter(|_| plan.purpose.empties());
+    head.notes.extend(emptied.and_then(|cluster| orphan_warning(cluster.name.as_str(), state.orphan_count(cluster.id))));
     v1::Plan {
         clusters: plan.clusters.iter().map(wire_outlook).collect(),
         moves: (1..).zip(&plan.moves).map(|(number, planned)| wire_move(state, plan, number, planned)).collect(),

@@ -30,6 +30,7 @@ use super::listing::PageRequest;
 use super::move_checks::{self, class_obstacle};
 use crate::auth::Access;
 use crate::convert::check::{At, Check};
+use crate::convert::cluster::orphan_warning;
 use crate::convert::move_troubles::with_last_obstacle;
 use crate::convert::{cluster_names, migration, plan_policy, shared_storage, wire_duration, wire_revision, wire_timestamp};
 use crate::errors::{ApiError, rejection_error};
@@ -90,7 +91,10 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         tenant: stuck.tenant.spec.name.to_string(),
         why: with_last_obstacle(state, stuck.tenant.id, explain(state, &stuck.why)),
     };
+    let orphans = state.orphan_count(cluster);
+    let orphaned = Vec::from_iter(orphan_warning(name.as_str(), orphans));
     Ok(v1::Drain {
+        orphans,
         cluster: name.to_string(),
         start_time: drain.map(|drain| wire_timestamp(drain.since)),
         stopped: drain.is_some_and(|drain| drain.is_stopped),
@@ -104,7 +108,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
         window_wait: window_wait(state, cluster, &forecast, now),
-        warnings: [egress_warnings(state, forecast.targets, now), plans_before_drain(state, cluster)].concat(),
+        warnings: [egress_warnings(state, forecast.targets, now), plans_before_drain(state, cluster), orphaned].concat(),
         awaiting_room: forecast.awaiting_room,
         renting: forecast.renting,
         soak: Some(wire_duration(state.drain_soak(cluster))),

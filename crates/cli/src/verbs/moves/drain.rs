@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_server::convert::cluster::orphan_warning;
 
 use super::follow::Display;
 use super::ways::{self, Way};
@@ -33,7 +34,7 @@ const MAX_LISTED: usize = 50;
 
 The tenants move within the policy's limits for moves at once. If they fit nowhere, a pool rents room.
 Until the drain ends, the cluster takes no new tenants. If you interrupt --watch, the drain goes on.
-With --watch or --wait, exit code 0 means that no tenant is left in the cluster, and 1 that tenants stay.")]
+With --watch or --wait, exit code 0 means that no tenant is left in the cluster, and 1 that tenants or orphans stay.")]
 pub struct Drain {
     /// Cluster: NAME, cluster NAME or cluster/NAME.
     #[arg(required = true, num_args = 1..=2, value_name = "NAME")]
@@ -162,7 +163,7 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
             out(&summary(&drain));
             out(&stuck(&drain));
             if drain.stuck + awaited == 0 {
-                return Ok(());
+                return orphan_warning(name, drain.orphans).map_or(Ok(()), |warning| Err(Failure::failed(warning)));
             }
             let hint = if drain.stopped {
                 format!("the drain is stopped; continue it with `roadstead drain {name} --watch`")
@@ -187,6 +188,7 @@ fn summary(drain: &v1::Drain) -> String {
         (drain.awaiting_room, "wait for rented room"),
         (drain.moving, "move"),
         (drain.stuck, "cannot move"),
+        (drain.orphans, "are orphans"),
         (drain.moved, "have moved and keep their old volumes here"),
         (drain.stopping, "are deleted and not reported as stopped yet"),
         (drain.deleted.saturating_sub(drain.stopping), "are deleted and keep their volumes here"),

@@ -54,7 +54,7 @@ impl Control {
 
 If you interrupt --watch, the plan goes on; run the command again to go on watching. --watch fails if the plan is
 aborted, if a move is skipped or fails, or if tenants stay that the plan did not foresee. Tenants that it
-listed as staying when it was made are a failure only with --require-empty.")]
+listed as staying when it was made are a failure only with --require-empty, and so are orphans.")]
 pub struct Apply {
     #[command(flatten)]
     control: Control,

@@ -126,6 +126,8 @@ struct Status {
     unforeseen: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stopping: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    orphans: Option<u32>,
 }
 
 impl From<&v1::Plan> for PlanDocument {
@@ -193,7 +195,7 @@ impl Status {
     fn of(status: v1::PlanStatus, author: String) -> Self {
         let state = state_name(status.state());
         let (remaining, unforeseen) = (status.remaining, status.remaining.map(|_| status.unforeseen));
-        let stopping = remaining.map(|_| status.stopping);
+        let [stopping, orphans] = [status.stopping, status.orphans].map(|count| remaining.map(|_| count));
         let v1::PlanStatus { detail, approver, start_time, end_time, expire_time, waiting, moving, done, skipped, failed, .. } = status;
         let [start_time, end_time, expire_time] = [start_time, end_time, expire_time].map(|time| time.as_ref().map(timestamp_from_wire));
         Self {
@@ -212,6 +214,7 @@ impl Status {
             remaining,
             unforeseen,
             stopping,
+            orphans,
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
+use roadstead_server::convert::cluster::orphan_warning;
 
 use super::text::{state_of, status_line, tenants};
 use crate::client::Client;
@@ -94,12 +95,17 @@ pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     Err(Failure::failed(message).hint(format!("`roadstead plan show {name}` has the reasons; a new plan starts from the present state")))
 }
 
-/// Fails if a plan that is done has left tenants that it did not foresee, or with `require_empty` any tenant that is not deleted.
+/// Fails if a plan that is done has left tenants that it did not foresee, or with `require_empty` any orphan or tenant that is not deleted.
 pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<(), Failure> {
     let (name, cluster, status) = (&plan.name, plan.spec.clone().unwrap_or_default().cluster, plan.status.clone().unwrap_or_default());
     if require_empty && status.remaining.is_none() {
         let hint = format!("upgrade the service, or check with `roadstead get tenants --cluster {cluster}`");
         return Err(Failure::failed(format!("the service does not report which tenants plan/{name} has left")).hint(hint));
+    }
+    match orphan_warning(&cluster, status.orphans) {
+        Some(warning) if require_empty && status.remaining == Some(0) => return Err(Failure::failed(warning)),
+        Some(warning) => print_note!("warning: {warning}"),
+        None => {}
     }
     let Some(left) = status.remaining.filter(|left| *left > 0) else { return Ok(()) };
     let message = format!("plan/{name} leaves {} in {cluster}", tenants(left as usize));
@@ -167,4 +173,20 @@ fn progress(plan: &v1::Plan) -> String {
     let moving = plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Moving).take(MAX_LINES);
     let lines = moving.map(|planned| format!("\n  {} to {}: {}", planned.tenant, planned.target, planned.detail));
     format!("{bar}  {}{}", status_line(plan), lines.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_orphan_fails_a_plan_only_if_the_cluster_must_be_empty() {
+        let plan = |orphans| {
+            let status = v1::PlanStatus { remaining: Some(0), orphans, ..v1::PlanStatus::default() };
+            v1::Plan { status: Some(status), ..v1::Plan::default() }
+        };
+        let passes =
+            [(0, true), (1, false), (1, true)].map(|(orphans, require_empty)| check_emptiness(&plan(orphans), require_empty).is_ok());
+        assert_eq!(passes, [true, true, false]);
+    }
 }

@@ -96,11 +96,12 @@ function drainCard(drain) {
       ["moving", drain.moving, "busy"],
       ["deleted, not stopped yet", drain.stopping, "busy"],
       ["cannot move", drain.stuck, "bad"],
+      ["orphaned", drain.orphans, "bad"],
       ["waiting", drain.movable, "quiet"],
     ],
     true,
   );
-  const isEmpty = drain.moving + drain.stuck + drain.movable + drain.stopping === 0;
+  const isEmpty = drain.moving + drain.stuck + drain.movable + drain.stopping + drain.orphans === 0;
   return card(
     "Drain",
     [
