@@ -6,7 +6,8 @@
 //!
 //! Requires [`crate::command::FeatureLevel::ROLLOUTS`]. Modules in reading order: `options` (cohorts and limits), `record` and `member`
 //! (what is stored), `command` (requests and commands), `failed` (versions that have failed), `candidates` and `select` (the choice of
-//! members), `progress` (counts), `evidence` (when a cohort releases the next), `next` (the leader's next steps).
+//! members), `progress` (counts), `evidence` (when a cohort releases the next), `next` (the leader's next steps),
+//! `restored` (tenants whose version a restore has lost).
 
 mod options;
 mod record;
@@ -18,6 +19,7 @@ mod select;
 mod progress;
 mod evidence;
 mod next;
+mod restored;
 
 pub use command::{Chosen, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start};
 pub use evidence::{Evidence, evidence};
@@ -27,6 +29,7 @@ pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
 pub use progress::{Counts, Progress};
 pub use record::{RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, later_versions};
+pub use restored::{Diverged, diverged_from, left_by_restore};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
 pub(crate) use failed::{is_broken, troubled_canary};

@@ -5,11 +5,15 @@ use roadstead_core::decide::leader_principal;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::Epoch;
 use roadstead_core::migration::Stage;
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
 use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::reconcile::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, observed_phase};
+use roadstead_core::reconcile::{
+    Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, observed_phase, undone_class_change,
+};
 use roadstead_core::request::Ask;
 use roadstead_core::request::ObservedPhase::Running;
+use roadstead_core::rollout::{RolloutAsk, RolloutControl, RolloutOptions, diverged_from, left_by_restore, select, select_undo};
 use roadstead_core::tenant::TenantSpec;
 
 use super::common::*;
@@ -173,6 +177,28 @@ fn a_tenant_keeps_the_version_that_it_got_after_the_backup_until_its_version_is_
         set_version(&mut fleet, version);
         assert!(actions(&fleet, &seen).contains(&Action::Put(Part::Workloads)), "{version}");
     }
+}
+
+#[test]
+fn roll_outs_list_a_tenant_that_keeps_a_version_from_after_the_backup() {
+    let (mut backup, mut upgraded, shop) = (with_versions(), with_versions(), name("shop"));
+    set_version(&mut upgraded, "2");
+    let start = select(&backup.state, &shop, "2", RolloutOptions::default(), |_| None).expect("a selection");
+    backup.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    let mut fleet = restored_and_reported(&backup);
+    let why = undone_class_change(&wanted_in(&fleet, "c0").expect("named"), &claimed(&upgraded, None)).expect("a message");
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, &why)));
+    let left = |fleet: &Fleet| left_by_restore(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"));
+    assert!(left(&fleet).is_empty(), "the roll-out would change the tenant");
+
+    fleet.must(Ask::Rollout(RolloutAsk::Control { class: shop.clone(), control: RolloutControl::Abort }));
+    let undo = select_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"), |_| None);
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(undo))));
+    assert!(matches!(&left(&fleet)[..], [only] if only.why().contains("`class: shop@2`, and then with `class: shop@1`")));
+    assert_eq!(["1", "3"].map(|version| diverged_from(&fleet.state, &shop, version).len()), [1, 0]);
+    set_version(&mut fleet, "2");
+    assert!(left(&fleet).is_empty(), "the report is outdated");
+    set_version(&mut fleet, "1");
 }
 
 #[test]

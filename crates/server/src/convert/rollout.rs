@@ -10,7 +10,7 @@ use roadstead_core::constraint::limits::MAX_LABEL_LEN;
 use roadstead_core::id::TenantId;
 use roadstead_core::rollout::{
     BasisPoints, Cohort, Counts, Delay, Evidence, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
-    RolloutOptions, RolloutState, Skip, delay, evidence, is_stopped_by_move, left_by_undo, move_wait,
+    RolloutOptions, RolloutState, Skip, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 use roadstead_core::time::{Millis, Timestamp};
@@ -149,7 +149,9 @@ pub fn wire_with_problems(state: &State, rollout: &Rollout, now: Timestamp) -> v
         Some((id, false, why_skipped(state, skip)?))
     });
     let problem = |(id, failed, why)| Some(v1::RolloutProblem { tenant: state.tenant_by_id(id)?.spec.name.to_string(), failed, why });
-    let left = left_by_undo(state, rollout);
+    let (left, mut diverged) = (left_by_undo(state, rollout), left_by_restore(state, rollout));
+    diverged.retain(|it| left.binary_search_by(|tenant| tenant.spec.name.cmp(&it.tenant.spec.name)).is_err());
+    let diverged_problems = diverged.iter().map(|it| (it.tenant.id, false, it.why()));
     let left_problems = left.iter().map(|tenant| {
         let (class, version) = (&rollout.class, &tenant.spec.version);
         let why = if tenant.phase.is_deleted() {
@@ -160,8 +162,8 @@ pub fn wire_with_problems(state: &State, rollout: &Rollout, now: Timestamp) -> v
         (tenant.id, false, why)
     });
     v1::Rollout {
-        problems: failed.chain(skipped).chain(left_problems).filter_map(problem).take(MAX_LISTED).collect(),
-        left_behind: u32::try_from(left.len()).unwrap_or(u32::MAX),
+        problems: failed.chain(skipped).chain(left_problems).chain(diverged_problems).filter_map(problem).take(MAX_LISTED).collect(),
+        left_behind: u32::try_from(left.len() + diverged.len()).unwrap_or(u32::MAX),
         ..wire(state, rollout, now)
     }
 }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_api::v1::rollout_service_server::RolloutService;
 use roadstead_core::class::MAX_VERSION_LEN;
-use roadstead_core::command::{FeatureLevel, Outcome, Rejection};
+use roadstead_core::command::{FeatureLevel, Kind, Outcome, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
-    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, has_failed, later_versions,
-    left_by_undo, select, select_undo,
+    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, diverged_from, has_failed,
+    later_versions, left_by_restore, left_by_undo, select, select_undo,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
@@ -29,6 +29,8 @@ use crate::errors::{ApiError, rejection_error};
 
 /// The maximum number of tenants in one call of `GetReplacedVersions`.
 const MAX_NAMES: usize = 1000;
+/// The maximum number of tenants that an error message names.
+const MAX_NAMED: usize = 10;
 
 /// `RolloutService` on one replica.
 #[derive(Debug)]
@@ -72,7 +74,14 @@ impl Rollouts {
         choose: impl FnOnce(&State) -> Result<Start, ApiError> + Send + 'static,
     ) -> Result<Option<v1::Rollout>, ApiError> {
         let chosen_in = Arc::clone(&state);
-        let chosen = move || choose(&chosen_in).map(|start| (need_for(&chosen_in, &start, may_have_failed), Box::new(start)));
+        let chosen = move || {
+            let start = choose(&chosen_in)?;
+            let need = need_for(&chosen_in, &start, may_have_failed);
+            if matches!(need, Need::Nothing) {
+                check_records_hold(&chosen_in, &start)?;
+            }
+            Ok((need, Box::new(start)))
+        };
         let (need, start) = self.context.heavy(chosen).await?;
         let class = start.class.clone();
         let ask = match need {
@@ -111,13 +120,29 @@ fn need_for(state: &State, start: &Start, may_have_failed: bool) -> Need {
         return Need::Nothing;
     };
     let (is_continued, counts) = (latest.is_undo == start.is_undo, Progress::of(state, latest).all);
+    let asked = Rollout { is_undo: start.is_undo, ..latest.clone() };
     let has_problems = (is_continued && counts.failed + counts.changing > 0)
-        || !left_by_undo(state, &Rollout { is_undo: start.is_undo, ..latest.clone() }).is_empty();
+        || !left_by_undo(state, &asked).is_empty()
+        || (start.is_undo && !left_by_restore(state, &asked).is_empty());
     match (has_problems, is_continued && latest.state == RolloutState::Done) {
         (false, _) => Need::Nothing,
         (true, true) => Need::Latest,
         (true, false) => Need::New,
     }
+}
+
+/// Rejects a roll-out that seems unneeded only because a restore has made the tenants' records outdated, or may have.
+fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
+    if let waiting @ 1.. = state.fenced_count() {
+        return Err(refused(state, &Rejection::Fenced { waiting }));
+    }
+    let diverged = if start.is_undo { Vec::new() } else { diverged_from(state, &start.class, &start.version) };
+    let Some(first) = diverged.first() else { return Ok(()) };
+    let names: Vec<&str> = diverged.iter().take(MAX_NAMED).map(|it| it.tenant.spec.name.as_str()).collect();
+    let more = if diverged.len() > MAX_NAMED { format!(" and {} more", diverged.len() - MAX_NAMED) } else { String::new() };
+    let (version, names) = (&start.version, names.join(", "));
+    let problem = format!("no roll-out can give version {version} to {names}{more}; tenant {}: {}", first.tenant.spec.name, first.why());
+    Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: start.class.to_string(), problem }))
 }
 
 /// The warning for a roll-out of a version that a later roll-out has replaced; empty for other versions. Such a request may be a late retry.

@@ -168,10 +168,15 @@ pub(super) fn headline(rollout: &v1::Rollout) -> String {
     }
     let others = [(changing, "changing"), (waiting, "waiting"), (unverified, "unverified"), (failed, "failed"), (skipped, "skipped")];
     let others: String = others.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect();
-    let left = if rollout.left_behind > 0 { format!(", {} left with a failed version", rollout.left_behind) } else { String::new() };
+    let left = if rollout.left_behind > 0 { format!(", {} left with {}", rollout.left_behind, left_with(rollout)) } else { String::new() };
     let waited = waited(rollout).map(|time| format!(" ({time} so far)")).unwrap_or_default();
     let cohort = if rollout.state() == State::Done { String::new() } else { format!(" in cohort {}", present_cohort(rollout)) };
     format!("{subject} is {}{cohort}: {ready} of {total} ready{others}{left}{why}{waited}", state_name(rollout))
+}
+
+/// What the tenants have that a roll-out leaves behind.
+pub(super) fn left_with(rollout: &v1::Rollout) -> &'static str {
+    if rollout.undo { "a failed version" } else { "another version" }
 }
 
 fn present_cohort(rollout: &v1::Rollout) -> &str {

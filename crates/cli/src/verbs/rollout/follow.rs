@@ -5,7 +5,7 @@ use std::time::Duration;
 use roadstead_api::v1;
 use roadstead_api::v1::rollout::State;
 
-use super::document::headline;
+use super::document::{headline, left_with};
 use crate::apply::put::send;
 use crate::client::{Client, Services};
 use crate::failure::Failure;
@@ -51,8 +51,8 @@ pub(super) fn verdict(rollout: &v1::Rollout) -> Result<(), Failure> {
     match rollout.state() {
         State::Done if counts.failed + counts.skipped + rollout.left_behind == 0 => Ok(()),
         State::Done if counts.failed + counts.skipped == 0 => {
-            Err(Failure::failed(format!("rollout/{class} is done, but tenants keep a failed version: {}", rollout.left_behind))
-                .hint(format!("`roadstead rollout {class}@VERSION` gives them an older or a corrected version")))
+            Err(Failure::failed(format!("rollout/{class} is done, but tenants keep {}: {}", left_with(rollout), rollout.left_behind))
+                .hint(format!("`roadstead rollout status {class}` lists each of them with its next step")))
         }
         State::Done => {
             let message =
