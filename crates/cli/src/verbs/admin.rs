@@ -401,7 +401,7 @@ impl Restore {
             .map_err(|error| Failure::failed(error.to_string()))?
             .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
         out(&format!("restored {} tenants as of revision {}\n", answer.tenants, status::revision(answer.revision.as_ref())));
-        out("operators' plans and roll-outs are paused, drains are stopped, and queued moves are cancelled\n");
+        out("check the plans, roll-outs, drains and queued moves of the backup: a restore halts them, unless the backup is too old\n");
         out("\nNext: roadstead admin status    # lists clusters whose agents have not reported\n");
         Ok(())
     }

@@ -198,7 +198,6 @@ fn roll_outs_list_a_tenant_that_keeps_a_version_from_after_the_backup() {
     assert_eq!(["1", "3"].map(|version| diverged_from(&fleet.state, &shop, version).len()), [1, 0]);
     set_version(&mut fleet, "2");
     assert!(left(&fleet).is_empty(), "the report is outdated");
-    set_version(&mut fleet, "1");
 }
 
 #[test]
