@@ -37,8 +37,8 @@ pub fn diverged_from(state: &State, class: &Name, version: &str) -> Vec<Diverged
     diverged(state, class).filter(|it| it.tenant.spec.version == version).collect()
 }
 
-/// The diverged tenants that a roll-out neither changes nor lists as members. In an undo these have a failed version, and otherwise they lack
-/// the roll-out's version.
+/// The diverged tenants that a roll-out neither changes nor lists as members. In an undo these have a failed version, and otherwise they
+/// lack the roll-out's version.
 #[must_use]
 pub fn left_by_restore(state: &State, rollout: &Rollout) -> Vec<Diverged> {
     let Rollout { class, version, is_undo, .. } = rollout;

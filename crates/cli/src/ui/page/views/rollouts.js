@@ -163,7 +163,8 @@ function dryRun({ rollout, warning }) {
     !!warning && notice("warn", warning),
     facts(rollout.cohorts.map(({ name, counts }) => [`Cohort ${name}`, count(counts?.total ?? 0, "tenant")])),
     skipped > 0 && notice("warn", `The version does not fit ${count(skipped, "tenant")}. They keep their version.`),
-    rollout.leftBehind > 0 && notice("warn", `${rollout.undo ? "A failed" : "Another"} version stays with ${count(rollout.leftBehind, "tenant")}.`),
+    rollout.leftBehind > 0 &&
+      notice("warn", `${rollout.undo ? "A failed" : "Another"} version stays with ${count(rollout.leftBehind, "tenant")}.`),
   ];
 }
 
