@@ -169,6 +169,11 @@ impl fmt::Display for TenantId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct VolumeUid(pub u128);
 
+impl VolumeUid {
+    /// Replaces the UID of a detached volume that is gone, or is being deleted. No claim has this UID.
+    pub const LOST: Self = Self(u128::MAX);
+}
+
 impl std::str::FromStr for VolumeUid {
     type Err = NotAUid;
     /// Reads the 32 hexadecimal digits of a UUID, with or without hyphens.

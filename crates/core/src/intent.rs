@@ -170,7 +170,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         name: volume.name.clone(),
         size: spec.size_of(volume),
         storage: volume.storage.clone(),
-        uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid),
+        uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid).filter(|uid| *uid != VolumeUid::LOST),
     };
     let copy = old_copy.map(|copy| as_source(state, tenant, copy)).or_else(|| copy_of(state, tenant, cluster));
     let is_left_behind = copy.is_some() && !is_serving(tenant, cluster);

@@ -36,6 +36,8 @@ impl FeatureLevel {
     pub const CONSTRAINTS_IN_MOVES: Self = Self(12);
     /// A tenant can move on in its soak time, and keeps its old copies.
     pub const OLD_COPIES: Self = Self(12);
+    /// Agents report the loss of a detached volume, and no step deletes the last copy of a lost volume without an operator's confirmation.
+    pub const LAST_COPIES: Self = Self(12);
     /// A tenant's history records what changed in its spec, when troubles began and ended, and the names of forgotten clusters.
     pub const DETAILED_EVENTS: Self = Self(9);
     /// A tenant's deadline does not apply when the tenant waits again because its cluster was forgotten.

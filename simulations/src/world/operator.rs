@@ -92,7 +92,7 @@ impl World {
                 Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK => Control::EndSoak,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
                 Ok(_) | Err(Waits::Secrets | Waits::Silent(_) | Waits::LostData | Waits::StalledCopy | Waits::Evidence(_)) => return None,
-                Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_)) => return None,
+                Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_) | Waits::DetachedVolume(_)) => return None,
             };
             Some(Ask::ControlMigration { name: tenant.spec.name, control })
         });

@@ -72,6 +72,7 @@ impl LocalInterpreter {
         for name in of_source.iter().filter_map(|folder| Name::new(folder.strip_prefix(VOLUME_PREFIX)?).ok()) {
             tenant.make_volume(&desired.intent, &name)?;
         }
-        tenant.data_folders(&desired.intent)
+        // A volume that the source has lost stays as it is.
+        Ok(tenant.data_folders(&desired.intent)?.into_iter().filter(|folder| of_source.contains(&folder.name)).collect())
     }
 }

@@ -4,22 +4,23 @@ use super::migration::migration_of;
 use super::{Applier, CommandResult, find_tenant, in_use};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::history::EventKind;
-use crate::id::Name;
-use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, has_lost_data, needs_old_volumes};
-use crate::observed::TroubleKind;
+use crate::id::{Name, TenantId};
+use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, detached_loss, has_lost_data, lost_detached};
+use crate::observed::{TenantFacts, TroubleKind};
 use crate::request::ObservedPhase;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
 impl Applier<'_> {
     pub(super) fn control_migration(&mut self, name: &Name, control: Control, accepts_loss: bool) -> CommandResult {
-        let tenant = find_tenant(self.state, name)?;
+        let mut tenant = find_tenant(self.state, name)?;
         if check_queue_control(self.state, &tenant, control)? {
             self.state.remove_queued_move(tenant.id);
             self.keep_tenant(tenant, Some(EventKind::MoveCancelled));
             return Ok(self.done());
         }
-        if finishes_only_old_copies(self.state, &tenant, control)? {
+        if finishes_only_old_copies(self.state, &tenant, control, accepts_loss)? {
+            tenant.old_copies.iter_mut().for_each(|copy| give_up_detached(self.state, tenant.id, &mut copy.facts));
             self.end_soak_of_old_copies(tenant);
             return Ok(self.done());
         }
@@ -49,6 +50,10 @@ impl Applier<'_> {
                 self.switch_without_copy(tenant, moving, after, record.reversed(revision, true, time));
             }
             Control::EndSoak => {
+                if accepts_loss {
+                    tenant.old_copies.iter_mut().for_each(|copy| give_up_detached(self.state, tenant.id, &mut copy.facts));
+                    give_up_detached(self.state, tenant.id, &mut record.other_facts);
+                }
                 let tenant = self.end_soak_of_old_copies(tenant);
                 record.is_soak_ended = true;
                 if moving.stage == Stage::Activate {
@@ -66,6 +71,11 @@ impl Applier<'_> {
         let event = EventKind::Switched { from: after.source.cluster, to: after.target.cluster };
         self.keep_moving(tenant, before, after, record, Some(event));
     }
+}
+
+/// Forgets that a copy has the detached volumes that the tenant has lost, so that they no longer keep the copy.
+fn give_up_detached(state: &State, id: TenantId, copy: &mut TenantFacts) {
+    copy.volumes.retain(|(name, _)| lost_detached(state, id).all(|lost| lost != name));
 }
 
 /// Returns whether the request takes a move out of the queue.
@@ -86,8 +96,11 @@ pub(crate) fn check_queue_control(state: &State, tenant: &Tenant, control: Contr
 /// Returns whether the request ends the soak times of old copies, and leaves the present migration, if any, as it is.
 ///
 /// # Errors
-/// If the tenant needs an old copy.
-pub(crate) fn finishes_only_old_copies(state: &State, tenant: &Tenant, control: Control) -> Result<bool, Rejection> {
+/// If the tenant needs an old copy, or if a detached volume would be lost and the caller has not accepted this.
+pub(crate) fn finishes_only_old_copies(state: &State, tenant: &Tenant, control: Control, accepts_loss: bool) -> Result<bool, Rejection> {
+    if let Some(problem) = detached_loss(state, tenant).filter(|_| control == Control::EndSoak && !accepts_loss) {
+        return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem));
+    }
     if control != Control::EndSoak || tenant.old_copies.is_empty() || check_control(state, tenant, control, false).is_ok() {
         return Ok(false);
     }
@@ -144,7 +157,7 @@ pub(crate) fn check_control(
         Control::EndSoak if stage != Stage::Soak && (stage != Stage::Activate || record.may_return_by_itself()) => {
             Some("only a migration in the stage Soak can be finished, or in the stage Activate if the tenant will not return by itself")
         }
-        Control::EndSoak if needs_old_volumes(state, tenant.id, &moving) && !record.has_lost_copy() => Some(
+        Control::EndSoak if has_lost_data(state, tenant.id) && !record.has_lost_copy() => Some(
             "its old volumes have data that it has lost in its target, or is about to lose; `roadstead describe migration` shows the next step",
         ),
         Control::ConfirmStopped if stage.is_switched() || stage == Stage::RollBack => {

@@ -8,13 +8,13 @@ use super::{
 use crate::cluster::Cluster;
 use crate::command::{FeatureLevel, Kind, Placement, Rejection};
 use crate::history::EventKind;
-use crate::id::{ClusterId, Revision, TenantId};
+use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
-    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, blocked_targets, check, needs_old_volumes,
-    settled_place, source_waits_for_old_copy, why_source_is_needed,
+    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, blocked_targets, check, lost_detached,
+    needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
 };
-use crate::observed::{MAX_WHY_BYTES, TenantFacts};
+use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES, TenantFacts};
 use crate::occupancy::{place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::secret::are_readable_in;
@@ -246,7 +246,13 @@ impl Applier<'_> {
         }
         if before.serving().cluster != after.serving().cluster {
             let other = self.state.facts_of(tenant.id).cloned().unwrap_or_default();
-            let own = std::mem::replace(&mut record.other_facts, other);
+            let mut own = std::mem::replace(&mut record.other_facts, other);
+            // A lost detached volume does not move, but the old copies that have it must still be kept.
+            for name in lost_detached(self.state, tenant.id) {
+                if own.volume(name).is_none() && own.volumes.len() < MAX_VOLUMES && !tenant.old_copies.is_empty() {
+                    own.volumes.push((name.clone(), VolumeUid::LOST));
+                }
+            }
             self.state.set_facts(tenant.id, own);
         }
         self.keep_migration(tenant.id, record);

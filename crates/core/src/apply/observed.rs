@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Applier, Change, CommandResult, check_uid, invalid, not_found};
 use crate::cluster::{Cluster, ClusterEntry, GrowthRoom, MAX_NODE_SIZES};
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
-use crate::id::ClusterId;
+use crate::id::{ClusterId, VolumeUid};
 use crate::observed::{
     ClusterDetails, KnownDetails, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES,
     ObservedFacts, TenantFacts, Trouble,
@@ -147,6 +147,13 @@ pub(crate) fn facts_after(state: &State, cluster: ClusterId, seen: &ObservedFact
         // Record a volume's UID only once. If the volume is replaced later, the agent reports the recorded volume as lost.
         if after.volume(name).is_none() && after.volumes.len() < MAX_VOLUMES {
             after.volumes.push((name.clone(), *uid));
+        }
+        // A detached volume can be lost, and a later move can bring it back.
+        if state.level() >= FeatureLevel::LAST_COPIES
+            && let Some((_, known)) = after.volumes.iter_mut().find(|(known, _)| known == name)
+            && [*known, *uid].contains(&VolumeUid::LOST)
+        {
+            *known = *uid;
         }
     }
     after.trouble = seen.trouble.as_ref().map(|(kind, why)| {

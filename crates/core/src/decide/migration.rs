@@ -6,8 +6,8 @@ use crate::command::Command;
 use crate::id::TenantId;
 use crate::maintenance::Schedule;
 use crate::migration::{
-    Missing, Moving, Side, Situation, Stage, Step, Waits, is_overdue, needs_old_volumes, next, next_old_copy_step,
-    source_waits_for_old_copy, troubles,
+    Missing, Moving, Side, Situation, Stage, Step, Waits, detached_loss, has_lost_data, is_overdue, needs_old_volumes, next,
+    next_old_copy_step, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
@@ -87,6 +87,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             let schedule = Schedule::of(state, Some(tenant), &[moving.source.cluster, moving.target.cluster]);
             schedule.conflict(now).map_or(waits, Waits::Maintenance)
         }
+        (Waits::LostData, _) if !has_lost_data(state, tenant.id) => detached_loss(state, tenant).map_or(waits, Waits::DetachedVolume),
         _ => waits,
     });
     if step == Ok(Step::CleanUp) && source_waits_for_old_copy(tenant) {

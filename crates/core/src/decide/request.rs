@@ -91,7 +91,9 @@ impl WorkingCopy {
             }
             Ask::ControlMigration { name, control } => {
                 let tenant = apply::find_tenant(state, name)?;
-                if !apply::check_queue_control(state, &tenant, *control)? && !apply::finishes_only_old_copies(state, &tenant, *control)? {
+                if !apply::check_queue_control(state, &tenant, *control)?
+                    && !apply::finishes_only_old_copies(state, &tenant, *control, accepts_loss)?
+                {
                     apply::check_control(state, &tenant, *control, accepts_loss)?;
                 }
                 Command::ControlMigration { name: name.clone(), control: *control, accepts_loss }

@@ -1,6 +1,6 @@
 //! The evidence that each step needs. [`crate::apply`] takes no step without it.
 
-use super::{Migration, Moving, Stage, Step};
+use super::{Migration, Moving, Stage, Step, rescued_by};
 use crate::id::TenantId;
 use crate::observed::TroubleKind;
 use crate::request::ObservedPhase;
@@ -89,7 +89,8 @@ pub fn check(moving: &Moving, migration: &Migration, desired: Desired, now: Time
 pub(crate) fn needs_old_volumes(state: &State, id: TenantId, moving: &Moving) -> bool {
     // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
     let is_given_up = state.migration_of(id).is_some_and(|record| record.is_soak_ended && record.has_lost_copy());
-    has_lost_data(state, id) && !is_given_up && !moving.deletion.is_some_and(|deletion| deletion.purge)
+    let has_detached = state.migration_of(id).is_some_and(|record| rescued_by(state, id, &record.other_facts).is_some());
+    (has_detached || (has_lost_data(state, id) && !is_given_up)) && !moving.deletion.is_some_and(|deletion| deletion.purge)
 }
 
 /// Whether a tenant has lost a volume or secret in the cluster where it should run, or is about to.

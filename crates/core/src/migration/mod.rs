@@ -28,6 +28,7 @@ mod next;
 mod update;
 mod old_copy;
 mod loss;
+mod last_copy;
 
 pub use abort::AbortCause;
 pub(crate) use abort::recent_obstacles;
@@ -36,6 +37,8 @@ pub(crate) use check::{has_lost_data, needs_old_volumes};
 pub use findings::{Findings, FindingsReport, MAX_DIFFERENCES, ObservedFindings, Outlook, bounded_differences, differences};
 pub(crate) use findings::{StoredFindings, known_findings};
 pub(crate) use loss::surviving_copies;
+pub use last_copy::detached_loss;
+pub(crate) use last_copy::{lost_detached, rescued_by};
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{DataClaim, Sighting};
 pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes, settled_place};

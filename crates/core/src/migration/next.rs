@@ -74,6 +74,9 @@ pub enum Waits {
         "the tenant has lost a volume or secret in the target, or is about to, so the source keeps its copy; `roadstead migration back` rescues a volume that is being deleted, and `roadstead migration revert` replaces a lost one"
     )]
     LostData,
+    /// The source has the only copy of a detached volume. The text is from [`super::detached_loss`].
+    #[error("{0}")]
+    DetachedVolume(String),
     /// The last copy would probably fail, so the tenant is not stopped.
     #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]
     StalledCopy,
@@ -122,7 +125,9 @@ impl Waits {
     #[must_use]
     pub fn needs_operator(&self) -> bool {
         match self {
-            Self::Silent(_) | Self::Confirmation | Self::LostData | Self::StalledCopy | Self::TooLong { .. } => true,
+            Self::Silent(_) | Self::Confirmation | Self::LostData | Self::DetachedVolume(_) | Self::StalledCopy | Self::TooLong { .. } => {
+                true
+            }
             Self::Maintenance(closed) => closed.opens_in.is_none(),
             Self::Paused
             | Self::Secrets

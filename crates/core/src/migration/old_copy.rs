@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Stage, Step, has_lost_data};
+use super::{Stage, Step, has_lost_data, rescued_by};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
 use crate::ledger::Ledger;
@@ -76,6 +76,11 @@ pub enum OldCopyWait {
     /// The copy may have the only copy of some data.
     #[error("the tenant has lost a volume or secret, or is about to; with room for the tenant in this cluster, it can return")]
     LostData,
+    /// The copy has a detached volume that the tenant has lost.
+    #[error(
+        "it has the detached volume {0}, which the tenant has lost; move the tenant there, or give it up with `migration finish --i-know`"
+    )]
+    DetachedVolume(Name),
     /// The agent of the copy, or of the tenant, does not report.
     #[error("the agent of {0} does not report")]
     Silent(Name),
@@ -202,6 +207,9 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
         // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
         if has_lost_data(state, tenant.id) && !(copy.is_soak_ended && copy.has_lost_volume()) {
             return Some(OldCopyWait::LostData);
+        }
+        if let Some(volume) = rescued_by(state, tenant.id, &copy.facts) {
+            return Some(OldCopyWait::DetachedVolume(volume.clone()));
         }
         if now < copy.until {
             return Some(OldCopyWait::SoakEnd);

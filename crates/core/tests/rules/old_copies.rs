@@ -1,5 +1,6 @@
 //! Tenants that move on in their soak time, and the old copies that they leave behind.
 
+mod detached;
 mod failures;
 mod random;
 

@@ -130,7 +130,12 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
                 Phase::Pending { .. } | Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Purging { .. } | Phase::Moving(_) => None,
             },
             trouble: facts.and_then(|facts| facts.trouble.as_ref()).map(wire_trouble),
-            volumes: facts.into_iter().flat_map(|facts| &facts.volumes).map(|(name, uid)| wire_volume(name, *uid)).collect(),
+            volumes: facts
+                .into_iter()
+                .flat_map(|facts| &facts.volumes)
+                .filter(|(_, uid)| *uid != VolumeUid::LOST)
+                .map(|(name, uid)| wire_volume(name, *uid))
+                .collect(),
             r#move: match &tenant.phase {
                 Phase::Moving(moving) => Some(migration::wire_move(moving, cluster_name)),
                 Phase::Pending { .. } | Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
@@ -157,7 +162,9 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     // Clients take any trouble of a tenant that should be stopped as a sign that it has not stopped yet.
     let should_run = tenant.spec.desired == Desired::Running && matches!(status.phase(), v1::Phase::Placed | v1::Phase::Running);
     if should_run && status.trouble.is_none() {
-        status.trouble = duplicate_warning(state, tenant).as_ref().map(wire_trouble);
+        let warning = |why| v1::Trouble { kind: v1::trouble::Kind::Warning.into(), why, ..v1::Trouble::default() };
+        let lost = roadstead_core::migration::detached_loss(state, tenant).map(warning);
+        status.trouble = lost.or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
     }
     wire
 }

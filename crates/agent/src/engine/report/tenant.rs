@@ -240,14 +240,17 @@ fn newer_epoch(intent: &TenantIntent, seen: &TenantSeen) -> Option<Epoch> {
 }
 
 /// Returns at most [`MAX_VOLUMES`] of the tenant's volumes. Volumes in the intent come before volumes that the class has dropped.
+/// If such a detached volume is lost, it has the UID [`VolumeUid::LOST`].
 fn volumes(intent: &TenantIntent, seen: &TenantSeen) -> Vec<(Name, VolumeUid)> {
-    let uid_of = |volume: &VolumeSeen| match volume {
+    let is_detached = |name: &Name| intent.volumes.iter().all(|volume| volume.name != *name);
+    let uid_of = |name: &Name, volume: &VolumeSeen| match volume {
+        VolumeSeen::Lost | VolumeSeen::Deleting { .. } if is_detached(name) => Some(VolumeUid::LOST),
         VolumeSeen::Present { uid, .. } | VolumeSeen::Deleting { uid } => Some(*uid),
         VolumeSeen::NeverCreated | VolumeSeen::Lost => None,
     };
-    let mut volumes: Vec<_> = seen.volumes.iter().filter_map(|(name, volume)| Some((name.clone(), uid_of(volume)?))).collect();
+    let mut volumes: Vec<_> = seen.volumes.iter().filter_map(|(name, volume)| Some((name.clone(), uid_of(name, volume)?))).collect();
     if volumes.len() > MAX_VOLUMES {
-        volumes.sort_by_key(|(name, _)| !intent.volumes.iter().any(|volume| volume.name == *name));
+        volumes.sort_by_key(|(name, _)| is_detached(name));
         volumes.truncate(MAX_VOLUMES);
     }
     volumes

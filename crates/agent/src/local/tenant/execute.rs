@@ -189,7 +189,9 @@ impl Tenant {
     /// the volume yet, so the new agent adopts the volume.
     pub(in crate::local) fn make_volume(&mut self, intent: &TenantIntent, name: &Name) -> Result<(), Failed> {
         self.check_owner(intent)?;
-        if self.record.volumes.contains_key(name.as_str()) {
+        // Only a copy asks for a detached volume, and fills it again if it is gone.
+        let is_refilled = is_detached(intent, name.as_str()) && !self.volume(name.as_str()).exists();
+        if self.record.volumes.contains_key(name.as_str()) && !is_refilled {
             return Ok(());
         }
         self.create_folders()?;
@@ -231,10 +233,11 @@ impl Tenant {
         if let Some(missing) = missing {
             return Err(Failed::Transient { why: format!("volume {} does not exist yet", missing.name), retry_after: None });
         }
-        if let Some((name, _)) = self.record.volumes.iter().find(|(name, volume)| !self.has_volume(name, volume)) {
+        let (present, lost): (Vec<_>, Vec<_>) = self.record.volumes.iter().partition(|(name, volume)| self.has_volume(name, volume));
+        if let Some((name, _)) = lost.into_iter().find(|(name, _)| !is_detached(intent, name)) {
             return Err(Failed::Refused(format!("volume {name} is missing or was replaced; put the original volume back")));
         }
-        let volumes = self.record.volumes.keys().map(|name| VolumePath { name: format!("{VOLUME_PREFIX}{name}"), path: self.volume(name) });
+        let volumes = present.into_iter().map(|(name, _)| VolumePath { name: format!("{VOLUME_PREFIX}{name}"), path: self.volume(name) });
         let secrets = VolumePath { name: "secrets".to_owned(), path: self.folder.join("secrets") };
         Ok(volumes.chain([secrets]).collect())
     }
@@ -348,4 +351,9 @@ pub(super) fn digest(rendered: &Rendered, part: Part) -> String {
         hasher.update(manifest.body.to_string().as_bytes());
     }
     hasher.finalize().to_hex().to_string()
+}
+
+/// Whether the tenant's class version does not have a volume.
+fn is_detached(intent: &TenantIntent, name: &str) -> bool {
+    intent.volumes.iter().all(|volume| volume.name.as_str() != name)
 }

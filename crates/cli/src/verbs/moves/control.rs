@@ -73,6 +73,9 @@ pub struct Finish {
     names: Vec<String>,
     #[command(flatten)]
     connection: Connection,
+    /// Finish even if the old volumes include a detached volume that the tenant has lost.
+    #[arg(long)]
+    i_know: bool,
 }
 
 /// Arguments of `roadstead migration switch`.
@@ -213,7 +216,7 @@ impl Finish {
         let (names, client) = (of_kind(Kind::Tenant, &self.names)?, self.connection.connect()?);
         let mut all = BatchResult::default();
         for name in names {
-            all.add(control(&client, name, Action::Finish, false).await)?;
+            all.add(control(&client, name, Action::Finish, self.i_know).await)?;
         }
         all.finish()
     }

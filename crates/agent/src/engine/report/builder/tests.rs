@@ -310,3 +310,14 @@ fn a_restart_between_two_reports_is_a_trouble_until_the_service_has_had_time_to_
     assert_eq!(report(13, &[("pod c", 1)], true), None);
     assert_eq!(report(17, &[("pod c", 1)], true).as_deref(), Some(""));
 }
+
+#[test]
+fn a_lost_detached_volume_is_reported_without_a_trouble() {
+    let (intents, facts) = ([tenant(1)], ClusterFacts::default());
+    for volume in [VolumeSeen::Lost, VolumeSeen::Deleting { uid: VolumeUid(7) }] {
+        let seen = TenantSeen { volumes: [(name("detached"), volume)].into(), ..TenantSeen::default() };
+        let now = cluster(&facts, &intents, vec![status(&intents[0], &seen, &Condition::Running)]);
+        let tenant = ReportBuilder::default().build(&now, false).expect("a new tenant is reported").tenants.remove(0);
+        assert_eq!((&tenant.volumes[0].uid, &tenant.trouble), (&VolumeUid::LOST.to_string(), &None));
+    }
+}

@@ -1,0 +1,36 @@
+//! Copies that are all that is left of a volume. Requires [`FeatureLevel::LAST_COPIES`].
+//!
+//! The loss of a detached volume does not stop the tenant, and must not hide or be hidden by another trouble. So it is no trouble in the
+//! tenant's facts: the agent reports the volume with the UID [`VolumeUid::LOST`].
+
+use super::old_volumes;
+use crate::command::FeatureLevel;
+use crate::id::{Name, TenantId, VolumeUid};
+use crate::observed::TenantFacts;
+use crate::state::State;
+use crate::tenant::Tenant;
+
+/// The detached volumes that a tenant has lost in the cluster where it should run.
+pub(crate) fn lost_detached(state: &State, id: TenantId) -> impl Iterator<Item = &Name> {
+    let facts = state.facts_of(id).filter(|_| state.level() >= FeatureLevel::LAST_COPIES);
+    facts.into_iter().flat_map(|facts| &facts.volumes).filter(|(_, uid)| *uid == VolumeUid::LOST).map(|(name, _)| name)
+}
+
+/// A detached volume that the tenant has lost, and that the cluster with the facts `copy` still has.
+pub(crate) fn rescued_by<'a>(state: &'a State, id: TenantId, copy: &TenantFacts) -> Option<&'a Name> {
+    lost_detached(state, id).find(|name| copy.volume(name).is_some_and(|uid| uid != VolumeUid::LOST))
+}
+
+/// If a tenant has lost a detached volume that its old volumes still include: the cause and the next steps, as a message for people.
+#[must_use]
+pub fn detached_loss(state: &State, tenant: &Tenant) -> Option<String> {
+    lost_detached(state, tenant.id).next()?;
+    old_volumes(state, tenant).iter().rev().filter(|copy| !copy.is_being_deleted).find_map(|copy| {
+        let (volume, name) = (rescued_by(state, tenant.id, &copy.facts)?, &tenant.spec.name);
+        let cluster = &state.cluster_by_id(copy.binding.cluster)?.spec.name;
+        Some(format!(
+            "its detached volume {volume} is gone, so {cluster} keeps its copy; `roadstead move {name} --to {cluster}` gets the volume \
+             back, and `roadstead migration finish {name} --i-know` gives it up"
+        ))
+    })
+}
