@@ -69,7 +69,7 @@ fn moving(state: &State, id: TenantId) -> Option<Moving> {
     if let Phase::Moving(moving) = state.tenant_by_id(id)?.phase { Some(moving) } else { None }
 }
 
-/// Whether a move has stopped a tenant that could run in its source again. It could not if the source is silent or has lost a volume, or if
+/// Whether a move has stopped a tenant that could run in its source again. It could not if the source is silent or has lost data, or if
 /// the tenant leaves because it never became ready there.
 fn would_abort_help(state: &State, id: TenantId) -> bool {
     let Some((moving, migration)) = moving(state, id).zip(state.migration_of(id)) else { return false };
@@ -78,4 +78,5 @@ fn would_abort_help(state: &State, id: TenantId) -> bool {
         && migration.stop_began.is_some()
         && state.cluster_by_id(moving.source.cluster).is_some_and(|source| !source.silent)
         && trouble.is_none_or(|trouble| trouble.kind != TroubleKind::VolumeLost)
+        && state.tenant_by_id(id).is_none_or(|tenant| !roadstead_core::migration::abort_loses_data(state, &tenant))
 }

@@ -2,7 +2,7 @@
 
 use roadstead_core::decide::next_step;
 use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits};
+use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits, abort_loses_data};
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
@@ -91,10 +91,13 @@ impl World {
                 Err(Waits::Evidence(Missing::Running | Missing::SoakEnd)) if may_return && rng.percent(RETURN_PERCENT) => Control::Back,
                 Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK => Control::EndSoak,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
+                Err(Waits::OnlyCopy) => Control::Abort,
                 Ok(_) | Err(Waits::Secrets | Waits::Silent(_) | Waits::LostData | Waits::StalledCopy | Waits::Evidence(_)) => return None,
                 Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_) | Waits::DetachedVolume(_)) => return None,
             };
-            Some(Ask::ControlMigration { name: tenant.spec.name, control })
+            let accepts_loss = control == Control::Abort && abort_loses_data(&state, &tenant);
+            let ask = Ask::ControlMigration { name: tenant.spec.name, control };
+            Some(if accepts_loss { Ask::AcceptLoss(Box::new(ask)) } else { ask })
         });
         if let Some(ask) = needed.or_else(|| self.finish_old_copies(&state)).filter(|_| self.callers[0].is_done()) {
             self.operate(Task::Request(ask));

@@ -31,7 +31,7 @@ pub struct Delete {
     /// Remove a tenant's volumes instead of keeping them for the retention of its class.
     #[arg(long)]
     purge: bool,
-    /// Delete a tenant even if one of its volumes is being deleted already. This volume is lost, and `undelete` cannot restore it.
+    /// Delete even if this loses a volume that is being deleted, or that only the target of a move has.
     #[arg(long)]
     i_know: bool,
     /// Check whether the command would succeed, but change nothing.

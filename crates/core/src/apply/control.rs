@@ -1,7 +1,7 @@
 //! The command with which operators control a migration: switch, pause, abort, return and so on.
 
 use super::migration::migration_of;
-use super::{Applier, CommandResult, find_tenant, in_use};
+use super::{Applier, CommandResult, check_abort, find_tenant, in_use};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
@@ -130,6 +130,9 @@ pub(crate) fn check_control(
     let stage = moving.stage;
     if moving.deletion.is_some() {
         return Err(refused("it has been deleted; undelete it first"));
+    }
+    if control == Control::Abort && !accepts_loss {
+        check_abort(state, tenant)?;
     }
     let problem = match control {
         Control::Switch | Control::Pause | Control::Resume if stage > Stage::PreCopy => Some("it is past the copy in rounds"),

@@ -8,7 +8,7 @@ use super::{Applier, Change, CommandResult};
 use crate::command::{FeatureLevel, Placement, Rejection};
 use crate::group::{GroupCommand, GroupMove, MAX_GROUP, MoveGroup, Trial};
 use crate::id::{ClusterId, TenantId};
-use crate::migration::{AbortCause, MoveOptions, RequestedMove, Step, settled_place};
+use crate::migration::{AbortCause, MoveOptions, RequestedMove, settled_place};
 use crate::shared_storage::Way;
 use crate::tenant::{Phase, Tenant};
 
@@ -102,9 +102,7 @@ impl Applier<'_> {
             if self.state.queued_move(other.id).is_some() {
                 self.cancel_queued_move(other.id);
             } else if let Some((moving, record)) = migration_of(self.state, &other).filter(|_| self.state.is_before_switch(&other)) {
-                let rolled_back =
-                    self.take_step(other, moving, record, Step::RollBack, Some(AbortCause::Companion(member.spec.name.clone())));
-                debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the switch");
+                self.abort_if_safe(other, moving, record, AbortCause::Companion(member.spec.name.clone()));
             }
         }
     }

@@ -11,8 +11,8 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
-    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, blocked_targets, check, lost_detached,
-    needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
+    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
+    lost_detached, needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES, TenantFacts};
 use crate::occupancy::{place_in, places};
@@ -112,6 +112,9 @@ impl Applier<'_> {
         if step == Step::Quiesce && !record.is_switch_requested && self.state.paused_plan_of(id).is_some() {
             return Err(Rejection::Stale);
         }
+        if step == Step::RollBack && abort_loses_data(self.state, &tenant) {
+            return Err(Rejection::Stale);
+        }
         if step == Step::CleanUp && (needs_old_volumes(self.state, id, &moving) || source_waits_for_old_copy(&tenant)) {
             return Err(Rejection::Stale);
         }
@@ -122,6 +125,14 @@ impl Applier<'_> {
         let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving));
         let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
         self.take_step(tenant, moving, record, step, cause)
+    }
+
+    /// Aborts a migration before the switch, as a consequence of another change. It goes on if the abort would lose data.
+    pub(super) fn abort_if_safe(&mut self, tenant: Tenant, moving: Moving, record: Migration, cause: AbortCause) {
+        if !abort_loses_data(self.state, &tenant) {
+            let rolled_back = self.take_step(tenant, moving, record, Step::RollBack, Some(cause));
+            debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the switch");
+        }
     }
 
     /// Takes a step whose evidence was checked. A [`Step::RollBack`] has a `cause`.

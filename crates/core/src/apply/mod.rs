@@ -85,7 +85,7 @@ pub(crate) use rollout::{check_rollout_control, member_becoming_ready};
 pub(crate) use rollout_start::{check_rollout_start, check_rollout_stop};
 pub(crate) use secret::{check_secret, has_news_about_secrets};
 pub(crate) use shared_storage::awaits_choice;
-pub(crate) use stops::{check_stop, loses_volume_if_stopped};
+pub(crate) use stops::{check_abort, check_stop, loses_volume_if_stopped};
 pub(crate) use tenant::{check_adopt, check_quota_with, check_undelete, check_update, find_tenant};
 
 /// The result of applying one log entry.

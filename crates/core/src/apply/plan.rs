@@ -9,7 +9,7 @@ use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::leader_principal;
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
-use crate::migration::{AbortCause, Stage, Step};
+use crate::migration::{AbortCause, Stage};
 use crate::plan::{
     Approval, Ending, Halt, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState, Skip,
     StoredPlan, is_unreachable, unlisted_loss,
@@ -202,8 +202,7 @@ impl Applier<'_> {
     pub(super) fn turn_back(&mut self, id: TenantId) {
         let Some(tenant) = self.state.tenant_by_id(id) else { return };
         if let Some((moving, record)) = migration_of(self.state, &tenant).filter(|(moving, _)| moving.stage <= Stage::PreCopy) {
-            let rolled_back = self.take_step(tenant, moving, record, Step::RollBack, Some(AbortCause::Requested));
-            debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the stop");
+            self.abort_if_safe(tenant, moving, record, AbortCause::Requested);
         }
     }
 

@@ -3,6 +3,7 @@
 
 use super::in_use;
 use crate::command::{FeatureLevel, Kind, Rejection};
+use crate::migration::abort_loses_data;
 use crate::observed::{Trouble, TroubleKind};
 use crate::occupancy::{Role, place_in};
 use crate::state::State;
@@ -12,6 +13,18 @@ use crate::tenant::{Phase, Tenant};
 pub(crate) fn check_stop(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
     let Some(trouble) = risk(state, tenant) else { return Ok(()) };
     let problem = format!("{}; to stop the tenant and lose the volume, confirm with --i-know", trouble.why);
+    Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem))
+}
+
+/// Rejects a request that would abort a tenant's migration and thereby delete the only copy of some data.
+pub(crate) fn check_abort(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
+    let Phase::Moving(moving) = tenant.phase else { return Ok(()) };
+    let Some(target) = state.cluster_by_id(moving.target.cluster).filter(|_| abort_loses_data(state, tenant)) else { return Ok(()) };
+    let problem = format!(
+        "it has lost a volume or secret in its source, or is about to, and ending its move deletes the only copy, in {}; save the data \
+         from there, then confirm with --i-know",
+        target.spec.name
+    );
     Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem))
 }
 

@@ -6,8 +6,8 @@ use crate::command::Command;
 use crate::id::TenantId;
 use crate::maintenance::Schedule;
 use crate::migration::{
-    Missing, Moving, Side, Situation, Stage, Step, Waits, detached_loss, has_lost_data, is_overdue, needs_old_volumes, next,
-    next_old_copy_step, source_waits_for_old_copy, troubles,
+    Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, detached_loss, has_lost_data, is_overdue, needs_old_volumes,
+    next, next_old_copy_step, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
@@ -43,6 +43,11 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
     let step = own_step(state, tenant, now)?;
     // The members of a group are stopped together and switched together, so they never run in different clusters.
     let Ok(common @ (Step::Quiesce | Step::Activate)) = step else { return Some(step) };
+    // An intact tenant does not wait for a member that only an operator can abort.
+    let is_stuck = |other: Tenant| own_step(state, &other, now) == Some(Err(Waits::OnlyCopy));
+    if !abort_loses_data(state, tenant) && state.companions_of(tenant.id).any(is_stuck) {
+        return Some(Ok(Step::RollBack));
+    }
     let lags = |other: &Tenant| match own_step(state, other, now) {
         // A silent cluster may never answer, and this tenant is stopped.
         Some(Err(Waits::Silent(_))) if common == Step::Activate => false,
@@ -77,8 +82,9 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             policy,
         },
     );
-    if !matches!(step, Err(Waits::Paused | Waits::Silent(_))) && apply::why_target_is_forbidden(state, tenant, &moving).is_some() {
-        return Some(Ok(Step::RollBack));
+    let is_forbidden = || apply::why_target_is_forbidden(state, tenant, &moving).is_some();
+    if step == Ok(Step::RollBack) || (!matches!(step, Err(Waits::Paused | Waits::Silent(_))) && is_forbidden()) {
+        return Some(if abort_loses_data(state, tenant) { Err(Waits::OnlyCopy) } else { Ok(Step::RollBack) });
     }
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });
     // Waiting for the policy's window is in vain if the maintenance windows are never open at that time.

@@ -40,7 +40,10 @@ impl WorkingCopy {
             Ask::PlaceTenant { spec, wait } => return self.place(state, spec, *wait, now),
             Ask::UpdateTenant { spec, expected } => return self.update(state, spec, *expected, now),
             Ask::ReleaseTenant { name, purge, expected } => {
-                apply::find_tenant(state, name)?;
+                let tenant = apply::find_tenant(state, name)?;
+                if !*purge && !accepts_loss {
+                    apply::check_abort(state, &tenant)?;
+                }
                 Command::ReleaseTenant { name: name.clone(), purge: *purge, expected: *expected }
             }
             Ask::Rollout(ask) => return self.decide_rollout(state, ask, now),

@@ -3,12 +3,12 @@
 //! The loss of a detached volume does not stop the tenant, and must not hide or be hidden by another trouble. So it is no trouble in the
 //! tenant's facts: the agent reports the volume with the UID [`VolumeUid::LOST`].
 
-use super::old_volumes;
+use super::{Stage, has_lost_data, old_volumes};
 use crate::command::FeatureLevel;
 use crate::id::{Name, TenantId, VolumeUid};
 use crate::observed::TenantFacts;
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Phase, Tenant};
 
 /// The detached volumes that a tenant has lost in the cluster where it should run.
 pub(crate) fn lost_detached(state: &State, id: TenantId) -> impl Iterator<Item = &Name> {
@@ -33,4 +33,15 @@ pub fn detached_loss(state: &State, tenant: &Tenant) -> Option<String> {
              back, and `roadstead migration finish {name} --i-know` gives it up"
         ))
     })
+}
+
+/// Whether an abort of a tenant's migration would delete the only copy of data that the source has lost, or is about to lose. Only an
+/// operator may abort such a migration, with a confirmation.
+#[must_use]
+pub fn abort_loses_data(state: &State, tenant: &Tenant) -> bool {
+    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return false };
+    // The target of a return keeps its volumes after an abort, and so does an old copy.
+    let is_kept = moving.is_return || tenant.old_copies.iter().any(|copy| copy.binding.cluster == moving.target.cluster);
+    let is_lost = has_lost_data(state, tenant.id) || rescued_by(state, tenant.id, &record.other_facts).is_some();
+    state.level() >= FeatureLevel::LAST_COPIES && moving.stage <= Stage::FinalCopy && !is_kept && is_lost && record.has_begun_to_copy()
 }

@@ -77,6 +77,11 @@ pub enum Waits {
     /// The source has the only copy of a detached volume. The text is from [`super::detached_loss`].
     #[error("{0}")]
     DetachedVolume(String),
+    /// The migration cannot go on, and an abort would delete the only copy of some data.
+    #[error(
+        "it cannot go on, and its target has the only copy of data that the source has lost; save that data, then run `roadstead migration abort --i-know`"
+    )]
+    OnlyCopy,
     /// The last copy would probably fail, so the tenant is not stopped.
     #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]
     StalledCopy,
@@ -125,9 +130,13 @@ impl Waits {
     #[must_use]
     pub fn needs_operator(&self) -> bool {
         match self {
-            Self::Silent(_) | Self::Confirmation | Self::LostData | Self::DetachedVolume(_) | Self::StalledCopy | Self::TooLong { .. } => {
-                true
-            }
+            Self::Silent(_)
+            | Self::Confirmation
+            | Self::LostData
+            | Self::DetachedVolume(_)
+            | Self::OnlyCopy
+            | Self::StalledCopy
+            | Self::TooLong { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),
             Self::Paused
             | Self::Secrets

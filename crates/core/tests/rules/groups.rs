@@ -10,6 +10,7 @@ use roadstead_core::group::GroupRequest;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::{Incarnation, ShardId};
 use roadstead_core::migration::{AbortCause, Control, MoveOptions, Stage, Waits};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{Limits, Order, Purpose, RunState, make};
 use roadstead_core::policy::MovesAtOnce;
 use roadstead_core::request::{Ask, ObservedPhase};
@@ -321,4 +322,15 @@ fn a_plan_moves_tenants_in_their_soak_time_back_into_the_room_that_they_still_ho
 fn an_upgrade_blames_the_version_and_not_the_group_if_no_cluster_has_the_version() {
     let plan = made(&pair(), Purpose::Upgrade { cluster: name("c0"), version: "v1.35".to_owned(), in_place: false });
     assert_eq!(plan.staying[0].why, "no cluster takes it: 3 with another version");
+}
+
+#[test]
+fn a_member_whose_target_has_the_only_copy_is_not_aborted_with_its_group() {
+    let mut fleet = pair();
+    fleet.must(move_both(None));
+    carry_both(&mut fleet, Stage::Quiesce);
+    fleet.report_facts("db", &[], Some((TroubleKind::VolumeLost, "data")));
+    fleet.must(abort("app"));
+    assert_eq!(stages(&fleet), [Some(Stage::RollBack), Some(Stage::Quiesce)]);
+    fleet.check();
 }

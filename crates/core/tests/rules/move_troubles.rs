@@ -199,6 +199,30 @@ fn the_copy_of_a_volume_that_the_source_has_lost_is_kept() {
 }
 
 #[test]
+fn only_a_confirmed_request_deletes_the_copy_of_a_lost_volume() {
+    let delete = |purge| Ask::ReleaseTenant { name: name("a"), purge, expected: None };
+    let confirmed = |ask| Ask::AcceptLoss(Box::new(ask));
+    for stage in [Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy] {
+        let mut fleet = if stage == Stage::PreCopy { ready_to_stop() } else { at_stage(stage) };
+        report_trouble(&mut fleet, Side::Source, TroubleKind::VolumeLost);
+        fail(&mut fleet, Side::Source, Outlook::Lasts);
+        assert_eq!(stage_after(&mut fleet, 3600), stage, "no time limit applies");
+        assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+        let (id, migration) = (fleet.tenant("a").id, intent(&fleet, Side::Source).copy.expect("it moves").migration);
+        fleet.command(Command::StepMigration { id, migration, step: Step::RollBack });
+        for ask in [control(Control::Abort), delete(false)] {
+            assert!(fleet.refused(ask).to_string().contains("--i-know"));
+        }
+        assert_eq!(moving(&fleet).stage, stage);
+        for ask in [confirmed(control(Control::Abort)), confirmed(delete(false)), delete(true)] {
+            let mut fleet = fleet.clone();
+            fleet.must(ask);
+            assert_eq!(moving(&fleet).stage, Stage::RollBack);
+        }
+    }
+}
+
+#[test]
 fn an_error_that_both_movers_report_is_one_trouble_of_the_side_that_caused_it() {
     let mut fleet = at_stage(Stage::PreCopy);
     let found = |fleet: &Fleet| troubles(&fleet.state, fleet.tenant("a").id, &moving(fleet)).into_iter().map(|it| (it.side, it.why));

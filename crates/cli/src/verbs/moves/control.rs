@@ -40,7 +40,7 @@ pub enum MigrationVerb {
     Resume(Target),
     /// End a migration before the switch, or take it out of the queue. The tenant stays where it is.
     #[command(after_help = "Examples:\n  roadstead migration abort acme")]
-    Abort(Target),
+    Abort(Abort),
     /// Return a tenant to its old cluster after the switch, with everything written since.
     #[command(after_help = "Examples:\n  roadstead migration back acme\n  roadstead migration back acme --wait")]
     Back(Back),
@@ -84,6 +84,16 @@ pub struct Switch {
     #[command(flatten)]
     target: Target,
     /// Switch even if one of the tenant's volumes is being deleted. Data of this volume that was not copied yet is lost.
+    #[arg(long)]
+    i_know: bool,
+}
+
+/// Arguments of `roadstead migration abort`.
+#[derive(Debug, Args)]
+pub struct Abort {
+    #[command(flatten)]
+    target: Target,
+    /// Abort even if this deletes the only copy of a volume that the source has lost.
     #[arg(long)]
     i_know: bool,
 }
@@ -144,7 +154,7 @@ impl MigrationVerb {
             Self::Switch(verb) => verb.target.control(Action::Switch, verb.i_know).await,
             Self::Pause(target) => target.control(Action::Pause, false).await,
             Self::Resume(target) => target.control(Action::Resume, false).await,
-            Self::Abort(target) => target.control(Action::Abort, false).await,
+            Self::Abort(verb) => verb.target.control(Action::Abort, verb.i_know).await,
             Self::Back(verb) => verb.run().await,
             Self::Revert(verb) => verb.target.control(Action::Revert, verb.i_know).await,
             Self::Finish(verb) => verb.run().await,
