@@ -55,6 +55,19 @@ impl LocalClusters {
         Ok(Self { clusters: BTreeMap::new(), down: down.iter().cloned().collect() })
     }
 
+    /// Stops the workloads that a killed `dev` has left running in the clusters that are down.
+    ///
+    /// # Errors
+    /// The folder of such a cluster cannot be read.
+    pub fn stop_leftovers(&self, trial: &Trial) -> Result<(), Failure> {
+        for name in &self.down {
+            LocalInterpreter::open(&folder_of(trial, name), &model_uid(name), roadstead_agent::wire::capacity(&default_capacity()))
+                .map_err(|error| Failure::failed(format!("cannot stop the tenants of cluster {name}: {error}")))?
+                .stop_all();
+        }
+        Ok(())
+    }
+
     /// Starts an agent for each cluster that has no agent yet. Leaves out rented clusters, which exist only when the model cloud has
     /// created them.
     ///

@@ -69,6 +69,8 @@ impl Dev {
             trial.folder.display()
         ));
         let running = replicas::start_all_here(&trial).await?;
+        // The replicas have started, so no other `dev` uses this folder.
+        fleet.stop_leftovers(&trial)?;
         let client = trial.client(Role::Admin, "me")?;
         until_voters(&client, trial.plans.len()).await?;
         let documents = trial.fleet_documents(usize::try_from(self.clusters).unwrap_or(20))?;
