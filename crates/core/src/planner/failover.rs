@@ -49,7 +49,8 @@ impl<'a> Survivors<'a> {
         } else {
             copy.map_or_else(|| self.place(cache, ledger, &tenant.spec), Ok)
         };
-        let data = if bytes == 0 { Data::None } else { copy.map_or(Data::OnlyThere, Data::OlderCopy) };
+        let has_volumes = bytes > 0 || !self.state.volumes_in(tenant, self.lost).is_empty();
+        let data = if has_volumes { copy.map_or(Data::OnlyThere, Data::OlderCopy) } else { Data::None };
         let restart_in = restart.as_ref().ok().copied();
         Casualty { id: tenant.id, tenant: tenant.spec.name.clone(), bytes, data, restart_in, why_not: restart.err().unwrap_or_default() }
     }
