@@ -1,8 +1,8 @@
 //! Logs that earlier builds wrote must always give the same state.
 //!
 //! `golden/level-N.log` was written under feature level N, by `common::log_to_bytes`. `golden/digests.txt` has one line per log. With
-//! `UPDATE_GOLDEN=1`, the test writes all these files again. If the digest of an old log changes, replicas of two versions would differ:
-//! find the cause.
+//! `UPDATE_GOLDEN=1`, the test writes the newest log and the digests again. If the digest of an old log changes, replicas of two versions
+//! would differ: find the cause.
 
 mod common;
 #[path = "golden/capacity.rs"]
@@ -278,7 +278,8 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
     let mut digests = String::new();
     for level in 1..=SUPPORTED_LEVEL.0 {
         let path = file(&format!("level-{level}.log"));
-        if update {
+        // A newer leader may decide differently, so the log of an earlier level is never written again.
+        if update && level == SUPPORTED_LEVEL.0 {
             std::fs::create_dir_all(file("")).expect("a folder");
             std::fs::write(&path, log_to_bytes(&write_log(FeatureLevel(level)))).expect("written");
         }
