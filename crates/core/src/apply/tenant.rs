@@ -9,7 +9,7 @@ use crate::history::EventKind;
 use crate::hostnames;
 use crate::id::{ClusterId, Name, Owner, Revision, ShardId, TenantId};
 use crate::ledger::{Ledger, Refusal};
-use crate::migration::{Deletion, Moving, changes_shape, cluster_without_room, update_wait};
+use crate::migration::{Deletion, Moving, changes_shape, cluster_without_room, mounts_lost_volume, update_wait};
 use crate::notice::short_volumes;
 use crate::occupancy::{Share, places, quota_place};
 use crate::resources::Resources;
@@ -343,6 +343,9 @@ fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(
     let (before, short) = (&tenant.spec, short_volumes(state, tenant.id));
     let class = |spec: &TenantSpec| state.class(spec.class.as_str(), &spec.version).cloned();
     let (Some(old), Some(new)) = (class(before), class(after)) else { return Ok(()) };
+    if let Some(problem) = mounts_lost_volume(state, tenant, &new).filter(|_| old != new) {
+        return Err(in_use(Kind::Tenant, after.name.as_str(), problem));
+    }
     for volume in &new.volumes {
         let Some(known) = old.volumes.iter().find(|known| known.name == volume.name) else { continue };
         let (is, wanted) = (before.size_of(known), after.size_of(volume));

@@ -7,7 +7,7 @@ use crate::id::TenantId;
 use crate::maintenance::Schedule;
 use crate::migration::{
     Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, detached_loss, has_lost_data, is_overdue, needs_old_volumes,
-    next, next_old_copy_step, source_waits_for_old_copy, troubles,
+    next, next_old_copy_step, partly_copied, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
 use crate::secret::are_readable_in;
@@ -85,6 +85,9 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     let is_forbidden = || apply::why_target_is_forbidden(state, tenant, &moving).is_some();
     if step == Ok(Step::RollBack) || (!matches!(step, Err(Waits::Paused | Waits::Silent(_))) && is_forbidden()) {
         return Some(if abort_loses_data(state, tenant) { Err(Waits::OnlyCopy) } else { Ok(Step::RollBack) });
+    }
+    if let Some(why) = partly_copied(state, tenant).filter(|_| step == Ok(Step::Quiesce)) {
+        return Some(Err(Waits::DetachedVolume(why)));
     }
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });
     // Waiting for the policy's window is in vain if the maintenance windows are never open at that time.

@@ -4,6 +4,7 @@
 //! tenant's facts: the agent reports the volume with the UID [`VolumeUid::LOST`].
 
 use super::{Stage, has_lost_data, old_volumes};
+use crate::class::ClassVersion;
 use crate::command::FeatureLevel;
 use crate::id::{Name, TenantId, VolumeUid};
 use crate::observed::TenantFacts;
@@ -33,6 +34,24 @@ pub fn detached_loss(state: &State, tenant: &Tenant) -> Option<String> {
              back, and `roadstead migration finish {name} --i-know` gives it up"
         ))
     })
+}
+
+/// Why a new class version must not mount its volumes, as a message for people: the tenant would be stopped, or get an empty volume, although
+/// a copy still has the data.
+pub(crate) fn mounts_lost_volume(state: &State, tenant: &Tenant, class: &ClassVersion) -> Option<String> {
+    let is_mounted = lost_detached(state, tenant.id).any(|lost| class.volumes.iter().any(|volume| volume.name == *lost));
+    detached_loss(state, tenant).filter(|_| is_mounted).map(|loss| format!("version {} mounts a lost volume: {loss}", class.version))
+}
+
+/// Why a migration must not stop its tenant without a confirmation, as a message for people: the target may have only a part of a detached
+/// volume, and after the switch that part would count as the volume.
+pub(crate) fn partly_copied(state: &State, tenant: &Tenant) -> Option<String> {
+    let record = state.migration_of(tenant.id).filter(|record| !record.is_loss_accepted && abort_loses_data(state, tenant))?;
+    let (volume, name) = (rescued_by(state, tenant.id, &record.other_facts)?, &tenant.spec.name);
+    Some(format!(
+        "the source has lost the detached volume {volume} during the copy, so the target may have only a part of it; `roadstead migration \
+         switch {name} --i-know` keeps that part, and `roadstead migration abort {name} --i-know` deletes it"
+    ))
 }
 
 /// Whether an abort of a tenant's migration would delete the only copy of data that the source has lost, or is about to lose. Only an

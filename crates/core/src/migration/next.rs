@@ -74,7 +74,7 @@ pub enum Waits {
         "the tenant has lost a volume or secret in the target, or is about to, so the source keeps its copy; `roadstead migration back` rescues a volume that is being deleted, and `roadstead migration revert` replaces a lost one"
     )]
     LostData,
-    /// The source has the only copy of a detached volume. The text is from [`super::detached_loss`].
+    /// One side has lost a detached volume. The text names the next steps.
     #[error("{0}")]
     DetachedVolume(String),
     /// The migration cannot go on, and an abort would delete the only copy of some data.

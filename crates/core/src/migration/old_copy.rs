@@ -177,12 +177,15 @@ pub(crate) fn why_source_is_needed(state: &State, tenant: &Tenant) -> Option<Str
 /// cluster with old volumes, a move updates these volumes.
 pub(crate) fn blocked_targets(state: &State, tenant: &Tenant, way: Way) -> Vec<(ClusterId, &'static str)> {
     let (copies, serving) = (old_volumes(state, tenant), tenant.phase.binding().map(|binding| binding.cluster));
+    let has_lost_one = |copy: &OldCopy| rescued_by(state, tenant.id, &copy.facts).is_some();
     let obstacle = |(position, copy): (usize, &OldCopy)| {
         let is_last_source = position + 1 == copies.len() && Some(copy.successor.0) == serving;
         let why = if copy.is_being_deleted {
             "is being deleted; try again when it is gone"
         } else if copy.has_lost_volume() {
             "has lost a volume; delete it first with `roadstead migration finish`"
+        } else if has_lost_one(copy) && copies[position + 1..].iter().any(|newer| !newer.is_being_deleted && has_lost_one(newer)) {
+            "would replace a lost detached volume with older data than another copy has; `roadstead describe tenant` names that copy"
         } else if !is_last_source && copies[..=position].iter().any(OldCopy::shares_disks) {
             // The claims there may be bound to other disks than the tenant has now.
             "shares disks with another cluster; delete it first with `roadstead migration finish`"

@@ -53,3 +53,42 @@ fn a_detached_volume_that_is_back_or_is_lost_everywhere_keeps_nothing() {
         assert_eq!(role_after_soak(&mut fleet, "c0"), Some(Role::Absent));
     }
 }
+
+#[test]
+fn no_version_mounts_a_lost_volume_while_a_copy_has_it() {
+    let mut fleet = soaking();
+    lose_aux(&mut fleet);
+    let mut with_aux = class("with-aux", 100);
+    with_aux.volumes.push(with_aux.volumes[0].clone());
+    with_aux.volumes[1].name = name("aux");
+    fleet.must(Ask::PutClass { class: Box::new(with_aux) });
+    let spec = Box::new(roadstead_core::tenant::TenantSpec { version: "with-aux".to_owned(), ..fleet.tenant("a").spec });
+    assert!(refusal(&mut fleet, Ask::UpdateTenant { spec, expected: None }).contains("mounts a lost volume"));
+}
+
+#[test]
+fn a_tenant_does_not_move_into_a_copy_that_has_older_data_of_its_lost_volume() {
+    let mut fleet = soaking();
+    report_aux(&mut fleet, "c0", VolumeUid(2));
+    report_aux(&mut fleet, "c1", VolumeUid(3));
+    move_on(&mut fleet, "c2", 10, Stage::Soak);
+    report_aux(&mut fleet, "c2", VolumeUid::LOST);
+    let move_to = |to| Ask::MoveTenant { name: name("a"), to: Some(name(to)), options: OPTIONS };
+    assert!(refusal(&mut fleet, move_to("c0")).contains("older data than another copy has"));
+    fleet.must(move_to("c1"));
+}
+
+#[test]
+fn a_detached_volume_that_is_lost_during_its_copy_needs_a_confirmation() {
+    let mut fleet = soaking();
+    move_on(&mut fleet, "c2", 10, Stage::PreCopy);
+    report_aux(&mut fleet, "c2", VolumeUid(4));
+    report_aux(&mut fleet, "c1", VolumeUid::LOST);
+    [Side::Source, Side::Target].into_iter().for_each(|side| report_mover(&mut fleet, side, round(1, false, 1, 10)));
+    fleet.must(control(Control::Switch));
+    fleet.settle();
+    assert_eq!(stage_of(&fleet, "a"), Some(Stage::PreCopy));
+    fleet.must(Ask::AcceptLoss(Box::new(control(Control::Switch))));
+    fleet.settle();
+    assert_eq!(stage_of(&fleet, "a"), Some(Stage::Quiesce));
+}
