@@ -11,6 +11,10 @@ use crate::request::ObservedPhase;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
+/// The refusal to finish a soak time when the tenant and its old volumes have both lost a volume. They may have lost different ones.
+const BOTH_DAMAGED: &str =
+    "its old volumes are damaged too, but may still have the data that it has lost; save that data, then confirm with --i-know";
+
 impl Applier<'_> {
     pub(super) fn control_migration(&mut self, name: &Name, control: Control, accepts_loss: bool) -> CommandResult {
         let mut tenant = find_tenant(self.state, name)?;
@@ -101,12 +105,15 @@ pub(crate) fn finishes_only_old_copies(state: &State, tenant: &Tenant, control: 
     if let Some(problem) = detached_loss(state, tenant).filter(|_| control == Control::EndSoak && !accepts_loss) {
         return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem));
     }
-    if control != Control::EndSoak || tenant.old_copies.is_empty() || check_control(state, tenant, control, false).is_ok() {
+    if control != Control::EndSoak || tenant.old_copies.is_empty() || check_control(state, tenant, control, accepts_loss).is_ok() {
         return Ok(false);
     }
     if has_lost_data(state, tenant.id) && tenant.old_copies.iter().any(|copy| copy.is_usable()) {
         let problem = "its old copies have data that it has lost, or is about to lose; `roadstead describe tenant` shows them";
         return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem));
+    }
+    if has_lost_data(state, tenant.id) && !accepts_loss {
+        return Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), BOTH_DAMAGED));
     }
     Ok(true)
 }
@@ -163,6 +170,9 @@ pub(crate) fn check_control(
         Control::EndSoak if has_lost_data(state, tenant.id) && !record.has_lost_copy() => Some(
             "its old volumes have data that it has lost in its target, or is about to lose; `roadstead describe migration` shows the next step",
         ),
+        Control::EndSoak if has_lost_data(state, tenant.id) && !accepts_loss && state.level() >= FeatureLevel::LAST_COPIES => {
+            Some(BOTH_DAMAGED)
+        }
         Control::ConfirmStopped if stage.is_switched() || stage == Stage::RollBack => {
             Some("it was switched already, or stays in its source")
         }
