@@ -426,7 +426,8 @@ fn tenant_report(intent: &TenantIntent, seen: &TenantSeen, condition: &Condition
         VolumeSeen::Present { uid, .. } | VolumeSeen::Deleting { uid } => Some(*uid),
         VolumeSeen::NeverCreated | VolumeSeen::Lost => None,
     };
-    let volumes: Vec<(Name, VolumeUid)> = seen.volumes.iter().filter_map(|(name, volume)| Some((name.clone(), uid(volume)?))).collect();
+    let own = seen.volumes.iter().filter(|_| !reconcile::finds_orphan(intent, seen));
+    let volumes: Vec<(Name, VolumeUid)> = own.filter_map(|(name, volume)| Some((name.clone(), uid(volume)?))).collect();
     let trouble = match condition {
         Condition::Running | Condition::Stopped | Condition::Absent | Condition::Progressing(_) | Condition::Late(_) => None,
         Condition::VolumeLost(name) => Some((TroubleKind::VolumeLost, name.to_string())),

@@ -6,7 +6,7 @@
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Epoch, Name, Owner, Revision, ShardId, TenantId, VolumeUid};
 use crate::join::Digest;
-use crate::migration::{OldCopy, Side, Stage};
+use crate::migration::{OldCopy, Side, Stage, old_volumes};
 use crate::occupancy::place_in;
 use crate::resources::{Bytes, Requests};
 use crate::secret::{self, SecretsIntent};
@@ -260,7 +260,8 @@ pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: 
     let mut intent = of_tenant(state, tenant, source)?;
     if side == Side::Target {
         intent.role = Role::Hold;
-        intent.volumes.iter_mut().for_each(|volume| volume.uid = None);
+        let old = old_volumes(state, tenant).into_iter().find(|copy| copy.binding.cluster == target);
+        intent.volumes.iter_mut().for_each(|volume| volume.uid = old.as_ref().and_then(|copy| copy.facts.volume(&volume.name)));
     }
     let (own, peer) = if side == Side::Target { (target, source) } else { (source, target) };
     intent.secrets = secret::intent(state, tenant.id, own, Some(peer));

@@ -3,6 +3,7 @@
 use roadstead_core::decide::next_step;
 use roadstead_core::id::{Name, TenantId};
 use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits, abort_loses_data};
+use roadstead_core::reconcile::ORPHAN_IN_TARGET;
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant};
@@ -92,6 +93,12 @@ impl World {
                 Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK => Control::EndSoak,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
                 Err(Waits::OnlyCopy) => Control::Abort,
+                // A real agent also reports the orphan as an obstacle, which aborts the migration.
+                Err(Waits::Evidence(Missing::Movers))
+                    if migration.other_facts.trouble.as_ref().is_some_and(|it| it.why == ORPHAN_IN_TARGET) =>
+                {
+                    Control::Abort
+                }
                 Ok(_) | Err(Waits::Secrets | Waits::Silent(_) | Waits::LostData | Waits::StalledCopy | Waits::Evidence(_)) => return None,
                 Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_) | Waits::DetachedVolume(_)) => return None,
             };

@@ -30,8 +30,8 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
                 devices.map(|(name, _)| format!("volume {name} is a block device, and only files can be copied")).collect();
             let is_source = tenant.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
-            let undone = if is_source { undone_class_change(interpreter, tenant)? } else { None };
-            [Vec::from_iter(undone), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
+            let known = if is_source { undone_class_change(interpreter, tenant)? } else { orphan(interpreter, tenant) };
+            [Vec::from_iter(known), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
         }
     };
     let rendered = tenant.rendered.as_ref().ok();
@@ -47,6 +47,12 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
 fn undone_class_change(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
     let is_after_restore = tenant.intent.copy.as_ref().is_some_and(|copy| copy.migration.incarnation.0 > 0);
     Ok(if is_after_restore { reconcile::undone_class_change(&tenant.intent, &interpreter.observe(tenant)?) } else { None })
+}
+
+/// Whether the target has an orphan of the tenant. If the tenant cannot be observed at present, the agent protects the orphan later.
+fn orphan(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Option<String> {
+    let is_found = interpreter.observe(tenant).is_ok_and(|seen| reconcile::finds_orphan(&tenant.intent, &seen));
+    is_found.then(|| reconcile::ORPHAN_IN_TARGET.to_owned())
 }
 
 /// The tenant's volumes, if the placement service waits for them to choose their ways. `None` after a check that has found an obstacle.

@@ -60,6 +60,10 @@ pub struct Step {
     pub condition: Condition,
 }
 
+/// The message for a tenant for which [`finds_orphan`] holds.
+pub const ORPHAN_IN_TARGET: &str =
+    "the target has an orphan of the tenant, which the copy would overwrite; save the data that you need, and delete the orphan by hand";
+
 /// The message for a tenant whose objects are being created or updated.
 const BEING_CREATED: &str = "its objects are being created";
 
@@ -79,8 +83,23 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
                 }
             })
         }
+        // The aborted migration has created nothing here.
+        NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) && wanted.role == Role::Absent => idle(Condition::Absent),
+        NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) => idle(Condition::Blocked(ORPHAN_IN_TARGET.to_owned())),
         NamespaceSeen::None | NamespaceSeen::Ours(_) => step_for_role(wanted, seen),
     }
+}
+
+/// Whether the target of a migration has complete volumes of the tenant that the placement service does not know. They may have data that
+/// exists nowhere else, so the migration neither overwrites nor deletes them. Agents must not report their UIDs: the intent would then name
+/// them, as it names the volumes of an old copy.
+#[must_use]
+pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
+    let is_target =
+        wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Reserve | Stage::RollBack));
+    let is_unclaimed = matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch) && !seen.receiving;
+    let exists = |volume: &VolumeIntent| matches!(seen.volumes.get(&volume.name), Some(VolumeSeen::Present { .. }));
+    is_target && is_unclaimed && wanted.volumes.iter().any(exists) && wanted.volumes.iter().all(|volume| volume.uid.is_none())
 }
 
 fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {

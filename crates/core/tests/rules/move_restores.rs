@@ -1,11 +1,12 @@
 //! After a restore, a tenant runs exactly once, in the cluster that has its latest data.
 
 use roadstead_core::command::Command;
-use roadstead_core::id::{Epoch, Incarnation};
+use roadstead_core::id::{Epoch, Incarnation, VolumeUid};
 use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
 use roadstead_core::migration::{Control, Side, Stage};
 use roadstead_core::reconcile::{
-    Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, TenantSeen, observed_phase, reconcile, recorded_by_claim,
+    Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, VolumeSeen, observed_phase, reconcile,
+    recorded_by_claim,
 };
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
 use roadstead_core::request::{Ask, ObservedPhase};
@@ -294,4 +295,20 @@ fn after_a_waiver_a_source_whose_target_never_started_keeps_the_only_complete_co
     fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
     CLUSTERS.into_iter().zip(reports).for_each(|(cluster, seen)| report_after_restore(&mut fleet, cluster, seen));
     assert_eq!(super::plan_fleet::home_of(&fleet, "a"), "c0");
+}
+
+#[test]
+fn a_move_neither_overwrites_nor_deletes_an_orphan_in_its_target() {
+    let mut fleet = backup(Some(Stage::Reserve));
+    let volumes = [(name("data"), VolumeSeen::Present { uid: VolumeUid(9), bytes: 10 })].into();
+    let orphan = TenantSeen { namespace: NamespaceSeen::Ours(Epoch::default()), stopped: true, volumes, ..TenantSeen::default() };
+    let incomplete = TenantSeen { receiving: true, ..orphan.clone() };
+    let step = |fleet: &Fleet, seen| super::restore_fleet::step_of(&intent(fleet, Side::Target), seen);
+    assert_eq!(
+        (step(&fleet, &orphan).actions, step(&fleet, &orphan).condition),
+        (Vec::new(), Condition::Blocked(ORPHAN_IN_TARGET.to_owned()))
+    );
+    assert!(step(&fleet, &incomplete).actions.contains(&Action::Claim));
+    fleet.must(control(Control::Abort));
+    assert_eq!((step(&fleet, &orphan).actions, step(&fleet, &orphan).condition), (Vec::new(), Condition::Absent));
 }

@@ -188,7 +188,7 @@ fn wire_spec(plan: &Plan) -> v1::PlanSpec {
 }
 
 fn with_lists(state: &State, plan: &Plan, mut head: v1::Plan) -> v1::Plan {
-    let emptied = plan.subject().filter(|_| plan.purpose.empties());
+    let emptied = plan.subject().filter(|_| plan.purpose.empties() || plan.purpose.is_failover());
     head.notes.extend(emptied.and_then(|cluster| orphan_warning(cluster.name.as_str(), state.orphan_count(cluster.id))));
     v1::Plan {
         clusters: plan.clusters.iter().map(wire_outlook).collect(),

@@ -242,6 +242,9 @@ fn newer_epoch(intent: &TenantIntent, seen: &TenantSeen) -> Option<Epoch> {
 /// Returns at most [`MAX_VOLUMES`] of the tenant's volumes. Volumes in the intent come before volumes that the class has dropped.
 /// If such a detached volume is lost, it has the UID [`VolumeUid::LOST`].
 fn volumes(intent: &TenantIntent, seen: &TenantSeen) -> Vec<(Name, VolumeUid)> {
+    if reconcile::finds_orphan(intent, seen) {
+        return Vec::new();
+    }
     let is_detached = |name: &Name| intent.volumes.iter().all(|volume| volume.name != *name);
     let uid_of = |name: &Name, volume: &VolumeSeen| match volume {
         VolumeSeen::Lost | VolumeSeen::Deleting { .. } if is_detached(name) => Some(VolumeUid::LOST),
