@@ -124,6 +124,11 @@ impl Applier<'_> {
         let is_target_silent = self.state.cluster_by_id(moving.target.cluster).is_some_and(|cluster| cluster.silent);
         let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving));
         let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
+        if step == Step::Return && moving.stage == Stage::Activate && self.state.level() >= FeatureLevel::MOVER_FINDINGS {
+            // Drains and plans avoid a target that had an obstacle. Another attempt there would be another outage.
+            let cause = AbortCause::Obstacle { side: Side::Target, what: "the tenant did not become ready in the target".to_owned() };
+            self.add_event(id, EventKind::RolledBack { from: moving.source.cluster, to: moving.target.cluster, cause });
+        }
         self.take_step(tenant, moving, record, step, cause)
     }
 
