@@ -8,8 +8,7 @@ use crate::command::{FeatureLevel, Placement, Rejection};
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
 use crate::migration::{MoveOptions, Stage, fallback, settled_place};
-use crate::occupancy::places;
-use crate::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip, has_data, is_unreachable};
+use crate::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip, for_restart, has_data, is_unreachable};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -87,9 +86,8 @@ impl Applier<'_> {
         if has_older_copy || matches!(tenant.phase, Phase::Moving(_)) {
             return Err(Rejection::Stale);
         }
-        let mut ledger = self.state.ledger().clone();
-        ledger.remove_places(&tenant.spec, &places(tenant));
-        self.check_placement(&ledger, &tenant.spec, placement)?;
+        let (ledger, spec) = for_restart(self.state, self.state.ledger().clone(), tenant, planned.source);
+        self.check_placement(&ledger, &spec, placement)?;
         self.open_shard(placement.cluster, placement.shard)?;
         // The tenant waits for a moment, as after `forget`. This removes everything that was recorded about its old place.
         self.forget_tenant(planned.source, tenant.id);

@@ -15,7 +15,7 @@ use super::{Decision, WorkingCopy};
 use crate::apply;
 use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
-use crate::group::left_by_companions;
+use crate::group::{left_by_companions, may_have_companions};
 use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::{Closed, Schedule, closed_clusters, conflicting_clusters};
@@ -23,7 +23,7 @@ use crate::migration::{
     MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, blocked_targets, recent_obstacles, settled_place, why_source_is_needed,
 };
 use crate::occupancy::{Share, place_in, places};
-use crate::plan::Run;
+use crate::plan::{Run, for_restart};
 use crate::schedule::{self, Cause, PlacementCache, Reason};
 use crate::shared_storage::{StorageCommand, Way, way_of_next_move};
 use crate::state::State;
@@ -285,9 +285,10 @@ impl WorkingCopy {
 
     /// Chooses a shard in `target` for a tenant of a lost cluster. Nothing is copied, so neither cluster needs to support migrations.
     pub(super) fn find_new_home(&self, state: &State, tenant: &Tenant, source: Binding, target: ClusterId) -> Result<Target, Rejection> {
-        let mut ledger = self.ledger.clone();
-        ledger.remove_places(&tenant.spec, &places(tenant));
-        self.place_elsewhere(state, &ledger, tenant, source, Some(target))
+        // Proposals in flight may count other members of a group differently than their records do. `apply` checks the place again.
+        let counted = if may_have_companions(state, &tenant.spec) { state.ledger() } else { &self.ledger };
+        let (ledger, spec) = for_restart(state, counted.clone(), tenant, source.cluster);
+        self.place_elsewhere(state, &ledger, &Tenant { spec, ..tenant.clone() }, source, Some(target))
     }
 
     /// A copy of the ledger for choosing a target, in which the tenant does not count. These clusters take no tenants in the copy: the

@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use super::{Halt, Plan};
 use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
+use crate::constraint::AffinityTarget;
+use crate::group::may_have_companions;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Revision, TenantId};
+use crate::ledger::Ledger;
 use crate::migration::surviving_copies;
+use crate::occupancy::places;
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Phase, Tenant, TenantSpec};
 
 /// How a failover lists a tenant that has an intact copy elsewhere. The name of that cluster follows. Stored plans contain this text.
 pub(super) const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss is accepted, it starts in ";
@@ -23,6 +27,29 @@ pub(crate) fn is_unreachable(cluster: &Cluster) -> bool {
 pub(crate) fn has_data(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
     let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version);
     class.is_none_or(|class| !class.volumes.is_empty()) || !state.volumes_in(tenant, cluster).is_empty()
+}
+
+/// The ledger and the spec with which a failover checks a tenant's new place. `ledger` counts the tenant.
+///
+/// Tenants that must stay together leave the lost cluster one by one, so those that are still there must not hold the tenant back.
+pub(crate) fn for_restart(state: &State, mut ledger: Ledger, tenant: &Tenant, lost: ClusterId) -> (Ledger, TenantSpec) {
+    let mut spec = tenant.spec.clone();
+    ledger.remove_places(&spec, &places(tenant));
+    if may_have_companions(state, &spec) {
+        let is_down = |other: &Tenant| matches!(other.phase, Phase::Bound { binding, .. } if binding.cluster == lost);
+        for other in state.tenants_of_cluster(lost).filter(|other| other.id != tenant.id && is_down(other)) {
+            let mut kept = places(&other);
+            kept.retain(|place| place.binding.cluster == lost);
+            ledger.remove_places(&other.spec, &kept);
+        }
+        let mut constraints = (*spec.constraints).clone();
+        constraints.affinity.retain(|term| match &term.target {
+            AffinityTarget::Tenant(name) | AffinityTarget::TenantOf(name, _) => !state.tenant(name.as_str()).is_some_and(|it| is_down(&it)),
+            AffinityTarget::Owner(_) => true,
+        });
+        spec.constraints = constraints.into();
+    }
+    (ledger, spec)
 }
 
 /// Why a failover would now lose more data than its plan lists, if it would.

@@ -23,7 +23,7 @@ mod automatic;
 
 pub use automatic::{Automatic, Wish};
 pub use command::{PlanCommand, PlanControl, PlanRequest};
-pub(crate) use failover::{has_data, is_unreachable, unlisted_loss};
+pub(crate) use failover::{for_restart, has_data, is_unreachable, unlisted_loss};
 pub(crate) use make::copy_cost;
 pub use make::{ClassObstacle, Order, RUNS_ELSEWHERE, make, make_at, name_for};
 pub use policy::{PlanPolicy, Rebalancer, RebalancerMode};

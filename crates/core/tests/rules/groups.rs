@@ -334,3 +334,16 @@ fn a_member_whose_target_has_the_only_copy_is_not_aborted_with_its_group() {
     assert_eq!(stages(&fleet), [Some(Stage::RollBack), Some(Stage::Quiesce)]);
     fleet.check();
 }
+
+#[test]
+fn a_failover_starts_the_members_of_a_group_in_one_cluster() {
+    let mut fleet = pair();
+    fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c0") });
+    let plan = made(&fleet, Purpose::Failover { cluster: name("c0") });
+    fleet.must(store(plan));
+    fleet.must(control("p", roadstead_core::plan::PlanControl::FailOver { accepts_loss: true }));
+    act(&mut fleet);
+    assert_eq!(states(&fleet, "p"), ["Done", "Done"]);
+    assert_eq!(home_of(&fleet, "app"), home_of(&fleet, "db"));
+    assert!(!fleet.tenant("app").misplaced && !fleet.tenant("db").misplaced);
+}

@@ -140,6 +140,19 @@ fn an_operator_can_finish_the_migration_of_a_tenant_that_is_not_ready_and_does_n
 }
 
 #[test]
+fn the_service_avoids_the_target_in_which_a_tenant_did_not_become_ready() {
+    let mut fleet = at_stage(Stage::Activate);
+    assert_eq!(stage_after(&mut fleet, 601), Stage::Quiesce);
+    advance_to(&mut fleet, Stage::Soak);
+    assert_eq!(stage_after(&mut fleet, 1000), Stage::Cleanup);
+    observe(&mut fleet, Side::Source, roadstead_core::request::ObservedPhase::Absent);
+    fleet.settle();
+    let move_to = |to: Option<&str>| Ask::MoveTenant { name: name("a"), to: to.map(name), options: OPTIONS };
+    assert!(matches!(fleet.refused(move_to(None)), roadstead_core::command::Rejection::Unplaceable { .. }));
+    fleet.must(move_to(Some("c1")));
+}
+
+#[test]
 fn the_stop_is_measured_from_the_order_to_stop_until_the_tenant_is_ready() {
     let measured = |fleet: &Fleet| fleet.state.migration_of(fleet.tenant("a").id).expect("moves").measured_stop(&moving(fleet));
     let mut fleet = at_stage(Stage::Activate);

@@ -1,6 +1,9 @@
 //! A detached volume that the tenant has lost keeps the copies that still have it.
 
+use roadstead_core::migration::Side;
+
 use super::*;
+use crate::moving_fleet::{OPTIONS, report_mover};
 
 /// The agent of a cluster reports the volume `aux`, which the class does not have.
 fn report_aux(fleet: &mut Fleet, cluster: &str, uid: VolumeUid) {
