@@ -93,10 +93,4 @@ fn a_return_to_a_lost_volume_is_refused() {
     fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: vec![seen], info: None })));
     let refusal = fleet.refused(Ask::ControlMigration { name: name("a"), control: Control::Back });
     assert!(refusal.to_string().contains("old volumes is lost"), "{refusal}");
-
-    fleet.report_facts("a", &[], Some((TroubleKind::VolumeLost, "other")));
-    let finish = Ask::ControlMigration { name: name("a"), control: Control::EndSoak };
-    assert!(fleet.refused(finish.clone()).to_string().contains("may still have the data that it has lost"));
-    fleet.must(Ask::AcceptLoss(Box::new(finish)));
-    assert_eq!(stage_after(&mut fleet, 0), Stage::Cleanup);
 }

@@ -57,7 +57,8 @@ fn the_soak_of_a_tenant_that_has_lost_data_can_be_ended_only_if_the_old_volumes_
     let seen = ObservedFacts { id: fleet.tenant("a").id, epoch: moving(&fleet).source.epoch, volumes: Vec::new(), trouble };
     fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: vec![seen], info: None })));
     assert_eq!(stage_after(&mut fleet, 3600), Stage::Soak);
-    fleet.must(control(Control::EndSoak));
+    assert!(fleet.refused(control(Control::EndSoak)).to_string().contains("may still have the data that it has lost"));
+    fleet.must(confirmed(control(Control::EndSoak)));
     assert_eq!(stage_after(&mut fleet, 0), Stage::Cleanup);
 }
 
