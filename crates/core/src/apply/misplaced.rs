@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Applier, Change};
 use crate::command::FeatureLevel;
-use crate::group::{ties, whereabouts};
+use crate::group::{left_behind, ties, whereabouts};
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
@@ -122,6 +122,9 @@ pub(crate) fn why_target_is_forbidden(state: &State, tenant: &Tenant, moving: &M
     }
     let (spec, Binding { cluster, shard, .. }) = (&tenant.spec, moving.target);
     let site = state.ledger().site(cluster)?;
+    if let Some(other) = left_behind(state, tenant, moving.target) {
+        return Some(format!("it must stay together with tenant {}, which does not move to {}", other.spec.name, site.spec.name));
+    }
     let mut refusals = Vec::new();
     site.refusals(spec, &mut refusals);
     if !spec.constraints.affinity.is_empty() {

@@ -20,7 +20,7 @@ use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
 pub(crate) use members::{as_one_tenant, groups_of, left_by_companions, may_have_companions, other_names, possible_members};
-pub(crate) use split::{ties, whereabouts};
+pub(crate) use split::{left_behind, ties, whereabouts};
 pub(crate) use trial::Trial;
 
 /// The maximum number of tenants that move together. The leader compares every member with every other member before each stop.

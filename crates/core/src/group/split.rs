@@ -25,6 +25,14 @@ pub(crate) fn ties(state: &State, tenant: &Tenant) -> Vec<(Tenant, bool)> {
     named.chain(naming).filter(|other| other.id != tenant.id).filter_map(examine).collect()
 }
 
+/// A tenant that is tied to a moving tenant by name, and that the switch to `target` would leave behind.
+pub(crate) fn left_behind(state: &State, tenant: &Tenant, target: Binding) -> Option<Tenant> {
+    let switched = Tenant { phase: Phase::Bound { binding: target, running: false }, ..tenant.clone() };
+    let is_split =
+        |other: &Tenant| topologies(tenant, other).chain(topologies(other, tenant)).any(|key| are_apart(state, key, &switched, other));
+    ties(state, tenant).into_iter().find(|(other, is_broken)| !is_broken && is_split(other)).map(|(other, _)| other)
+}
+
 /// The topology keys of the `Together` terms in which one tenant names another.
 fn topologies<'a>(tenant: &'a Tenant, other: &'a Tenant) -> impl Iterator<Item = &'a TopologyKey> {
     let terms = tenant.spec.constraints.affinity.iter().filter(|term| term.kind == AffinityKind::Together);

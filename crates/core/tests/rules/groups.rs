@@ -347,3 +347,15 @@ fn a_failover_starts_the_members_of_a_group_in_one_cluster() {
     assert_eq!(home_of(&fleet, "app"), home_of(&fleet, "db"));
     assert!(!fleet.tenant("app").misplaced && !fleet.tenant("db").misplaced);
 }
+
+#[test]
+fn a_group_that_has_grown_during_its_copy_stays() {
+    let mut fleet = pair();
+    fleet.must(move_both(None));
+    carry_both(&mut fleet, Stage::PreCopy);
+    let late = Box::new(TenantSpec { name: name("late"), ..fleet.tenant("db").spec });
+    fleet.must(Ask::AdoptTenant { spec: late, cluster: name("c0"), shard: None });
+    fleet.settle();
+    assert_eq!(stages(&fleet), [Some(Stage::RollBack); 2]);
+    fleet.check();
+}
