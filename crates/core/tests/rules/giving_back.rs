@@ -38,6 +38,17 @@ fn finish_restore(fleet: &mut Fleet) {
 }
 
 #[test]
+fn a_quota_of_zero_ends_an_order_that_is_not_ready() {
+    let mut fleet = full_fleet(cloud());
+    arrive(&mut fleet, "t", 1);
+    pass(&mut fleet, 1);
+    assert_eq!(orders(&fleet), [("aws-1", Ordered, 1)]);
+    fleet.must(put_cloud("aws", Some(Cloud { quota: roadstead_core::capacity::CloudQuota { clusters: 0, nodes: 0 }, ..cloud() })));
+    pass(&mut fleet, 1);
+    assert_eq!(orders(&fleet), [("aws-1", Released, 1)]);
+}
+
+#[test]
 fn unneeded_nodes_go_after_a_while_and_then_the_cluster_with_its_bill() {
     let mut fleet = spilled_fleet(cloud(), 4);
     pass(&mut fleet, HOUR_S - 602);

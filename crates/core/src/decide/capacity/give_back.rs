@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::draft::Draft;
 use super::expected::{Expected, average_tenant, room_for, tenants_in};
-use crate::capacity::{CapacityCommand, is_over_limit};
+use crate::capacity::{CapacityCommand, OrderStage, is_over_limit};
 use crate::cluster::Cluster;
 use crate::id::Name;
 use crate::ledger::Ledger;
@@ -71,7 +71,9 @@ impl Surpluses {
             let mut surplus = known.remove(&name).unwrap_or_default();
             let kept = order.nodes - surplus.lasting(order.nodes.saturating_sub(needed), cloud.shrink_after, now);
             let nodes = kept.max(cloud.min_nodes);
-            if kept == 0 {
+            // A quota of zero turns renting off, also for a cluster that is not ready yet.
+            let is_turned_off = order.stage == OrderStage::Ordered && cloud.quota.clusters == 0 && state.is_vacant(order);
+            if kept == 0 || is_turned_off {
                 commands.push(CapacityCommand::Release { order: name.clone() });
             } else if nodes < order.nodes {
                 surplus.give_back(order.nodes - nodes);
