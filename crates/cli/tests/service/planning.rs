@@ -175,6 +175,7 @@ async fn settings_are_applied_and_a_lost_cluster_fails_over_only_with_confirmati
     let failover = make(&service, "failover a").await;
     run(&service, &format!("plan apply {failover}")).await.exits(1).says("--confirm-stopped");
     run(&service, &format!("plan apply {failover} --confirm-stopped --watch")).await.exits(0).says("the loss was not accepted");
+    run(&service, &format!("plan apply {failover} --confirm-stopped --wait --require-empty")).await.exits(1).says("of a stopped");
     run(&service, &format!("plan apply {failover} --confirm-stopped --accept-loss --watch")).await.exits(1).says("make a new plan");
     let failover = make(&service, "failover a").await;
     run(&service, &format!("plan apply {failover} --confirm-stopped --accept-loss --watch")).await.exits(0).says("tenant/shop is in b");

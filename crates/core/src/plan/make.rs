@@ -271,6 +271,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 "it is deleted; its volumes are only there".to_owned()
             }
             _ if target.is_some() && !has_data => continue,
+            (Phase::Moving(_), _) if !has_data => {
+                "it has no volumes, but it was moving, so it starts elsewhere only with --accept-loss".to_owned()
+            }
             _ if let Some(copy) = tenant.old_copies.iter().rfind(|copy| copy.is_usable()) => {
                 let other = cluster_name(state, copy.binding.cluster);
                 format!("it would start without its older copy in {other}, where it has no room to run; make room there, and plan again")

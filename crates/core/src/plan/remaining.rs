@@ -2,7 +2,7 @@
 //!
 //! A plan never changes, but tenants arrive, return and leave after it was made. So this list is computed from the present state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_TEXT_BYTES, MoveState, Plan, Purpose, Run, RunState, Staying};
 use crate::decide::volume_bytes;
@@ -51,6 +51,16 @@ pub fn remaining(state: &State, plan: &Plan, run: &Run) -> Option<Vec<Remaining>
         Some(Remaining { staying: Staying { id: tenant.id, tenant: tenant.spec.name, why, bytes }, is_foreseen: false, is_deleted: false })
     };
     Some(state.tenants_of_cluster(subject.id).filter_map(examine).collect())
+}
+
+/// The number of tenants that a finished failover has not started: they are still in the lost cluster, or wait for a place. `None` for any
+/// other plan.
+#[must_use]
+pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<usize> {
+    let lost = plan.subject().filter(|_| plan.purpose.is_failover() && run.state == RunState::Done)?.id;
+    let ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
+    let is_down = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.phase.binding().is_none_or(|binding| binding.cluster == lost);
+    Some(ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(is_down).count())
 }
 
 /// A tenant that another request is moving out of the plan's cluster or shard. A plan whose own moves have ended waits for such tenants,

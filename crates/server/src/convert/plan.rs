@@ -11,7 +11,7 @@ use roadstead_core::maintenance::Schedule;
 use roadstead_core::observed::one_line;
 use roadstead_core::plan::{
     MAX_STAYING, MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Remaining, Run, RunState, Staying,
-    StoredPlan, awaited_departure, explain_upgrade, remaining,
+    StoredPlan, awaited_departure, explain_upgrade, left_by_failover, remaining,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::Phase;
@@ -99,7 +99,7 @@ fn wire_stored(state: &State, stored: &StoredPlan, run: &Run, left: Option<&[Rem
     let status = v1::PlanStatus {
         stopping: emptied.map_or(0, |cluster| state.stopping_count(cluster.id, shard)),
         orphans: emptied.map_or(0, |cluster| state.orphan_count(cluster.id)),
-        remaining: count(|it| !it.is_deleted),
+        remaining: count(|it| !it.is_deleted).or_else(|| u32::try_from(left_by_failover(state, &stored.plan, run)?).ok()),
         unforeseen: count(|it| !it.is_foreseen).unwrap_or(0),
         ..wire_status(state, stored, run, staying)
     };

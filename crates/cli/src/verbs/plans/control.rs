@@ -80,7 +80,7 @@ impl Apply {
         let Self { control, watch, wait, require_empty, confirm_stopped, accept_loss } = self;
         let (client, name) = (control.connection.connect()?, control.plan.clone());
         let (watch, deadline) = (watch || wait, wait.then(|| Instant::now() + control.connection.timeout));
-        if require_empty && !text::empties(&client.plan(&name).await?) {
+        if require_empty && !confirm_stopped && !text::empties(&client.plan(&name).await?) {
             return Err(Failure::usage(format!("plan/{name} empties no cluster or shard")).hint("leave out --require-empty"));
         }
         let request = v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, ..Default::default() };

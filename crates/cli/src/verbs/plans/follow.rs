@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
 use roadstead_server::convert::cluster::orphan_warning;
 
-use super::text::{state_of, status_line, tenants};
+use super::text::{kind_of, state_of, status_line, tenants};
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{bars, out, print_note};
@@ -108,7 +108,8 @@ pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<()
         None => {}
     }
     let Some(left) = status.remaining.filter(|left| *left > 0) else { return Ok(()) };
-    let message = format!("plan/{name} leaves {} in {cluster}", tenants(left as usize));
+    let place = if kind_of(plan) == v1::PlanKind::Failover { format!("of {cluster} stopped") } else { format!("in {cluster}") };
+    let message = format!("plan/{name} leaves {} {place}", tenants(left as usize));
     if status.unforeseen == 0 && !require_empty {
         print_note!("warning: {message}; with --require-empty, this ends with exit code 1");
         return Ok(());

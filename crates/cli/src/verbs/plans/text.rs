@@ -34,7 +34,7 @@ fn render(plan: &v1::Plan, max_rows: usize) -> String {
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-fn kind_of(plan: &v1::Plan) -> v1::PlanKind {
+pub(super) fn kind_of(plan: &v1::Plan) -> v1::PlanKind {
     plan.spec.as_ref().map_or(v1::PlanKind::Unspecified, v1::PlanSpec::kind)
 }
 
