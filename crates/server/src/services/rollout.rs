@@ -116,6 +116,9 @@ fn need_for(state: &State, start: &Start, may_have_failed: bool) -> Need {
     if !start.members.is_empty() || (may_have_failed && has_failed(state, &start.class, &start.version)) {
         return Need::New;
     }
+    if !start.is_undo && has_failed_in_undo(state, start) {
+        return Need::Latest;
+    }
     let Some(latest) = state.rollout_of(start.class.as_str()).filter(|latest| latest.version == start.version) else {
         return Need::Nothing;
     };
@@ -129,6 +132,13 @@ fn need_for(state: &State, start: &Start, may_have_failed: bool) -> Need {
         (true, true) => Need::Latest,
         (true, false) => Need::New,
     }
+}
+
+/// Whether the latest roll-out is an undo that has given tenants the wanted version, with which they have failed.
+fn has_failed_in_undo(state: &State, start: &Start) -> bool {
+    let failed = state.members_of(&start.class).filter(|(_, member)| matches!(member.status, MemberStatus::Failed { .. }));
+    state.rollout_of(start.class.as_str()).is_some_and(|latest| latest.is_undo && latest.state != RolloutState::Aborted)
+        && failed.filter_map(|(id, _)| state.tenant_by_id(id)).any(|tenant| tenant.spec.version == start.version)
 }
 
 /// Rejects a roll-out that seems unneeded only because a restore has made the tenants' records outdated, or may have.
