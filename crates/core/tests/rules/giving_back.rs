@@ -43,6 +43,7 @@ fn a_quota_of_zero_ends_an_order_that_is_not_ready() {
     arrive(&mut fleet, "t", 1);
     pass(&mut fleet, 1);
     assert_eq!(orders(&fleet), [("aws-1", Ordered, 1)]);
+    fleet.must(provider_report("aws-1", Progress::Creating, 1));
     fleet.must(put_cloud("aws", Some(Cloud { quota: roadstead_core::capacity::CloudQuota { clusters: 0, nodes: 0 }, ..cloud() })));
     pass(&mut fleet, 1);
     assert_eq!(orders(&fleet), [("aws-1", Released, 1)]);
