@@ -10,7 +10,7 @@ use crate::capacity::egress_warnings;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::{forecast_drain, price, volume_bytes};
 use crate::id::{ClusterId, Name, ShardId};
-use crate::migration::predicted_restart;
+use crate::migration::{detached_loss, has_lost_data, predicted_restart};
 use crate::observed::one_line;
 use crate::occupancy::{Share, places};
 use crate::planner::{self, Budget, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
@@ -265,6 +265,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         let why = if has_data { "starts with empty volumes, if its loss is accepted" } else { "has no volumes, and loses nothing" };
         plan.moves.extend(target.and_then(|target| plain_move(&tenant, target, why)));
         let why = match (tenant.phase, casualty.map(|casualty| casualty.data)) {
+            (Phase::Moving(moving), _) if moving.serving().cluster != lost && is_damaged(state, &tenant) => {
+                "it has lost data in its other cluster, and the only copy of that data may be there".to_owned()
+            }
             (Phase::Moving(moving), _) if moving.serving().cluster != lost => RUNS_ELSEWHERE.to_owned(),
             (_, Some(Data::OlderCopy(other))) => format!("{STARTS_WITH_COPY}{} with an older copy", cluster_name(state, other)),
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
@@ -299,6 +302,10 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         Some(name) => Err(refused(name, format!("a plan lists at most {MAX_MOVES} tenants; `roadstead forget` gives up a larger cluster"))),
         None => Ok(()),
     }
+}
+
+fn is_damaged(state: &State, tenant: &Tenant) -> bool {
+    has_lost_data(state, tenant.id) || detached_loss(state, tenant).is_some()
 }
 
 /// Checks that a cluster can be upgraded to a version. Returns a note about what the plan does.

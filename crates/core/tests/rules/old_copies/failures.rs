@@ -217,6 +217,14 @@ fn a_failover_loses_no_more_than_its_plan_says_when_the_room_beside_an_old_copy_
 }
 
 #[test]
+fn a_failover_says_that_the_lost_cluster_has_the_data_that_a_moved_tenant_has_lost() {
+    let mut fleet = soaking();
+    report_trouble(&mut fleet, "c1", Some(TroubleKind::VolumeLost));
+    let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c0") });
+    assert!(plan.staying[0].why.contains("the only copy of that data"), "{plan:?}");
+}
+
+#[test]
 fn a_failover_says_that_a_tenant_stays_stopped_with_a_damaged_copy() {
     let mut fleet = soaking();
     report_trouble(&mut fleet, "c0", Some(TroubleKind::VolumeLost));
