@@ -23,12 +23,12 @@ use crate::maintenance::{Closed, Schedule};
 use crate::migration::{blocked_targets, fallback};
 use crate::observed::one_line;
 use crate::occupancy::place_in;
-use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run, copy_cost, group_conflicts, has_data};
+use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof};
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::shared_storage::way_of_next_move;
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
+use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::Timestamp;
 
 /// What a move waits for. The texts are messages for people.
@@ -38,6 +38,10 @@ pub(super) enum Wait {
     Move(u32),
     #[error("it waits until the moves before it have ended")]
     Wave,
+    #[error("it waits until the canary {0} is ready again; `roadstead describe tenant {0}` shows its trouble")]
+    Canary(Name),
+    #[error("no moved tenant runs in its target yet, so the tenants move one at a time")]
+    Proof,
     #[error(transparent)]
     Limit(LimitReached),
     #[error("the limit for concurrent moves of its owner is reached (plans.movesPerOwner: {0})")]
@@ -89,6 +93,7 @@ pub(super) struct Progress<'a> {
     silent: Option<&'a Name>,
     /// The egress of the moves in progress. It lacks the moves that this pass began, but [`crate::apply`] counts those too.
     unbilled: Egress,
+    proof: Proof,
     /// Computed when the first possible member of a group is checked.
     group_conflicts: OnceCell<BTreeMap<TenantId, Closed>>,
 }
@@ -100,7 +105,20 @@ impl<'a> Progress<'a> {
         let is_automatic = run.is_automatic();
         let silent = plan.clusters.iter().find(|outlook| state.cluster_by_id(outlook.id).is_some_and(|cluster| cluster.silent));
         let (silent, unbilled) = (silent.map(|outlook| &outlook.name), Egress::default().with_moves_in_progress(state));
-        Self { state, plan, run, now, wave, owners, sources: Vec::new(), is_automatic, silent, unbilled, group_conflicts: OnceCell::new() }
+        Self {
+            state,
+            plan,
+            run,
+            now,
+            wave,
+            owners,
+            sources: Vec::new(),
+            is_automatic,
+            silent,
+            unbilled,
+            proof: proof(state, plan, run),
+            group_conflicts: OnceCell::new(),
+        }
     }
 
     /// Counts a move that begins in this pass.
@@ -122,10 +140,22 @@ impl<'a> Progress<'a> {
         }
         self.check_limits(planned, counts)?;
         let tenant = self.check_tenant(planned)?;
+        self.check_proof(planned, &tenant)?;
         self.check_cost(planned, &tenant)?;
         self.check_windows(planned, &tenant)?;
         self.check_egress(planned, &tenant)?;
         Ok(tenant)
+    }
+
+    fn check_proof(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
+        let is_trying = || !self.sources.is_empty() || self.run.moves.contains(&MoveState::Moving);
+        match &self.proof {
+            _ if planned.is_canary => Ok(()),
+            Proof::Refuted(canary) => never(format!("tenant {canary} moved before it, and has failed in its target or has returned")),
+            Proof::Awaited(canary) => Err(Turn::Later(Wait::Canary(canary.clone()))),
+            Proof::Missing if tenant.spec.desired == Desired::Running && is_trying() => Err(Turn::Later(Wait::Proof)),
+            Proof::Missing | Proof::Given => Ok(()),
+        }
     }
 
     fn check_egress(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {

@@ -6,7 +6,8 @@
 //!
 //! Modules in reading order: `policy` (goals, budgets, the rebalancer), `record` (the plan), `run` (its progress), `command` (requests and
 //! commands), `read` (queries of the state), `make` (from an order to a plan), `remaining` (the tenants that a plan leaves),
-//! `windows` (moves whose windows no longer overlap), `upgrade` (upgrades in place), `failover` (which data a lost cluster has),
+//! `windows` (moves whose windows no longer overlap), `upgrade` (upgrades in place), `canaries` (what the first moves of an upgrade prove),
+//! `failover` (which data a lost cluster has),
 //! `automatic` (plans that the leader makes by itself).
 
 mod policy;
@@ -18,10 +19,12 @@ mod make;
 mod remaining;
 mod windows;
 mod upgrade;
+mod canaries;
 mod failover;
 mod automatic;
 
 pub use automatic::{Automatic, Wish};
+pub(crate) use canaries::{Proof, proof};
 pub use command::{PlanCommand, PlanControl, PlanRequest};
 pub(crate) use failover::{for_restart, has_data, is_unreachable, unlisted_loss};
 pub(crate) use make::copy_cost;

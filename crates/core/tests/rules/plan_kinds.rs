@@ -105,6 +105,50 @@ fn an_upgrade_moves_no_tenant_to_a_cluster_that_has_lost_the_version() {
 }
 
 #[test]
+fn an_upgrade_goes_on_only_while_its_canary_runs_in_the_target() {
+    use roadstead_core::observed::TroubleKind;
+    let mut moved = emptying_for_an_upgrade();
+    let canary = moved.moving().remove(0);
+    carry(&mut moved, &canary, Stage::Soak);
+    let (mut blocked, mut returned) = (moved.clone(), moved.clone());
+
+    moved.report_facts(&canary, &[], Some((TroubleKind::Waits, "it restarts")));
+    act(&mut moved);
+    assert_eq!(states(&moved, "p")[1..], ["Waiting"; 3]);
+    moved.report_facts(&canary, &[], None);
+    act(&mut moved);
+    assert!(states(&moved, "p").contains(&"Moving".to_owned()));
+
+    blocked.report_facts(&canary, &[], Some((TroubleKind::Blocked, "it crashes")));
+    returned.must(Ask::ControlMigration { name: name(&canary), control: Control::Back });
+    for mut fleet in [blocked, returned] {
+        act(&mut fleet);
+        assert!(
+            states(&fleet, "p")[1..].iter().all(|why| why.contains("has failed in its target or has returned")),
+            "{:?}",
+            states(&fleet, "p")
+        );
+    }
+}
+
+#[test]
+fn after_a_hibernated_canary_one_running_tenant_tries_the_target() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
+    let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);
+    plan.moves[0].is_canary = true;
+    plan.moves[1..].iter_mut().for_each(|planned| planned.wave = 1);
+    apply(&mut fleet, plan);
+    carry(&mut fleet, "a", Stage::Soak);
+    let spec = Box::new(TenantSpec { desired: roadstead_core::tenant::Desired::Hibernated, ..spec("a") });
+    fleet.must(Ask::UpdateTenant { spec, expected: None });
+    act(&mut fleet);
+    assert_eq!(states(&fleet, "p"), ["Done", "Moving", "Waiting"]);
+    carry(&mut fleet, "b", Stage::Soak);
+    act(&mut fleet);
+    assert_eq!(states(&fleet, "p"), ["Done", "Done", "Moving"]);
+}
+
+#[test]
 fn an_upgrade_is_aborted_if_its_canary_fails() {
     let mut fleet = emptying_for_an_upgrade();
     let canary = name(&fleet.moving()[0]);

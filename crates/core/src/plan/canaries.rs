@@ -1,0 +1,61 @@
+//! What the canaries of a plan prove at present. A finished move is no proof by itself: its tenant may be hibernated, or may have failed since.
+
+use super::{MoveState, Plan, Run, Setback};
+use crate::id::Name;
+use crate::observed::TroubleKind;
+use crate::state::State;
+use crate::tenant::{Desired, Phase};
+
+/// Whether the tenants that follow the canaries may move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// A moved tenant runs in its target, or the plan has no canaries.
+    Given,
+    /// No moved tenant runs in its target. One running tenant at a time may try.
+    Missing,
+    /// A canary is not ready in its target, and may become ready again.
+    Awaited(Name),
+    /// A canary has failed in its target, or has returned from it.
+    Refuted(Name),
+}
+
+pub(crate) fn proof(state: &State, plan: &Plan, run: &Run) -> Proof {
+    if !plan.moves.iter().any(|planned| planned.is_canary) {
+        return Proof::Given;
+    }
+    let (mut is_given, mut awaited, mut returned) = (false, None, None);
+    for (planned, outcome) in plan.moves.iter().zip(&run.moves) {
+        if *outcome == MoveState::Failed(Setback::Returned) {
+            returned = Some(planned.tenant.clone());
+        }
+        if *outcome != MoveState::Done || (is_given && !planned.is_canary) {
+            continue;
+        }
+        let Some(tenant) = state.tenant_by_id(planned.id).filter(|tenant| !tenant.phase.is_deleted()) else { continue };
+        let (cluster, is_running) = match tenant.phase {
+            Phase::Moving(moving) if moving.is_return => (moving.target.cluster, false),
+            Phase::Moving(moving) => (moving.serving().cluster, moving.is_running()),
+            Phase::Bound { binding, running } => (binding.cluster, running),
+            Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => continue,
+        };
+        if planned.is_canary && cluster == planned.source {
+            return Proof::Refuted(planned.tenant.clone());
+        }
+        if cluster != planned.target || tenant.spec.desired != Desired::Running {
+            continue;
+        }
+        match state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.kind) {
+            None | Some(TroubleKind::Warning | TroubleKind::HeldBack) => is_given |= is_running,
+            Some(_) if !planned.is_canary => {}
+            Some(TroubleKind::Waits) => awaited = Some(planned.tenant.clone()),
+            Some(TroubleKind::Blocked | TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost) => {
+                return Proof::Refuted(planned.tenant.clone());
+            }
+        }
+    }
+    match awaited {
+        Some(canary) => Proof::Awaited(canary),
+        None if is_given => Proof::Given,
+        None => returned.map_or(Proof::Missing, Proof::Refuted),
+    }
+}
