@@ -155,6 +155,26 @@ fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: start.class.to_string(), problem }))
 }
 
+/// What a caller should know about a roll-out of a version, as one message; empty if there is nothing.
+fn warnings(state: &State, class: &Name, version: &str) -> String {
+    let all = [way_back_warning(state, class, version), detach_warning(state, class, version)];
+    all.into_iter().filter(|warning| !warning.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
+/// The warning for a version that lacks volumes of the versions that tenants have; empty for other versions.
+fn detach_warning(state: &State, class: &Name, version: &str) -> String {
+    let Some(new) = state.class(class.as_str(), version) else { return String::new() };
+    let tenants = state.tenants_after(None).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted());
+    let used: BTreeSet<String> = tenants.map(|tenant| tenant.spec.version).collect();
+    let volumes = used.iter().filter_map(|old| state.class(class.as_str(), old)).flat_map(|old| &old.volumes);
+    let detached = volumes.filter(|volume| new.volumes.iter().all(|kept| kept.name != volume.name));
+    let names: BTreeSet<String> = detached.map(|volume| format!("volume `{}`", volume.name)).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!("{class}@{version} detaches {}: the data is kept, but no pod mounts it", Vec::from_iter(names).join(" and "))
+}
+
 /// The warning for a roll-out of a version that a later roll-out has replaced; empty for other versions. Such a request may be a late retry.
 fn way_back_warning(state: &State, class: &Name, version: &str) -> String {
     let later: Vec<String> = later_versions(state, class, version).iter().map(|later| format!("{class}@{later}")).collect();
@@ -227,7 +247,7 @@ impl RolloutService for Rollouts {
         })?;
         let (by, state) = (&call.access.caller().principal, self.context.state(true).await?);
         let asked = (Arc::clone(&state), class.clone(), version.clone());
-        let warning = self.context.heavy(move || Ok(way_back_warning(&asked.0, &asked.1, &asked.2))).await?;
+        let warning = self.context.heavy(move || Ok(warnings(&asked.0, &asked.1, &asked.2))).await?;
         if let Some(rollout) = self.repeat(&state, by, &retry, &class).await? {
             return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(rollout), warning }));
         }
