@@ -208,14 +208,20 @@ pub fn forecast_drain_by(
     forecast
 }
 
-/// A message for people about each running plan that may hold up a drain, because operators' plans get their turn first.
+/// A message for people about each running plan that may hold up a drain, because operators' plans get their turn first, and about each
+/// paused plan whose tenants the drain moves.
 #[must_use]
 pub fn plans_before_drain(state: &State, cluster: ClusterId) -> Vec<String> {
-    let running = state.plans().filter(|(_, run)| run.state == RunState::Running && !run.is_automatic());
+    let running = state.plans().filter(|(_, run)| matches!(run.state, RunState::Running | RunState::Paused) && !run.is_automatic());
     let messages = running.filter_map(|(stored, run)| {
         let mut moves = stored.plan.moves.iter().zip(&run.moves);
         let (first, _) = moves.find(|(planned, state)| planned.source == cluster && **state == MoveState::Waiting)?;
         let (plan, tenant) = (&stored.plan.name, &first.tenant);
+        if run.state == RunState::Paused {
+            return Some(format!(
+                "plan {plan} is paused, but the drain moves its tenants, such as {tenant}; `roadstead drain --stop` stops that"
+            ));
+        }
         Some(format!(
             "plan {plan} waits to move tenant {tenant}, and goes before the drain; see `roadstead plan show {plan}`, or abort the plan"
         ))

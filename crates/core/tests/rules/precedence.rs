@@ -64,6 +64,15 @@ fn stages(fleet: &Fleet) -> [Option<Stage>; 3] {
 }
 
 #[test]
+fn a_drain_names_a_paused_plan_whose_tenants_it_moves() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    let plan = drain_plan(&fleet, "p", "c0");
+    accept(&mut fleet, plan);
+    fleet.must(control("p", PlanControl::Pause));
+    assert!(roadstead_core::decide::plans_before_drain(&fleet.state, id_of(&fleet, "c0"))[0].starts_with("plan p is paused"));
+}
+
+#[test]
 fn a_plan_does_not_wait_for_the_next_search_of_a_drain_that_has_found_no_room() {
     let mut fleet = fleet_with(&[("a", "c0")]);
     for cluster in ["c2", "c3"] {
