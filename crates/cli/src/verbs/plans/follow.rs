@@ -114,6 +114,10 @@ pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<()
         print_note!("warning: {message}; with --require-empty, this ends with exit code 1");
         return Ok(());
     }
+    // The list of a failover also names the tenants that it has started.
+    if kind_of(plan) == v1::PlanKind::Failover {
+        return Err(Failure::failed(message).hint(format!("`roadstead get tenants` shows them as pending, or in {cluster}")));
+    }
     let unforeseen = if status.unforeseen > 0 { format!(", {} of them unforeseen", status.unforeseen) } else { String::new() };
     let listed: String = plan.staying.iter().take(MAX_LINES).map(|stays| format!("\n  tenant/{}: {}", stays.tenant, stays.why)).collect();
     let hint = format!("`roadstead plan show {name}` lists them all; a new plan starts from the present state");

@@ -280,9 +280,11 @@ impl BeginFlags {
     async fn go_on(&self, client: &Client, begun: Option<v1::Rollout>, nothing: &str) -> Result<(), Failure> {
         let writes = !self.write.is_empty() && !self.dry_run;
         let shown = if let Some(rollout) = begun {
-            // A repeated command may find its roll-out paused. A pipeline that does not watch must not take that for a start.
-            let paused = (rollout.state() == State::Paused && !self.watch && !writes).then(|| follow::verdict(&rollout));
-            self.common.show(client, rollout, self.watch || writes).await.and(paused.unwrap_or(Ok(())))
+            // A repeated command may find its roll-out paused, or done with failures. A pipeline that does not watch must not take that for a
+            // start.
+            let has_failures = rollout.state() == State::Done && rollout.counts.unwrap_or_default().failed > 0;
+            let found = ((rollout.state() == State::Paused || has_failures) && !self.watch && !writes).then(|| follow::verdict(&rollout));
+            self.common.show(client, rollout, self.watch || writes).await.and(found.unwrap_or(Ok(())))
         } else if self.common.is_json() {
             print_note!("nothing to do: {nothing}");
             print_line!("null");
