@@ -111,15 +111,19 @@ fn an_upgrade_goes_on_only_while_its_canary_runs_in_the_target() {
     let canary = moved.moving().remove(0);
     carry(&mut moved, &canary, Stage::Soak);
     let (mut blocked, mut returned) = (moved.clone(), moved.clone());
+    let report = |fleet: &mut Fleet, trouble| {
+        fleet.report_facts(&canary, &[], trouble);
+        report_version(fleet, "c2", "v1.35.1");
+    };
 
-    moved.report_facts(&canary, &[], Some((TroubleKind::Waits, "it restarts")));
+    report(&mut moved, Some((TroubleKind::Waits, "it restarts")));
     act(&mut moved);
     assert_eq!(states(&moved, "p")[1..], ["Waiting"; 3]);
-    moved.report_facts(&canary, &[], None);
+    report(&mut moved, None);
     act(&mut moved);
     assert!(states(&moved, "p").contains(&"Moving".to_owned()));
 
-    blocked.report_facts(&canary, &[], Some((TroubleKind::Blocked, "it crashes")));
+    report(&mut blocked, Some((TroubleKind::Blocked, "it crashes")));
     returned.must(Ask::ControlMigration { name: name(&canary), control: Control::Back });
     for mut fleet in [blocked, returned] {
         act(&mut fleet);
