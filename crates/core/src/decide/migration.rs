@@ -86,7 +86,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     if step == Ok(Step::RollBack) || (!matches!(step, Err(Waits::Paused | Waits::Silent(_))) && is_forbidden()) {
         return Some(if abort_loses_data(state, tenant) { Err(Waits::OnlyCopy) } else { Ok(Step::RollBack) });
     }
-    if let Some(why) = partly_copied(state, tenant).filter(|_| step == Ok(Step::Quiesce)) {
+    if let Some(why) = partly_copied(state, tenant).filter(|_| matches!(step, Ok(Step::Quiesce) | Err(Waits::Switch))) {
         return Some(Err(Waits::DetachedVolume(why)));
     }
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });
