@@ -121,9 +121,13 @@ async fn on_small_disks(numbers: &[usize], backend: &str) -> Result<(Group, Vec<
 }
 
 /// Waits until a replica has ended. The replica's log must say that the disk is full and what to do.
-fn expect_full(group: &mut Group, number: usize) -> Result<()> {
+async fn expect_full(group: &mut Group, number: usize, disk: &SmallDisk) -> Result<()> {
     let process = group.process(number)?;
-    let status = process.wait()?;
+    // A replica frees space when it deletes a file, so the disk is filled again and again.
+    let ended = until("the replica has ended", || {
+        std::future::ready(disk.fill().and_then(|()| process.ended()?.with_context(|| format!("it still runs:\n{}", process.log_tail()))))
+    });
+    let status = ended.await?;
     let log = process.log_tail();
     ensure!(!status.success(), "a replica with a full disk has exited with success:\n{log}");
     ensure!(
@@ -143,12 +147,12 @@ async fn full_disk_of_one(backend: &str) -> Result<()> {
     let load = Load::start(&clients(&group)?, &Placements::new("t"), WORKERS);
     load.wait_for_more(BETWEEN).await?;
     disks[0].fill()?;
-    expect_full(&mut group, 2)?;
+    expect_full(&mut group, 2, &disks[0]).await?;
     load.wait_for_more(BETWEEN).await.context("the other two replicas do not continue")?;
     // If the replica starts while the disk is still full, it logs the same message and ends again. The other replicas continue.
     std::fs::write(group.folder().join("r2.log"), "").context("failed to empty a log")?;
     group.start_replica(2)?;
-    expect_full(&mut group, 2)?;
+    expect_full(&mut group, 2, &disks[0]).await?;
     load.wait_for_more(BETWEEN).await.context("the other two replicas do not continue")?;
     disks[0].free()?;
     group.start_replica(2)?;
@@ -212,7 +216,7 @@ async fn full_disks_of_all_replicas_refuse_placements_and_lose_none() -> Result<
     };
     println!("{} placements acknowledged, then: {refused:?}", acknowledged.len());
     for &number in &ended {
-        expect_full(&mut group, number)?;
+        expect_full(&mut group, number, &disks[number - 1]).await?;
     }
     // The remaining replica refuses placements within the caller's deadline. On a busy machine, the client's own timeout may end the
     // request first.
