@@ -34,7 +34,7 @@ const MAX_LISTED: usize = 50;
 
 The tenants move within the policy's limits for moves at once. If they fit nowhere, a pool rents room.
 Until the drain ends, the cluster takes no new tenants. If you interrupt --watch, the drain goes on.
-With --watch or --wait, exit code 0 means that no tenant is left in the cluster, and 1 that tenants or orphans stay.")]
+With --watch or --wait, exit code 0 means that the cluster is empty, and 1 that tenants or orphans stay.")]
 pub struct Drain {
     /// Cluster: NAME, cluster NAME or cluster/NAME.
     #[arg(required = true, num_args = 1..=2, value_name = "NAME")]
