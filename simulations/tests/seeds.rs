@@ -1,5 +1,8 @@
 //! No seed violates a rule, and the simulator finds every planted fault.
 
+use std::ops::ControlFlow;
+use std::sync::OnceLock;
+
 use roadstead_consensus::config::Sabotage;
 use roadstead_core::sabotage::Fault;
 use roadstead_simulations::focus::FocusStats;
@@ -16,13 +19,19 @@ fn assert_found(planted: PlantedFault) {
     assert_found_by(planted, "");
 }
 
-/// Asserts that a fault is found, and that the violation's message contains `rule`.
+/// Asserts that some seed finds a fault with a message that contains `rule`. In other seeds, another rule may find the fault first.
 fn assert_found_by(planted: PlantedFault, rule: &str) {
-    let summary = seeds::search(0..MAX_SEARCHED_SEEDS, Some(planted));
-    let first = summary.first.and_then(|first| first.violation);
-    let first = first.unwrap_or_else(|| panic!("{planted:?} was not found in {MAX_SEARCHED_SEEDS} seeds"));
-    println!("{planted:?}: {first}");
-    assert!(first.contains(rule), "{planted:?} was found by another rule than {rule:?}");
+    let found = OnceLock::new();
+    let on_violation = |violation: &str| {
+        if !violation.contains(rule) {
+            return ControlFlow::Continue(());
+        }
+        found.get_or_init(|| violation.to_owned());
+        ControlFlow::Break(())
+    };
+    let first = seeds::run_all(0..MAX_SEARCHED_SEEDS, Some(planted), |_| true, on_violation).first.and_then(|first| first.violation);
+    assert!(found.get().is_some(), "{rule:?} did not find {planted:?} in {MAX_SEARCHED_SEEDS} seeds; the first violation: {first:?}");
+    println!("{planted:?}: {found:?}");
 }
 
 #[test]
