@@ -45,12 +45,13 @@ async fn a_copied_secret_follows_its_original() {
     change("shared-ca", keys([("ca", "two")]));
     until("the copy follows", || contents(&ca) == keys([("ca", "two")])).await;
     assert_eq!(world.pid("db"), pid, "this secret does not restart processes");
-    change("shared-smtp", keys([("user", "two")]));
-    until("the copy follows, without removed keys", || contents(&smtp) == keys([("user", "two")])).await;
+    // The agent would restart the processes for each step of a change that is not atomic.
+    std::fs::remove_file(templates.join("shared-smtp/password")).unwrap();
+    until("the copy follows, without removed keys", || contents(&smtp) == keys([("user", "one")])).await;
     until("the processes are restarted", || world.pid("db") != pid).await;
 
     let pid = world.pid("db");
-    std::fs::remove_dir_all(templates.join("shared-ca")).unwrap();
+    std::fs::rename(templates.join("shared-ca"), world.folder.path().join("removed")).unwrap();
     world.until("the original is missing", |seen| seen.trouble.as_ref().is_some_and(|trouble| trouble.kind() == Kind::Warning)).await;
     assert_eq!(world.last.observed(), Observed::Running);
     let why = &world.last.trouble.as_ref().unwrap().why;
