@@ -22,6 +22,13 @@ pub struct Contacts {
     pub last_contact: BTreeMap<ClusterId, Timestamp>,
 }
 
+impl Contacts {
+    /// The last contact with a cluster's agent, or the beginning of the term.
+    pub(super) fn last(&self, cluster: ClusterId) -> Timestamp {
+        self.last_contact.get(&cluster).copied().unwrap_or(self.term_began)
+    }
+}
+
 /// The principal of commands that the leader proposes without a request.
 #[must_use]
 pub fn leader_principal() -> Principal {
@@ -38,7 +45,7 @@ impl WorkingCopy {
             commands.extend(self.place_waiting(state, now));
             commands.extend(self.step_rollouts(state, now));
             commands.extend(self.rent_capacity(state, now));
-            commands.extend(self.step_migrations(state, now));
+            commands.extend(self.step_migrations(state, contacts, now));
             commands.extend(self.begin_moves(state, now));
         }
         let principal = leader_principal();
@@ -49,8 +56,7 @@ impl WorkingCopy {
         let silent_after = state.policy().spec.silent_after;
         let mut commands = Vec::new();
         for cluster in state.clusters().filter(|cluster| !cluster.silent && cluster.has_agent) {
-            let last_contact = contacts.last_contact.get(&cluster.id).copied().unwrap_or(contacts.term_began);
-            if now.since(last_contact) > silent_after && self.falling_silent.insert(cluster.id) {
+            if now.since(contacts.last(cluster.id)) > silent_after && self.falling_silent.insert(cluster.id) {
                 commands.push(Command::MarkSilent { cluster: cluster.id });
             }
         }

@@ -1,9 +1,8 @@
 //! The next steps of all migrations.
 
-use super::WorkingCopy;
+use super::{Contacts, WorkingCopy};
 use crate::apply;
 use crate::command::Command;
-use crate::id::TenantId;
 use crate::maintenance::Schedule;
 use crate::migration::{
     Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, detached_loss, has_lost_data, is_overdue, needs_old_volumes,
@@ -18,23 +17,19 @@ use crate::time::Timestamp;
 
 impl WorkingCopy {
     /// The next step of each migration, if the evidence for that step exists.
-    pub(super) fn step_migrations(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
-        let steps = self.moves.steppable(now).filter(|id| !self.stepping.contains(id));
-        let steps: Vec<Command> = steps.filter_map(|id| next_command(state, id, now)).collect();
-        for step in &steps {
-            if let Command::StepMigration { id, .. } = step {
-                self.stepping.insert(*id);
+    pub(super) fn step_migrations(&mut self, state: &State, contacts: &Contacts, now: Timestamp) -> Vec<Command> {
+        let (earlier, mut commands) = (std::mem::take(&mut self.clean_ups), Vec::new());
+        for id in self.moves.steppable(now) {
+            let Some(tenant) = state.tenant_by_id(id).filter(|_| !self.stepping.contains(&id)) else { continue };
+            let own = state.migration_of(id).and_then(|record| Some((record.id, next_step(state, &tenant, now)?.ok()?)));
+            let Some((migration, step)) = own.or_else(|| next_old_copy_step(state, &tenant, now)) else { continue };
+            if step != Step::CleanUp || self.clean_ups.is_confirmed(&earlier, &tenant, migration, contacts, now) {
+                self.stepping.insert(id);
+                commands.push(Command::StepMigration { id, migration, step });
             }
         }
-        steps
+        commands
     }
-}
-
-fn next_command(state: &State, id: TenantId, now: Timestamp) -> Option<Command> {
-    let tenant = state.tenant_by_id(id)?;
-    let of_migration = || Some((state.migration_of(id)?.id, next_step(state, &tenant, now)?.ok()?));
-    let (migration, step) = of_migration().or_else(|| next_old_copy_step(state, &tenant, now))?;
-    Some(Command::StepMigration { id, migration, step })
 }
 
 /// The next step of a tenant's migration, or what the migration waits for; `None` if the tenant does not move.
@@ -86,7 +81,9 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     if step == Ok(Step::RollBack) || (!matches!(step, Err(Waits::Paused | Waits::Silent(_))) && is_forbidden()) {
         return Some(if abort_loses_data(state, tenant) { Err(Waits::OnlyCopy) } else { Ok(Step::RollBack) });
     }
-    if let Some(why) = partly_copied(state, tenant).filter(|_| matches!(step, Ok(Step::Quiesce) | Err(Waits::Switch))) {
+    if matches!(step, Ok(Step::Quiesce) | Err(Waits::Switch))
+        && let Some(why) = partly_copied(state, tenant)
+    {
         return Some(Err(Waits::DetachedVolume(why)));
     }
     let step = step.and_then(|step| if step == Step::Quiesce { check_stop_allowed(state, tenant, &moving, now) } else { Ok(step) });

@@ -11,7 +11,8 @@
 //! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `begin`, `group` (tenants that
 //!   must stay together), `drain`, `bandwidth` (rates of copies), `move_forecast` (dry runs),
 //!   `rebalance` (moves out of full clusters), `plans`, `plan_checks`, `timely` (targets whose windows overlap).
-//! - The next steps of running work: `migration`, `rollout`, `shared_storage`, `capacity` (what is rented).
+//! - The next steps of running work: `migration`, `clean_up` (when old volumes are deleted), `rollout`, `shared_storage`, `capacity`
+//!   (what is rented).
 //! - `initiative` collects the commands that the leader proposes without a request. `what_if` tries hypothetical placements.
 
 mod resolve;
@@ -32,6 +33,7 @@ mod rebalance;
 mod plans;
 mod plan_checks;
 mod migration;
+mod clean_up;
 mod rollout;
 mod timely;
 mod shared_storage;
@@ -57,6 +59,7 @@ use crate::time::Timestamp;
 pub use admission::{explain_admission, headroom_to_keep};
 pub(crate) use begin::check_movable;
 pub use begin::{QueueReport, QueuedBecause};
+pub use clean_up::report_interval;
 pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, forecast_drain_by, plans_before_drain};
 pub use initiative::{Contacts, leader_principal};
 pub use migration::{abort_time, is_migration_in_trouble, next_step};
@@ -70,6 +73,7 @@ pub use waiting::quota_reason;
 pub use what_if::WhatIf;
 
 use self::capacity::Renting;
+use self::clean_up::DueCleanUps;
 use self::holds::Hold;
 use self::moves::Moves;
 use self::refused::Changed;
@@ -98,6 +102,7 @@ pub struct WorkingCopy {
     overrun: BTreeSet<ClusterId>,
     /// Moving tenants for which a `StepMigration` is in flight.
     stepping: BTreeSet<TenantId>,
+    clean_ups: DueCleanUps,
 }
 
 /// The leader's decision about a request.

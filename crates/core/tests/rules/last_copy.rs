@@ -1,14 +1,16 @@
 //! No migration deletes or forgets the last good copy of a tenant's data, and no migration waits for ever without copying.
 
 use roadstead_core::command::Command;
+use roadstead_core::decide::report_interval;
 use roadstead_core::id::Incarnation;
-use roadstead_core::migration::{Control, MoverState, ObservedMover, Side, Stage};
+use roadstead_core::migration::{Control, MoverState, Moving, ObservedMover, Side, Stage};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{HandedOver, Running};
 use roadstead_core::request::{Ask, Observation};
+use roadstead_core::time::Millis;
 
 use super::common::*;
-use super::moving_fleet::{advance_to, at_stage, cluster_of, moving, report_after_restore, stage_after};
+use super::moving_fleet::{OPTIONS, advance_to, at_stage, cluster_of, moving, report_after_restore, stage_after};
 
 fn go_back(fleet: &mut Fleet) {
     fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
@@ -41,6 +43,27 @@ fn the_soak_does_not_end_while_the_target_has_lost_data() {
             let seen = ObservedFacts { id: fleet.tenant("a").id, epoch: moving(&fleet).target.epoch, volumes: Vec::new(), trouble };
             fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
             assert_eq!(stage_after(&mut fleet, 3600), stage, "{kind:?}");
+        }
+    }
+}
+
+#[test]
+fn old_volumes_stay_until_the_target_reports_after_the_end_of_the_soak_time() {
+    for is_finished in [false, true] {
+        let mut fleet = at_stage(Stage::Soak);
+        let (Moving { source, target, .. }, usual) = (moving(&fleet), Millis::from_secs(20));
+        assert_eq!(report_interval(&fleet.state, target.cluster, usual), usual);
+        if is_finished {
+            fleet.must(Ask::ControlMigration { name: name("a"), control: Control::EndSoak });
+            assert!(report_interval(&fleet.state, target.cluster, usual) < Millis::from_secs(1));
+            assert_eq!(report_interval(&fleet.state, source.cluster, usual), usual);
+        } else {
+            fleet.time = fleet.time.after(OPTIONS.soak);
+        }
+        let due = fleet.time;
+        for (contact_ms, stage) in [(0, Stage::Soak), (500, Stage::Soak), (5000, Stage::Cleanup)] {
+            fleet.contacts.last_contact.insert(target.cluster, due.after(Millis(contact_ms)));
+            assert_eq!(stage_after(&mut fleet, contact_ms / 100), stage, "finished: {is_finished}, contact after {contact_ms} ms");
         }
     }
 }

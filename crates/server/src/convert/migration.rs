@@ -9,7 +9,7 @@ use roadstead_core::intent::CopyIntent;
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{
     Control, CopyProgress, CopyReport, MAX_ADDRESS_BYTES, MAX_LEFT_CLAIMS, MAX_OBSTACLES, Migration, MoveCheck, MoveOptions, MoverState,
-    MoverSupport, Moving, ObservedMover, ObservedProgress, ProgressReport, Round, Side, Stage, differences, predicted_stop, troubles,
+    MoverSupport, Moving, ObservedMover, ObservedProgress, ProgressReport, Round, Side, Stage, Step, differences, predicted_stop, troubles,
 };
 use roadstead_core::observed::{MAX_WHY_BYTES, TroubleKind, one_line};
 use roadstead_core::shared_storage::{Way, choices_of, queued_way, volume_plan, way_of_migration};
@@ -189,6 +189,7 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
     let record = state.migration_of(tenant.id)?;
     let waits_for = match decide::next_step(state, tenant, now) {
         Some(Err(waits)) => waits.message(volume_plan(state, tenant.id), tenant.spec.desired),
+        Some(Ok(Step::CleanUp)) => "the target reports once more before the old volumes are deleted".to_owned(),
         Some(Ok(_)) | None => String::new(),
     };
     let is_copied = matches!(moving.stage, Stage::PreCopy | Stage::FinalCopy);

@@ -1,6 +1,7 @@
 //! Submits facts about a cluster, reported by its agent or by an operator.
 
 use roadstead_api::v1;
+use roadstead_core::decide::report_interval;
 use roadstead_core::id::Name;
 use roadstead_core::request::Ask;
 use roadstead_core::time::Millis;
@@ -36,7 +37,8 @@ pub(super) async fn submit(context: &Context, access: &Access, cluster: &Name, a
     }
     let complete_wanted = known.is_some_and(|cluster| cluster.fenced);
     let silence = state.policy().spec.silent_after;
-    let interval = Millis((silence.0 / REPORTS_PER_SILENCE).clamp(1, MAX_REPORT_INTERVAL.0));
+    let usual = Millis((silence.0 / REPORTS_PER_SILENCE).clamp(1, MAX_REPORT_INTERVAL.0));
+    let interval = known.map_or(usual, |known| report_interval(&state, known.id, usual));
     let mut revision = context.revision_of(&done, revision).await;
     if complete_wanted {
         // The agent returns this revision as `complete_at` of its complete report, so the revision must be of the current incarnation.

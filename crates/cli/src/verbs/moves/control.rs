@@ -73,7 +73,7 @@ pub struct Finish {
     names: Vec<String>,
     #[command(flatten)]
     connection: Connection,
-    /// Finish even if the old volumes include a detached volume that the tenant has lost.
+    /// Finish even if the old volumes may still have data that the tenant has lost.
     #[arg(long)]
     i_know: bool,
 }
@@ -256,7 +256,8 @@ async fn control(client: &Client, name: String, action: Action, i_know: bool) ->
             format!("tenant/{name}: the soak time has ended; {} deletes its namespace, and leaves the disks alone\n", migration.source)
         }
         Some(migration) if action == Action::Finish => {
-            format!("tenant/{name}: the soak time has ended; {} deletes the old volumes\n", migration.source)
+            let v1::Migration { source, target, .. } = migration;
+            format!("tenant/{name}: the soak time has ended; {source} deletes the old volumes once {target} has reported no loss\n")
         }
         Some(migration) if matches!(action, Action::Switch | Action::Pause | Action::Resume) => {
             format!("tenant/{name}{}\n", effect(action, &migration))

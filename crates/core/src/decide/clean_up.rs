@@ -1,0 +1,61 @@
+//! Holds back the deletion of old volumes until the tenant's cluster has reported again.
+//!
+//! A cluster that has just failed does not count as silent yet, and a volume that was just lost is not reported yet. In both cases the old
+//! volumes are the last copy. So the leader waits for a report that was sent after the deletion became due.
+
+use std::collections::BTreeMap;
+
+use super::Contacts;
+use crate::id::{ClusterId, Revision, TenantId};
+use crate::migration::{Stage, needs_old_volumes, old_copy_wait};
+use crate::state::State;
+use crate::tenant::{Phase, Tenant};
+use crate::time::{Millis, Timestamp};
+
+/// The time that an agent gets to notice a lost volume.
+const NOTICE_WITHIN: Millis = Millis::from_secs(1);
+/// The time between two reports of an agent while the leader waits for one.
+const REPORT_SOON: Millis = Millis(500);
+
+/// The due deletions of old volumes: the migration that left the volumes, and when this leader first found the deletion due.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DueCleanUps(BTreeMap<TenantId, (Revision, Timestamp)>);
+
+impl DueCleanUps {
+    /// Records that a deletion is due, and returns whether it may be proposed. `earlier` has the deletions that were due in the last pass.
+    pub(super) fn is_confirmed(
+        &mut self,
+        earlier: &Self,
+        tenant: &Tenant,
+        migration: Revision,
+        contacts: &Contacts,
+        now: Timestamp,
+    ) -> bool {
+        let Some(serving) = tenant.phase.binding().filter(|_| !tenant.phase.is_purged()) else { return true };
+        let since = earlier.0.get(&tenant.id).filter(|(known, _)| *known == migration).map_or(now, |(_, since)| *since);
+        self.0.insert(tenant.id, (migration, since));
+        contacts.last(serving.cluster) >= since.after(NOTICE_WITHIN)
+    }
+}
+
+/// The time within which a cluster's agent should report again: `usual`, or less if a deletion of old volumes will wait for that report.
+///
+/// The state's time lags in an idle fleet. Old volumes then stay for one more interval.
+#[must_use]
+pub fn report_interval(state: &State, cluster: ClusterId, usual: Millis) -> Millis {
+    let horizon = state.time().after(usual);
+    let is_soak_over = |tenant: Tenant| match tenant.phase {
+        Phase::Moving(moving) if moving.target.cluster == cluster => {
+            matches!(moving.stage, Stage::Activate | Stage::Soak) && !needs_old_volumes(state, tenant.id, &moving)
+        }
+        _ => false,
+    };
+    let has_due_copy = |tenant: Tenant| {
+        tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster)
+            && tenant.old_copies.iter().any(|copy| old_copy_wait(state, &tenant, copy, horizon).is_none())
+    };
+    let ending = state.migrations().filter(|(_, record)| record.stage_since.after(record.soak()) <= horizon);
+    let is_awaited =
+        ending.filter_map(|(id, _)| state.tenant_by_id(id)).any(is_soak_over) || state.tenants_with_old_copies().any(has_due_copy);
+    if is_awaited { usual.min(REPORT_SOON) } else { usual }
+}
