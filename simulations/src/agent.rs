@@ -415,19 +415,21 @@ impl Agent {
 /// The report on a tenant that the intent names. While actions are in progress (`is_idle` is `false`), the tenant is never reported as
 /// stopped or gone.
 fn tenant_report(intent: &TenantIntent, seen: &TenantSeen, condition: &Condition, is_idle: bool) -> TenantReport {
-    if let NamespaceSeen::Ours(epoch) = seen.namespace
-        && epoch > intent.epoch
-        && let Some(report) = unnamed_report(intent.id, seen)
-    {
-        return report;
-    }
-    let observed = reconcile::observed_phase(intent, seen, condition).filter(|observed| is_idle || *observed == ObservedPhase::Running);
     let uid = |volume: &VolumeSeen| match volume {
         VolumeSeen::Present { uid, .. } | VolumeSeen::Deleting { uid } => Some(*uid),
         VolumeSeen::NeverCreated | VolumeSeen::Lost => None,
     };
     let own = seen.volumes.iter().filter(|_| !reconcile::finds_orphan(intent, seen));
     let volumes: Vec<(Name, VolumeUid)> = own.filter_map(|(name, volume)| Some((name.clone(), uid(volume)?))).collect();
+    if let NamespaceSeen::Ours(epoch) = seen.namespace
+        && epoch > intent.epoch
+    {
+        return TenantReport {
+            seen: ObservedFacts { id: intent.id, epoch, volumes, trouble: None },
+            observed: Some(reconcile::presence(seen)),
+        };
+    }
+    let observed = reconcile::observed_phase(intent, seen, condition).filter(|observed| is_idle || *observed == ObservedPhase::Running);
     let trouble = match condition {
         Condition::Running | Condition::Stopped | Condition::Absent | Condition::Progressing(_) | Condition::Late(_) => None,
         Condition::VolumeLost(name) => Some((TroubleKind::VolumeLost, name.to_string())),
@@ -438,7 +440,7 @@ fn tenant_report(intent: &TenantIntent, seen: &TenantSeen, condition: &Condition
     TenantReport { seen: ObservedFacts { id: intent.id, epoch: intent.epoch, volumes, trouble }, observed }
 }
 
-/// The report on a namespace whose tenant the intent does not name, or names with an older epoch.
+/// The report on a namespace whose tenant the intent does not name.
 fn unnamed_report(id: TenantId, seen: &TenantSeen) -> Option<TenantReport> {
     let NamespaceSeen::Ours(epoch) = seen.namespace else { return None };
     let observed = reconcile::presence(seen);

@@ -93,6 +93,8 @@ impl FeatureLevel {
     /// After a restore, a tenant that was undeleted since the backup keeps its latest data, and runs only if it is reported as running. A
     /// migration does not take over volumes that are reported too late, or whose report was waived.
     pub const RESTORED_DELETIONS: Self = Self(12);
+    /// After a restore, a tenant that is bound to the cluster of a claim gets the volumes that the cluster has reported.
+    pub const CLAIMED_VOLUMES: Self = Self(12);
     /// A restore stops the drains of the backup, and cancels its queued moves.
     pub const RESTORED_DRAINS: Self = Self(12);
 }

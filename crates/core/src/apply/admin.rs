@@ -44,6 +44,7 @@ impl Applier<'_> {
         // These sightings come from reports after an earlier restore, so they are outdated.
         self.state.records.sightings = Default::default();
         self.state.records.data_claims = Default::default();
+        self.state.records.claimed_volumes = Default::default();
         self.state.records.awaited_orders = Default::default();
         self.await_rented_clusters();
         self.pause_restored_rollouts();

@@ -14,7 +14,7 @@ use crate::migration::{
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
     lost_detached, needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
 };
-use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES, TenantFacts};
+use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::secret::are_readable_in;
@@ -296,9 +296,8 @@ impl Applier<'_> {
         let Some(after) = moving_after(self.state, &tenant, cluster, seen, is_restoring) else { return };
         let tenant = if after.deletion.is_none() { self.undelete_reported(tenant, seen.phase) } else { tenant };
         if seen.phase.has_latest_data() && place_in(&tenant, cluster).is_some_and(|place| seen.epoch > place.binding.epoch) {
-            // Since the restored backup was taken, the tenant may have moved here and got new volumes. So the agent must report their UIDs
-            // again.
-            self.state.put_facts(cluster, &tenant, TenantFacts::default());
+            // Since the restored backup was taken, the tenant may have moved here and got new volumes.
+            self.state.put_facts(cluster, &tenant, self.claimed_facts(tenant.id, cluster));
         }
         let Some((_, record)) = migration_of(self.state, &tenant) else { return };
         let record =

@@ -251,7 +251,7 @@ impl<'a> Applier<'a> {
             Command::PutCluster { spec, expected } => self.put_cluster(spec, *expected),
             Command::CordonCluster { name, cordoned } => self.cordon_cluster(name, *cordoned),
             Command::DeleteCluster { name, forget } => self.delete_cluster(name, *forget),
-            Command::Report(report) => self.report(report),
+            Command::Report(report) => self.report(report, &[]),
             Command::Observe(observation) => self.observe(observation),
             Command::MarkSilent { cluster } => self.mark_silent(*cluster),
             Command::PutPool { spec, expected } => self.put_pool(spec, *expected),

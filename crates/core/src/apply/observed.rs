@@ -21,7 +21,7 @@ use crate::tenant::Tenant;
 impl Applier<'_> {
     pub(super) fn observe(&mut self, observation: &Observation) -> CommandResult {
         check_observation(self.state, observation)?;
-        let done = self.report(&observation.report)?;
+        let done = self.report(&observation.report, &observation.tenants)?;
         let name = observation.report.cluster.as_str();
         let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
         for seen in &observation.tenants {

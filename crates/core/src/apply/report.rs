@@ -8,13 +8,15 @@ use crate::cluster::Cluster;
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
+use crate::observed::ObservedFacts;
 use crate::occupancy::{Place, Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant, Report};
 use crate::state::State;
 use crate::tenant::{Binding, Phase, Tenant};
 
 impl Applier<'_> {
-    pub(super) fn report(&mut self, report: &Report) -> CommandResult {
+    /// Applies a report. `facts` are the facts that came with the report; only claims after a restore use them.
+    pub(super) fn report(&mut self, report: &Report, facts: &[ObservedFacts]) -> CommandResult {
         let name = report.cluster.as_str();
         let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
         check_uid(&cluster, &report.uid)?;
@@ -47,7 +49,7 @@ impl Applier<'_> {
                 self.observe_tenant(&cluster, *observed);
             } else if awaited {
                 // Only a complete report counts. Another report may have been sent before the restore.
-                self.record_data_claim(cluster.id, *observed);
+                self.record_data_claim(cluster.id, *observed, facts);
             }
         }
         if awaited {
@@ -117,7 +119,7 @@ impl Applier<'_> {
         let known = place_in(&tenant, cluster).map(|place| place.binding.shard);
         let Some(shard) = known.or_else(|| self.shard_for_existing(cluster)) else { return };
         let tenant = &self.undelete_reported(tenant, seen);
-        self.forget_old_places(tenant.id);
+        self.forget_old_places(tenant.id, cluster);
         let binding = Binding { cluster, shard, epoch: self.revision() };
         let mut after = Tenant { phase: Phase::Bound { binding, running: false }, reason: Vec::new(), ..Tenant::clone(tenant) };
         after.old_copies.retain(|copy| copy.binding.cluster != cluster && tenant.old_copy_in(copy.binding.cluster).is_some());
@@ -130,7 +132,7 @@ impl Applier<'_> {
     fn renew_epoch(&mut self, tenant: Tenant, binding: Binding, seen: ObservedPhase) {
         let tenant = self.undelete_reported(tenant, seen);
         let Binding { cluster, shard, .. } = binding;
-        self.forget_old_places(tenant.id);
+        self.forget_old_places(tenant.id, cluster);
         let binding = Binding { epoch: self.revision(), ..binding };
         let after = Tenant { phase: Phase::Bound { binding, running: false }, ..tenant };
         self.keep_tenant(after, Some(EventKind::Adopted { cluster, shard }));

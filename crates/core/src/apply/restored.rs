@@ -17,7 +17,8 @@ use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{After, DataClaim, Moving, Sighting, Stage, Step};
+use crate::migration::{After, ClaimedVolumes, DataClaim, Moving, Sighting, Stage, Step};
+use crate::observed::{ObservedFacts, TenantFacts};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::state::State;
@@ -44,10 +45,26 @@ impl Applier<'_> {
     }
 
     /// Keeps a claim until every cluster has reported, unless another cluster has a stronger claim.
-    pub(super) fn record_data_claim(&mut self, cluster: ClusterId, seen: ObservedTenant) {
+    pub(super) fn record_data_claim(&mut self, cluster: ClusterId, seen: ObservedTenant, facts: &[ObservedFacts]) {
         let claim = DataClaim { cluster, seen };
-        if self.state.records.data_claims.get(&seen.id).is_none_or(|known| claim.beats(known)) {
-            self.state.records.data_claims.insert(seen.id, Arc::new(claim));
+        if self.state.records.data_claims.get(&seen.id).is_some_and(|known| !claim.beats(known)) {
+            return;
+        }
+        self.state.records.data_claims.insert(seen.id, Arc::new(claim));
+        if let Some(facts) = facts.iter().find(|facts| facts.id == seen.id).filter(|_| self.state.level() >= FeatureLevel::CLAIMED_VOLUMES)
+        {
+            self.state.records.claimed_volumes.insert(seen.id, Arc::new(ClaimedVolumes::V1 { cluster, volumes: facts.volumes.clone() }));
+        }
+    }
+
+    /// The facts with which a tenant goes on in a cluster that it has reached since the backup. With the volumes of the cluster's claim, the
+    /// agent notices a volume that was lost after the claim, and does not create it again.
+    pub(super) fn claimed_facts(&self, id: TenantId, claimant: ClusterId) -> TenantFacts {
+        match self.state.records.claimed_volumes.get(&id).map(|claimed| &**claimed) {
+            Some(ClaimedVolumes::V1 { cluster, volumes }) if *cluster == claimant => {
+                TenantFacts { volumes: volumes.clone(), trouble: None }
+            }
+            Some(ClaimedVolumes::V1 { .. }) | None => TenantFacts::default(),
         }
     }
 
@@ -70,6 +87,7 @@ impl Applier<'_> {
                 self.adopt_reported(claim.cluster, tenant, claim.seen.phase);
             }
         }
+        self.state.records.claimed_volumes = Default::default();
     }
 
     /// Aborts a migration that still copies although its source has claimed the tenant with a newer epoch. The migration has probably ended
@@ -145,10 +163,10 @@ impl Applier<'_> {
 
     /// Forgets the migration and the volumes that the backup has recorded for a tenant. The tenant may have moved since the backup and got
     /// other volumes. If the old volumes stayed recorded, the agent would regard them as lost and stop the tenant.
-    pub(super) fn forget_old_places(&mut self, id: TenantId) {
+    pub(super) fn forget_old_places(&mut self, id: TenantId, new_place: ClusterId) {
         if self.state.level() >= FeatureLevel::MIGRATION {
             self.state.records.migrations.remove(&id);
-            self.state.records.tenant_facts.remove(&id);
+            self.state.set_facts(id, self.claimed_facts(id, new_place));
         }
         // A move that waits in the backup's queue has probably happened since.
         if self.state.level() >= FeatureLevel::COMPARED_REPORTS {

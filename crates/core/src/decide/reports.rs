@@ -30,7 +30,10 @@ pub(super) fn observe(state: &State, observation: &Observation) -> Decided {
     let cluster = find_cluster(state, &report.cluster)?;
     let has_news = state.level() >= FeatureLevel::OBSERVED_FACTS && {
         let info = info.as_ref().is_some_and(|info| state.info_of(cluster) != Some(info));
-        info || tenants.iter().any(|seen| apply::facts_after(state, cluster, seen).is_some())
+        // The volumes of a claim have a newer epoch than the state knows, so only `apply` can use them.
+        let is_awaited = report.complete == Some(state.incarnation()) && state.cluster_by_id(cluster).is_some_and(|known| known.fenced);
+        info || (is_awaited && state.level() >= FeatureLevel::CLAIMED_VOLUMES)
+            || tenants.iter().any(|seen| apply::facts_after(state, cluster, seen).is_some())
     };
     if !has_news {
         return self::report(state, report);

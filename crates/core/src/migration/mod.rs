@@ -40,7 +40,7 @@ pub use last_copy::{abort_loses_data, detached_loss};
 pub(crate) use last_copy::{lost_detached, mounts_lost_volume, partly_copied, rescued_by};
 pub(crate) use loss::surviving_copies;
 pub use next::{Situation, Waits, next};
-pub(crate) use observe::{DataClaim, Sighting};
+pub(crate) use observe::{ClaimedVolumes, DataClaim, Sighting};
 pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes, settled_place};
 pub(crate) use old_copy::{
     blocked_targets, fallback, fallback_in, needed_copy, next_old_copy_step, old_copies_due, source_as_old_copy, source_waits_for_old_copy,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{After, Moving, Side, Stage, Step};
-use crate::id::{ClusterId, Epoch, Revision};
+use crate::id::{ClusterId, Epoch, Name, Revision, VolumeUid};
 use crate::occupancy::Role;
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::tenant::{Binding, Desired};
@@ -24,6 +24,12 @@ pub(crate) struct Sighting {
 pub(crate) struct DataClaim {
     pub(crate) cluster: ClusterId,
     pub(crate) seen: ObservedTenant,
+}
+
+/// The volumes that the cluster of a tenant's [`DataClaim`] has reported. They replace the volumes of the backup when the claim is followed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ClaimedVolumes {
+    V1 { cluster: ClusterId, volumes: Vec<(Name, VolumeUid)> },
 }
 
 impl DataClaim {

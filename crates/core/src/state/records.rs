@@ -16,7 +16,7 @@ use crate::group::MoveGroup;
 use crate::id::{ClusterId, Incarnation, Name, Revision, TenantId};
 use crate::join::JoinToken;
 use crate::maintenance::{ClockLag, MaintenanceWindow};
-use crate::migration::{CopyProgress, DataClaim, Migration, MoverSupport, QueuedMove, Restarts, Sighting, StoredFindings};
+use crate::migration::{ClaimedVolumes, CopyProgress, DataClaim, Migration, MoverSupport, QueuedMove, Restarts, Sighting, StoredFindings};
 use crate::notice::ShortVolumes;
 use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
 use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
@@ -184,6 +184,8 @@ records! {
     clock_lag: () => ClockLag, tag 60, section 60;
     /// What the movers of moving tenants have found.
     findings: TenantId => StoredFindings, tag 120, section 120;
+    /// The volumes of the claims in `data_claims`.
+    claimed_volumes: TenantId => ClaimedVolumes, tag 121, section 121;
 }
 
 fn encode(entry: &impl serde::Serialize) -> Vec<u8> {

@@ -4,12 +4,13 @@ use roadstead_core::command::Command;
 use roadstead_core::id::{Epoch, Incarnation, VolumeUid};
 use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
 use roadstead_core::migration::{Control, Side, Stage};
+use roadstead_core::observed::ObservedFacts;
 use roadstead_core::reconcile::{
     Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, VolumeSeen, observed_phase, reconcile,
     recorded_by_claim,
 };
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
-use roadstead_core::request::{Ask, ObservedPhase};
+use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant, Report};
 use roadstead_core::time::Timestamp;
 
 use super::common::*;
@@ -97,6 +98,25 @@ fn a_tenant_that_has_moved_to_a_third_cluster_runs_only_there() {
 fn a_tenant_that_has_come_back_runs_with_its_new_volumes() {
     for stage in STAGES {
         assert_runs_in(&backup(stage), [Some((later(1), Running)), None, Some((later(2), HandedOver))], "c0");
+    }
+}
+
+#[test]
+fn a_volume_that_is_lost_after_its_cluster_has_reported_is_not_created_again() {
+    for stage in STAGES {
+        let mut fleet = restored(&backup(stage));
+        let (id, epoch, volumes) = (fleet.tenant("a").id, later(1), vec![(name("data"), VolumeUid(8))]);
+        let report = Report { complete: Some(Incarnation(1)), ..report("c0", None, vec![ObservedTenant { id, epoch, phase: Running }]) };
+        fleet.must(Ask::Observe(Box::new(Observation {
+            report,
+            tenants: vec![ObservedFacts { id, epoch, volumes, trouble: None }],
+            info: None,
+        })));
+        fleet.state = copy_of(&fleet.state);
+        report_after_restore(&mut fleet, "c1", None);
+        report_after_restore(&mut fleet, "c2", None);
+        let intent = for_cluster(&fleet.state, fleet.state.cluster("c0").expect("declared").id);
+        assert_eq!(intent.tenants[0].volumes[0].uid, Some(VolumeUid(8)), "{stage:?}");
     }
 }
 
