@@ -9,7 +9,8 @@ use crate::apply::{check_plans_supported, place_without};
 use crate::capacity::egress_warnings;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::{forecast_drain, price, volume_bytes};
-use crate::id::{ClusterId, Name, ShardId};
+use crate::group::ties;
+use crate::id::{ClusterId, Name, ShardId, TenantId};
 use crate::migration::{detached_loss, has_lost_data, predicted_restart};
 use crate::observed::one_line;
 use crate::occupancy::{Share, places};
@@ -295,6 +296,7 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         plan.staying.push(Staying { id: tenant.id, tenant: tenant.spec.name, why, bytes });
     }
     plan.staying_count = plan.staying.len() as u32;
+    plan.notes.extend(note_on_split_groups(state, plan, lost));
     if let Some(cluster) = state.cluster_by_id(lost).filter(|cluster| !is_unreachable(cluster)) {
         plan.notes.push(format!("the agent of {} reports, so this plan cannot be applied at present", cluster.spec.name));
     }
@@ -302,6 +304,20 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         Some(name) => Err(refused(name, format!("a plan lists at most {MAX_MOVES} tenants; `roadstead forget` gives up a larger cluster"))),
         None => Ok(()),
     }
+}
+
+/// Warns that a failover starts tenants without volumes, while tenants that they must stay together with remain in the lost cluster.
+fn note_on_split_groups(state: &State, plan: &Plan, lost: ClusterId) -> Option<String> {
+    let staying: BTreeSet<TenantId> = plan.staying.iter().map(|staying| staying.id).collect();
+    let is_left = |other: &Tenant| staying.contains(&other.id) && other.phase.binding().is_some_and(|at| at.cluster == lost);
+    let restarted = plan.moves.iter().filter(|planned| !staying.contains(&planned.id)).filter_map(|planned| state.tenant_by_id(planned.id));
+    let mut split = restarted.filter_map(|tenant| {
+        let (other, _) = ties(state, &tenant).into_iter().find(|(other, _)| is_left(other))?;
+        Some((tenant.spec.name, other.spec.name))
+    });
+    let (first, other) = split.next()?;
+    let more = Some(split.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}")).unwrap_or_default();
+    Some(format!("{first} must stay together with {other}, but starts without it unless --accept-loss starts {other} too{more}"))
 }
 
 fn is_damaged(state: &State, tenant: &Tenant) -> bool {

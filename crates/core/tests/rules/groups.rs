@@ -2,6 +2,7 @@
 
 use super::common::*;
 use super::plan_fleet::*;
+use roadstead_core::class::ClassVersion;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
@@ -346,6 +347,17 @@ fn a_failover_starts_the_members_of_a_group_in_one_cluster() {
     assert_eq!(states(&fleet, "p"), ["Done", "Done"]);
     assert_eq!(home_of(&fleet, "app"), home_of(&fleet, "db"));
     assert!(!fleet.tenant("app").misplaced && !fleet.tenant("db").misplaced);
+}
+
+#[test]
+fn a_failover_names_a_tenant_that_would_start_without_its_group() {
+    let mut fleet = pair();
+    let notes = |fleet: &Fleet| made(fleet, Purpose::Failover { cluster: name("c0") }).notes.join("\n");
+    assert!(!notes(&fleet).contains("together"), "members with volumes start together, or not at all");
+    fleet.must(Ask::PutClass { class: Box::new(ClassVersion { name: name("web"), volumes: Vec::new(), ..class("1", 100) }) });
+    let web = Box::new(TenantSpec { name: name("web"), class: name("web"), ..fleet.tenant("db").spec });
+    fleet.must(Ask::AdoptTenant { spec: web, cluster: name("c0"), shard: None });
+    assert!(notes(&fleet).contains("web must stay together with app, but starts without it"), "{}", notes(&fleet));
 }
 
 #[test]
