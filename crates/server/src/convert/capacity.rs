@@ -147,6 +147,10 @@ pub fn shortage_messages(state: &State) -> impl Iterator<Item = String> {
 #[must_use]
 pub fn warnings(state: &State) -> Vec<String> {
     let warning = |Order { name, stage, .. }: &Order| match stage {
+        // `forget` would wait for the report, and the cluster's tenants may have moved away since the backup.
+        OrderStage::Lost if state.cluster(name.as_str()).is_some_and(|cluster| cluster.fenced) => Some(format!(
+            "rented cluster {name} was deleted at its provider, so it will not report; `roadstead admin waive-fence {name} --i-know` goes on"
+        )),
         OrderStage::Lost => {
             Some(format!("rented cluster {name} was deleted at its provider; `roadstead forget {name} --i-know` places its tenants again"))
         }
