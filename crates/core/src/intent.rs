@@ -78,6 +78,12 @@ pub struct RestoreGuard {
 }
 
 impl TenantIntent {
+    /// Whether a volume is detached: the tenant's class version does not have it.
+    #[must_use]
+    pub fn is_detached(&self, volume: &str) -> bool {
+        self.volumes.iter().all(|own| own.name.as_str() != volume)
+    }
+
     /// See [`CopyIntent::forward_to`].
     #[must_use]
     pub fn forward_to(&self) -> Option<&[String]> {

@@ -291,7 +291,7 @@ fn check_failover(state: &State, plan: &Plan, accepts_loss: bool) -> Result<(), 
             format!("the agent of cluster {name} reports, so the cluster is not stopped; use `roadstead plan drain {name}`"),
         ));
     }
-    unlisted_loss(state, plan).filter(|_| accepts_loss).map_or(Ok(()), |halt| Err(refused(plan, halt.to_string())))
+    accepts_loss.then(|| unlisted_loss(state, plan)).flatten().map_or(Ok(()), |halt| Err(refused(plan, halt.to_string())))
 }
 
 fn refused(plan: &Plan, problem: impl Into<String>) -> Rejection {

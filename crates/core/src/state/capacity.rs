@@ -83,7 +83,7 @@ impl State {
         let Some(cluster) = self.cluster(order.name.as_str()) else { return true };
         // A cluster that took tenants may hold namespaces that only its agent knows, for example after a restore.
         let is_unknown = cluster.silent && order.stage == OrderStage::Ready;
-        let has_orphans = order.stage != OrderStage::Lost && self.info_of(cluster.id).is_some_and(|info| info.orphans > 0);
+        let has_orphans = order.stage != OrderStage::Lost && self.orphan_count(cluster.id) > 0;
         self.tenants.of_cluster(cluster.id).next().is_none() && !is_unknown && !has_orphans
     }
 

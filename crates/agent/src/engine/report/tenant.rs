@@ -245,15 +245,14 @@ fn volumes(intent: &TenantIntent, seen: &TenantSeen) -> Vec<(Name, VolumeUid)> {
     if reconcile::finds_orphan(intent, seen) {
         return Vec::new();
     }
-    let is_detached = |name: &Name| intent.volumes.iter().all(|volume| volume.name != *name);
     let uid_of = |name: &Name, volume: &VolumeSeen| match volume {
-        VolumeSeen::Lost | VolumeSeen::Deleting { .. } if is_detached(name) => Some(VolumeUid::LOST),
+        VolumeSeen::Lost | VolumeSeen::Deleting { .. } if intent.is_detached(name.as_str()) => Some(VolumeUid::LOST),
         VolumeSeen::Present { uid, .. } | VolumeSeen::Deleting { uid } => Some(*uid),
         VolumeSeen::NeverCreated | VolumeSeen::Lost => None,
     };
     let mut volumes: Vec<_> = seen.volumes.iter().filter_map(|(name, volume)| Some((name.clone(), uid_of(name, volume)?))).collect();
     if volumes.len() > MAX_VOLUMES {
-        volumes.sort_by_key(|(name, _)| is_detached(name));
+        volumes.sort_by_key(|(name, _)| intent.is_detached(name.as_str()));
         volumes.truncate(MAX_VOLUMES);
     }
     volumes

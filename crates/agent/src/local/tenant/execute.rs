@@ -190,7 +190,7 @@ impl Tenant {
     pub(in crate::local) fn make_volume(&mut self, intent: &TenantIntent, name: &Name) -> Result<(), Failed> {
         self.check_owner(intent)?;
         // Only a copy asks for a detached volume, and fills it again if it is gone.
-        let is_refilled = is_detached(intent, name.as_str()) && !self.volume(name.as_str()).exists();
+        let is_refilled = intent.is_detached(name.as_str()) && !self.volume(name.as_str()).exists();
         if self.record.volumes.contains_key(name.as_str()) && !is_refilled {
             return Ok(());
         }
@@ -234,7 +234,7 @@ impl Tenant {
             return Err(Failed::Transient { why: format!("volume {} does not exist yet", missing.name), retry_after: None });
         }
         let (present, lost): (Vec<_>, Vec<_>) = self.record.volumes.iter().partition(|(name, volume)| self.has_volume(name, volume));
-        if let Some((name, _)) = lost.into_iter().find(|(name, _)| !is_detached(intent, name)) {
+        if let Some((name, _)) = lost.into_iter().find(|(name, _)| !intent.is_detached(name)) {
             return Err(Failed::Refused(format!("volume {name} is missing or was replaced; put the original volume back")));
         }
         let volumes = present.into_iter().map(|(name, _)| VolumePath { name: format!("{VOLUME_PREFIX}{name}"), path: self.volume(name) });
@@ -351,9 +351,4 @@ pub(super) fn digest(rendered: &Rendered, part: Part) -> String {
         hasher.update(manifest.body.to_string().as_bytes());
     }
     hasher.finalize().to_hex().to_string()
-}
-
-/// Whether the tenant's class version does not have a volume.
-fn is_detached(intent: &TenantIntent, name: &str) -> bool {
-    intent.volumes.iter().all(|volume| volume.name.as_str() != name)
 }
