@@ -1,7 +1,7 @@
 //! Holds back the deletion of old volumes until the tenant's cluster has reported again.
 //!
 //! A cluster that has just failed does not count as silent yet, and a volume that was just lost is not reported yet. In both cases the old
-//! volumes are the last copy. So the leader waits for a report that was sent after the deletion became due.
+//! volumes are the last copy. So the leader waits for reports that were sent after the deletion became due.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,19 @@ const NOTICE_WITHIN: Millis = Millis::from_secs(1);
 /// The time between two reports of an agent while the leader waits for one.
 const REPORT_SOON: Millis = Millis(500);
 
-/// The due deletions of old volumes: the migration that left the volumes, and when this leader first found the deletion due.
+/// The deletions of old volumes that are due.
 #[derive(Clone, Debug, Default)]
-pub(super) struct DueCleanUps(BTreeMap<TenantId, (Revision, Timestamp)>);
+pub(super) struct DueCleanUps(BTreeMap<TenantId, Due>);
+
+#[derive(Clone, Copy, Debug)]
+struct Due {
+    /// The migration that left the volumes.
+    migration: Revision,
+    /// When this leader first found the deletion due.
+    since: Timestamp,
+    /// The first report since then. It proves too little, because an agent that has just started reports before it has observed its tenants.
+    first_report: Option<Timestamp>,
+}
 
 impl DueCleanUps {
     /// Records that a deletion is due, and returns whether it may be proposed. `earlier` has the deletions that were due in the last pass.
@@ -32,9 +42,11 @@ impl DueCleanUps {
         now: Timestamp,
     ) -> bool {
         let Some(serving) = tenant.phase.binding().filter(|_| !tenant.phase.is_purged()) else { return true };
-        let since = earlier.0.get(&tenant.id).filter(|(known, _)| *known == migration).map_or(now, |(_, since)| *since);
-        self.0.insert(tenant.id, (migration, since));
-        contacts.last(serving.cluster) >= since.after(NOTICE_WITHIN)
+        let known = earlier.0.get(&tenant.id).filter(|due| due.migration == migration).copied();
+        let (mut due, last) = (known.unwrap_or(Due { migration, since: now, first_report: None }), contacts.last(serving.cluster));
+        due.first_report = due.first_report.or((last >= due.since).then_some(last));
+        self.0.insert(tenant.id, due);
+        due.first_report.is_some_and(|first| last >= first.after(NOTICE_WITHIN))
     }
 }
 

@@ -60,10 +60,13 @@ fn old_volumes_stay_until_the_target_reports_after_the_end_of_the_soak_time() {
         } else {
             fleet.time = fleet.time.after(OPTIONS.soak);
         }
-        let due = fleet.time;
-        for (contact_ms, stage) in [(0, Stage::Soak), (500, Stage::Soak), (5000, Stage::Cleanup)] {
-            fleet.contacts.last_contact.insert(target.cluster, due.after(Millis(contact_ms)));
-            assert_eq!(stage_after(&mut fleet, contact_ms / 100), stage, "finished: {is_finished}, contact after {contact_ms} ms");
+        let start = fleet.time;
+        // The agent is away, starts again, and reports three times.
+        for (contact_ms, stage) in
+            [(0, Stage::Soak), (0, Stage::Soak), (20_000, Stage::Soak), (20_500, Stage::Soak), (21_000, Stage::Cleanup)]
+        {
+            fleet.contacts.last_contact.insert(target.cluster, start.after(Millis(contact_ms)));
+            assert_eq!(stage_after(&mut fleet, 8), stage, "finished: {is_finished}, contact after {contact_ms} ms");
         }
     }
 }
