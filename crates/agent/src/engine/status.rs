@@ -54,7 +54,8 @@ pub(super) struct ClusterStatus<'a> {
     pub(super) capacity: Option<&'a Capacity>,
     /// `None` as long as `capacity` is `None`.
     pub(super) growth: Option<&'a GrowthRoom>,
-    pub(super) info: ClusterInfo,
+    /// `None` as long as `capacity` is `None`. A rented cluster that reports no orphans may be destroyed.
+    pub(super) info: Option<ClusterInfo>,
     pub(super) details: &'a ClusterDetails,
     /// Where traffic from outside enters the cluster.
     pub(super) entry: &'a ClusterEntry,
@@ -104,14 +105,14 @@ impl<'a> Sources<'a> {
             cluster: intent.cluster_name(),
             capacity: orphans.are_known().then_some(&facts.capacity),
             growth: orphans.are_known().then_some(&facts.growth),
-            info: ClusterInfo {
+            info: orphans.are_known().then(|| ClusterInfo {
                 version: facts.version.clone(),
                 agent: env!("CARGO_PKG_VERSION").to_owned(),
                 nodes: facts.nodes,
                 ready_nodes: facts.ready_nodes,
                 orphans: count(orphans_seen.len()),
                 held_back: count(planner.held_back()),
-            },
+            }),
             orphans: orphans_seen,
             details: &facts.details,
             entry: &facts.entry,

@@ -132,7 +132,7 @@ impl ReportBuilder {
             tenants,
             capacity: changed(self.accepted.capacity.as_ref(), status.capacity),
             growth: changed(self.accepted.growth.as_ref(), status.growth),
-            info: changed(self.accepted.info.as_ref(), Some(&status.info)),
+            info: changed(self.accepted.info.as_ref(), status.info.as_ref()),
             details: changed(self.accepted.details.as_ref(), Some(status.details)),
             mover_support: changed(self.accepted.mover_support.as_ref(), Some(&status.mover_support)),
             movers: self.movers(status),

@@ -162,13 +162,11 @@ async fn a_tenant_is_reported_only_if_it_was_observed_after_its_last_action() {
 #[tokio::test(start_paused = true)]
 async fn with_an_intent_that_is_too_old_the_agent_sends_no_complete_report_and_no_capacity() {
     let mut service = RestoredService::new(TestCluster::new(9, true)).await;
-    let orphans_of = |reports: Vec<v1::ObserveRequest>| {
-        assert!(reports.iter().all(|report| report.complete_at.is_none() && report.capacity.is_none()), "{reports:?}");
-        reports.into_iter().filter_map(|report| Some(report.info?.orphans)).collect::<Vec<_>>()
-    };
-    assert_eq!(orphans_of(service.accept_reports(Duration::from_secs(2)).await), [0], "the agent has just started");
+    let mut reports = service.accept_reports(Duration::from_secs(2)).await;
     service.send_all(vec![tenant()], 7).await;
-    assert_eq!(orphans_of(service.accept_reports(Duration::from_secs(2)).await), [0]);
+    reports.extend(service.accept_reports(Duration::from_secs(2)).await);
+    let claims_nothing = |report: &v1::ObserveRequest| report.complete_at.is_none() && report.capacity.is_none() && report.info.is_none();
+    assert!(!reports.is_empty() && reports.iter().all(claims_nothing), "the agent does not know its orphans yet: {reports:?}");
     let cluster = service.cluster.clone();
     let uncounted = || cluster.log(|log| (log.orphans.clone(), log.detached_volumes > 0));
     assert_eq!(uncounted(), (Vec::new(), false));

@@ -55,7 +55,7 @@ fn cluster<'a>(facts: &'a ClusterFacts, intent: &'a [TenantIntent], tenants: Vec
         cluster: "eu-1",
         capacity: Some(&facts.capacity),
         growth: Some(&facts.growth),
-        info: ClusterInfo::default(),
+        info: Some(ClusterInfo::default()),
         details: &facts.details,
         entry: &facts.entry,
         secrets: None,
