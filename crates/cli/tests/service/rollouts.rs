@@ -52,6 +52,12 @@ async fn a_broken_version_stops_at_its_canary_and_a_good_one_reaches_every_tenan
     assert_eq!((&document["status"]["state"], &document["status"]["tenants"]["ready"]), (&"Done".into(), &3.into()));
     assert_eq!(std::fs::read_to_string(&file).expect("the file"), documents.replace("job@1", "job@3"));
     service.run(&["rollout", "job@3"]).await.exits(0).says("nothing to do");
+
+    // An undo that returns a tenant to the broken version fails, also when the command is repeated.
+    service.with_input("apply", &tenant("late", "job@2")).await.exits(0);
+    service.run(&["rollout", "job@3", "--watch"]).await.exits(0);
+    service.run(&["rollout", "undo", "job", "--watch"]).await.exits(1).says("tenant/late failed: ");
+    service.run(&["rollout", "undo", "job"]).await.exits(1);
     folders.end().await;
     service.stop().await;
 }
