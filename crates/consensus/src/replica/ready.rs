@@ -3,7 +3,7 @@
 
 use protobuf::Message as _;
 use raft::Ready;
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::Replica;
 use crate::interface::{HardState, LogEntry, LogWrite, Output};
@@ -56,14 +56,16 @@ impl Replica {
         ready.hs().is_some_and(|new| (new.term, new.vote) != (self.hard_state.term, self.hard_state.vote))
     }
 
-    /// Starts writing entries, term and vote to disk. A change of only the commit index is saved with the next write. Returns the number
-    /// of this `Ready` if nothing needs writing.
+    /// Starts writing entries, term and vote to disk. A change of only the commit index is saved with the next write, unless it commits a
+    /// change of members: after a restart with the earlier members, a majority might need a member that is lost. Returns the number of this
+    /// `Ready` if nothing needs writing.
     fn persist(&mut self, ready: &mut Ready, new_vote: bool) -> Option<u64> {
         if let Some(hard_state) = ready.hs() {
             self.hard_state = HardState { term: hard_state.term, vote: hard_state.vote, commit: hard_state.commit };
         }
         let number = ready.number();
-        if !ready.must_sync() {
+        let changes_members = ready.committed_entries().iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal);
+        if !ready.must_sync() && !changes_members {
             return self.writes.add_empty_ready(number).then_some(number);
         }
         let snapshot = (!ready.snapshot().is_empty()).then(|| ready.snapshot().get_metadata().index);
