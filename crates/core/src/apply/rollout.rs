@@ -74,6 +74,9 @@ impl Applier<'_> {
         let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
         check_uid(&cluster, &report.uid)?;
         for seen in &report.tenants {
+            if proves_version(self.state, cluster.id, seen) {
+                self.state.records.untried_versions.remove(&seen.id);
+            }
             if let Some((class, member)) = member_becoming_ready(self.state, cluster.id, seen) {
                 self.state.put_member(&class, seen.id, Member { status: MemberStatus::Ready { since: self.time() }, ..member });
             }
@@ -237,6 +240,14 @@ pub(super) fn check_keeps_rollout(state: &State, spec: &TenantSpec) -> Result<()
         spec.version, tenant.spec.version
     );
     Err(in_use(Kind::Tenant, spec.name.as_str(), problem))
+}
+
+/// Whether a report is the first that shows a tenant ready with its present version.
+pub(crate) fn proves_version(state: &State, cluster: ClusterId, seen: &ReadyTenant) -> bool {
+    let is_current = |tenant: Tenant| {
+        tenant.spec.version == seen.version && tenant.phase.binding().is_some_and(|at| (at.cluster, at.epoch) == (cluster, seen.epoch))
+    };
+    state.has_untried_version(seen.id) && state.tenant_by_id(seen.id).is_some_and(is_current)
 }
 
 /// The class and the member that a report makes ready; `None` if the report changes nothing, or is about another place, epoch or version.

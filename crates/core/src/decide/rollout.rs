@@ -80,7 +80,9 @@ impl WorkingCopy {
 fn report_ready(state: &State, report: &ReadyReport) -> Decided {
     let cluster = find_cluster(state, &report.cluster)?;
     let mut report = report.clone();
-    report.tenants.retain(|seen| apply::member_becoming_ready(state, cluster, seen).is_some());
+    report
+        .tenants
+        .retain(|seen| apply::proves_version(state, cluster, seen) || apply::member_becoming_ready(state, cluster, seen).is_some());
     if report.tenants.is_empty() {
         return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
     }

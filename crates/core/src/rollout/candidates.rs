@@ -1,6 +1,6 @@
 //! Sorts the tenants of a class by what they can show about a new version.
 
-use super::evidence::runs_well;
+use super::evidence::runs_untroubled;
 use super::failed::failed_versions;
 use super::{MemberStatus, has_trouble, reports_readiness, silent_cluster};
 use crate::command::FeatureLevel;
@@ -31,8 +31,8 @@ pub(super) struct Candidates {
     pub(super) lacking: Vec<(Condition, TenantId)>,
     /// The number of tenants that have the version.
     pub(super) having: usize,
-    /// The tenants that run well with the version, or that the latest roll-out has changed to it and has not judged yet. The next roll-out
-    /// waits for the latter, so it needs no further canary.
+    /// The tenants that run well with the version, or that have just got it. The next roll-out waits for the latter, so it needs no further
+    /// canary.
     pub(super) canaries: Vec<TenantId>,
 }
 
@@ -68,7 +68,7 @@ impl Candidates {
                 let is_awaited = is_continued
                     && matches!(latest_status(&tenant), Some(MemberStatus::Changing { was_troubled: false, .. }))
                     && reports_readiness(state, &tenant);
-                canaries.extend((is_awaited || (!is_unready && runs_well(state, &tenant))).then_some(tenant.id));
+                canaries.extend((is_awaited || (!is_unready && runs_untroubled(state, &tenant))).then_some(tenant.id));
                 continue;
             }
             let shard = tenant.phase.binding().filter(|_| shard_by_shard).map(|binding| (binding.cluster, binding.shard));

@@ -57,6 +57,7 @@ fn best(state: &State, rollout: &Rollout, tenants: impl Iterator<Item = Tenant>)
             Some(MemberStatus::Unverified) if rollout.has_changed(state, &tenant) => false,
             Some(MemberStatus::Waiting | MemberStatus::Changing { .. }) => false,
             None if runs_well(state, &tenant) => true,
+            None if runs_untroubled(state, &tenant) => false,
             Some(MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_)) | None => {
                 continue;
             }
@@ -71,8 +72,13 @@ fn best(state: &State, rollout: &Rollout, tenants: impl Iterator<Item = Tenant>)
     best
 }
 
-/// Whether a tenant's agent has reported that the tenant runs, and reports no trouble.
+/// Whether a tenant's agent has reported that the tenant runs with its present version, and reports no trouble.
 pub(super) fn runs_well(state: &State, tenant: &Tenant) -> bool {
+    runs_untroubled(state, tenant) && !state.has_untried_version(tenant.id)
+}
+
+/// Like [`runs_well`], but the report may be about an earlier version.
+pub(super) fn runs_untroubled(state: &State, tenant: &Tenant) -> bool {
     let is_running = match tenant.phase {
         Phase::Bound { running, .. } => running,
         Phase::Moving(moving) => moving.deletion.is_none() && matches!(moving.stage, Stage::Soak | Stage::Cleanup),

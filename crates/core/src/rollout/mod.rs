@@ -35,4 +35,4 @@ pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 pub(crate) use failed::{is_broken, troubled_canary};
 pub(crate) use next::{Silences, next_steps};
 pub(crate) use progress::soaking_members;
-pub(crate) use record::{fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};
+pub(crate) use record::{UntriedVersion, fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};

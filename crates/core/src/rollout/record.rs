@@ -173,6 +173,12 @@ pub(crate) fn has_trouble(state: &State, id: TenantId) -> bool {
     is_troubled(state.facts_of(id).and_then(|facts| facts.trouble.as_ref()))
 }
 
+/// Marks a tenant whose agent has not reported it as ready since its class or version changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum UntriedVersion {
+    V1,
+}
+
 /// The cluster whose agent should report a tenant as ready, if that agent is silent.
 pub(crate) fn silent_cluster(state: &State, tenant: &Tenant) -> Option<ClusterId> {
     let cluster = state.cluster_by_id(tenant.phase.binding()?.cluster)?;

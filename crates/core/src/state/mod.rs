@@ -230,6 +230,10 @@ impl State {
                 if after.is_some() && self.level >= FeatureLevel::CLASS_MARKS {
                     self.records.class_changes.insert(before.id, Arc::new(self.revision));
                 }
+                self.records.untried_versions.remove(&before.id);
+                if after.is_some() && self.level >= FeatureLevel::FAILED_VERSIONS {
+                    self.records.untried_versions.insert(before.id, Arc::new(crate::rollout::UntriedVersion::V1));
+                }
             }
             if let Some((class, version)) = old {
                 self.classes.remove_tenant(class, version);

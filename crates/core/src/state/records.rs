@@ -22,7 +22,7 @@ use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
 use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
 use crate::policy::MovePolicy;
 use crate::pool::EgressPrice;
-use crate::rollout::{FailedVersion, Member, RolledOut, Rollout};
+use crate::rollout::{FailedVersion, Member, RolledOut, Rollout, UntriedVersion};
 use crate::secret::{PublicKey, TenantSecrets};
 use crate::shared_storage::{ClusterStorage, Reattachment, Vacated, Way};
 use crate::static_volumes::StaticVolumes;
@@ -186,6 +186,8 @@ records! {
     findings: TenantId => StoredFindings, tag 120, section 120;
     /// The volumes of the claims in `data_claims`.
     claimed_volumes: TenantId => ClaimedVolumes, tag 121, section 121;
+    /// Tenants that have not been ready with their present version.
+    untried_versions: TenantId => UntriedVersion, tag 122, section 122;
 }
 
 fn encode(entry: &impl serde::Serialize) -> Vec<u8> {

@@ -7,6 +7,13 @@ use crate::id::{Name, TenantId};
 use crate::rollout::{FailedVersion, Member, RolledOut, Rollout};
 
 impl State {
+    /// Whether a tenant's class or version has changed, and its agent has not reported it as ready since. Its flag `running` is then about
+    /// the earlier version.
+    #[must_use]
+    pub fn has_untried_version(&self, id: TenantId) -> bool {
+        self.records.untried_versions.get(&id).is_some()
+    }
+
     /// The latest roll-out of a class.
     #[must_use]
     pub fn rollout_of(&self, class: &str) -> Option<&Rollout> {

@@ -217,14 +217,20 @@ pub(super) fn with_override(level: FeatureLevel, ask: Ask) -> Ask {
     if level >= FeatureLevel::ROLLOUTS { Ask::Rollout(RolloutAsk::Override(Box::new(ask))) } else { ask }
 }
 
-/// The request that reports members of roll-outs as ready; `None` if an agent's report has no such member. `report` must contain `Running`
-/// only for tenants whose class digest in `seen` is empty or belongs to their version in `state`.
+/// The request that reports tenants as ready with a new version; `None` if an agent's report has no such tenant. `report` must contain
+/// `Running` only for tenants whose class digest in `seen` is empty or belongs to their version in `state`.
 pub(super) fn readiness(state: &State, report: &Report, seen: &[v1::SeenTenant]) -> Option<Ask> {
-    state.rollouts().next()?;
     let rendered: BTreeSet<&str> = seen.iter().filter(|seen| !seen.class_digest.is_empty()).map(|seen| seen.uid.as_str()).collect();
     let ready = |seen: &ObservedTenant| {
-        state.rolled_out(seen.id).filter(|_| seen.phase == ObservedPhase::Running && rendered.contains(seen.id.to_string().as_str()))?;
+        let is_untried = state.has_untried_version(seen.id);
+        let is_followed = is_untried || state.rolled_out(seen.id).is_some();
+        if !(is_followed && seen.phase == ObservedPhase::Running && rendered.contains(seen.id.to_string().as_str())) {
+            return None;
+        }
         let TenantSpec { class, version, .. } = state.tenant_by_id(seen.id)?.spec;
+        if is_untried {
+            return Some(ReadyTenant { id: seen.id, epoch: seen.epoch, version });
+        }
         // This replica may not know yet that a ready member has had a trouble, so the leader decides until the roll-out has ended.
         let is_ready = matches!(state.member_of(&class, seen.id)?.status, MemberStatus::Ready { .. });
         let is_final = is_ready && state.rollout_of(class.as_str())?.state.has_ended();

@@ -179,3 +179,19 @@ fn rare_troubles_do_not_add_up_to_a_failure() {
     pass(&mut fleet, 590);
     assert_eq!((counts(&fleet).changing, counts(&fleet).failed), (1, 0));
 }
+
+#[test]
+fn a_canary_that_got_the_version_by_an_update_counts_only_after_its_report() {
+    for options in ["owner:staff,100%", "10%,100%"] {
+        let mut fleet = fleet_of(4);
+        add(&mut fleet, staff(Desired::Running), "c0");
+        fleet.must(edit(&fleet, "canary", |spec| spec.version = "2".to_owned()));
+        start(&mut fleet, "2", cohorts(options));
+        report_ready(&mut fleet, "canary", "1");
+        pass(&mut fleet, 10);
+        assert_eq!((having(&fleet, "2").len(), state(&fleet)), (1, RolloutState::Running), "{options}");
+        report_ready(&mut fleet, "canary", "2");
+        pass(&mut fleet, 1);
+        assert_eq!(having(&fleet, "2").len(), 5, "{options}");
+    }
+}
