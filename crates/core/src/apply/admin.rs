@@ -89,7 +89,10 @@ impl Applier<'_> {
         };
         for id in fenced {
             let Some(cluster) = self.state.cluster_by_id(id) else { continue };
-            let after = Cluster { fenced: false, ..Cluster::clone(cluster) };
+            // A rented cluster may have got tenants since the backup. While it is silent, it is not released.
+            let is_unknown =
+                self.state.order(cluster.spec.name.as_str()).is_some() && self.state.level() >= FeatureLevel::RESTORED_DELETIONS;
+            let after = Cluster { fenced: false, silent: cluster.silent || (is_unknown && cluster.has_agent), ..Cluster::clone(cluster) };
             self.keep_cluster(after);
             self.drop_copies_to(id);
             self.record_waiver();

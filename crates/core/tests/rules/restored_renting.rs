@@ -71,6 +71,21 @@ fn a_waiver_also_keeps_the_nodes_that_were_reported() {
 }
 
 #[test]
+fn a_rented_cluster_whose_report_was_waived_is_not_released() {
+    let mut backup = spilled_fleet(cloud(), 1);
+    leave(&mut backup, "t-0");
+    let mut fleet = restore(&backup);
+    fleet.must(Ask::WaiveFence { cluster: None });
+    pass(&mut fleet, 1);
+    pass(&mut fleet, HOUR_S);
+    assert_eq!(orders(&fleet), [("aws-1", Ready, 1)], "tenants may have moved there since the backup");
+    report_all(&mut fleet, "aws-1", &[]);
+    pass(&mut fleet, 1);
+    pass(&mut fleet, HOUR_S);
+    assert_ne!(orders(&fleet), [("aws-1", Ready, 1)]);
+}
+
+#[test]
 fn a_pool_that_only_forecasts_causes_no_wait() {
     assert!(!restore(&full_fleet(Cloud { is_forecast_only: true, ..cloud() })).state.awaits_rented_clusters());
 }
