@@ -76,6 +76,8 @@ impl FeatureLevel {
     pub const HAND_OVER: Self = Self(10);
     /// The currency of a pool cannot change while the pool has bills.
     pub const BILLED_CURRENCY: Self = Self(12);
+    /// A rented cluster stays in the pool that rents it.
+    pub const FIXED_POOLS: Self = Self(12);
     /// Pools have prices and limits, and the leader orders cloud capacity.
     pub const SPILLOVER: Self = Self(10);
     /// Nodes are given back before they are ready. A short wait that ends this way is not learnt as a lead time.

@@ -217,6 +217,12 @@ pub(crate) fn check_cluster_spec(state: &State, spec: &ClusterSpec) -> Result<()
     if state.cluster(spec.name.as_str()).is_none() && state.order(spec.name.as_str()).is_some() {
         return Err(in_use(Kind::Cluster, spec.name.as_str(), "a rented cluster with this name is being deleted; choose another name"));
     }
+    // In another pool, the rent would go on, but the cluster's tenants would no longer come home.
+    let changes_pool = state.cluster(spec.name.as_str()).is_some_and(|known| known.spec.pool != spec.pool);
+    let order = state.order(spec.name.as_str()).filter(|_| changes_pool && state.level() >= FeatureLevel::FIXED_POOLS);
+    if let Some(order) = order.filter(|order| order.pool != spec.pool) {
+        return Err(invalid("spec.pool", format!("must stay {}, which rents this cluster", order.pool)));
+    }
     check_cluster_limits(spec)?;
     check_identity(state, spec)
 }

@@ -243,3 +243,12 @@ fn a_cluster_grows_for_adopted_tenants_within_the_limits() {
         assert_eq!(orders(&fleet), [("aws-1", Ready, nodes)]);
     }
 }
+
+#[test]
+fn a_rented_cluster_stays_in_its_pool() {
+    let mut fleet = spilled_fleet(cloud(), 1);
+    let mut spec = fleet.state.cluster("aws-1").expect("rented").spec.clone();
+    spec.pool = fleet.state.cluster("c0").expect("declared").spec.pool.clone();
+    let refused = fleet.refused(Ask::PutCluster { spec: Box::new(spec), expected: None });
+    assert!(refused.to_string().contains("which rents this cluster"), "{refused}");
+}
