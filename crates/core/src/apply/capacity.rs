@@ -271,6 +271,11 @@ pub(super) fn check_cloud(state: &State, spec: &PoolSpec, cloud: Option<&Cloud>)
         );
         return Err(invalid("spec.cloud.currency", problem));
     }
+    // A restore can bring back a pool with an earlier currency. The other settings of such pools must stay changeable.
+    let is_kept = state.cloud(&spec.name).is_some_and(|known| known.prices.currency == cloud.prices.currency);
+    if is_kept && state.level() >= FeatureLevel::BILLED_CURRENCY {
+        return Ok(());
+    }
     match state.clouds().find(|(pool, other)| **pool != spec.name && other.prices.currency != cloud.prices.currency) {
         Some((pool, other)) => {
             Err(invalid("spec.cloud.currency", format!("must be {}, as in pool {:?}", other.prices.currency, pool.as_str())))

@@ -18,6 +18,9 @@ pub(super) fn view(pools: &[v1::PoolSpend], declared: &[v1::Pool], wide: bool) -
         None => "no pool rents clusters; `spec.cloud` in a pool of kind burst lets it".to_owned(),
     }];
     for pool in pools {
+        if pool.currency != pools[0].currency {
+            notes.push(format!("warning: the amounts of pool {} are in {}; a restore has mixed two currencies", pool.pool, pool.currency));
+        }
         for (age, bill) in pool.months.iter().enumerate().filter(|(age, _)| wide || *age == 0) {
             table.row(cells(pool, bill, age == 0));
         }
