@@ -165,7 +165,8 @@ pub fn yaml<T: serde::Serialize>(values: &[T]) -> Result<String, Failure> {
 /// Serializer errors, which the types of this crate do not cause.
 pub fn json<T: serde::Serialize>(value: &T) -> Result<String, Failure> {
     let text = serde_json::to_string_pretty(value).map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
-    Ok(text + "\n")
+    // `apply` reads JSON as YAML, which allows these two characters only as escapes.
+    Ok(text.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff") + "\n")
 }
 
 /// Indents every line by two spaces.

@@ -43,11 +43,13 @@ mod tests {
 
     #[test]
     fn json_and_yaml_keep_their_meaning() {
-        for value in [HOSTILE, "a\u{9b}b", "a\u{7f}b", "one\r\ntwo\n", "one\n\u{9b}two\n"] {
+        for value in [HOSTILE, "a\u{9b}b", "a\u{7f}b", "one\r\ntwo\n", "one\n\u{9b}two\n", "a\u{fffe}\u{ffff}"] {
             let value = serde_json::json!({"key": value});
             let (json, yaml) = (json(&value).expect("JSON"), yaml(&[&value]).expect("YAML"));
             assert_eq!(serde_json::from_str::<serde_json::Value>(&printable(&json, false)).expect("JSON"), value);
-            assert_eq!(serde_saphyr::from_str::<serde_json::Value>(&printable(&yaml, false)).expect("YAML"), value);
+            for text in [json, yaml] {
+                assert_eq!(serde_saphyr::from_str::<serde_json::Value>(&printable(&text, false)).expect("YAML"), value);
+            }
         }
     }
 }
