@@ -75,6 +75,9 @@ async fn requests_for_the_leader_reach_it_through_any_replica() {
         assert!(out.contains("restored 0 tenants"), "{out}");
     }
     a_fence_is_reported_at_once(&trial);
+    let cluster = client.clusters(false).await.expect("clusters").remove(0).name;
+    let is_doubted = |out: &str, _: &str| out.contains("no tenants in the restored backup");
+    run_until(&trial, &["drain", &cluster, "--wait", "--timeout", "1s"], UNAVAILABLE, is_doubted).await;
 
     let gone = running.remove(0);
     gone.shutdown().await;

@@ -60,10 +60,10 @@ pub fn shown_phase(tenant: &v1::Tenant) -> &'static str {
 }
 
 /// Whether a tenant has reached its desired state: it runs without trouble, or is hibernated or archived as requested. In a silent
-/// cluster, this is unknown.
+/// cluster, and until all clusters have reported after a restore, this is unknown.
 #[must_use]
 pub fn has_desired_state(tenant: &v1::Tenant) -> bool {
-    if tenant.status.as_ref().is_some_and(|status| status.cluster_silent) {
+    if tenant.status.as_ref().is_some_and(|status| status.cluster_silent || status.restoring) {
         return false;
     }
     let is_well = tenant

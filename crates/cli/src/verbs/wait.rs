@@ -26,6 +26,8 @@ const ASKED_AT_A_TIME: usize = 4;
 /// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
 /// and the report arrives within 2 s.
 const SETTLE_TIME: Duration = Duration::from_secs(8);
+/// Why a tenant's status proves nothing after a restore.
+const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
 /// Describes the desired state in the message of a time-out.
 const DESIRED_STATE: &str = "in their desired state";
 
@@ -51,6 +53,7 @@ fn check_state(name: &str, found: Option<&v1::Tenant>) -> Result<(), String> {
     }
     let status = tenant.status.clone().unwrap_or_default();
     let why = match (&status.trouble, &status.binding) {
+        _ if status.restoring => RESTORING,
         _ if status.cluster_silent => "the agent of its cluster is silent, so its present state is unknown",
         (Some(trouble), _) => &trouble.why,
         (None, Some(_)) => "the agent of its cluster has not reported the desired state yet",
@@ -147,8 +150,10 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
 pub async fn until_released(client: &Client, names: &[String], timeout: Duration) -> Result<(), Failure> {
     until(client, names, timeout, "stopped or removed", |_, found| {
         let Some(tenant) = found else { return Ok(()) };
-        let phase = tenant.status.clone().unwrap_or_default().phase();
+        let status = tenant.status.clone().unwrap_or_default();
+        let phase = status.phase();
         match phase {
+            _ if status.restoring => Err(format!("{} is {}: {RESTORING}", tenant.name, status::phase(phase))),
             v1::Phase::Retained => Ok(()),
             v1::Phase::Unspecified
             | v1::Phase::Pending
@@ -220,6 +225,17 @@ async fn read_tenants(client: &Client, names: &BTreeSet<String>) -> Result<Vec<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_status_in_a_restored_backup_ends_no_wait() {
+        let tenant = |restoring| v1::Tenant {
+            spec: Some(v1::TenantSpec::default()),
+            status: Some(v1::TenantStatus { phase: v1::Phase::Running.into(), restoring, ..Default::default() }),
+            ..Default::default()
+        };
+        assert_eq!(check_state("a", Some(&tenant(false))), Ok(()));
+        assert!(check_state("a", Some(&tenant(true))).is_err_and(|why| why.contains("restored backup")));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_stalled_read_does_not_count_as_time_without_trouble() {

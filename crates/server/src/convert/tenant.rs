@@ -124,6 +124,7 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
             purge: tenant.phase.is_purged(),
             old_copies: Vec::new(),
             cluster_silent: false,
+            restoring: false,
             requests: Some(wire_requests(&tenant.spec.requests)),
             retained_until: match tenant.phase {
                 Phase::Retained { until, .. } => Some(wire_timestamp(until)),
@@ -154,6 +155,7 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     let mut wire = wire(tenant, state.facts_of(tenant.id), &super::cluster_names(state));
     let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
     wire.status.get_or_insert_default().cluster_silent = cluster.is_some_and(|cluster| cluster.silent);
+    wire.status.get_or_insert_default().restoring = state.fenced_count() > 0;
     wire.status.get_or_insert_default().old_copies = super::old_copy::wire_all(state, tenant);
     if matches!(tenant.phase, Phase::Pending { .. }) {
         wire.status.get_or_insert_default().reason.extend(super::capacity::shortage_messages(state).map(|message| format!("; {message}")));

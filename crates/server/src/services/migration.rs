@@ -95,6 +95,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
     let orphaned = Vec::from_iter(orphan_warning(name.as_str(), orphans));
     Ok(v1::Drain {
         orphans,
+        restoring: state.fenced_count() > 0,
         cluster: name.to_string(),
         start_time: drain.map(|drain| wire_timestamp(drain.since)),
         stopped: drain.is_some_and(|drain| drain.is_stopped),

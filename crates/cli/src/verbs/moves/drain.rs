@@ -157,7 +157,7 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
         if drain.renting != shown.renting {
             display.print(&renting(&drain));
         }
-        let awaited = drain.movable + drain.moving + drain.stopping;
+        let awaited = drain.movable + drain.moving + drain.stopping + u32::from(drain.restoring);
         if awaited == 0 || drain.stopped || drain.start_time.is_none() {
             display.finish();
             out(&summary(&drain));
@@ -195,7 +195,8 @@ fn summary(drain: &v1::Drain) -> String {
     ];
     let parts: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
     let tenants = if parts.is_empty() { "no tenants".to_owned() } else { format!("tenants: {}", parts.join(", ")) };
-    format!("cluster/{}: {tenants}\n", drain.cluster)
+    let doubt = if drain.restoring { " in the restored backup; `roadstead admin status` lists the missing reports" } else { "" };
+    format!("cluster/{}: {tenants}{doubt}\n", drain.cluster)
 }
 
 /// What is rented for tenants that fit nowhere, or why not.
