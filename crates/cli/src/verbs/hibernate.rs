@@ -92,6 +92,10 @@ struct DesiredChange {
     connection: Connection,
 }
 
+fn is_stopped(desired: v1::Desired) -> bool {
+    matches!(desired, v1::Desired::Hibernated | v1::Desired::Archived)
+}
+
 impl DesiredChange {
     async fn run(&self, names: &[String], desired: v1::Desired, i_know: bool) -> Result<(), Failure> {
         let names = of_kind(Kind::Tenant, names)?;
@@ -127,6 +131,11 @@ impl DesiredChange {
             for name in &names {
                 let tenant = client.tenant(name, false).await?;
                 self.print(&format!("tenant/{name} is {}\n", status::phase_column(&tenant)));
+                // The wait follows the stored spec, which another command or a restore may have changed.
+                if done.is_ok() && tenant.spec.as_ref().is_some_and(|spec| is_stopped(spec.desired()) != is_stopped(desired)) {
+                    done = Err(Failure::failed(format!("tenant/{name} is no longer set to {}", word(desired)))
+                        .hint(format!("`roadstead events {name}` shows what has changed it")));
+                }
                 answered.push(tenant);
             }
         }

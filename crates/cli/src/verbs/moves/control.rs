@@ -172,6 +172,10 @@ impl Back {
         let begun = match read::read(&client, &name).await {
             Ok(found) if found.reverse && !i_know => {
                 out(&format!("tenant/{name} was sent back already, and {}; --i-know reverses this return\n", sentence(&found)));
+                if found.in_trouble && found.stage() == Stage::Soak {
+                    let hint = format!("`roadstead describe migration {name}` shows the trouble; to move the tenant again, add --i-know");
+                    return Err(Failure::failed(format!("nothing was changed, and tenant/{name} is in trouble")).hint(hint));
+                }
                 Some(found)
             }
             _ if !self.wait => return control(&client, name, Action::Back, *i_know).await,
