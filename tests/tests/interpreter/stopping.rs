@@ -9,7 +9,7 @@ use crate::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Node, PersistentVolumeClaim, Pod, Secret, ServiceAccount};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::Api;
@@ -278,7 +278,7 @@ async fn a_pod_deleted_while_its_node_was_not_ready_still_counts_as_running() ->
 }
 
 #[tokio::test]
-async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs() -> Result<()> {
+async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs_and_ends_their_runs() -> Result<()> {
     const HOME: &str = "clocks";
     let world = World::start(without_controllers()).await?;
     let container = json!({"name": "job", "image": "shop:1"});
@@ -305,7 +305,16 @@ async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs() -> Result<()> {
     let suspended = || async { Ok::<_, anyhow::Error>(crons.get("night").await?.spec.and_then(|spec| spec.suspend).unwrap_or_default()) };
     assert!(!suspended().await?);
     assert!(!world.kube.observe(&job)?.stopped);
+    let run = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "night-1"}, "spec": template["spec"]});
+    let runs: Api<Job> = Api::namespaced(world.client(), HOME);
+    runs.create(&PostParams::default(), &serde_json::from_value(run)?).await?;
+    let set_active = async |active: Value| {
+        crons.patch_status("night", &PatchParams::default(), &Patch::Merge(json!({"status": {"active": active}}))).await
+    };
+    set_active(json!([{"kind": "Job", "name": "night-1"}])).await?;
     job.intent.role = Role::Stopped;
+    world.step_until("the run is ended", &job, || async { Ok(runs.get_opt("night-1").await?.is_none()) }).await?;
+    set_active(Value::Null).await?;
     world.until_condition(&job, &Condition::Stopped).await?;
     assert!(suspended().await?);
     assert!(scalers.get_opt("web").await?.is_none());

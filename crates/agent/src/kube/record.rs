@@ -53,6 +53,9 @@ pub(crate) struct Record {
     /// Vanished pods by UID. While the record contains such pods, the tenant does not count as stopped.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) vanished: BTreeMap<String, VanishedPod>,
+    /// Jobs that have completed in another cluster. They are created with zero completions, so that they complete without a pod.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) skipped_jobs: BTreeSet<String>,
 }
 
 /// A pod that was removed from the API while its node was not ready. Its containers may still run.
@@ -190,6 +193,8 @@ impl Record {
         let mut record = self.clone();
         record.tenant = tenant.to_string();
         namespace_uid.clone_into(&mut record.namespace_uid);
+        // A Job that was pruned runs again if a later version has it.
+        record.skipped_jobs.retain(|name| self.objects.iter().any(|object| object.kind == "Job" && object.name == *name));
         for (part, manifests) in &rendered.parts {
             record.objects.extend(manifests.iter().map(|manifest| RecordedObject::new(*part, &manifest.id)));
         }
@@ -248,6 +253,7 @@ mod tests {
             "inStep": {"bounds": "h", "routes": "h", "secrets": "h", "workloads": "h"},
             "stopping": [{"workload": "Deployment/web", "pod": "web-0", "uid": "p", "run": ["a"], "undo": ["b"], "done": true}],
             "vanished": {"q": {"pod": "web-1", "node": "far"}},
+            "skippedJobs": ["seed"],
         });
         let record: Record = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!((record.objects.len(), record.stopping.len(), record.vanished.len()), (1, 1, 1));

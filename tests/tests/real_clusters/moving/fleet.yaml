@@ -51,5 +51,6 @@ spec:
   - {name: own, size: 32Mi, storage: fast, accessMode: ReadWriteOncePod, perReplica: {of: StatefulSet/store, count: 2}}
   - {name: shared, size: 32Mi, storage: fast, accessMode: ReadWriteMany}
   podSecurity: baseline
-  manifests: [herd/store.yaml]
+  manifests: [herd/store.yaml, once.yaml]
+  ready: {also: [Job/once=Complete]}
   retain: 1h

@@ -1,14 +1,17 @@
 //! A tenant moves from one node to two nodes and back. It has a `ReadWriteOncePod` volume for each of its two replicas, a `ReadWriteMany` volume,
-//! and a volume and a secret that its class has dropped.
+//! a volume and a secret that its class has dropped, and a Job that has completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::Api;
+use kube::api::{DeleteParams, ListParams};
 use roadstead_class::RECORD_CONFIG_MAP;
 use roadstead_tests::cli;
 use roadstead_tests::group::Group;
+use roadstead_tests::process::until;
 use serde_json::json;
 
 use super::Cloud;
@@ -21,6 +24,9 @@ const VOLUMES: [&str; 4] = ["old", "own-store-0", "own-store-1", "shared"];
 pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -> Result<()> {
     let stages = Stages::of(group, TENANT)?;
     change_spec(group, TENANT, "class", "herd@2.0.0")?;
+    until_job_has(home, 1).await?;
+    let (pods, of_job) = (Api::<Pod>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?), "job-name=once");
+    pods.delete_collection(&DeleteParams::default(), &ListParams::default().labels(of_job)).await?;
     home.site.until_pods(TENANT, 2).await?;
 
     cli::run(group, 1, &["move", TENANT, "--to", away.site.name, "--hold", "--max-stop", "1h"])?;
@@ -39,6 +45,7 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
     }
     cli::run(group, 1, &["migration", "switch", TENANT])?;
     arrives(&stages, home, away).await?;
+    until_job_has(away, 0).await?;
     let nodes: BTreeSet<String> = nodes_by_claim(&away.site.pods_of(TENANT).await?).into_values().collect();
     ensure!(nodes.len() == 2, "the tenant runs on {nodes:?}");
     let record: ConfigMap =
@@ -54,6 +61,17 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
     // Moving back must work, although the old volumes are smaller than the new volumes and cannot grow.
     cli::run(group, 1, &["migration", "back", TENANT])?;
     arrives(&stages, away, home).await
+}
+
+/// Waits until the tenant's Job is complete, and this number of its pods has succeeded.
+async fn until_job_has(cloud: &Cloud, succeeded: u64) -> Result<()> {
+    let jobs = Api::<Job>::namespaced(cloud.site.client.clone(), &cloud.site.namespace_of(TENANT).await?);
+    until("the Job is complete", || async {
+        let status = json!(jobs.get("once").await?.status);
+        ensure!(status["completionTime"].is_string() && status["succeeded"].as_u64().unwrap_or(0) == succeeded, "{status}");
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until the tenant runs in the target. Each log there must continue the source's log, including the line that was written at the stop.

@@ -5,10 +5,12 @@ use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessR
 use kube::Api;
 use kube::api::PostParams;
 use roadstead_class::{Exec, StopStep};
+use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
+use crate::kube::observe::stop_blockers::bare_pod;
 use crate::kube::requests::call;
 
 /// The note of `roadstead diff` about an agent without the permission for `pods/exec`.
@@ -38,6 +40,18 @@ impl TenantWork<'_> {
         let (steps, seconds) = (self.steps(), self.steps_timeout().as_secs());
         if let Some((number, why)) = (1..).zip(steps).find_map(|(number, step)| Some((number, self.why_unfinished(step)?))) {
             self.report_once(&format!("step {number} of {} did not succeed within {seconds} s: {why}", steps.len()));
+        }
+    }
+
+    /// Reports a pod that keeps the source of a move from stopping, so that the move is aborted at once.
+    pub(super) fn report_bare_pod(&self) {
+        let is_stopped_by_move =
+            self.desired.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && copy.stage == Stage::Quiesce);
+        let why = self.read(|cluster| Some(bare_pod(cluster.namespaces.get(&self.namespace)?)?.to_string()));
+        if let Some(why) = why.filter(|_| is_stopped_by_move) {
+            // This starts the timer of the stop, which remembers the report.
+            self.time_left();
+            self.report_once(&why);
         }
     }
 

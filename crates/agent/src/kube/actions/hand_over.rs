@@ -1,5 +1,5 @@
-//! Hands a tenant over to another cluster. The source collects the tenant's secrets, certificates and ceded fields, and the target
-//! creates them. The source also records that the tenant was handed over.
+//! Hands a tenant over to another cluster. The source collects the tenant's secrets, certificates, ceded fields and completed Jobs, and
+//! the target creates them. The source also records that the tenant was handed over.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -22,8 +22,10 @@ use crate::mover_pod::protocol::SecretData;
 
 /// The entry of [`SecretData`] with everything that is not a generated secret. No Secret can have this name.
 const OTHERS: &str = "_others";
-/// The key of [`OTHERS`] for the ceded fields. Every other key names a Secret that a controller has created. The values are JSON texts.
+/// The keys of [`OTHERS`] for the ceded fields, and for the names of completed Jobs. Every other key names a Secret that a controller has
+/// created. The values are JSON texts.
 const CEDED: &str = "ceded";
+const COMPLETED_JOBS: &str = "completed-jobs";
 
 impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
@@ -41,6 +43,7 @@ impl TenantWork<'_> {
         }
         let mut others = self.created_secrets_to_send().await?;
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
+        others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
     }
@@ -73,6 +76,10 @@ impl TenantWork<'_> {
         self.put_created_secrets(&others).await?;
         if let Some(fields) = others.get(CEDED) {
             self.store_received_fields(fields).await?;
+        }
+        if let Some(names) = others.get(COMPLETED_JOBS) {
+            let unreadable = |error| Failed::Refused(format!("the names of the completed Jobs have arrived unreadable: {error}"));
+            self.skip_jobs(&serde_json::from_str(names).map_err(unreadable)?).await?;
         }
         self.update_record(true).await
     }

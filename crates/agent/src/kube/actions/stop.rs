@@ -6,6 +6,7 @@ use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
 use roadstead_core::reconcile::{Action, Part, TenantSeen, VolumeSeen};
 use serde_json::{Value, json};
 
+use super::jobs::may_have_runs;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::Drift;
@@ -69,7 +70,8 @@ impl TenantWork<'_> {
                 // No step runs after the time limit, so a pod that never ends does not cause endless attempts.
                 let has_steps =
                     self.desired.rendered.as_ref().is_ok_and(|rendered| !rendered.stop_steps.is_empty()) && !self.is_time_over();
-                let is_running = || self.existing(Part::Workloads).iter().any(|(id, live)| stop_change(id, live).is_some());
+                let is_running =
+                    || self.existing(Part::Workloads).iter().any(|(id, live)| stop_change(id, live).is_some() || may_have_runs(id, live));
                 let has_pods = || !self.pods_to_delete().is_empty();
                 self.may_have_recorded_match(Part::Workloads) || has_steps || is_running() || has_pods() || !self.is_vanished_recorded()
             }
@@ -110,6 +112,11 @@ impl TenantWork<'_> {
         for (id, live) in workloads.iter().filter(|(id, _)| id.kind == "HorizontalPodAutoscaler") {
             self.stop_object(id, live).await?;
         }
+        for (id, live) in workloads.iter().filter(|(id, live)| may_have_runs(id, live)) {
+            self.stop_object(id, live).await?;
+            self.end_runs(id).await?;
+        }
+        self.report_bare_pod();
         let steps: &[StopStep] = self.desired.rendered.as_ref().map_or(&[], |rendered| &rendered.stop_steps);
         for step in steps {
             match step {

@@ -32,6 +32,14 @@ pub(crate) fn desired_body<'a>(
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
     }
+    if manifest.id.kind == "Job"
+        && ns.recorded().is_some_and(|record| record.skipped_jobs.contains(&manifest.id.name))
+        && let Some(spec) = body.to_mut()["spec"].as_object_mut()
+    {
+        spec.insert("completions".to_owned(), 0.into());
+        // These fields must not exceed the number of completions.
+        spec.retain(|field, _| field != "successPolicy" && field != "maxFailedIndexes");
+    }
     body
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::kube::copies::manifests::HOLDER;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::{Extra, LiveObject};
 use crate::kube::record::VanishedPod;
@@ -95,6 +96,12 @@ fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<Stop
     let (name, pod) = pods().min_by_key(|(name, pod)| rank(name, pod))?;
     let is_bare = pod.owner.is_empty() && !pod.ended && rank(name, pod) == (false, false);
     Some(if is_bare { StopBlocker::BarePod(name) } else { StopBlocker::Pod(name, &pod.owner, pod.deleting) })
+}
+
+/// Returns a pod that no stop would end. A new holder is left out by its name, because the namespace may not list its UID yet.
+pub(crate) fn bare_pod(ns: &NamespaceState) -> Option<StopBlocker<'_>> {
+    let is_bare = |name: &str, pod: &SlimPod| pod.owner.is_empty() && !pod.ended && !pod.deleting && !name.starts_with(HOLDER);
+    ns.pods.iter().find(|(name, pod)| is_bare(name, pod)).map(|(name, _)| StopBlocker::BarePod(name))
 }
 
 /// Returns a volume that is still attached. Ignores nodes with a holder, because the holder keeps the volumes attached.

@@ -25,6 +25,7 @@ use super::errors;
 use super::object::secrets::no_template;
 use super::observe::kinds::listed;
 use super::observe::namespace::{namespace_body, namespace_of};
+use super::observe::stop_blockers::bare_pod;
 use super::requests::{call, call_opt};
 use crate::interpreter::{DesiredTenant, Failed};
 
@@ -44,7 +45,11 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
     let mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
     let mut checks = vec![unreachable_relay(settings, copy).await, try_to_create(&movers, "the pod that copies volumes", mover).await];
     match copy.side {
-        Side::Source => checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await),
+        Side::Source => {
+            checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);
+            let cluster = writer.store.read();
+            checks.push(Ok(Vec::from_iter(cluster.namespaces.get(&namespace_of(desired)).and_then(bare_pod).map(|pod| pod.to_string()))));
+        }
         Side::Target => {
             let namespaces: Api<Namespace> = Api::all(writer.client.clone());
             checks.push(try_to_create(&namespaces, "namespace", namespace_body(desired, rendered)).await);

@@ -1,0 +1,60 @@
+//! Keeps Jobs from harming a move: a Job that has completed does not run again in the target, and a run of a CronJob does not delay a stop.
+
+use std::collections::BTreeSet;
+
+use kube::api::DeleteParams;
+use roadstead_class::ObjectId;
+use roadstead_core::reconcile::Part;
+
+use super::work::TenantWork;
+use crate::interpreter::Failed;
+use crate::kube::object::LiveObject;
+use crate::kube::requests::call_opt;
+
+impl TenantWork<'_> {
+    /// The names of the tenant's Jobs that have completed, here or in an earlier cluster.
+    pub(super) async fn completed_jobs(&self) -> Result<BTreeSet<String>, Failed> {
+        let mut names = self.read_record().await?.skipped_jobs;
+        let completed = self.existing(Part::Workloads).into_iter().filter(|(id, live)| id.kind == "Job" && is_complete(live));
+        names.extend(completed.map(|(id, _)| id.name));
+        Ok(names)
+    }
+
+    /// Records that the Jobs that have completed in another cluster are created without pods.
+    pub(super) async fn skip_jobs(&self, completed: &BTreeSet<String>) -> Result<(), Failed> {
+        let known = self.read_record().await?;
+        let mut record = known.clone();
+        let ids = self.rendered()?.manifests().map(|manifest| &manifest.id);
+        for id in ids.filter(|id| id.kind == "Job" && completed.contains(&id.name) && !known.skipped_jobs.contains(&id.name)) {
+            // A tenant that moves back still has its Jobs here, and their number of completions cannot change.
+            match self.live(id) {
+                Some(live) if is_complete(&live) => continue,
+                Some(live) => self.writer.delete(id, &self.namespace, &live).await?,
+                None => {}
+            }
+            record.skipped_jobs.insert(id.name.clone());
+        }
+        if record == known { Ok(()) } else { self.write_record(&record).await }
+    }
+
+    /// Deletes the active Jobs of a suspended CronJob. Their pods get their grace period, like all pods of a tenant that is stopped.
+    pub(super) async fn end_runs(&self, cron_job: &ObjectId) -> Result<(), Failed> {
+        let (_, api) = self.writer.api(cron_job, &self.namespace)?;
+        let Some(object) = call_opt(&cron_job.to_string(), api.get(&cron_job.name)).await? else { return Ok(()) };
+        for name in object.data["status"]["active"].as_array().into_iter().flatten().filter_map(|run| run["name"].as_str()) {
+            let id = ObjectId { api_version: "batch/v1".to_owned(), kind: "Job".to_owned(), name: name.to_owned() };
+            let (_, api) = self.writer.api(&id, &self.namespace)?;
+            call_opt(&id.to_string(), api.delete(name, &DeleteParams::background())).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether an object is a CronJob that may have an active Job.
+pub(super) fn may_have_runs(id: &ObjectId, live: &LiveObject) -> bool {
+    id.kind == "CronJob" && !live.stopped
+}
+
+fn is_complete(job: &LiveObject) -> bool {
+    job.conditions.iter().any(|condition| &**condition == "Complete")
+}
