@@ -25,7 +25,8 @@ pub struct MoveChecks {
     /// Tenants that were switched because an operator confirmed that they do not run in their source. They may lose what they wrote after
     /// the last complete copy.
     confirmed: BTreeSet<TenantId>,
-    /// Tenants whose data was deleted on request. A restore may place them again while their old namespace is still being deleted.
+    /// Tenants whose data was deleted on request. A restore may place them again while their old namespace is still being deleted, or
+    /// while the target of a migration still has a part of their data.
     purged: BTreeSet<TenantId>,
     /// When each tenant's soak time began.
     soaks: BTreeMap<TenantId, Timestamp>,
@@ -40,7 +41,7 @@ impl MoveChecks {
     /// Records what a tenant has written in all clusters.
     pub fn follow_writes(&mut self, id: TenantId, clusters: &[Cluster]) {
         let written = self.written.entry(id).or_default();
-        let is_kept = |namespace: &&Namespace| namespace.gone_at.is_none() || !self.purged.contains(&id);
+        let is_kept = |namespace: &&Namespace| (namespace.gone_at.is_none() && !namespace.receiving) || !self.purged.contains(&id);
         let data = clusters.iter().filter_map(|cluster| cluster.namespaces.get(&id)).filter(is_kept).flat_map(Namespace::data);
         for (name, at) in data.filter(|(_, at)| *at > 0) {
             let last = written.entry(name).or_default();

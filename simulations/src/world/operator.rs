@@ -90,6 +90,10 @@ impl World {
                     Control::Switch
                 }
                 Err(Waits::Evidence(Missing::Running | Missing::SoakEnd)) if may_return && rng.percent(RETURN_PERCENT) => Control::Back,
+                // A restore may bring back a tenant whose volumes a purge has deleted since.
+                Err(Waits::LostData) if tenant.phase.is_deleted() => {
+                    return Some(Ask::ReleaseTenant { name: tenant.spec.name, purge: true, expected: None });
+                }
                 // Only a purge ends the soak time of a deleted tenant early.
                 Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK && tenant.phase.is_deleted() => {
                     return Some(Ask::ReleaseTenant { name: tenant.spec.name, purge: true, expected: None });

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, OrderReport, OrderStage, Prices, Progress};
+use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Order, OrderReport, OrderStage, Prices, Progress};
 use roadstead_core::id::{Incarnation, Name, Revision};
 use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::request::Ask;
@@ -29,6 +29,8 @@ use crate::spill_checks::{SpillChecks, check_bill, check_empty, forgotten};
 
 /// Every n-th seed rents clusters. These seeds have no [`crate::focus::Focus`].
 const EVERY_SEED: u64 = 10;
+/// The time in which an order that has failed is given up and its cluster deleted.
+const RETRY_ENDS_WITHIN: Millis = Millis::from_secs(5);
 /// Prices per hour, in millionths.
 const NODE_HOUR: u64 = 3_600_000;
 const CLUSTER_HOUR: u64 = 1_800_000;
@@ -288,7 +290,13 @@ impl World {
             return Some("the service still waits for reports after a restore".to_owned());
         }
         let is_ending = |stage| matches!(stage, OrderStage::Released | OrderStage::Lost);
-        let ending = state.orders().find(|order| is_ending(order.stage)).map(|order| format!("the order does not end: {order:?}"));
+        // A pool whose provider keeps failing orders again and again, so one of its orders may be ending at any time.
+        let is_retry =
+            |order: &Order| state.account(&order.pool).failure.is_some() && state.time().since(order.ordered_at) < RETRY_ENDS_WITHIN;
+        let ending = state
+            .orders()
+            .find(|order| is_ending(order.stage) && !is_retry(order))
+            .map(|order| format!("the order does not end: {order:?}"));
         ending.or_else(|| forgotten(state, cloud).map(|name| format!("cluster {name} costs money, but the service has no order for it")))
     }
 }
