@@ -104,7 +104,8 @@ fn next_step(migration: &v1::Migration) -> String {
              roadstead migration abort {name}    # deletes the copy"
         ),
         v1::MigrationStage::PreCopy if is_held && migration.verified_round.is_some() => format!("roadstead migration switch {name}"),
-        v1::MigrationStage::Soak => format!(
+        // In trouble, either command may be refused. The reason for the wait names the command that helps.
+        v1::MigrationStage::Soak if !migration.in_trouble => format!(
             "wait for the end of the soak time, or run one of these:\n  \
              roadstead migration finish {name}    # deletes them now\n  \
              roadstead migration back {name}      # returns the tenant with its new data"
@@ -116,6 +117,7 @@ fn next_step(migration: &v1::Migration) -> String {
         | v1::MigrationStage::Quiesce
         | v1::MigrationStage::FinalCopy
         | v1::MigrationStage::Activate
+        | v1::MigrationStage::Soak
         | v1::MigrationStage::Cleanup
         | v1::MigrationStage::RollBack => return String::new(),
     };
