@@ -94,7 +94,7 @@ impl Applier<'_> {
                 self.state.order(cluster.spec.name.as_str()).is_some() && self.state.level() >= FeatureLevel::RESTORED_DELETIONS;
             let after = Cluster { fenced: false, silent: cluster.silent || (is_unknown && cluster.has_agent), ..Cluster::clone(cluster) };
             self.keep_cluster(after);
-            self.drop_copies_to(id);
+            self.drop_copies_in(id);
             self.record_waiver();
         }
         if name.is_none() && self.state.awaits_rented_clusters() {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::restored::has_waiver;
 use super::{Applier, Change, CommandResult, check_uid, invalid, not_found};
 use crate::cluster::{Cluster, ClusterEntry, GrowthRoom, MAX_NODE_SIZES};
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
@@ -138,12 +139,15 @@ pub(crate) fn check_entry(entry: &ClusterEntry) -> Result<(), Rejection> {
 pub(crate) fn facts_after(state: &State, cluster: ClusterId, seen: &ObservedFacts) -> Option<(Tenant, TenantFacts)> {
     let tenant = state.tenant_by_id(seen.id)?;
     let place = place_in(&tenant, cluster)?;
-    if place.binding.epoch != seen.epoch {
+    // After a waiver, a newer epoch may stay in the way. Its trouble must show, but its volumes are not those of this place.
+    let is_ahead = seen.epoch > place.binding.epoch && has_waiver(state) && state.fenced_count() == 0;
+    let is_ahead = is_ahead && state.level() >= FeatureLevel::RESTORED_DELETIONS;
+    if place.binding.epoch != seen.epoch && !is_ahead {
         return None;
     }
     let before = tenant.old_copy_in(cluster).map(|copy| &copy.facts).or(state.facts_in(&tenant, cluster)).cloned().unwrap_or_default();
     let mut after = before.clone();
-    for (name, uid) in &seen.volumes {
+    for (name, uid) in seen.volumes.iter().filter(|_| !is_ahead) {
         // Record a volume's UID only once. If the volume is replaced later, the agent reports the recorded volume as lost.
         if after.volume(name).is_none() && after.volumes.len() < MAX_VOLUMES {
             after.volumes.push((name.clone(), *uid));

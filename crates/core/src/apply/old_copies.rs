@@ -98,7 +98,7 @@ impl Applier<'_> {
     }
 
     /// Removes an old copy from a tenant's record. `is_gone` means that the cluster no longer names any disk of the tenant.
-    fn drop_old_copy(&mut self, mut tenant: Tenant, cluster: ClusterId, is_gone: bool, event: EventKind) {
+    pub(super) fn drop_old_copy(&mut self, mut tenant: Tenant, cluster: ClusterId, is_gone: bool, event: EventKind) {
         let shared = tenant.old_copy_in(cluster).filter(|copy| is_gone && copy.shares_disks());
         if let Some(left) = shared.and_then(|_| self.state.cluster_by_id(cluster)) {
             let vacated = vacated_of(self.state, tenant.id).with(left.spec.name.clone(), self.revision());

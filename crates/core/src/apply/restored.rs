@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{After, ClaimedVolumes, DataClaim, Moving, Sighting, Stage, Step};
+use crate::migration::{After, ClaimedVolumes, DataClaim, Moving, OldCopyEvent, Sighting, Stage, Step};
 use crate::observed::{ObservedFacts, TenantFacts};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
@@ -136,20 +136,29 @@ impl Applier<'_> {
         tenant
     }
 
-    /// Ends the migrations that copy to a cluster whose report is waived, as if they had never begun.
+    /// Makes orphans of the copies and old volumes in a cluster whose report is waived, and ends their migrations.
     ///
-    /// The switch may have happened since the backup, and a rollback would then delete the latest data. So the target's volumes become an
-    /// orphan. The source keeps its epoch: if it has handed the tenant over, it does not start the tenant again.
-    pub(super) fn drop_copies_to(&mut self, cluster: ClusterId) {
+    /// The tenants may have moved there since the backup, so a rollback, a return or a clean-up could destroy their latest data. The other
+    /// cluster keeps its epoch: if it has handed a tenant over, it does not start the tenant again.
+    pub(super) fn drop_copies_in(&mut self, cluster: ClusterId) {
         if self.state.level() < FeatureLevel::RESTORED_DELETIONS {
             return;
         }
-        for tenant in self.state.tenants_of_cluster(cluster).collect::<Vec<_>>() {
-            if let Phase::Moving(moving) = tenant.phase
-                && moving.target.cluster == cluster
-                && moving.stage < Stage::Activate
+        let orphaned = EventKind::OldCopy { cluster, event: OldCopyEvent::Orphaned };
+        for mut tenant in self.state.tenants_of_cluster(cluster).filter(|tenant| !tenant.phase.is_purged()).collect::<Vec<_>>() {
+            if tenant.old_copy_in(cluster).is_some() {
+                self.drop_old_copy(tenant, cluster, false, orphaned.clone());
+            } else if let Phase::Moving(moving) = tenant.phase
+                && moving.serving().cluster != cluster
             {
-                self.end_migration(tenant, After::Bound { binding: moving.source, running: moving.is_running() });
+                let binding = moving.serving();
+                let after = match moving.deletion {
+                    None => After::Bound { binding, running: moving.is_running() },
+                    Some(deletion) => After::Deleted { binding, deletion, seen: None },
+                };
+                tenant.old_copies.retain(|copy| copy.binding.cluster != cluster);
+                self.add_event(tenant.id, orphaned.clone());
+                self.end_migration(tenant, after);
             }
         }
     }
@@ -218,7 +227,7 @@ pub(crate) fn moving_after(
 }
 
 /// Whether an operator has waived a report since the last restore.
-fn has_waiver(state: &State) -> bool {
+pub(super) fn has_waiver(state: &State) -> bool {
     state.records.waived_in.get(&()).is_some_and(|waived| **waived == state.incarnation())
 }
 

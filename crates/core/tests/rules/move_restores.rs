@@ -4,14 +4,14 @@ use roadstead_core::command::Command;
 use roadstead_core::id::{Epoch, Incarnation, VolumeUid};
 use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
 use roadstead_core::migration::{Control, Side, Stage};
-use roadstead_core::observed::ObservedFacts;
+use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::reconcile::{
     Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, VolumeSeen, observed_phase, reconcile,
     recorded_by_claim,
 };
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
 use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::time::Timestamp;
+use roadstead_core::time::{Millis, Timestamp};
 
 use super::common::*;
 use super::moving_fleet::*;
@@ -310,11 +310,39 @@ fn after_a_waiver_a_source_whose_target_never_started_keeps_the_only_complete_co
     report_after_restore(&mut fleet, "c1", reports[1]);
     fleet.must(Ask::WaiveFence { cluster: None });
     report_after_restore(&mut fleet, "c0", reports[0]);
-    assert!(moving(&fleet).source.epoch < later(2), "agents leave a namespace with a newer epoch alone");
+    assert!(super::restore_fleet::wanted_in(&fleet, "c0").is_none(), "agents leave an orphan alone");
 
     fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
     CLUSTERS.into_iter().zip(reports).for_each(|(cluster, seen)| report_after_restore(&mut fleet, cluster, seen));
     assert_eq!(super::plan_fleet::home_of(&fleet, "a"), "c0");
+}
+
+#[test]
+fn after_a_waiver_of_the_source_a_tenant_that_has_returned_there_shows_its_trouble_and_cannot_be_sent_back() {
+    let mut fleet = restored(&backup(Some(Stage::Soak)));
+    report_after_restore(&mut fleet, "c1", Some((later(2), HandedOver)));
+    fleet.must(Ask::WaiveFence { cluster: None });
+    fleet.refused(control(Control::Back));
+    let (id, trouble) = (fleet.tenant("a").id, Some((TroubleKind::Blocked, "its namespace has a newer epoch".to_owned())));
+    let seen = ObservedFacts { id, epoch: later(2), volumes: Vec::new(), trouble };
+    fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
+    assert!(fleet.state.facts_of(id).is_some_and(|facts| facts.trouble.is_some()));
+    fleet.check();
+}
+
+#[test]
+fn a_tenant_that_was_undeleted_is_not_stuck_in_a_purge_that_began_while_its_cluster_was_waived() {
+    let mut backup = backup(None);
+    backup.release("a");
+    backup.observe("a", Stopped);
+    let mut fleet = restored(&backup);
+    fleet.must(Ask::WaiveFence { cluster: None });
+    fleet.time = fleet.time.after(Millis::from_secs(365 * 86_400));
+    fleet.settle();
+    assert!(fleet.tenant("a").phase.is_purged());
+    report_after_restore(&mut fleet, "c0", Some((later(1), Running)));
+    assert_eq!(super::restore_fleet::wanted_in(&fleet, "c0").map(|wanted| wanted.role), Some(Role::Run));
+    fleet.check();
 }
 
 #[test]

@@ -329,7 +329,7 @@ fn a_source_that_reports_newer_data_after_a_waiver_gets_no_epoch_in_which_it_wou
     fleet.must(Ask::WaiveFence { cluster: None });
     report_after_restore(&mut fleet, "c0", Some((later(1), Running)));
     pass(&mut fleet, 2 * FIRST_SOAK);
-    assert!(epoch_in(&fleet, "c0") < later(1), "agents leave a namespace with a newer epoch alone");
+    assert_eq!(role_in(&fleet, "c0"), None, "agents leave an orphan alone");
 
     fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
     crate::restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
