@@ -70,8 +70,11 @@ pub fn has_desired_state(tenant: &v1::Tenant) -> bool {
         .status
         .as_ref()
         .is_some_and(|status| status.trouble.as_ref().is_none_or(|trouble| trouble.kind() == v1::trouble::Kind::Warning));
+    let move_stage = tenant.status.as_ref().and_then(|status| status.r#move.as_ref()).map(v1::TenantMove::stage);
     match shown_phase(tenant) {
         RUNNING => is_well,
+        // In these stages of a move, the phase is `Placed` although processes may still run.
+        _ if matches!(move_stage, Some(v1::MigrationStage::Quiesce | v1::MigrationStage::Activate)) => false,
         stage => ["Hibernated", "Archived"].contains(&stage),
     }
 }

@@ -227,6 +227,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_tenant_that_its_move_is_stopping_is_not_hibernated_yet() {
+        let tenant = |stage: v1::MigrationStage| v1::Tenant {
+            spec: Some(v1::TenantSpec { desired: v1::Desired::Hibernated.into(), ..Default::default() }),
+            status: Some(v1::TenantStatus {
+                phase: v1::Phase::Placed.into(),
+                r#move: Some(v1::TenantMove { stage: stage.into(), ..Default::default() }),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        assert!(check_state("a", Some(&tenant(v1::MigrationStage::Quiesce))).is_err());
+        assert_eq!(check_state("a", Some(&tenant(v1::MigrationStage::FinalCopy))), Ok(()));
+    }
+
+    #[test]
     fn the_status_in_a_restored_backup_ends_no_wait() {
         let tenant = |restoring| v1::Tenant {
             spec: Some(v1::TenantSpec::default()),
