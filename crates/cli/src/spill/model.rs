@@ -135,6 +135,7 @@ fn capacity(node: v1::Resources, count: u32) -> v1::Capacity {
             attachments: all(node.attachments),
         }),
         used_by_others: Some(v1::Resources::default()),
-        nodes: vec![v1::NodeSize { allocatable: Some(size), largest_free: Some(size), count }],
+        // The service refuses a size without nodes.
+        nodes: Vec::from_iter((count > 0).then_some(v1::NodeSize { allocatable: Some(size), largest_free: Some(size), count })),
     }
 }
