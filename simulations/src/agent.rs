@@ -421,14 +421,6 @@ fn tenant_report(intent: &TenantIntent, seen: &TenantSeen, condition: &Condition
     };
     let own = seen.volumes.iter().filter(|_| !reconcile::finds_orphan(intent, seen));
     let volumes: Vec<(Name, VolumeUid)> = own.filter_map(|(name, volume)| Some((name.clone(), uid(volume)?))).collect();
-    if let NamespaceSeen::Ours(epoch) = seen.namespace
-        && epoch > intent.epoch
-    {
-        return TenantReport {
-            seen: ObservedFacts { id: intent.id, epoch, volumes, trouble: None },
-            observed: Some(reconcile::presence(seen)),
-        };
-    }
     let observed = reconcile::observed_phase(intent, seen, condition).filter(|observed| is_idle || *observed == ObservedPhase::Running);
     let trouble = match condition {
         Condition::Running | Condition::Stopped | Condition::Absent | Condition::Progressing(_) | Condition::Late(_) => None,
@@ -437,6 +429,11 @@ fn tenant_report(intent: &TenantIntent, seen: &TenantSeen, condition: &Condition
         Condition::HeldBack => Some((TroubleKind::HeldBack, String::new())),
         Condition::Blocked(why) => Some((TroubleKind::Blocked, why.clone())),
     };
+    if let NamespaceSeen::Ours(epoch) = seen.namespace
+        && epoch > intent.epoch
+    {
+        return TenantReport { seen: ObservedFacts { id: intent.id, epoch, volumes, trouble }, observed: Some(reconcile::presence(seen)) };
+    }
     TenantReport { seen: ObservedFacts { id: intent.id, epoch: intent.epoch, volumes, trouble }, observed }
 }
 

@@ -441,6 +441,11 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
         // The namespace has an epoch that a restore has undone. Below this feature level, the service cannot adopt such a tenant.
         return None;
     }
+    // After a waiver, a tenant that was handed over since the backup may run in the waived cluster. It stays stopped, and shows a trouble.
+    let is_handed_over = later && namespace.is_some_and(|namespace| namespace.handed_over.is_some());
+    if is_handed_over && trouble == Some(TroubleKind::Blocked) {
+        return None;
+    }
     let pods = namespace.map_or(Pods::None, |namespace| namespace.pods);
     let is_lost = namespace.is_some_and(|namespace| namespace.volumes.values().any(|volume| !volume.exists));
     let lost = trouble == Some(TroubleKind::VolumeLost);

@@ -9,7 +9,7 @@ use roadstead_core::command::{Batch, Command, Envelope};
 use roadstead_core::history::{EventKind, TenantEvent};
 use roadstead_core::id::{ClusterId, Incarnation, Name, ShardId};
 use roadstead_core::migration::{Control, Stage};
-use roadstead_core::occupancy::{Place, place_in};
+use roadstead_core::occupancy::{Place, place_in, places};
 use roadstead_core::plan::PlanCommand;
 use roadstead_core::request::{ObservedPhase, ObservedTenant, Principal, Report};
 use roadstead_core::resources::{Requests, Resources};
@@ -259,11 +259,13 @@ fn grows(before: Requests, after: Requests) -> bool {
 
 fn check_limits(index: u64, state: &State, applied: &Applied) -> Result<(), String> {
     let (mut entered, mut placed) = (BTreeSet::new(), BTreeSet::new());
-    let mut changed = BTreeSet::new();
+    let (mut changed, mut shards) = (BTreeSet::new(), BTreeSet::new());
     for change in &applied.changes {
         match change {
             Change::Tenant { before, after: Some(after), .. } => {
                 let cluster = entered_cluster(index, state, before.as_deref(), after);
+                let bindings = places(after).into_iter().map(|place| place.binding);
+                shards.extend(bindings.filter(|at| Some(at.cluster) == cluster).map(|at| (at.cluster, at.shard)));
                 let is_placed = before.as_deref().is_none_or(|before| before.phase.binding().is_none()) || is_moving(after);
                 entered.extend(cluster);
                 placed.extend(cluster.filter(|_| is_placed));
@@ -284,7 +286,7 @@ fn check_limits(index: u64, state: &State, applied: &Applied) -> Result<(), Stri
         if counted != used.tenants {
             return Err(format!("entry {index}: cluster {} counts {counted} tenants instead of {}", cluster.spec.name, used.tenants));
         }
-        used.check(cluster).map_err(|what| format!("entry {index} exceeds a limit of cluster {}: {what}", cluster.spec.name))?;
+        used.check(cluster, &shards).map_err(|what| format!("entry {index} exceeds a limit of cluster {}: {what}", cluster.spec.name))?;
     }
     Ok(())
 }
@@ -341,11 +343,14 @@ impl Usage {
         Ok(used)
     }
 
-    fn check(&self, cluster: &Cluster) -> Result<(), String> {
+    /// Checks the cluster's limits, and those of the `entered` shards. After a restore, reported tenants may have overfilled other shards.
+    fn check(&self, cluster: &Cluster, entered: &BTreeSet<(ClusterId, ShardId)>) -> Result<(), String> {
         if self.tenants > cluster.spec.tenant_cap {
             return Err(format!("{} tenants with a cap of {}", self.tenants, cluster.spec.tenant_cap));
         }
-        if let Some((shard, count)) = self.shards.iter().find(|(_, count)| **count > cluster.spec.shard_cap) {
+        if let Some((shard, count)) =
+            self.shards.iter().find(|(shard, count)| **count > cluster.spec.shard_cap && entered.contains(&(cluster.id, **shard)))
+        {
             return Err(format!("{count} tenants in shard {} with a cap of {}", shard.0, cluster.spec.shard_cap));
         }
         let available = cluster.capacity.allocatable.saturating_add(cluster.growth.total).to_array();

@@ -98,7 +98,12 @@ impl World {
         let Some(replica) = &mut target.replica else { return Ok(()) };
         let outputs = replica.handle(input, target.clock.read(now));
         for output in outputs {
+            let is_write = matches!(output, Output::Persist { .. });
             self.carry_out(machine, output)?;
+            // A write to a full disk has stopped the process.
+            if is_write && self.machines[machine].replica.is_none() {
+                break;
+            }
         }
         Ok(())
     }
