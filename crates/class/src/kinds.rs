@@ -117,7 +117,8 @@ fn is_custom(group: &str) -> bool {
 }
 
 /// Whether objects with this API version are custom resources.
-pub(crate) fn is_custom_resource(api_version: &str) -> bool {
+#[must_use]
+pub fn is_custom_resource(api_version: &str) -> bool {
     is_custom(group_of(api_version))
 }
 

@@ -326,6 +326,28 @@ async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs_and_ends_their_runs()
 }
 
 #[tokio::test]
+async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_left_the_class() -> Result<()> {
+    const HOME: &str = "seeded";
+    let world = World::start(without_controllers()).await?;
+    let (with, without) =
+        (of(&world, 16, HOME, vec![crate::world::job(HOME, 16, "seed")]), of(&world, 16, HOME, vec![config(HOME, 16, "settings")]));
+    world.until_condition(&without, &Condition::Running).await?;
+    let mut stored: Value = serde_json::from_str(&record(&world, HOME).await?)?;
+    stored["skippedJobs"] = json!(["seed"]);
+    let patch = Patch::Merge(json!({"data": {"record": stored.to_string()}}));
+    Api::<ConfigMap>::namespaced(world.client(), HOME).patch("roadstead-record", &PatchParams::default(), &patch).await?;
+
+    let (agent, jobs) = (world.another_agent().await?, Api::<Job>::namespaced(world.client(), HOME));
+    for completions in [0, 1] {
+        agent.until_condition(&with, &Condition::Running).await?;
+        assert_eq!(jobs.get("seed").await?.spec.and_then(|spec| spec.completions), Some(completions));
+        agent.step_until("the Job is pruned", &without, || async { Ok(jobs.get_opt("seed").await?.is_none()) }).await?;
+        agent.until_condition(&without, &Condition::Running).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_cancelled_stop_does_not_shorten_the_time_of_the_next_stop() -> Result<()> {
     for seconds in [20, 80] {
         if let Some(replicas) = stop_after_a_cancelled_stop(Duration::from_secs(seconds)).await? {

@@ -193,8 +193,6 @@ impl Record {
         let mut record = self.clone();
         record.tenant = tenant.to_string();
         namespace_uid.clone_into(&mut record.namespace_uid);
-        // A Job that was pruned runs again if a later version has it.
-        record.skipped_jobs.retain(|name| self.objects.iter().any(|object| object.kind == "Job" && object.name == *name));
         for (part, manifests) in &rendered.parts {
             record.objects.extend(manifests.iter().map(|manifest| RecordedObject::new(*part, &manifest.id)));
         }

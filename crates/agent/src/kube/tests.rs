@@ -14,7 +14,7 @@ use super::feed::cluster_objects::keep_if_vanished;
 use super::object::managed_fields::MANAGER;
 use super::object::pods::SlimPod;
 use super::observe::differences::has_secret;
-use super::observe::stop_blockers::{StopBlocker, is_vanished_recorded, stop_blocker, vanished};
+use super::observe::stop_blockers::{StopBlocker, foreign_pod, is_vanished_recorded, stop_blocker, vanished};
 use super::record::{Record, VanishedPod, core_object};
 use super::store::{Attachment, ClusterState, Confirmed, KindId, NAMESPACE, NO_NAMESPACE_VALID, NamespaceState, RESULT_VALID, Served};
 use super::*;
@@ -138,6 +138,28 @@ fn reasons_that_need_an_operator_come_first() {
     store.change_namespace(NAME, |ns| drop(ns.pods.remove("c")));
     add("d", pod("", "node", false));
     assert_eq!(blocker(&store).unwrap(), "pod d still runs, and no controller will end it; delete it");
+}
+
+#[test]
+fn only_pods_of_workloads_that_were_created_by_hand_are_foreign() {
+    let is_foreign = |owner: &str, more: (&str, &str)| {
+        let object = |(version, kind), name| json!({"part": "workloads", "apiVersion": version, "kind": kind, "name": name});
+        let objects = [object(("apps/v1", "Deployment"), "web"), object(("batch/v1", "CronJob"), "night"), object(more, "db")];
+        let store = store();
+        store.change_namespace(NAME, |ns| {
+            ns.record = Some(serde_json::from_value(json!({"objects": objects})).unwrap());
+            ns.pods.insert("a".into(), pod(owner, "node", false));
+        });
+        foreign_pod(&store.read().namespaces[NAME]).is_some()
+    };
+    let (built_in, custom) = (("apps/v1", "StatefulSet"), ("db.example/v1", "Database"));
+    for owner in ["Deployment/web", "Job/night-29971714", "Challenge/solver"] {
+        assert!(!is_foreign(owner, built_in), "{owner}");
+    }
+    for owner in ["", "Deployment/debug", "Job/night-manual"] {
+        assert!(is_foreign(owner, built_in), "{owner}");
+    }
+    assert!(!is_foreign("StatefulSet/db-main", custom), "an operator may have created it");
 }
 
 /// A tenant whose role is `Stopped`.

@@ -46,7 +46,7 @@ kind: Class
 metadata: {name: herd}
 spec:
   version: 2.0.0
-  requests: {cpu: 50m, memory: 160Mi, pods: 3, largestPod: {cpu: 20m, memory: 64Mi}}
+  requests: {cpu: 60m, memory: 160Mi, pods: 4, largestPod: {cpu: 20m, memory: 64Mi}}
   volumes:
   - {name: own, size: 32Mi, storage: fast, accessMode: ReadWriteOncePod, perReplica: {of: StatefulSet/store, count: 2}}
   - {name: shared, size: 32Mi, storage: fast, accessMode: ReadWriteMany}

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::Api;
 use kube::api::{DeleteParams, ListParams};
@@ -59,8 +59,12 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
     ensure!(keys[0] == keys[1] && json!(record.data).to_string().contains("old-key"), "the dropped secret differs, or is not recorded");
 
     // Moving back must work, although the old volumes are smaller than the new volumes and cannot grow.
+    let cron_jobs = Api::<CronJob>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);
+    let left = cron_jobs.get("leap-day").await?.metadata.uid;
     cli::run(group, 1, &["migration", "back", TENANT])?;
-    arrives(&stages, away, home).await
+    arrives(&stages, away, home).await?;
+    ensure!(cron_jobs.get("leap-day").await?.metadata.uid != left, "the old CronJob would catch up on the other cluster's runs");
+    Ok(())
 }
 
 /// Waits until the tenant's Job is complete, and this number of its pods has succeeded.

@@ -20,7 +20,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::cede::cede;
-use crate::kube::object::managed_fields::has_stop_fields;
+use crate::kube::object::managed_fields::{has_stop_fields, is_kept_by_stop};
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt};
 
@@ -48,9 +48,10 @@ impl TenantWork<'_> {
         for Manifest { id, body } in workloads(rendered).filter(|manifest| fields_of(rendered, &manifest.id).next().is_some()) {
             let (_, api) = self.writer.api(id, &self.namespace)?;
             let Some(object) = call_opt(&id.to_string(), api.get(&id.name)).await? else { continue };
-            let is_stopped = has_stop_fields(object.metadata.managed_fields.as_deref().unwrap_or_default());
+            let managed = object.metadata.managed_fields.as_deref().unwrap_or_default();
+            let is_kept = |field: &CededField| field.path.get(1).is_some_and(|name| is_kept_by_stop(managed, name));
             let mut found = json!({"spec": object.data["spec"]});
-            for field in fields_of(rendered, id).filter(|field| is_stopped && is_set_by_stop(field)) {
+            for field in fields_of(rendered, id).filter(|field| has_stop_fields(managed) && is_set_by_stop(field) && !is_kept(field)) {
                 cede(&mut found, &field.path, before.get(&id.to_string()).unwrap_or(body));
             }
             values.insert(id.to_string(), found);

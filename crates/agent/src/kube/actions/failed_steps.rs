@@ -10,7 +10,7 @@ use roadstead_core::reconcile::Part;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::observe::stop_blockers::bare_pod;
+use crate::kube::observe::stop_blockers::foreign_pod;
 use crate::kube::requests::call;
 
 /// The note of `roadstead diff` about an agent without the permission for `pods/exec`.
@@ -44,10 +44,10 @@ impl TenantWork<'_> {
     }
 
     /// Reports a pod that keeps the source of a move from stopping, so that the move is aborted at once.
-    pub(super) fn report_bare_pod(&self) {
+    pub(super) fn report_foreign_pod(&self) {
         let is_stopped_by_move =
             self.desired.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && copy.stage == Stage::Quiesce);
-        let why = self.read(|cluster| Some(bare_pod(cluster.namespaces.get(&self.namespace)?)?.to_string()));
+        let why = self.read(|cluster| Some(foreign_pod(cluster.namespaces.get(&self.namespace)?)?.to_string()));
         if let Some(why) = why.filter(|_| is_stopped_by_move) {
             // This starts the timer of the stop, which remembers the report.
             self.time_left();

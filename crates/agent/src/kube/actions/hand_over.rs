@@ -77,6 +77,7 @@ impl TenantWork<'_> {
         if let Some(fields) = others.get(CEDED) {
             self.store_received_fields(fields).await?;
         }
+        self.drop_old_cron_jobs().await?;
         if let Some(names) = others.get(COMPLETED_JOBS) {
             let unreadable = |error| Failed::Refused(format!("the names of the completed Jobs have arrived unreadable: {error}"));
             self.skip_jobs(&serde_json::from_str(names).map_err(unreadable)?).await?;

@@ -37,6 +37,14 @@ impl TenantWork<'_> {
         if record == known { Ok(()) } else { self.write_record(&record).await }
     }
 
+    /// Deletes the CronJobs that a tenant left here when it moved away. Resumed, they would catch up on runs that the other cluster has made.
+    pub(super) async fn drop_old_cron_jobs(&self) -> Result<(), Failed> {
+        for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, live)| id.kind == "CronJob" && live.held_stopped) {
+            self.writer.delete(id, &self.namespace, live).await?;
+        }
+        Ok(())
+    }
+
     /// Deletes the active Jobs of a suspended CronJob. Their pods get their grace period, like all pods of a tenant that is stopped.
     pub(super) async fn end_runs(&self, cron_job: &ObjectId) -> Result<(), Failed> {
         let (_, api) = self.writer.api(cron_job, &self.namespace)?;

@@ -2,7 +2,7 @@
 //!
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
-//! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered), `record` (what was created),
+//! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered) with `record` (what was created),
 //! `exec` (commands of the class), `put` (a part's objects), `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `jobs`,
 //! `stop`, `failed_steps`,
 //! `created_secrets` and `ceded` (what moves with a tenant), `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this

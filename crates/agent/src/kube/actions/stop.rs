@@ -116,7 +116,7 @@ impl TenantWork<'_> {
             self.stop_object(id, live).await?;
             self.end_runs(id).await?;
         }
-        self.report_bare_pod();
+        self.report_foreign_pod();
         let steps: &[StopStep] = self.desired.rendered.as_ref().map_or(&[], |rendered| &rendered.stop_steps);
         for step in steps {
             match step {

@@ -24,6 +24,10 @@ pub(super) fn refusal(cluster: &ClusterState, namespace: &str, tenant: TenantId,
         blocker @ (StopBlocker::Vanished(_) | StopBlocker::Controller(..)) => Some(blocker.to_string()),
         // Ignore these blockers, because replacing a holder causes them: the old holder leaves an attachment, and the new holder is not
         // recorded at once.
-        StopBlocker::BarePod(_) | StopBlocker::Pod(..) | StopBlocker::Attached(..) | StopBlocker::RecordOutdated => None,
+        StopBlocker::BarePod(_)
+        | StopBlocker::ForeignPod(..)
+        | StopBlocker::Pod(..)
+        | StopBlocker::Attached(..)
+        | StopBlocker::RecordOutdated => None,
     }
 }

@@ -134,6 +134,12 @@ impl ManagedFields {
     }
 }
 
+/// Whether a field of `spec` has a manager other than [`STOP_MANAGER`]. A stop takes a field from other managers only if it changes the value.
+pub(crate) fn is_kept_by_stop(entries: &[ManagedFieldsEntry], field: &str) -> bool {
+    let others = entries.iter().filter(|entry| entry.manager.as_deref() != Some(STOP_MANAGER));
+    others.filter_map(|entry| entry.fields_v1.as_ref()).any(|fields| !fields.0["f:spec"][format!("f:{field}")].is_null())
+}
+
 /// Whether [`STOP_MANAGER`] manages any field.
 pub(crate) fn has_stop_fields(entries: &[ManagedFieldsEntry]) -> bool {
     entries.iter().any(|entry| entry.manager.as_deref() == Some(STOP_MANAGER))

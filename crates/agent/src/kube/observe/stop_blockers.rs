@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::kube::copies::manifests::HOLDER;
+use roadstead_class::is_custom_resource;
+
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::{Extra, LiveObject};
-use crate::kube::record::VanishedPod;
+use crate::kube::record::{PartName, VanishedPod};
 use crate::kube::store::{Attachment, ClusterState, NamespaceState};
 
 /// A reason why a tenant is not stopped. The text is for operators.
@@ -19,6 +20,8 @@ pub(crate) enum StopBlocker<'a> {
     RecordOutdated,
     /// A pod without a controller, which nothing will end.
     BarePod(&'a str),
+    /// A pod of a workload that is not in the class: the pod's name, and the workload.
+    ForeignPod(&'a str, &'a str),
     /// Any other pod: the pod's name, its controller (empty if there is none), and whether the pod is being deleted.
     Pod(&'a str, &'a str, bool),
     /// An object that starts pods: kind and name.
@@ -38,6 +41,10 @@ impl fmt::Display for StopBlocker<'_> {
                 write!(f, "the node of a deleted pod is ready again, or was deleted, too; the agent is updating the tenant's record")
             }
             Self::BarePod(pod) => write!(f, "pod {pod} still runs, and no controller will end it; delete it"),
+            Self::ForeignPod(pod, owner) => write!(
+                f,
+                "pod {pod} still runs, and no stop ends it, because {owner} is not in the class; delete {owner}, or wait for its end"
+            ),
             Self::Pod(pod, _, true) => write!(f, "pod {pod} is ending"),
             Self::Pod(pod, "", false) => write!(f, "pod {pod} has not ended"),
             Self::Pod(pod, owner, false) => write!(f, "pod {pod} of {owner} has not ended"),
@@ -98,10 +105,23 @@ fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<Stop
     Some(if is_bare { StopBlocker::BarePod(name) } else { StopBlocker::Pod(name, &pod.owner, pod.deleting) })
 }
 
-/// Returns a pod that no stop would end. A new holder is left out by its name, because the namespace may not list its UID yet.
-pub(crate) fn bare_pod(ns: &NamespaceState) -> Option<StopBlocker<'_>> {
-    let is_bare = |name: &str, pod: &SlimPod| pod.owner.is_empty() && !pod.ended && !pod.deleting && !name.starts_with(HOLDER);
-    ns.pods.iter().find(|(name, pod)| is_bare(name, pod)).map(|(name, _)| StopBlocker::BarePod(name))
+/// Returns a pod that no stop would end: it has no controller, or belongs to a workload that was created by hand.
+pub(crate) fn foreign_pod(ns: &NamespaceState) -> Option<StopBlocker<'_>> {
+    let workloads = || ns.recorded().into_iter().flat_map(|record| &record.objects).filter(|object| object.part == PartName::Workloads);
+    // The operator of a custom resource may create workloads, and end them in a step of `quiesce`.
+    let knows_all = ns.recorded().is_some() && !workloads().any(|object| is_custom_resource(&object.api_version));
+    let is_own = |kind: &str, name: &str| {
+        let cron_job = name.rsplit_once('-').filter(|(_, time)| kind == "Job" && time.parse::<u64>().is_ok()).map(|(of, _)| of);
+        workloads().any(|own| (own.kind == kind && own.name == name) || (own.kind == "CronJob" && Some(own.name.as_str()) == cron_job))
+    };
+    let mut running = ns.pods.iter().filter(|(_, pod)| !pod.ended && !pod.deleting && !pod.is_named_holder);
+    running.find_map(|(name, pod)| match pod.owner.split_once('/') {
+        None => Some(StopBlocker::BarePod(name)),
+        Some((kind @ ("Deployment" | "StatefulSet" | "DaemonSet" | "Job"), owner)) if knows_all && !is_own(kind, owner) => {
+            Some(StopBlocker::ForeignPod(name, &pod.owner))
+        }
+        Some(_) => None,
+    })
 }
 
 /// Returns a volume that is still attached. Ignores nodes with a holder, because the holder keeps the volumes attached.

@@ -25,7 +25,7 @@ use super::errors;
 use super::object::secrets::no_template;
 use super::observe::kinds::listed;
 use super::observe::namespace::{namespace_body, namespace_of};
-use super::observe::stop_blockers::bare_pod;
+use super::observe::stop_blockers::foreign_pod;
 use super::requests::{call, call_opt};
 use crate::interpreter::{DesiredTenant, Failed};
 
@@ -48,7 +48,8 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
         Side::Source => {
             checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);
             let cluster = writer.store.read();
-            checks.push(Ok(Vec::from_iter(cluster.namespaces.get(&namespace_of(desired)).and_then(bare_pod).map(|pod| pod.to_string()))));
+            checks
+                .push(Ok(Vec::from_iter(cluster.namespaces.get(&namespace_of(desired)).and_then(foreign_pod).map(|pod| pod.to_string()))));
         }
         Side::Target => {
             let namespaces: Api<Namespace> = Api::all(writer.client.clone());
