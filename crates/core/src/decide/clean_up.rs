@@ -52,7 +52,7 @@ impl DueCleanUps {
 
 /// The time within which a cluster's agent should report again: `usual`, or less if a deletion of old volumes will wait for that report.
 ///
-/// The state's time lags in an idle fleet. Old volumes then stay for one more interval.
+/// The state's time lags in an idle fleet. Old volumes then stay for up to two more intervals.
 #[must_use]
 pub fn report_interval(state: &State, cluster: ClusterId, usual: Millis) -> Millis {
     let horizon = state.time().after(usual);

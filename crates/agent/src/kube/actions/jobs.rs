@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use kube::api::DeleteParams;
-use roadstead_class::ObjectId;
+use roadstead_class::{Manifest, ObjectId};
 use roadstead_core::reconcile::Part;
+use serde_json::Value;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
@@ -24,8 +25,9 @@ impl TenantWork<'_> {
     pub(super) async fn skip_jobs(&self, completed: &BTreeSet<String>) -> Result<(), Failed> {
         let known = self.read_record().await?;
         let mut record = known.clone();
-        let ids = self.rendered()?.manifests().map(|manifest| &manifest.id);
-        for id in ids.filter(|id| id.kind == "Job" && completed.contains(&id.name) && !known.skipped_jobs.contains(&id.name)) {
+        let all: Vec<&Manifest> = self.rendered()?.manifests().collect();
+        let jobs = all.iter().filter(|manifest| manifest.id.kind == "Job" && !has_rights(&manifest.body, &all));
+        for id in jobs.map(|job| &job.id).filter(|id| completed.contains(&id.name) && !known.skipped_jobs.contains(&id.name)) {
             // A tenant that moves back still has its Jobs here, and their number of completions cannot change.
             match self.live(id) {
                 Some(live) if is_complete(&live) => continue,
@@ -63,6 +65,30 @@ pub(super) fn may_have_runs(id: &ObjectId, live: &LiveObject) -> bool {
     id.kind == "CronJob" && !live.stopped
 }
 
+/// Whether the class gives a Job's account a role. Such a Job may create objects, which do not move, so it must run in each cluster.
+fn has_rights(job: &Value, all: &[&Manifest]) -> bool {
+    let account = &job["spec"]["template"]["spec"]["serviceAccountName"];
+    let bindings = all.iter().filter(|manifest| manifest.id.kind == "RoleBinding");
+    bindings.filter_map(|binding| binding.body["subjects"].as_array()).flatten().any(|subject| subject["name"] == *account)
+}
+
 fn is_complete(job: &LiveObject) -> bool {
     job.conditions.iter().any(|condition| &**condition == "Complete")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_job_whose_account_has_a_role_may_create_objects() {
+        let id =
+            ObjectId { api_version: "rbac.authorization.k8s.io/v1".to_owned(), kind: "RoleBinding".to_owned(), name: "keys".to_owned() };
+        let binding = Manifest { id, body: json!({"subjects": [{"kind": "ServiceAccount", "name": "keys"}]}) };
+        let job = |account: &str| json!({"spec": {"template": {"spec": {"serviceAccountName": account}}}});
+        assert!(has_rights(&job("keys"), &[&binding]));
+        assert!(!has_rights(&job("tenant"), &[&binding]));
+    }
 }

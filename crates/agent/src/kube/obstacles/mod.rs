@@ -47,9 +47,8 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
     match copy.side {
         Side::Source => {
             checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);
-            let cluster = writer.store.read();
-            checks
-                .push(Ok(Vec::from_iter(cluster.namespaces.get(&namespace_of(desired)).and_then(foreign_pod).map(|pod| pod.to_string()))));
+            let pod = writer.store.read().namespaces.get(&namespace_of(desired)).and_then(foreign_pod).map(|pod| pod.to_string());
+            checks.push(Ok(Vec::from_iter(pod)));
         }
         Side::Target => {
             let namespaces: Api<Namespace> = Api::all(writer.client.clone());
