@@ -329,13 +329,18 @@ async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs_and_ends_their_runs()
 async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_left_the_class() -> Result<()> {
     const HOME: &str = "seeded";
     let world = World::start(without_controllers()).await?;
-    let (with, without) =
-        (of(&world, 16, HOME, vec![crate::world::job(HOME, 16, "seed")]), of(&world, 16, HOME, vec![config(HOME, 16, "settings")]));
+    let without = of(&world, 16, HOME, vec![config(HOME, 16, "settings")]);
+    let mut with = without.clone();
+    world.change(&mut with, |rendered| rendered.parts.entry(Part::Workloads).or_default().push(crate::world::job(HOME, 16, "seed")));
     world.until_condition(&without, &Condition::Running).await?;
     let mut stored: Value = serde_json::from_str(&record(&world, HOME).await?)?;
     stored["skippedJobs"] = json!(["seed"]);
-    let patch = Patch::Merge(json!({"data": {"record": stored.to_string()}}));
-    Api::<ConfigMap>::namespaced(world.client(), HOME).patch("roadstead-record", &PatchParams::default(), &patch).await?;
+    let maps = Api::<ConfigMap>::namespaced(world.client(), HOME);
+    let known = maps.get("roadstead-record").await?.metadata;
+    let manager = known.managed_fields.iter().flatten().find_map(|entry| entry.manager.as_deref()).context("the record has no manager")?;
+    let metadata = json!({"name": known.name, "labels": known.labels});
+    let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"record": stored.to_string()}});
+    maps.patch("roadstead-record", &PatchParams::apply(manager), &Patch::Apply(body)).await?;
 
     let (agent, jobs) = (world.another_agent().await?, Api::<Job>::namespaced(world.client(), HOME));
     for completions in [0, 1] {
