@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
@@ -20,6 +21,10 @@ use crate::jobs::Opener;
 use crate::link::unexpected;
 use crate::metadata::{self, Failure, keep_time, keep_time_and_mode};
 use crate::touched::{Touched, Tracker};
+
+/// How long the removal of a folder waits for the file system to drop closed files, and the pause between two attempts.
+const HIDDEN_FILES_END_WITHIN: Duration = Duration::from_secs(5);
+const HIDDEN_FILES_POLL: Duration = Duration::from_millis(10);
 
 /// Flags for opening a file that is written. Opening a pipe with them does not wait.
 const WRITE: OFlags = OFlags::RDWR.union(OFlags::NONBLOCK);
@@ -357,7 +362,8 @@ fn remove(touched: Tracker<'_>, parent: &OwnedFd, name: &[u8]) -> Result<(), Err
         if stat.st_nlink > 1 {
             touched.begin(&stat);
         }
-        return rustix::fs::unlinkat(parent, name, AtFlags::empty());
+        return rustix::fs::unlinkat(parent, name, AtFlags::empty())
+            .or_else(|errno| if errno == Errno::NOENT { Ok(()) } else { Err(errno) });
     }
     let open = |flags| open_beneath(parent.as_fd(), name, flags | OFlags::DIRECTORY, Mode::empty());
     metadata::unlock(open(OFlags::PATH)?.as_fd());
@@ -368,7 +374,19 @@ fn remove(touched: Tracker<'_>, parent: &OwnedFd, name: &[u8]) -> Result<(), Err
             remove(touched, &folder, entry.file_name().to_bytes())?;
         }
     }
-    rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR)
+    remove_emptied_folder(parent, name)
+}
+
+/// Removes a folder whose entries were removed. FUSE and NFS keep a removed file under a hidden name until it is closed, and FUSE learns of
+/// a close only after the call has returned.
+pub(crate) fn remove_emptied_folder(parent: &OwnedFd, name: &[u8]) -> Result<(), Errno> {
+    let deadline = Instant::now() + HIDDEN_FILES_END_WITHIN;
+    loop {
+        match rustix::fs::unlinkat(parent, name, AtFlags::REMOVEDIR) {
+            Err(Errno::NOTEMPTY) if Instant::now() < deadline => std::thread::sleep(HIDDEN_FILES_POLL),
+            result => return result,
+        }
+    }
 }
 
 /// Deletes the stash of a volume, with the files that a failed round has left there. The modification time of the top folder does not

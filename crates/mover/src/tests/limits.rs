@@ -179,3 +179,15 @@ async fn a_hard_link_from_a_source_of_revision_0_is_refused() {
     let (_, received) = tokio::join!(pair.source.round(Round { number: 1, is_final: false }), pair.target.next_round());
     assert!(received.is_err_and(|error| error.outlook() == Outlook::NeedsOperator && error.to_string().contains("upgrade")));
 }
+
+#[test]
+fn a_stash_is_cleared_although_fuse_still_hides_a_file_in_it() {
+    let Some(share) = or_not_run(Mount::fuse("", None)) else { return };
+    let stash = share.folder(".roadstead-mover");
+    let open = fs::File::create(stash.join("file")).unwrap();
+    let top = rustix::fs::open(&share.path, rustix::fs::OFlags::RDONLY, rustix::fs::Mode::empty()).unwrap();
+    fs::remove_file(stash.join("file")).unwrap();
+    assert!(fs::remove_dir(&stash).is_err(), "the open file keeps the folder from being removed");
+    drop(open);
+    crate::writer::remove_emptied_folder(&top, b".roadstead-mover").unwrap();
+}
