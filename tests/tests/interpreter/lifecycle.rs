@@ -359,12 +359,15 @@ async fn a_tenant_stops_in_the_order_of_its_class() -> Result<()> {
         db.body["metadata"]["name"] = json!("db");
         // Without `replicas` a Deployment has one pod.
         db.body["spec"].as_object_mut().expect("a Deployment has a spec").remove("replicas");
-        let job = job("ordered", 10, "migrate");
+        // The Job starts no pod yet. Otherwise it might complete before the Deployments are ready.
+        let mut job = job("ordered", 10, "migrate");
+        job.body["spec"]["parallelism"] = json!(0);
         rendered.parts.insert(Part::Workloads, vec![deployment("ordered", 10), db, job]);
         rendered.stop_steps = vec![StopStep::Scale("Deployment/web".to_owned()), StopStep::Scale("Deployment/db".to_owned())];
         rendered.ready_conditions = vec![ReadyCondition { object: "Job/migrate".to_owned(), condition: "Complete".to_owned() }];
     });
     world.until_reason(&ordered, "Job/migrate is not Complete yet").await?;
+    world.change(&mut ordered, |rendered| rendered.parts.entry(Part::Workloads).or_default()[2].body["spec"]["parallelism"] = json!(1));
     world.until_condition(&ordered, &Condition::Running).await?;
     ordered.intent.role = Role::Stopped;
     let deployments: Api<Deployment> = Api::namespaced(world.client(), "ordered");
