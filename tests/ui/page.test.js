@@ -341,6 +341,11 @@ test("a roll-out that has stopped is resumed only after a question", async () =>
     async () => (await version()) === "ledger@2.0.0",
     () => "the roll-out does not go on",
   );
+  // An undo counts a trouble that is first reported after its own change as a failure.
+  await until(
+    async () => (await fleet.get("tenant", "cobalt-ledger")).status.trouble?.kind === "Blocked",
+    () => "the agent does not report the missing secret",
+  );
   await fleet.run("rollout", "undo", "ledger", "--watch");
 });
 
