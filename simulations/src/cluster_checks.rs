@@ -44,6 +44,7 @@ impl Decided {
             self.stopped.extend([source, target]);
             if deletion.purge {
                 self.removed.extend([source, target]);
+                self.left_behind.insert(if moving.stage.is_switched() { source } else { target });
             }
         }
         match moving.stage {

@@ -31,8 +31,8 @@ pub struct History {
     /// The first entry of each term.
     first_of_term: BTreeMap<u64, u64>,
     applied: BTreeMap<u64, AppliedEntry>,
-    /// First answer to each request since the last restore.
-    answers: BTreeMap<RequestKey, Outcome>,
+    /// First answer to each request since the last restore, with the index of its entry.
+    answers: BTreeMap<RequestKey, (u64, Outcome)>,
     /// Values written to tenants since the last restore. Each value may be written only once.
     values: BTreeSet<String>,
     /// The newest incarnation.
@@ -148,7 +148,7 @@ impl History {
                 continue;
             }
             let key = (envelope.principal.clone(), retry.id);
-            let first = self.answers.entry(key).or_insert_with(|| outcome.clone());
+            let (_, first) = self.answers.entry(key).or_insert_with(|| (index, outcome.clone()));
             if first != outcome {
                 return Err(format!(
                     "a retry of request {:032x} in entry {index} got {outcome:?}, the first attempt got {first:?}",
@@ -173,10 +173,10 @@ impl History {
         Ok(())
     }
 
-    /// The first answer to a request.
+    /// The first answer to a request in the entries up to `index`. A refusal needs no entry, so a later attempt may still succeed.
     #[must_use]
-    pub fn answer(&self, key: &RequestKey) -> Option<&Outcome> {
-        self.answers.get(key)
+    pub fn answer(&self, key: &RequestKey, index: u64) -> Option<&Outcome> {
+        self.answers.get(key).filter(|(first, _)| *first <= index).map(|(_, outcome)| outcome)
     }
 }
 

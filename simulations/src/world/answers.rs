@@ -25,7 +25,7 @@ impl World {
             if *revision < attempt.floor {
                 return Err(format!("an answer reflects {revision}, although {} had been acknowledged", attempt.floor));
             }
-            let in_log = attempt.key.as_ref().and_then(|key| self.history.answer(key));
+            let in_log = attempt.key.as_ref().and_then(|key| self.history.answer(key, revision.index));
             let same_incarnation = revision.incarnation == self.history.incarnation;
             match in_log {
                 Some(first) if same_incarnation && first != outcome => {

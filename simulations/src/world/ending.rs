@@ -143,8 +143,11 @@ impl World {
             })
             .collect();
         let unsettled = self.unsettled_cluster().unwrap_or_default();
+        let clusters = self.newest_state().into_iter().flat_map(|state| state.clusters());
+        let awaited: Vec<&str> = clusters.filter(|cluster| cluster.fenced).map(|cluster| cluster.spec.name.as_str()).collect();
         format!(
-            "no recovery after the faults ended: callers {waiting:?} wait for answers; {replicas:?}; the last entry is {}; {unsettled}",
+            "no recovery after the faults ended: callers {waiting:?} wait for answers; {replicas:?}; the last entry is {}; \
+             a restore awaits {awaited:?}; {unsettled}",
             self.history.last
         )
     }

@@ -79,6 +79,8 @@ pub(super) struct Spill {
     programs: usize,
     /// Whether the operator is still going to lower a monthly limit.
     wants_to_save: bool,
+    /// The pools in which a second program has created a cluster by an outdated order. No limit covers such a cluster.
+    overspent: BTreeSet<Name>,
     /// The newest revision at which a program has read the orders.
     read_at: Revision,
     pub(super) checks: SpillChecks,
@@ -150,7 +152,8 @@ impl World {
         self.callers.push(Caller::new("operator:spill", Kind::Operator(VecDeque::new()), rng.fork()));
         let (cloud, checks) = (ModelCloud::default(), SpillChecks::default());
         let wants_to_save = rng.percent(SAVING_PERCENT) || self.planted == Some(PlantedFault::InCore(Fault::IgnoreEgress));
-        self.spill = Some(Spill { cloud, pools, caller, programs, wants_to_save, read_at: Revision::default(), checks, rng });
+        let (overspent, read_at) = Default::default();
+        self.spill = Some(Spill { cloud, pools, caller, programs, wants_to_save, overspent, read_at, checks, rng });
         (0..programs).for_each(|_| self.schedule(100_000, Event::Spill(SpillEvent::ReadOrders)));
     }
 
@@ -199,7 +202,9 @@ impl World {
         let Some(state) = newest.filter(|_| may_ask).cloned() else { return Ok(None) };
         spill.read_at = state.revision();
         for (pool, (cloud, _)) in &spill.pools {
-            check_bill(&state, &spill.cloud, pool, self.now)?;
+            if !spill.overspent.contains(pool) {
+                check_bill(&state, &spill.cloud, pool, self.now)?;
+            }
             if state.cloud(pool).is_none() {
                 self.request(spill.caller, put_pool(pool, cloud.clone()));
             }
@@ -228,13 +233,16 @@ impl World {
         let (Some(action), Some((_, provider))) = (action, spill.pools.get(pool)) else { return Ok(()) };
         self.record("cloud", &[spill.cloud.rent(pool)], || format!("{action:?} for cluster {name}"));
         let (seen, number) = (spill.cloud.seen(name), self.clusters.iter().position(|cluster| cluster.name == *name));
+        let is_ordered = self.newest_state().and_then(|state| state.order(name.as_str())).is_some_and(|order| order.is_active());
         match (action, number) {
-            // A backup may have an order that was not reported yet, and whose cluster has come and gone since.
+            (Action::Create(_), _) if seen == Seen::Absent && spill.programs > 1 && !is_ordered => _ = spill.overspent.insert(pool.clone()),
+            // After a restore, a new order may get the name of a cluster that has come and gone since the backup.
             (Action::Create(_), _) if seen == Seen::Absent && spill.programs == 1 && !self.restored => spill.checks.check_creation(name)?,
             (Action::Equip, None) if matches!(seen, Seen::Present(_)) => {
                 self.start_cluster(name);
                 self.stats.rented_clusters += 1;
             }
+            (Action::Equip, Some(number)) if matches!(seen, Seen::Present(_)) && self.restored => self.restart_stopped_cluster(number),
             (Action::Delete, Some(number)) => self.remove_rented_cluster(number)?,
             (Action::Create(_) | Action::Resize(_) | Action::Equip | Action::Clear | Action::Delete, _) => {}
         }
@@ -256,6 +264,14 @@ impl World {
         self.start_agent(agent);
         if self.faults_ended {
             self.end_agent_faults();
+        }
+    }
+
+    /// Starts an agent in a cluster that has the name of a deleted one.
+    fn restart_stopped_cluster(&mut self, number: usize) {
+        let agents = self.agents_of(number);
+        if !agents.iter().any(|caller| self.agent(*caller).is_some_and(|agent| agent.runs)) {
+            self.start_agent(agents[0]);
         }
     }
 
