@@ -97,6 +97,8 @@ impl FeatureLevel {
     pub const RESTORED_DELETIONS: Self = Self(12);
     /// After a restore, a tenant that is bound to the cluster of a claim gets the volumes that the cluster has reported.
     pub const CLAIMED_VOLUMES: Self = Self(12);
+    /// After a restore, no cluster is created for an order of the backup.
+    pub const RESTORED_ORDERS: Self = Self(12);
     /// A restore stops the drains of the backup, and cancels its queued moves.
     pub const RESTORED_DRAINS: Self = Self(12);
 }

@@ -133,7 +133,7 @@ impl Applier<'_> {
         Ok(())
     }
 
-    fn release_order(&mut self, name: &Name) -> Result<(), Rejection> {
+    pub(super) fn release_order(&mut self, name: &Name) -> Result<(), Rejection> {
         let order = self.state.order(name.as_str()).ok_or(Rejection::Stale)?;
         if !(order.is_active() || order.stage == OrderStage::Lost) || !self.state.is_vacant(order) {
             return Err(Rejection::Stale);

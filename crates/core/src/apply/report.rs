@@ -1,7 +1,7 @@
 //! Reports of agents about capacity and phases. Reported facts are accepted even if they exceed a limit. A tenant's reported phase is
 //! ignored if its epoch differs from the tenant's epoch, or if the tenant is not placed in the reporting cluster.
 
-use super::restored::{has_moved, has_waiver, is_data_claim};
+use super::restored::{has_moved, is_data_claim};
 use super::tenant::all_shards;
 use super::{Applier, CommandResult, invalid, not_found};
 use crate::cluster::Cluster;
@@ -179,11 +179,10 @@ pub(crate) fn is_restoring(state: &State, cluster: &Cluster) -> bool {
 /// Whether a cluster reports a tenant with a newer epoch than the tenant's binding has. This happens if the tenant was bound again after
 /// the restored backup was taken.
 pub(crate) fn has_later_epoch(state: &State, place: &Place, seen: &ObservedTenant) -> bool {
-    // A purge cannot be undone, so a tenant that is purged in the backup was not bound again. But while a waived cluster was away, the
-    // retention time of the backup may have ended for a tenant that was undeleted since.
-    let may_be_undeleted = has_waiver(state) && state.level() >= FeatureLevel::RESTORED_DELETIONS;
+    // A purge may have begun before the newer epoch was known: while a waived cluster was away, the retention time of the backup may have
+    // ended for a tenant that was undeleted since.
     seen.phase.has_latest_data()
-        && (place.role != Role::Absent || may_be_undeleted)
+        && (place.role != Role::Absent || state.level() >= FeatureLevel::RESTORED_DELETIONS)
         && state.level() >= FeatureLevel::OBSERVED_FACTS
         && seen.epoch > place.binding.epoch
 }

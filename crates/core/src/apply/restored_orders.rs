@@ -22,9 +22,20 @@ impl Applier<'_> {
 
     pub(super) fn confirm_orders(&mut self, incarnation: Incarnation) {
         if ends_wait_for_orders(self.state, incarnation) {
+            self.release_unreported_orders();
             self.end_wait_for_orders();
             self.follow_reports();
             self.resume_removals();
+        }
+    }
+
+    /// An order that is not in the list has no cluster. It was checked against the limits of its time, without the clusters that were rented
+    /// since, so the leader decides again what to buy.
+    fn release_unreported_orders(&mut self) {
+        let unreported = self.state.orders().filter(|order| order.report.is_none() && self.state.level() >= FeatureLevel::RESTORED_ORDERS);
+        for name in unreported.map(|order| order.name.clone()).collect::<Vec<_>>() {
+            // An order that has ended already is refused.
+            _ = self.release_order(&name);
         }
     }
 

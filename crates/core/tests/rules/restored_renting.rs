@@ -1,6 +1,6 @@
 //! After a restore into a new group, the service waits for the clusters and nodes that were rented after the backup.
 
-use roadstead_core::capacity::OrderStage::{Found, Ready};
+use roadstead_core::capacity::OrderStage::{Found, Ordered, Ready, Released};
 use roadstead_core::capacity::{CapacityAsk, Cloud, Progress};
 use roadstead_core::command::Rejection;
 use roadstead_core::id::Incarnation;
@@ -98,4 +98,16 @@ fn a_pool_that_the_backup_lacks_is_awaited_if_it_is_declared_before_the_restore_
     assert!(!fleet.state.awaits_rented_clusters());
     fleet.must(put_cloud("aws", Some(cloud())));
     assert!(fleet.state.awaits_rented_clusters());
+}
+
+#[test]
+fn an_order_of_the_backup_that_has_no_cluster_ends() {
+    let mut backup = full_fleet(cloud());
+    backup.place("a");
+    pass(&mut backup, 1);
+    let mut fleet = restore(&backup);
+    assert_eq!(orders(&fleet), [("aws-1", Ordered, 1)]);
+    fleet.must(provider_report("aws-2", Progress::Joining, 1));
+    confirm(&mut fleet, 1);
+    assert_eq!(orders(&fleet), [("aws-1", Released, 1), ("aws-2", Found, 1)]);
 }
