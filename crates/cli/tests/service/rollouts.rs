@@ -45,7 +45,7 @@ async fn a_broken_version_stops_at_its_canary_and_a_good_one_reaches_every_tenan
     service.run(&["rollout", "job@2", "--retry", "--dry-run"]).await.exits(0).says("would change 3 of 3 tenants");
     service.with_input("apply", &tenant("late", "job@2")).await.exits(0);
     service.run(&["rollout", "undo", "job", "--watch"]).await.exits(1).says("tenant/late is skipped: it keeps version 2");
-    service.run(&["delete", "tenant/late", "--purge"]).await.exits(0);
+    service.run(&["delete", "tenant/late", "--purge", "--wait"]).await.exits(0);
 
     let done = service.run(&[&rollout("job@3")[..], &["-o", "json", "--write", &file]].concat()).await.exits(0);
     let document: serde_json::Value = serde_json::from_str(&done.out).expect("one JSON document");
@@ -55,6 +55,7 @@ async fn a_broken_version_stops_at_its_canary_and_a_good_one_reaches_every_tenan
 
     // An undo that returns a tenant to the broken version fails, also when the command is repeated.
     service.with_input("apply", &tenant("late", "job@2")).await.exits(0);
+    until_shown(&service, &["describe", "tenant", "late"], "missing").await;
     service.run(&["rollout", "job@3", "--watch"]).await.exits(0);
     service.run(&["rollout", "undo", "job", "--watch"]).await.exits(1).says("tenant/late failed: ");
     service.run(&["rollout", "undo", "job"]).await.exits(1);

@@ -1,19 +1,17 @@
 //! `AgentService`: the intent of a cluster, and the reports of its agent. The agent's certificate names the cluster of every call.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_server::AgentService;
-use roadstead_class::class_digest;
 use roadstead_core::cluster::{ClusterEntry, GrowthRoom};
 use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::migration::FindingsReport;
 use roadstead_core::notice::short_volumes;
-use roadstead_core::request::{Ask, DetailsReport, EntryReport, GrowthReport, ObservedPhase, ObservedTenant};
+use roadstead_core::request::{Ask, DetailsReport, EntryReport, GrowthReport};
 use roadstead_core::secret::SecretCommand;
 use roadstead_core::shared_storage::{StorageAsk, permitted_drivers};
 use roadstead_core::state::State;
@@ -23,6 +21,7 @@ use tonic::{Code, Request, Response, Status};
 use super::cluster_facts;
 use super::context::Context;
 use super::intents::Intents;
+use super::reported_versions::ReportedVersions;
 use crate::auth::Access;
 use crate::convert::check::{At, Check};
 use crate::convert::{agent, cluster_names, details, excerpt, migration, move_troubles, notices, report, secret, shared_storage};
@@ -66,29 +65,6 @@ pub(super) fn check_identity(state: &State, name: &Name, uid: &str) -> Result<()
     Ok(())
 }
 
-/// Returns a filter for observations. `Running` counts only if the tenant's objects were rendered from its current class version: otherwise the agent
-/// has not applied the latest change yet. `Stopped` and `Absent` always count.
-fn of_current_class<'a>(state: &'a State, reported: &'a [v1::SeenTenant]) -> impl FnMut(&ObservedTenant) -> bool + 'a {
-    let reported: BTreeMap<&str, &str> = reported.iter().map(|seen| (seen.uid.as_str(), seen.class_digest.as_str())).collect();
-    let mut digests = BTreeMap::<(Name, String), String>::new();
-    move |observed| {
-        let digest = reported.get(observed.id.to_string().as_str()).copied().unwrap_or_default();
-        let tenant = match observed.phase {
-            ObservedPhase::Running if !digest.is_empty() => state.tenant_by_id(observed.id),
-            ObservedPhase::Running
-            | ObservedPhase::Stopped
-            | ObservedPhase::Absent
-            | ObservedPhase::Receiving
-            | ObservedPhase::HandedOver => None,
-        };
-        let Some(tenant) = tenant else { return true };
-        let key = (tenant.spec.class.clone(), tenant.spec.version.clone());
-        let of_class =
-            |(name, version): &(Name, String)| state.class(name.as_str(), version).map(|class| class_digest(class)).unwrap_or_default();
-        *digests.entry(key).or_insert_with_key(of_class) == digest
-    }
-}
-
 #[tonic::async_trait]
 impl AgentService for Agents {
     type WatchIntentStream = BoxStream<'static, Result<v1::WatchIntentResponse, Status>>;
@@ -128,7 +104,8 @@ impl AgentService for Agents {
             Some((observation?, details?, growth?, volumes?, copies?, progress?))
         })?;
         let state = self.context.state(false).await?;
-        observation.report.tenants.retain(of_current_class(&state, &message.tenants));
+        let mut versions = ReportedVersions::new(&message.tenants);
+        versions.drop_outdated_phases(&state, &mut observation);
         let uid = observation.report.uid.clone();
         let by = &access.caller().principal;
         // Submit notices before the phases: a migration must know of a failed step before it learns that the tenant has stopped.
@@ -161,6 +138,8 @@ impl AgentService for Agents {
         if let Some(room) = before {
             self.context.submit(by, None, note(room)).await?;
         }
+        // A roll-out may have changed tenants during the requests above.
+        versions.drop_outdated_troubles(&*self.context.state(false).await?, &mut observation);
         let ask = Ask::Observe(Box::new(observation.with_kinds_of(state.level()).shortened_for(state.level())));
         let accepted = cluster_facts::submit(&self.context, &access, &name, ask).await?;
         let cluster_facts::Accepted { revision, report_within, complete_wanted } = accepted;

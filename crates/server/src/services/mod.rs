@@ -7,7 +7,7 @@
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
 //! - `SecretService`: [`secret`],
 //! - `FleetService`: [`fleet`], `fleet_requests`, `cluster_facts`, `try_changes`,
-//! - `AgentService`: [`agent`], `intents`,
+//! - `AgentService`: `reported_versions`, [`agent`], `intents`,
 //! - `MigrationService`: [`migration`], `move_checks` (obstacles before a move),
 //! - `RolloutService`: [`rollout`],
 //! - `SpillService`: [`spill`],
@@ -38,6 +38,7 @@ mod fleet_requests;
 mod cluster_facts;
 mod try_changes;
 
+mod reported_versions;
 pub mod agent;
 mod intents;
 

@@ -41,11 +41,15 @@ impl Trial {
 
     /// Reports a tenant as running with objects that were rendered from a version. Without a version, the report has no digest.
     async fn report_running(&mut self, name: &str, version: &str) {
+        self.report(name, version, v1::SeenTenant { observed: Observed::Running.into(), ..Default::default() }).await;
+    }
+
+    async fn report(&mut self, name: &str, version: &str, seen: v1::SeenTenant) {
         let state = self.world.group.read(0).await;
         let class_digest = state.class("shop", version).map(|class| roadstead_class::class_digest(class)).unwrap_or_default();
         let tenant = self.world.get(name).await;
         let epoch = tenant.status.unwrap().binding.unwrap().epoch;
-        let seen = v1::SeenTenant { uid: tenant.uid, epoch, observed: Observed::Running.into(), class_digest, ..Default::default() };
+        let seen = v1::SeenTenant { uid: tenant.uid, epoch, class_digest, ..seen };
         self.agent.observe(v1::ObserveRequest { uid: "uid-c0".into(), tenants: vec![seen], ..Default::default() }).await.unwrap();
     }
 
@@ -94,6 +98,21 @@ async fn a_rollout_goes_on_only_with_the_digest_of_the_new_version() {
     assert_eq!(done.counts, Some(v1::RolloutCounts { total: 3, ready: 2, skipped: 1, ..Default::default() }));
     let again = trial.rollouts.start_rollout(request).await.unwrap().into_inner().rollout.unwrap();
     assert_eq!(again.id, begun.id, "a retry begins no second roll-out");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_trouble_of_the_previous_version_fails_no_tenant() {
+    let mut trial = Trial::begin().await;
+    trial.rollouts.start_rollout(start()).await.unwrap();
+    trial.until_version("anvils", "2.0.0").await;
+    let blocked = |why: &str| v1::SeenTenant {
+        trouble: Some(v1::Trouble { kind: v1::trouble::Kind::Blocked.into(), why: why.into(), ..Default::default() }),
+        ..Default::default()
+    };
+    trial.report("anvils", "1.0.0", blocked("an old secret is missing")).await;
+    assert_eq!(trial.read().await.unwrap().why, "waits for 1 tenant to become ready");
+    trial.report("anvils", "2.0.0", blocked("a new secret is missing")).await;
+    until("the roll-out stops", || async { trial.read().await.ok().filter(|rollout| rollout.state() == State::Stopped) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
