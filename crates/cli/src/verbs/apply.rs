@@ -53,6 +53,7 @@ impl Input {
             crate::apply::windows::warn_of_unknown_names(&client, &loaded, &known).await?;
             check_versions(&client, &loaded, &known).await?;
             check_changes(&client, &loaded, &known).await?;
+            compare_new_versions(&loaded, &known);
         }
         loaded.iter().for_each(warn_of_doubtful_pool);
         loaded.iter().for_each(warn_of_missing_retention);
@@ -164,6 +165,23 @@ async fn check_changes(client: &Client, loaded: &[Loaded], known: &Known) -> Res
         }
     }
     if problems.is_empty() { Ok(()) } else { Err(BadInput(problems).into()) }
+}
+
+/// Warns if tenants could not change from one new version in the input to the next one. This is no error, because the order of files need not
+/// be the order in which tenants get the versions.
+fn compare_new_versions(loaded: &[Loaded], known: &Known) {
+    let mut previous = BTreeMap::new();
+    for item in loaded {
+        let Spec::Class(spec) = &item.document.spec else { continue };
+        let class = ClassRef { name: item.document.name.clone(), version: spec.version.clone() };
+        let Some(new) = (!known.classes.contains_key(&class)).then(|| spec.parsed(&class.name).ok().flatten()).flatten() else { continue };
+        if let Some((before, old)) = previous.get(&item.document.name) {
+            for finding in roadstead_class::check_change(old, &new) {
+                print_note!("warning: {}", item.problem(&finding.field, format!("{} (compared with {before})", finding.problem)));
+            }
+        }
+        previous.insert(&item.document.name, (class, new));
+    }
 }
 
 /// Arguments of `roadstead apply`.

@@ -42,3 +42,12 @@ async fn apply_warns_of_volumes_without_retention_and_names_fields_as_documents_
     service.with_input("apply", policy).await.exits(2).says(": spec.silentAfter: must be at least 1 s");
     service.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_versions_in_one_input_are_compared_with_each_other() {
+    let service = Service::start_with(0, |_| {}).await;
+    let with_size = |version, size| format!("{}  volumes: [{{name: data, size: {size}}}]\n", class(version, "true"));
+    let input = [with_size("1", "2Mi"), with_size("2", "1Mi")].join("---\n");
+    service.with_input("apply", &input).await.exits(0).says("(compared with job@1)");
+    service.stop().await;
+}
