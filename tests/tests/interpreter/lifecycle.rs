@@ -188,6 +188,13 @@ async fn reasons_name_the_object_and_the_cause() -> Result<()> {
     world.until_reason(&job, "Deployment/web: 0 of 4 pods are ready").await?;
     let spec = deployments.get("web").await?.spec.context("a Deployment has no spec")?;
     assert_eq!((spec.replicas, spec.min_ready_seconds), (Some(4), Some(1)));
+    // The ceded value outlasts a stop.
+    job.intent.role = Role::Stopped;
+    world.kube.execute(&job, &Action::Stop).await?;
+    assert_eq!(deployments.get("web").await?.spec.and_then(|spec| spec.replicas), Some(0));
+    job.intent.role = Role::Run;
+    world.kube.execute(&job, &Action::Put(Part::Workloads)).await?;
+    assert_eq!(deployments.get("web").await?.spec.and_then(|spec| spec.replicas), Some(4));
 
     // The API does not know a field.
     world.change(&mut job, |rendered| {

@@ -322,6 +322,16 @@ async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs_and_ends_their_runs()
     world.until_condition(&job, &Condition::Running).await?;
     assert!(!suspended().await?);
     scalers.get("web").await?;
+
+    // A CronJob that an operator has suspended stays so after a stop, if the class cedes the field.
+    let path = ["spec", "suspend"].map(str::to_owned).into();
+    world.change(&mut job, |rendered| rendered.ceded = vec![roadstead_class::CededField { object: "CronJob/night".to_owned(), path }]);
+    crons.patch("night", &PatchParams::default(), &Patch::Merge(json!({"spec": {"suspend": true}}))).await?;
+    for (role, condition) in [(Role::Stopped, Condition::Stopped), (Role::Run, Condition::Running)] {
+        job.intent.role = role;
+        world.until_condition(&job, &condition).await?;
+    }
+    assert!(suspended().await?);
     Ok(())
 }
 

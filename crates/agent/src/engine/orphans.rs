@@ -72,9 +72,8 @@ pub(super) fn detached_volumes(tenants: &[TenantIntent], observations: &Observat
     let mut detached = BTreeSet::new();
     for tenant in tenants.iter().filter(|tenant| tenant.role != Role::Absent) {
         let Some(seen) = observations.tenant(tenant.id) else { continue };
-        let is_wanted = |name: &Name| tenant.volumes.iter().any(|volume| volume.name == *name);
         let exists = |volume: &VolumeSeen| matches!(volume, VolumeSeen::Present { .. } | VolumeSeen::Deleting { .. });
-        let others = seen.volumes.iter().filter(|(name, volume)| exists(volume) && !is_wanted(name));
+        let others = seen.volumes.iter().filter(|(name, volume)| exists(volume) && tenant.is_detached(name.as_str()));
         detached.extend(others.map(|(name, _)| (tenant.id, name.clone())));
     }
     detached

@@ -54,8 +54,10 @@ impl LocalInterpreter {
     pub(super) async fn folders_to_copy(&self, desired: &DesiredTenant) -> Result<Vec<VolumePath>, Failed> {
         let began = Instant::now();
         loop {
+            // Asked first, so that an error is final only if it comes from a tenant that was prepared already.
+            let is_prepared = lock(&self.tenant(desired)).is_prepared(&desired.intent);
             let folders = lock(&self.tenant(desired)).data_folders(&desired.intent);
-            if folders.is_ok() || began.elapsed() >= CREATION_WAIT || lock(&self.tenant(desired)).is_prepared(&desired.intent) {
+            if folders.is_ok() || is_prepared || began.elapsed() >= CREATION_WAIT {
                 return folders;
             }
             tokio::time::sleep(POLL_EVERY).await;

@@ -16,6 +16,7 @@ use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 use tracing::warn;
 
+use super::before_stop::spec_before_stop;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
@@ -51,8 +52,13 @@ impl TenantWork<'_> {
             let managed = object.metadata.managed_fields.as_deref().unwrap_or_default();
             let is_kept = |field: &CededField| field.path.get(1).is_some_and(|name| is_kept_by_stop(managed, name));
             let mut found = json!({"spec": object.data["spec"]});
+            let noted = spec_before_stop(&object);
             for field in fields_of(rendered, id).filter(|field| has_stop_fields(managed) && is_set_by_stop(field) && !is_kept(field)) {
-                cede(&mut found, &field.path, before.get(&id.to_string()).unwrap_or(body));
+                cede(
+                    &mut found,
+                    &field.path,
+                    noted.as_ref().filter(|_| field.path.len() == 2).or(before.get(&id.to_string())).unwrap_or(body),
+                );
             }
             values.insert(id.to_string(), found);
         }

@@ -3,8 +3,8 @@
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
 //! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered) with `record` (what was created),
-//! `exec` (commands of the class), `put` (a part's objects), `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `jobs`,
-//! `stop`, `failed_steps`,
+//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `put` (a part's objects), `given_secrets`,
+//! `secrets`, `volumes`, `receive` (from another cluster), `jobs`, `stop`, `failed_steps`,
 //! `created_secrets` and `ceded` (what moves with a tenant), `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
 //! module (which method carries out an action).
 
@@ -18,6 +18,7 @@ mod certificates;
 mod prune;
 mod record;
 mod exec;
+mod before_stop;
 mod put;
 mod given_secrets;
 mod secrets;

@@ -29,7 +29,7 @@ impl TenantWork<'_> {
         }
         self.update_record(part == Part::Workloads).await?;
         for manifest in rendered.parts.get(&part).into_iter().flatten() {
-            in_sync &= !self.put_object(rendered, manifest).await?;
+            in_sync &= !self.put_object(rendered, &*self.as_before_stop(rendered, manifest).await?).await?;
             self.replace_blocking_pod(manifest).await?;
         }
         let is_waiting = |manifest: &Manifest| self.live(&manifest.id).is_none_or(|live| live.not_ready.is_some());

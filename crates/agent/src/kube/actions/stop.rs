@@ -147,6 +147,7 @@ impl TenantWork<'_> {
             None => Ok(()),
             Some(StopChange::Delete) => self.writer.delete(id, &self.namespace, live).await,
             Some(StopChange::Set(field, value)) => {
+                self.note_before_stop(id, field).await?;
                 let spec = json!({ field: value });
                 let body = json!({ "apiVersion": id.api_version, "kind": id.kind, "metadata": { "name": id.name }, "spec": spec });
                 self.writer.apply(id, &self.namespace, &body, STOP_MANAGER).await.map(drop)

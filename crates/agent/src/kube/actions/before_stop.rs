@@ -1,0 +1,56 @@
+//! Keeps the value of a ceded field that a stop overwrites. Otherwise a workload that an autoscaler has scaled up would have the number of
+//! replicas of its class after hibernation or an aborted move.
+
+use std::borrow::Cow;
+
+use kube::ResourceExt;
+use kube::api::{DynamicObject, Patch, PatchParams};
+use roadstead_class::{Manifest, ObjectId, Rendered};
+use serde_json::{Value, json};
+
+use super::work::TenantWork;
+use crate::interpreter::Failed;
+use crate::kube::copies::MOVE_MANAGER;
+use crate::kube::object::cede::cede;
+use crate::kube::object::managed_fields::has_stop_fields;
+use crate::kube::requests::{call, call_opt};
+
+/// Has the overwritten field as JSON, as in `{"spec":{"replicas":4}}`. Counts only while the object is stopped.
+const ANNOTATION: &str = "roadstead.dev/before-stop";
+
+impl TenantWork<'_> {
+    /// Notes the value of the field of `spec` that a stop is about to overwrite, if the class cedes the field.
+    pub(super) async fn note_before_stop(&self, id: &ObjectId, field: &str) -> Result<(), Failed> {
+        if !self.desired.rendered.as_ref().is_ok_and(|rendered| is_ceded(rendered, id, field)) {
+            return Ok(());
+        }
+        let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
+        let is_running = |object: &DynamicObject| !has_stop_fields(object.managed_fields());
+        let Some(object) = call_opt(&what, api.get(&id.name)).await?.filter(is_running) else { return Ok(()) };
+        let noted = json!({"spec": {field: object.data["spec"][field]}}).to_string();
+        let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
+        call(&what, api.patch(&id.name, &params, &Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION: noted}}})))).await.map(drop)
+    }
+
+    /// The manifest with which an object runs again. Without a stop or a noted value, this is the rendered manifest.
+    pub(super) async fn as_before_stop<'m>(&self, rendered: &Rendered, manifest: &'m Manifest) -> Result<Cow<'m, Manifest>, Failed> {
+        let (id, mut resumed) = (&manifest.id, Cow::Borrowed(manifest));
+        let is_stopped = || self.live(id).is_some_and(|live| live.held_stopped);
+        if let Some(field) = ["replicas", "suspend"].into_iter().find(|field| is_ceded(rendered, id, field)).filter(|_| is_stopped()) {
+            let (_, api) = self.writer.api(id, &self.namespace)?;
+            if let Some(noted) = call_opt(&id.to_string(), api.get(&id.name)).await?.as_ref().and_then(spec_before_stop) {
+                cede(&mut resumed.to_mut().body, &["spec", field].map(str::to_owned), &noted);
+            }
+        }
+        Ok(resumed)
+    }
+}
+
+/// The part of a stopped object that its stop has overwritten, if it was noted.
+pub(super) fn spec_before_stop(object: &DynamicObject) -> Option<Value> {
+    serde_json::from_str(object.annotations().get(ANNOTATION)?).ok()
+}
+
+fn is_ceded(rendered: &Rendered, id: &ObjectId, field: &str) -> bool {
+    rendered.ceded.iter().any(|ceded| ceded.path == ["spec", field] && ceded.object == id.to_string())
+}
