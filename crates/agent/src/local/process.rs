@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, absolute};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::{Deserialize, Serialize};
 
+/// The variable by which the descendants of a process are found, also if they have left its group. Its value is the absolute path of the log.
+const MARK: &str = "ROADSTEAD_LOG_FILE";
 /// The pause before a process that has ended is restarted. Each restart doubles the pause.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause before a process is restarted.
@@ -99,7 +101,7 @@ impl Process {
         };
         let out = File::options().create(true).append(true).open(log)?;
         let mut command = Command::new(program);
-        command.args(arguments).envs(&self.program.env).current_dir(folder).process_group(0);
+        command.args(arguments).envs(&self.program.env).env(MARK, absolute(log)?).current_dir(folder).process_group(0);
         let child = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).spawn()?;
         let pid = i32::try_from(child.id()).map_err(|_| io::Error::other("the process id is out of range"))?;
         self.identity = start_time(pid).map(|started| Identity { pid, started });
@@ -120,7 +122,7 @@ impl Process {
             return Health::Starting;
         }
         if let Some(ended) = self.identity.take() {
-            kill_rest_of_group(ended);
+            kill_descendants(ended, log);
             self.ended = self.ended.saturating_add(1);
             self.since = Instant::now();
         }
@@ -150,9 +152,9 @@ impl Process {
         self.identity.is_some_and(|identity| start_time(identity.pid) == Some(identity.started))
     }
 
-    /// Stops the process as Kubernetes stops a container: sends one SIGTERM to the main process only, and SIGKILL to its whole group when the
+    /// Stops the process as Kubernetes stops a container: sends one SIGTERM to the main process only, and SIGKILL to all descendants when the
     /// main process has ended or `within` has passed. Waits until the main process has ended.
-    pub(super) fn stop(&mut self, within: Duration) -> io::Result<()> {
+    pub(super) fn stop(&mut self, within: Duration, log: &Path) -> io::Result<()> {
         let began = Instant::now();
         let Some(identity) = self.identity else { return Ok(()) };
         let pid = Pid::from_raw(identity.pid).ok_or_else(|| io::Error::other("the process id is 0"))?;
@@ -165,17 +167,30 @@ impl Process {
             }
             std::thread::sleep(POLL_EVERY);
         }
-        kill_rest_of_group(identity);
+        kill_descendants(identity, log);
         self.identity = None;
         Ok(())
     }
 }
 
 /// Kills the processes that an ended main process has left behind, because they could still write to the volumes.
-fn kill_rest_of_group(ended: Identity) {
+fn kill_descendants(ended: Identity, log: &Path) {
     // If another process has the id by now, the group is not the tenant's.
     if let Some(group) = Pid::from_raw(ended.pid).filter(|_| start_time(ended.pid).is_none()) {
         let _gone_already = kill_process_group(group, Signal::KILL);
+    }
+    let Ok(log) = absolute(log) else { return };
+    let mark = [MARK.as_bytes(), b"=", log.as_os_str().as_encoded_bytes()].concat();
+    let is_marked = |pid: &i32| {
+        std::fs::read(format!("/proc/{pid}/environ")).is_ok_and(|variables| variables.split(|byte| *byte == 0).any(|found| found == mark))
+    };
+    // A process may start another one before it is killed.
+    loop {
+        let all = std::fs::read_dir("/proc").into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+        if all.filter(is_marked).filter_map(Pid::from_raw).filter(|pid| kill_process(*pid, Signal::KILL).is_ok()).count() == 0 {
+            return;
+        }
+        std::thread::sleep(POLL_EVERY);
     }
 }
 
@@ -209,16 +224,30 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let script =
             "trap 'echo TERM >>signals; stop=1' TERM; touch ready; while [ -z $stop ]; do sleep 0.01; done; sleep 0.1 && touch saved";
-        started(folder.path(), script).stop(LONGEST_PAUSE).unwrap();
+        started(folder.path(), script).stop(LONGEST_PAUSE, &folder.path().join("log")).unwrap();
         assert_eq!(std::fs::read_to_string(folder.path().join("signals")).unwrap(), "TERM\n");
         assert!(folder.path().join("saved").exists());
+    }
+
+    #[test]
+    fn a_child_in_a_session_of_its_own_is_killed() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut process = started(folder.path(), "setsid sh -c 'echo $$ >pid; mv pid ready; exec sleep 100' & wait");
+        let child = std::fs::read_to_string(folder.path().join("ready")).unwrap().trim().parse().unwrap();
+        process.stop(LONGEST_PAUSE, &folder.path().join("log")).unwrap();
+        // A killed process loses its variables a moment before it has ended.
+        let began = Instant::now();
+        while start_time(child).is_some() {
+            assert!(began.elapsed() < LONGEST_PAUSE, "the child still runs");
+            std::thread::sleep(POLL_EVERY);
+        }
     }
 
     #[test]
     fn a_process_that_ignores_sigterm_is_killed_after_the_grace_period() {
         let folder = tempfile::tempdir().unwrap();
         let mut process = started(folder.path(), "trap '' TERM; touch ready; exec sleep 100");
-        process.stop(POLL_EVERY).unwrap();
+        process.stop(POLL_EVERY, &folder.path().join("log")).unwrap();
         assert!(!process.is_running() && process.cause.is_none_or(|cause| cause.contains("SIGKILL")));
     }
 }

@@ -177,7 +177,7 @@ impl Tenant {
     /// Ends the process of this name, if there is one.
     fn end_process(&mut self, name: &str, within: Duration) -> Result<(), Failed> {
         if let Some(process) = self.processes.get_mut(name) {
-            process.stop(within).map_err(|error| io_failed("a process cannot be stopped", &error))?;
+            process.stop(within, &log(&self.folder, name)).map_err(|error| io_failed("a process cannot be stopped", &error))?;
             self.processes.remove(name);
         }
         Ok(())
@@ -275,8 +275,8 @@ impl Tenant {
 
     /// Ends all processes but keeps them in the record, so that the next agent starts them again.
     pub(in crate::local) fn end_processes(&mut self) {
-        for process in self.processes.values_mut() {
-            let _killed_if_late = process.stop(STOP_WITHIN);
+        for (name, process) in &mut self.processes {
+            let _killed_if_late = process.stop(STOP_WITHIN, &log(&self.folder, name));
         }
         self.processes.clear();
     }
