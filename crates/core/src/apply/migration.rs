@@ -12,7 +12,7 @@ use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    lost_detached, needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
+    lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
@@ -132,11 +132,14 @@ impl Applier<'_> {
         self.take_step(tenant, moving, record, step, cause)
     }
 
-    /// Aborts a migration before the switch, as a consequence of another change. It goes on if the abort would lose data.
+    /// Aborts a migration before the switch, as a consequence of another change. If the abort would lose data, the migration goes on; or
+    /// it is paused, if its silent source may still come back.
     pub(super) fn abort_if_safe(&mut self, tenant: Tenant, moving: Moving, record: Migration, cause: AbortCause) {
         if !abort_loses_data(self.state, &tenant) {
             let rolled_back = self.take_step(tenant, moving, record, Step::RollBack, Some(cause));
             debug_assert!(rolled_back.is_ok(), "a migration can be rolled back before the switch");
+        } else if moving.stage == Stage::PreCopy && may_have_lost_source(self.state, &tenant) {
+            self.keep_migration(tenant.id, Migration { is_paused: true, ..record });
         }
     }
 
@@ -394,6 +397,14 @@ pub(crate) fn place_without(state: &State, cluster: ClusterId, tenant: &Tenant) 
         Side::Source if moving.stage.is_switched() => moving.target,
         // The target of a return still has the volumes from before the first move.
         Side::Source if moving.is_return && !record.has_lost_copy() => moving.target,
+        // An abort has deleted the copy.
+        Side::Source
+            if moving.stage == Stage::RollBack
+                && moving.target_seen == Some(ObservedPhase::Absent)
+                && state.level() >= FeatureLevel::LAST_COPIES =>
+        {
+            return None;
+        }
         // The last complete round is all that is left of the tenant's data.
         Side::Source => record.has_complete_copy().then_some(moving.target)?,
     };

@@ -3,7 +3,7 @@
 
 use super::in_use;
 use crate::command::{FeatureLevel, Kind, Rejection};
-use crate::migration::abort_loses_data;
+use crate::migration::{abort_loses_data, may_have_lost_source};
 use crate::observed::{Trouble, TroubleKind};
 use crate::occupancy::{Role, place_in};
 use crate::state::State;
@@ -20,11 +20,18 @@ pub(crate) fn check_stop(state: &State, tenant: &Tenant) -> Result<(), Rejection
 pub(crate) fn check_abort(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
     let Phase::Moving(moving) = tenant.phase else { return Ok(()) };
     let Some(target) = state.cluster_by_id(moving.target.cluster).filter(|_| abort_loses_data(state, tenant)) else { return Ok(()) };
-    let problem = format!(
-        "it has lost a volume or secret in its source, or is about to, and ending its move deletes the only copy, in {}; save the data \
-         from there, then confirm with --i-know",
-        target.spec.name
-    );
+    let target = &target.spec.name;
+    let problem = if may_have_lost_source(state, tenant) {
+        format!(
+            "its source is silent, and ending its move deletes what may be the only copy, in {target}; wait for the source, start the tenant \
+             from the copy with `roadstead migration confirm-stopped`, or confirm with --i-know"
+        )
+    } else {
+        format!(
+            "it has lost a volume or secret in its source, or is about to, and ending its move deletes the only copy, in {target}; save the \
+             data from there, then confirm with --i-know"
+        )
+    };
     Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem))
 }
 

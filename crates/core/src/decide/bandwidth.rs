@@ -12,7 +12,7 @@ use crate::id::TenantId;
 use crate::shared_storage::{VolumePlan, volume_plan};
 use crate::state::State;
 
-/// The minimum rate of a copy, in bytes per second. At a lower rate, a copy would hardly keep up with an idle tenant.
+/// The minimum rate of a copy, in bytes per second, unless a limit itself is lower. At a lower rate, a copy would hardly keep up with an idle tenant.
 const MIN_RATE: u64 = 1 << 20;
 
 impl WorkingCopy {
@@ -25,7 +25,7 @@ impl WorkingCopy {
             *links.entry(link).or_default() += 1;
         }
         let bandwidth = state.move_policy().bandwidth;
-        let share = |limit: Option<u64>, copies: u64| limit.map(|limit| (limit / copies.next_power_of_two()).max(MIN_RATE));
+        let share = |limit: Option<u64>, copies: u64| limit.map(|limit| (limit / copies.next_power_of_two()).max(MIN_RATE.min(limit)));
         let rate = |route: Route| {
             let on_link =
                 link(state, route.source, route.target).and_then(|link| share(bandwidth.link, links.get(&link).copied().unwrap_or(1)));

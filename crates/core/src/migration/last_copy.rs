@@ -54,13 +54,22 @@ pub(crate) fn partly_copied(state: &State, tenant: &Tenant) -> Option<String> {
     ))
 }
 
-/// Whether an abort of a tenant's migration would delete the only copy of data that the source has lost, or is about to lose. Only an
-/// operator may abort such a migration, with a confirmation.
+/// Whether the source of a tenant's migration is silent, and may thus be lost, while the target has a complete copy of its volumes.
+pub(crate) fn may_have_lost_source(state: &State, tenant: &Tenant) -> bool {
+    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return false };
+    let is_silent = state.cluster_by_id(moving.source.cluster).is_some_and(|source| source.silent);
+    is_silent && record.has_complete_copy() && tenant.spec.requests.total.storage.0 > 0
+}
+
+/// Whether an abort of a tenant's migration would delete the only copy of data that the source has lost, may have lost, or is about to lose.
+/// Only an operator may abort such a migration, with a confirmation.
 #[must_use]
 pub fn abort_loses_data(state: &State, tenant: &Tenant) -> bool {
     let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return false };
     // The target of a return keeps its volumes after an abort, and so does an old copy.
     let is_kept = moving.is_return || tenant.old_copies.iter().any(|copy| copy.binding.cluster == moving.target.cluster);
-    let is_lost = has_lost_data(state, tenant.id) || rescued_by(state, tenant.id, &record.other_facts).is_some();
+    let is_lost = has_lost_data(state, tenant.id)
+        || rescued_by(state, tenant.id, &record.other_facts).is_some()
+        || may_have_lost_source(state, tenant);
     state.level() >= FeatureLevel::LAST_COPIES && moving.stage <= Stage::FinalCopy && !is_kept && is_lost && record.has_begun_to_copy()
 }

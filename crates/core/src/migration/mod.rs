@@ -36,6 +36,7 @@ pub use check::{Missing, check};
 pub(crate) use check::{has_lost_data, needs_old_volumes};
 pub use findings::{Findings, FindingsReport, MAX_DIFFERENCES, ObservedFindings, Outlook, bounded_differences, differences};
 pub(crate) use findings::{StoredFindings, known_findings};
+pub(crate) use last_copy::may_have_lost_source;
 pub use last_copy::{abort_loses_data, detached_loss};
 pub(crate) use last_copy::{lost_detached, mounts_lost_volume, partly_copied, rescued_by};
 pub(crate) use loss::surviving_copies;

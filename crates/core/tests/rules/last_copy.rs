@@ -5,8 +5,8 @@ use roadstead_core::decide::report_interval;
 use roadstead_core::id::Incarnation;
 use roadstead_core::migration::{Control, MoverState, Moving, ObservedMover, Side, Stage};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{HandedOver, Running};
-use roadstead_core::request::{Ask, Observation};
+use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running};
+use roadstead_core::request::{Ask, Observation, ObservedTenant};
 use roadstead_core::time::Millis;
 
 use super::common::*;
@@ -119,4 +119,20 @@ fn a_return_to_a_lost_volume_is_refused() {
     fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: vec![seen], info: None })));
     let refusal = fleet.refused(Ask::ControlMigration { name: name("a"), control: Control::Back });
     assert!(refusal.to_string().contains("old volumes is lost"), "{refusal}");
+}
+
+#[test]
+fn the_copy_of_a_tenant_in_a_silent_cluster_is_deleted_only_with_a_confirmation() {
+    let mut fleet = at_stage(Stage::Quiesce);
+    fleet.command(Command::MarkSilent { cluster: moving(&fleet).source.cluster });
+    let abort = Ask::ControlMigration { name: name("a"), control: Control::Abort };
+    for ask in [abort.clone(), Ask::ReleaseTenant { name: name("a"), purge: false, expected: None }] {
+        let refusal = format!("{:?}", fleet.refused(ask));
+        assert!(refusal.contains("its source is silent"), "{refusal}");
+    }
+    fleet.must(Ask::AcceptLoss(Box::new(abort)));
+    let absent = ObservedTenant { id: fleet.tenant("a").id, epoch: moving(&fleet).target.epoch, phase: Absent };
+    fleet.must(Ask::Report(Box::new(report("c1", None, vec![absent]))));
+    fleet.must(Ask::DeleteCluster { name: name("c0"), forget: true });
+    assert_eq!(fleet.tenant("a").phase.binding(), None, "the deleted copy is no place to start in");
 }
