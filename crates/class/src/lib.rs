@@ -83,5 +83,6 @@ pub use secrets::SECRET_CHARS;
 pub use site::{LISTENER_SET, METADATA_ADDRESSES, Site, TrafficEntry};
 pub use template::{MAX_ENTRIES, PodSecurity};
 pub use units::{quantity_factor, suffix_factor};
+pub use volume_use::uses_claim;
 pub use volumes::{AccessMode, MAX_REPLICA_VOLUMES, VolumeMode, replica_volume};
 pub use yaml_problems::{YamlLimits, exceeded_yaml_limit, plain_yaml_problem};

@@ -13,7 +13,7 @@ use crate::kinds;
 use crate::manifests::at;
 use crate::pod_requests::{most_pods, whole};
 use crate::pods::selects;
-use crate::rendered::{ObjectId, Rendered};
+use crate::rendered::{Manifest, ObjectId, Rendered};
 use crate::volumes::AccessMode;
 
 /// Volumes that several pods would share, each with its finding.
@@ -127,6 +127,16 @@ pub(crate) fn overlapping_updates(class: &Class, rendered: &Rendered) -> Vec<Fin
         }
     }
     found
+}
+
+/// Whether the pods of a workload use a claim, by its name or as the claim of a replica.
+#[must_use]
+pub fn uses_claim(workload: &Manifest, claim: &str) -> bool {
+    let template = kinds::pod_template(&workload.id.kind).and_then(|path| at(&workload.body, path));
+    let mut per_replica = workload.body["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
+    let is_its_claim = |name: &str| claim.rsplit_once('-').is_some_and(|(start, _)| start == format!("{name}-{}", workload.id.name));
+    template.is_some_and(|template| uses(template, claim))
+        || per_replica.any(|own| own["metadata"]["name"].as_str().is_some_and(is_its_claim))
 }
 
 /// Whether pods with this template use a claim.

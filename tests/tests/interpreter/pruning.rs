@@ -4,9 +4,9 @@
 use crate::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, ServiceAccount};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
@@ -100,6 +100,44 @@ async fn an_old_workload_is_deleted_only_when_its_replacement_is_ready() -> Resu
     world.until_condition(&job, &Condition::Running).await?;
     deployments.get("next").await?;
     Ok(())
+}
+
+#[tokio::test]
+async fn a_renamed_workload_gets_its_volume_only_when_the_old_pod_has_ended() -> Result<()> {
+    const HOME: &str = "renamed";
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+    let rename = |job: &mut DesiredTenant, name: &str| {
+        let mut workload = deployment(HOME, 74);
+        (workload.id.name, workload.body["metadata"]["name"]) = (name.to_owned(), json!(name));
+        workload.body["spec"]["template"]["spec"]["volumes"] = volumes.clone();
+        world.change(job, |rendered| rendered.parts.extend([(Part::Bounds, Vec::new()), (Part::Workloads, vec![workload])]));
+    };
+    let mut job = tenant(74, HOME, Role::Run);
+    rename(&mut job, "web");
+    world.until_reason(&job, "Deployment/web: has not been processed by its controller yet").await?;
+
+    // The test stands in for the controllers.
+    let account = serde_json::from_value(json!({"metadata": {"name": "default"}}))?;
+    Api::<ServiceAccount>::namespaced(world.client(), HOME).create(&PostParams::default(), &account).await?;
+    let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-a1", "uid": "a1", "controller": true});
+    let labels = json!({"pod-template-hash": "a1", "roadstead.dev/tenant": format!("{:016x}", 74)});
+    let spec = json!({"automountServiceAccountToken": false, "volumes": volumes, "containers": [{"name": "web", "image": "shop:1"}]});
+    let pod = json!({"metadata": {"name": "web-a1-x", "labels": labels, "ownerReferences": [owner]}, "spec": spec});
+    let pods: Api<Pod> = Api::namespaced(world.client(), HOME);
+    pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
+    world.until_reason(&job, "pod web-a1-x").await?;
+
+    rename(&mut job, "next");
+    world.until_reason(&job, "Deployment/web ends before another workload gets its volume").await?;
+    world.kube.execute(&job, &Action::Put(Part::Workloads)).await?;
+    let deployments: Api<Deployment> = Api::namespaced(world.client(), HOME);
+    assert_eq!(deployments.get("web").await?.spec.and_then(|spec| spec.replicas), Some(0));
+    assert!(deployments.get_opt("next").await?.is_none());
+    pods.delete("web-a1-x", &DeleteParams::default()).await?;
+    world.until_reason(&job, "Deployment/next: has not been processed by its controller yet").await?;
+    ready(&deployments, "next", 2).await?;
+    world.step_until("the old Deployment is deleted", &job, || async { Ok(deployments.get_opt("web").await?.is_none()) }).await
 }
 
 /// The CustomResourceDefinition of the kind Gadget. The version v2 is always served.

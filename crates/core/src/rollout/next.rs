@@ -97,8 +97,8 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
         return Some(RolloutStep::Unverify(id));
     }
     let since = since?;
-    let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref()).filter(|trouble| is_troubled(Some(trouble)));
-    if let Some(blocked) = trouble.filter(|trouble| trouble.kind != TroubleKind::Waits && trouble.since >= since) {
+    let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref());
+    if let Some(blocked) = trouble.filter(|known| is_troubled(trouble) && known.kind != TroubleKind::Waits && known.since >= since) {
         return Some(RolloutStep::Fail(id, blocked.why.clone()));
     }
     // Silence is no failure: the member's time begins again when its agent reports again.

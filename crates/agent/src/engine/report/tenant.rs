@@ -54,7 +54,7 @@ impl TenantReport {
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,
-            class_digest: (*class_digest).to_owned(),
+            class_digest: if seen.keeps_old_pods { String::new() } else { (*class_digest).to_owned() },
             short_volumes: seen.short_volumes.clone(),
         }
     }

@@ -61,6 +61,7 @@ impl TenantWork<'_> {
         }
         match action {
             Action::Put(Part::Secrets) => self.put_secrets().await,
+            Action::Put(Part::Workloads) if self.stop_outgoing().await? => Ok(()),
             Action::Put(Part::Workloads) => {
                 self.start_with_received_fields().await?;
                 self.put(Part::Workloads).await

@@ -12,6 +12,7 @@ use crate::interpreter::Failed;
 use crate::kube::Drift;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
+use crate::kube::observe::old_pods::outgoing;
 use crate::kube::observe::ownership::may_delete;
 use crate::kube::record::{PartName, RecordedObject};
 use crate::kube::store::ClusterState;
@@ -140,6 +141,20 @@ impl TenantWork<'_> {
             self.stop_object(id, live).await?;
         }
         self.delete_pods().await
+    }
+
+    /// Scales down the workloads that give up a volume (see [`outgoing`]). Returns whether any of them still has a pod.
+    pub(super) async fn stop_outgoing(&self) -> Result<bool, Failed> {
+        let rendered = self.rendered()?;
+        let found: Vec<(ObjectId, LiveObject)> = self.read(|cluster| {
+            let found = cluster.namespaces.get(&self.namespace).map(|ns| outgoing(cluster, ns, rendered));
+            found.into_iter().flatten().map(|(id, live)| (id, live.clone())).collect()
+        });
+        for (id, live) in &found {
+            self.record_match(Part::Workloads, None).await?;
+            self.stop_object(id, live).await?;
+        }
+        Ok(!found.is_empty())
     }
 
     async fn stop_object(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {

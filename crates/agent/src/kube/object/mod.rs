@@ -54,6 +54,8 @@ pub(crate) struct LiveObject {
     pub(crate) stopped: bool,
     /// The revisions of a StatefulSet.
     pub(crate) rolling_update: Option<Box<RollingUpdate>>,
+    /// See [`rolling_update::keeps_old_pods`].
+    pub(crate) keeps_old_pods: bool,
     /// Facts that only some kinds have.
     pub(crate) extra: Extra,
 }
@@ -120,6 +122,7 @@ impl LiveObject {
             conditions: ready::true_conditions(&live),
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
+            keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
             extra,
         }
     }

@@ -19,9 +19,8 @@ pub(crate) struct RollingUpdate {
 impl RollingUpdate {
     /// Returns `None` if the status is outdated, or if the StatefulSet keeps old pods on purpose.
     pub(crate) fn of(live: &Value) -> Option<Self> {
-        let (strategy, status) = (&live["spec"]["updateStrategy"], &live["status"]);
-        let keeps_pods = strategy["type"] == "OnDelete" || strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0) > 0;
-        if keeps_pods || status["observedGeneration"] != live["metadata"]["generation"] {
+        let status = &live["status"];
+        if may_keep_pods(live) || status["observedGeneration"] != live["metadata"]["generation"] {
             return None;
         }
         Some(Self { current: status["currentRevision"].as_str()?.into(), update: status["updateRevision"].as_str()?.into() })
@@ -37,6 +36,17 @@ impl RollingUpdate {
     pub(crate) fn should_replace<'a>(&self, pod: &SlimPod, mut all: impl Iterator<Item = &'a SlimPod>) -> bool {
         self.waits_for(pod) && (pod.revision != self.current || pod.cannot_start && all.all(|other| self.waits_for(other)))
     }
+}
+
+fn may_keep_pods(set: &Value) -> bool {
+    let strategy = &set["spec"]["updateStrategy"];
+    strategy["type"] == "OnDelete" || strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0) > 0
+}
+
+/// Whether a StatefulSet has pods, of which none has its present template, and need not replace them.
+pub(crate) fn keeps_old_pods(set: &Value) -> bool {
+    let count = |field: &str| set["status"][field].as_u64().unwrap_or(0);
+    may_keep_pods(set) && count("replicas") > 0 && count("updatedReplicas") == 0
 }
 
 #[cfg(test)]
@@ -61,6 +71,16 @@ mod tests {
         assert!(!replaces_first(&[ready("abandoned")]) && !replaces_first(&[broken("new")]));
         assert!(!replaces_first(&[unready("old")]), "a database may be recovering");
         assert!(!replaces_first(&[broken("old"), ready("old")]) && !replaces_first(&[broken("old"), broken("new")]));
+    }
+
+    #[test]
+    fn one_new_pod_is_enough_to_try_a_template() {
+        let keeps = |strategy: Value, status: Value| keeps_old_pods(&json!({"spec": {"updateStrategy": strategy}, "status": status}));
+        for strategy in [json!({"type": "OnDelete"}), json!({"rollingUpdate": {"partition": 2}})] {
+            assert!(keeps(strategy.clone(), json!({"replicas": 2})));
+            assert!(!keeps(strategy.clone(), json!({"replicas": 2, "updatedReplicas": 1})) && !keeps(strategy, json!({"replicas": 0})));
+        }
+        assert!(!keeps(json!({}), json!({"replicas": 2})), "such a StatefulSet is not ready");
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `desired` (the desired objects),
 //! `unescaped`,
-//! `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `parts`, this module (the whole tenant).
+//! `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `parts`, this module (the whole tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
@@ -17,6 +17,7 @@ pub(crate) mod stop_blockers;
 pub(crate) mod repairs;
 mod unescaped;
 mod routes;
+pub(crate) mod old_pods;
 mod parts;
 
 use std::collections::BTreeMap;
@@ -99,7 +100,9 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         }
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
-    seen.warning = rendered.iter().flat_map(|rendered| &rendered.secrets).find_map(|plan| differences::kept_copy(cluster, ns, plan));
+    seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered));
+    seen.keeps_old_pods = seen.warning.is_some();
+    seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
     seen.warning = seen.warning.take().or_else(|| unescaped::warning(cluster, ns, rendered?));

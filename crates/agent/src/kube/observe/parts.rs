@@ -9,7 +9,7 @@ use super::differences::{check_object, kept_copy, part_hash, pod_to_replace, sec
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, may_delete, was_generated};
 use super::stop_blockers::is_vanished_recorded;
-use super::{Comparison, given};
+use super::{Comparison, given, old_pods};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::Drift;
@@ -48,6 +48,9 @@ impl Comparison<'_> {
     }
 
     pub(super) fn part(&mut self, desired: &DesiredTenant, rendered: &Rendered, part: Part) -> PartSeen {
+        if let Some(why) = (part == Part::Workloads).then(|| self.ending_workload(rendered)).flatten() {
+            return PartSeen::Waits(why);
+        }
         let mut found = Found::default();
         let mut wanted = 0;
         if part == Part::Bounds {
@@ -108,6 +111,13 @@ impl Comparison<'_> {
             None if has_stale => PartSeen::Differs,
             None => PartSeen::Ready,
         }
+    }
+
+    /// Returns a message if the workloads that give up a volume are scaled down, but their pods have not ended yet.
+    fn ending_workload(&self, rendered: &Rendered) -> Option<String> {
+        let outgoing = old_pods::outgoing(self.cluster, self.ns, rendered);
+        let (id, _) = outgoing.first().filter(|_| outgoing.iter().all(|(_, live)| live.held_stopped || live.deleting))?;
+        Some(format!("{id} ends before another workload gets its volume"))
     }
 
     /// Whether the part has matched its current rendering before. The record contains this information only with `--on-drift report`.
