@@ -8,6 +8,7 @@ use crate::id::{Name, TenantId};
 use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, detached_loss, has_lost_data, lost_detached};
 use crate::observed::{TenantFacts, TroubleKind};
 use crate::request::ObservedPhase;
+use crate::shared_storage::volume_plan;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
@@ -39,7 +40,7 @@ impl Applier<'_> {
             Control::Pause | Control::Resume => {
                 self.keep_migration(tenant.id, Migration { is_paused: control == Control::Pause, ..record })
             }
-            // Switch in this same log entry, because the operator's confirmation is valid only while the source is silent.
+            // Switch in this same log entry, because the operator's confirmation is valid only while the source is silent or broken.
             Control::ConfirmStopped => {
                 let record = Migration { is_stop_confirmed: true, is_paused: false, ..record };
                 let mut after = moving.switched_at_once(revision);
@@ -176,7 +177,7 @@ pub(crate) fn check_control(
         Control::ConfirmStopped if stage.is_switched() || stage == Stage::RollBack => {
             Some("it was switched already, or stays in its source")
         }
-        Control::ConfirmStopped if state.cluster_by_id(moving.source.cluster).is_some_and(|cluster| !cluster.silent) => {
+        Control::ConfirmStopped if may_source_go_on(state, tenant, &moving) => {
             Some("the agent of its source reports; its report is awaited")
         }
         Control::ConfirmStopped if !record.has_complete_copy() || record.has_lost_copy() => Some("no complete copy of its data exists"),
@@ -190,6 +191,14 @@ pub(crate) fn check_control(
         | Control::Revert => None,
     };
     problem.map_or(Ok((moving, record)), |problem| Err(refused(problem)))
+}
+
+/// Whether a migration's source may still send a last copy: its agent reports, and has not stopped the tenant for the loss of a volume. A
+/// disk that is handed over needs the source's agent to give it up.
+fn may_source_go_on(state: &State, tenant: &Tenant, moving: &Moving) -> bool {
+    let is_broken = has_lost_volume(state, tenant) && moving.is_stopped() && !volume_plan(state, tenant.id).shares_disks();
+    let is_given_up = is_broken && state.level() >= FeatureLevel::LAST_COPIES;
+    !is_given_up && state.cluster_by_id(moving.source.cluster).is_some_and(|cluster| !cluster.silent)
 }
 
 /// Whether a tenant has lost a volume in the cluster where it should run. Its agent does not start such a tenant.

@@ -28,8 +28,8 @@ pub(crate) fn check_abort(state: &State, tenant: &Tenant) -> Result<(), Rejectio
         )
     } else {
         format!(
-            "it has lost a volume or secret in its source, or is about to, and ending its move deletes the only copy, in {target}; save the \
-             data from there, then confirm with --i-know"
+            "it has lost a volume or secret in its source, or is about to, and ending its move deletes the only copy, in {target}; start \
+             the tenant from the copy with `roadstead migration confirm-stopped`, or save the data from there and confirm with --i-know"
         )
     };
     Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem))

@@ -79,7 +79,7 @@ pub enum Waits {
     DetachedVolume(String),
     /// The migration cannot go on, and an abort would delete the only copy of some data.
     #[error(
-        "it cannot go on, and its target has the only copy of data that the source has lost; save that data, then run `roadstead migration abort --i-know`"
+        "it cannot go on, and its target has the only copy of data that the source has lost; run `roadstead migration confirm-stopped` to start from that copy, or save the data and run `roadstead migration abort --i-know`"
     )]
     OnlyCopy,
     /// The last copy would probably fail, so the tenant is not stopped.

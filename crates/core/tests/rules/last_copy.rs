@@ -5,7 +5,7 @@ use roadstead_core::decide::report_interval;
 use roadstead_core::id::Incarnation;
 use roadstead_core::migration::{Control, MoverState, Moving, ObservedMover, Side, Stage};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running};
+use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running, Stopped};
 use roadstead_core::request::{Ask, Observation, ObservedTenant};
 use roadstead_core::time::Millis;
 
@@ -135,4 +135,18 @@ fn the_copy_of_a_tenant_in_a_silent_cluster_is_deleted_only_with_a_confirmation(
     fleet.must(Ask::Report(Box::new(report("c1", None, vec![absent]))));
     fleet.must(Ask::DeleteCluster { name: name("c0"), forget: true });
     assert_eq!(fleet.tenant("a").phase.binding(), None, "the deleted copy is no place to start in");
+}
+
+#[test]
+fn a_tenant_whose_source_has_lost_a_volume_can_start_from_its_copy() {
+    let confirm = || Ask::ControlMigration { name: name("a"), control: Control::ConfirmStopped };
+    let mut fleet = at_stage(Stage::Quiesce);
+    fleet.report_facts("a", &[], Some((TroubleKind::VolumeLost, "data")));
+    assert!(fleet.refused(confirm()).to_string().contains("its report is awaited"), "the tenant may still run");
+    let stopped = ObservedTenant { id: fleet.tenant("a").id, epoch: moving(&fleet).source.epoch, phase: Stopped };
+    fleet.must(Ask::Report(Box::new(report("c0", None, vec![stopped]))));
+    fleet.must(confirm());
+    assert_eq!(moving(&fleet).stage, Stage::Activate);
+    advance_to(&mut fleet, Stage::Soak);
+    fleet.check();
 }

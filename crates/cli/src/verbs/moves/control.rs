@@ -50,7 +50,7 @@ pub enum MigrationVerb {
     /// End the soak time now and delete the old volumes, also those of earlier moves. The tenant cannot return.
     #[command(after_help = "Examples:\n  roadstead migration finish acme\n  roadstead migration finish acme globex")]
     Finish(Finish),
-    /// Confirm that a tenant does not run in its old cluster, whose agent does not report.
+    /// Confirm that a tenant does not run in its old cluster, which is silent or has lost a volume.
     #[command(after_help = "Examples:\n  roadstead migration confirm-stopped acme --i-know")]
     ConfirmStopped(ConfirmStopped),
 }
