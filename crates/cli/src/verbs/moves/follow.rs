@@ -14,6 +14,7 @@ use crate::apply::put::send;
 use crate::client::{Client, Services};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::out;
+use crate::verbs::wait::until_running;
 
 /// How often moves are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -116,10 +117,8 @@ pub(super) async fn until_moved(
                 // A return in either direction swaps the two clusters, so the tenant ends where it came from.
                 Some(now) if now.target == known.source => failures.push(stayed(client, &known).await),
                 Some(now) => {
-                    if !has_arrived(&now) || now.unready && deadline.is_some() {
+                    if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {
                         still_open.push(name.clone());
-                    } else if now.unready {
-                        failures.push(Failure::failed(format!("tenant/{name} {}", sentence(&now))));
                     }
                     latest.insert(name, now);
                 }
@@ -137,10 +136,8 @@ pub(super) async fn until_moved(
         let now: Vec<v1::Migration> = latest.values().cloned().collect();
         display.show(&now, &format!("{} of {} tenants have moved", now.len() - open.len() - failures.len(), now.len()));
         if let Some(waiting) = open.first().filter(|_| deadline.is_some_and(|deadline| Instant::now() > deadline)) {
-            let message = match latest.get(waiting) {
-                Some(now) if has_arrived(now) => format!("tenant/{waiting} {}: {}", sentence(now), hold_up(now)),
-                now => format!("tenant/{waiting} still moves: {}", now.map(hold_up).unwrap_or_default()),
-            };
+            let why = latest.get(waiting).map(hold_up).unwrap_or_default();
+            let message = format!("tenant/{waiting} still moves: {why}");
             failures.push(
                 Failure::new(Exit::Unavailable, message)
                     .hint(format!("the migration continues; follow it with `roadstead describe migration {waiting}`")),
@@ -152,12 +149,13 @@ pub(super) async fn until_moved(
         }
     }
     display.finish();
+    // A return ends even if the tenant never becomes ready, and a tenant may break after its move.
+    let unready: Vec<String> = latest.values().filter(|last| last.unready).map(|last| last.tenant.clone()).collect();
+    if failures.is_empty() && !unready.is_empty() {
+        let left = deadline.map_or(Duration::ZERO, |deadline| deadline.saturating_duration_since(Instant::now()));
+        failures.extend(until_running(client, &unready, left).await.err());
+    }
     (latest.into_values().collect(), failures.into_iter().reduce(joined).map_or(Ok(()), Err))
-}
-
-/// Whether the tenant belongs to its new cluster. After a return, this holds even if it has never been ready there.
-fn has_arrived(migration: &v1::Migration) -> bool {
-    matches!(migration.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup)
 }
 
 async fn stayed(client: &Client, migration: &v1::Migration) -> Failure {

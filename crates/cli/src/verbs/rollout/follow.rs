@@ -57,7 +57,11 @@ pub(super) fn verdict(rollout: &v1::Rollout) -> Result<(), Failure> {
         State::Done => {
             let message =
                 format!("rollout/{class} is done, but tenants have problems: {} failed, {} skipped", counts.failed, counts.skipped);
-            Err(Failure::failed(message).hint("remove the causes; the same command then changes the skipped tenants"))
+            let hint = match counts.skipped {
+                0 => format!("`roadstead rollout status {class}` shows why the tenants have failed"),
+                _ => "remove the causes; the same command then changes the skipped tenants".to_owned(),
+            };
+            Err(Failure::failed(message).hint(hint))
         }
         State::Aborted => Err(Failure::failed(format!("rollout/{class} was aborted"))),
         State::Paused => Err(Failure::failed(format!("rollout/{class} is paused: {}", rollout.why))),
