@@ -69,9 +69,11 @@ impl Applier<'_> {
 
 /// The members that the latest roll-out has changed to the version of `start`, and that are not ready, or not for the soak time. They
 /// join the last cohort of the new roll-out: otherwise they would pass for tenants that run well, and their failures would no
-/// longer be listed.
+/// longer be listed. An undo takes over the members of an aborted undo in the same way.
 fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, RolledOut)> {
-    let is_continued = |latest: &&Rollout| latest.version == start.version && !latest.is_undo && !start.is_undo;
+    let is_continued = |latest: &&Rollout| {
+        latest.version == start.version && latest.is_undo == start.is_undo && (!start.is_undo || latest.state == RolloutState::Aborted)
+    };
     let latest = state.rollout_of(start.class.as_str()).filter(is_continued);
     let Some(latest) = latest.filter(|_| state.level() >= FeatureLevel::FAILED_VERSIONS) else { return Vec::new() };
     let cohort = u8::try_from(start.options.cohorts.len().saturating_sub(1)).unwrap_or(u8::MAX);

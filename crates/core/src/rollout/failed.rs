@@ -42,7 +42,10 @@ impl FailedVersion {
             MemberStatus::Ready { .. } => has_trouble(state, *id) || member.open_relapse(&rollout.options, state.time()).is_some(),
             MemberStatus::Waiting | MemberStatus::Skipped(_) => false,
         });
-        Self::V1 { unready: unready.map(|(id, _)| id).collect() }
+        // A changed tenant that is deleted before it is ready leaves the roll-out, and may be undeleted.
+        let has_left = |id| state.member_of(&rollout.class, id).is_none_or(|member| matches!(member.status, MemberStatus::Skipped(_)));
+        let left = state.all_rolled_out().filter(|(id, rolled)| rolled.by == rollout.id && has_left(*id)).map(|(id, _)| id);
+        Self::V1 { unready: unready.map(|(id, _)| id).chain(left).collect() }
     }
 }
 

@@ -91,3 +91,28 @@ fn a_replaced_version_is_known_as_a_way_back() {
     let later = |version| Vec::from_iter(roadstead_core::rollout::later_versions(&fleet.state, &name("shop"), version));
     assert_eq!(["2", "3"].map(later), [vec!["3"], vec![]]);
 }
+
+#[test]
+fn an_undo_leaves_out_a_version_that_had_failed_before_the_tenant_was_deleted() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", cohorts("100%"));
+    block(&mut fleet, "t0");
+    fleet.must(Ask::ReleaseTenant { name: name("t1"), purge: false, expected: None });
+    pass(&mut fleet, 1);
+    fleet.must(Ask::UndeleteTenant { name: name("t1") });
+    roll_out(&mut fleet, "3", "100%");
+    undo(&mut fleet);
+    assert_eq!(having(&fleet, "1"), ["t0", "t1"]);
+}
+
+#[test]
+fn an_undo_waits_for_the_tenants_of_an_aborted_undo() {
+    let mut fleet = fleet_of(1);
+    roll_out(&mut fleet, "2", "100%");
+    undo(&mut fleet);
+    fleet.must(Ask::Rollout(RolloutAsk::Control { class: name("shop"), control: RolloutControl::Abort }));
+    undo(&mut fleet);
+    assert_eq!((counts(&fleet).changing, state(&fleet)), (1, RolloutState::Running));
+    all_ready(&mut fleet, "1");
+    assert_eq!((counts(&fleet).ready, state(&fleet)), (1, RolloutState::Done));
+}
