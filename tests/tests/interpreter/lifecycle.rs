@@ -261,7 +261,9 @@ async fn defaults_and_normalized_values_of_the_api_server_are_no_difference() ->
         json!({"spec": {"replicas": 0, "selector": {"matchLabels": {"app": "web"}}, "strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": "25%"}},
             "template": {"metadata": {"labels": {"app": "web"}, "annotations": {}}, "spec": {
                 "hostNetwork": false, "nodeSelector": {}, "tolerations": [{"key": "a", "operator": "Exists"}], "terminationGracePeriodSeconds": 0,
-                "initContainers": [{"name": order[0].to_lowercase(), "image": "i:1"}, {"name": order[1].to_lowercase(), "image": "i:1"}],
+                "initContainers": [{"name": order[0].to_lowercase(), "image": "i:1"},
+                    {"name": order[1].to_lowercase(), "image": "i:1", "env": [], "ports": [], "volumeMounts": []}],
+                "imagePullSecrets": [],
                 "containers": [container(order)],
                 "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {"matchLabels": {"app": "web"}}}],
                 "volumes": [{"name": "scratch", "emptyDir": {"sizeLimit": "1024Mi"}}, {"name": "more", "configMap": {"name": "settings", "optional": false}}]}}}})

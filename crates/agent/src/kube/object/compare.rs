@@ -27,6 +27,18 @@ const QUANTITIES: &[&str] = &[
     "resourceFieldRef",
     "target",
 ];
+/// Lists whose items are managed one by one, so that nobody manages an empty list.
+const KEYED_LISTS: &[&str] = &[
+    "env",
+    "hostAliases",
+    "imagePullSecrets",
+    "initContainers",
+    "ports",
+    "topologySpreadConstraints",
+    "volumeDevices",
+    "volumeMounts",
+    "volumes",
+];
 /// The number of billionths in a whole unit. Quantities have at most nine decimal places.
 const NANO: i128 = 1_000_000_000;
 
@@ -135,7 +147,11 @@ fn match_fields<'a>(
         // Rendered and managed fields are usually in the same order, so the next managed field is checked before the binary search.
         let in_order = managed.get(matched).is_some_and(|(known, _)| **known == *name.as_str());
         let found = if in_order { Ok(matched) } else { managed.binary_search_by(|(known, _)| known.as_ref().cmp(name.as_str())) };
-        let Ok(at) = found else { return Err(Difference::at(name)) };
+        let at = match found {
+            Ok(at) => at,
+            Err(_) if value.as_array().is_some_and(Vec::is_empty) && KEYED_LISTS.contains(&name.as_str()) => continue,
+            Err(_) => return Err(Difference::at(name)),
+        };
         let paths = through(ceded, |step| step == name);
         let below = Ceded { paths: &paths, depth: ceded.depth + 1 };
         match_value(value, &managed[at].1, below, place.below(name)).map_err(|difference| difference.below(name))?;
