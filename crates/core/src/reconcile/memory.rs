@@ -19,8 +19,8 @@ pub struct Memory {
     pub(super) backoff: Backoff,
     pub(super) removals: RemovalLimit,
     pub(super) rollout: RolloutLimit,
-    /// Tenants that should run and are not ready, with the time when the agent first saw this.
-    pub(super) unready: BTreeMap<TenantId, Timestamp>,
+    /// Tenants that should run and are not ready, with their rendering and the time when the agent first saw it unready.
+    pub(super) unready: BTreeMap<TenantId, (Option<u64>, Timestamp)>,
 }
 
 impl Memory {
@@ -78,11 +78,11 @@ impl Memory {
     }
 
     /// Applies the deadline of a class to a tenant's condition: `Progressing` becomes `Late` if the tenant is still not ready after the
-    /// time `within`. The timer starts again when the agent restarts.
+    /// time `within`. The timer starts again when the agent restarts, or the rendering changes.
     #[must_use]
     pub fn with_deadline(&self, id: TenantId, condition: Condition, within: Millis, now: Timestamp) -> Condition {
         match (condition, self.unready.get(&id)) {
-            (Condition::Progressing(why), Some(since)) if now.since(*since) >= within => {
+            (Condition::Progressing(why), Some((_, since))) if now.since(*since) >= within => {
                 Condition::Late(format!("not ready within {within}: {why}"))
             }
             (condition, _) => condition,

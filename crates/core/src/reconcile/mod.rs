@@ -118,7 +118,8 @@ pub fn reconcile(intent: &ClusterIntent, seen: &ClusterSeen, limits: &Limits, me
             round.held_back.push(id);
         }
         if wanted.role == Role::Run && matches!(step.condition, Condition::Progressing(_)) {
-            unready.insert(id, memory.unready.get(&id).copied().unwrap_or(now));
+            let known = memory.unready.get(&id).filter(|(rendering, _)| *rendering == seen.rendering);
+            unready.insert(id, known.copied().unwrap_or((seen.rendering, now)));
         }
         memory.rollout.restrict(wanted, seen, &mut step, limits, now);
         round.steps.push((id, step));

@@ -187,4 +187,6 @@ fn a_tenant_that_is_not_ready_in_time_is_late_until_it_is_ready() {
     set(&mut seen, 0, PartSeen::Waits("its pod has ended".to_owned()));
     assert_eq!(at(&seen, 901_000)[0], progressing("its pod has ended"), "the time begins again");
     assert_eq!(at(&seen, 1_201_000)[0], Condition::Late("not ready within 5m: its pod has ended".to_owned()));
+    seen.tenants.values_mut().for_each(|tenant| tenant.rendering = Some(2));
+    assert_eq!(at(&seen, 1_202_000)[0], progressing("its pod has ended"), "another version gets the whole time");
 }
