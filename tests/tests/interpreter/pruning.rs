@@ -95,6 +95,12 @@ async fn an_old_workload_is_deleted_only_when_its_replacement_is_ready() -> Resu
     let found = deployments.get("web").await?.metadata;
     assert_eq!((found.uid, found.generation, found.deletion_timestamp), (before.uid, before.generation, None));
 
+    // The old workload gives way if its pods use up the quota.
+    let refused = json!({"status": {"conditions": [{"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: bounds"}]}});
+    deployments.patch_status("next", &PatchParams::default(), &Patch::Merge(refused)).await?;
+    let is_stopped = || async { Ok(deployments.get("web").await?.spec.and_then(|spec| spec.replicas) == Some(0)) };
+    world.step_until("the old Deployment is scaled down", &job, is_stopped).await?;
+
     ready(&deployments, "next", 2).await?;
     world.step_until("the old Deployment is deleted", &job, || async { Ok(deployments.get_opt("web").await?.is_none()) }).await?;
     world.until_condition(&job, &Condition::Running).await?;
@@ -128,12 +134,15 @@ async fn a_renamed_workload_gets_its_volume_only_when_the_old_pod_has_ended() ->
     pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
     world.until_reason(&job, "pod web-a1-x").await?;
 
-    rename(&mut job, "next");
-    world.until_reason(&job, "Deployment/web ends before another workload gets its volume").await?;
-    world.kube.execute(&job, &Action::Put(Part::Workloads)).await?;
+    // The old workload does not get a second pod either, if the change is undone.
     let deployments: Api<Deployment> = Api::namespaced(world.client(), HOME);
-    assert_eq!(deployments.get("web").await?.spec.and_then(|spec| spec.replicas), Some(0));
-    assert!(deployments.get_opt("next").await?.is_none());
+    for name in ["next", "web", "next"] {
+        rename(&mut job, name);
+        world.until_reason(&job, "the old pod of Deployment/web must end before a new pod gets its volume").await?;
+        world.kube.execute(&job, &Action::Put(Part::Workloads)).await?;
+        assert_eq!(deployments.get("web").await?.spec.and_then(|spec| spec.replicas), Some(0));
+        assert!(deployments.get_opt("next").await?.is_none());
+    }
     pods.delete("web-a1-x", &DeleteParams::default()).await?;
     world.until_reason(&job, "Deployment/next: has not been processed by its controller yet").await?;
     ready(&deployments, "next", 2).await?;

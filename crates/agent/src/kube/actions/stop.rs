@@ -12,7 +12,7 @@ use crate::interpreter::Failed;
 use crate::kube::Drift;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
-use crate::kube::observe::old_pods::outgoing;
+use crate::kube::observe::old_pods::{holding_quota, holding_volumes};
 use crate::kube::observe::ownership::may_delete;
 use crate::kube::record::{PartName, RecordedObject};
 use crate::kube::store::ClusterState;
@@ -143,18 +143,20 @@ impl TenantWork<'_> {
         self.delete_pods().await
     }
 
-    /// Scales down the workloads that give up a volume (see [`outgoing`]). Returns whether any of them still has a pod.
+    /// Scales down the old workloads that are in the way of the rendered ones. Returns whether one of their pods still has a volume.
     pub(super) async fn stop_outgoing(&self) -> Result<bool, Failed> {
         let rendered = self.rendered()?;
-        let found: Vec<(ObjectId, LiveObject)> = self.read(|cluster| {
-            let found = cluster.namespaces.get(&self.namespace).map(|ns| outgoing(cluster, ns, rendered));
-            found.into_iter().flatten().map(|(id, live)| (id, live.clone())).collect()
+        let (has_volume, found): (bool, Vec<(ObjectId, LiveObject)>) = self.read(|cluster| {
+            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Default::default() };
+            let holders = holding_volumes(cluster, ns, rendered);
+            let all = holders.iter().cloned().chain(holding_quota(cluster, ns, rendered));
+            (!holders.is_empty(), all.filter_map(|(id, live)| Some((id, live?.clone()))).collect())
         });
         for (id, live) in &found {
             self.record_match(Part::Workloads, None).await?;
             self.stop_object(id, live).await?;
         }
-        Ok(!found.is_empty())
+        Ok(has_volume)
     }
 
     async fn stop_object(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {

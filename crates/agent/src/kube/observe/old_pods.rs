@@ -1,32 +1,63 @@
-//! Finds pods of an earlier class version that Kubernetes does not replace in time, or not at all.
+//! Finds pods of an earlier class version, or of an earlier run, that Kubernetes does not replace in time, or not at all.
 
 use roadstead_class::{Manifest, ObjectId, Rendered, uses_claim};
 use roadstead_core::reconcile::Part;
 
+use super::ownership::may_delete;
 use crate::kube::object::LiveObject;
 use crate::kube::store::{ClusterState, NamespaceState};
 
-/// The workloads whose pods still use a volume that the rendering gives to another workload instead, as after a change of the name.
-/// Kubernetes lets pods on one node share such a volume, so these workloads must end before the others start.
-pub(crate) fn outgoing<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<(ObjectId, &'a LiveObject)> {
-    let workloads = rendered.parts.get(&Part::Workloads).map_or(&[][..], Vec::as_slice);
+/// How the API server's message begins when it refuses a pod because of a ResourceQuota.
+const QUOTA_REFUSAL: &str = "exceeded quota";
+
+/// A Deployment or StatefulSet whose pods must end. The object is `None` if it is gone already.
+pub(crate) type Outgoing<'a> = (ObjectId, Option<&'a LiveObject>);
+
+/// The workloads whose pods must end before other pods get their volume, because Kubernetes lets all pods on one node write to it. Either the
+/// rendering gives the volume to another workload, as after a change of the name; or the workload was stopped or deleted, and should run again.
+pub(crate) fn holding_volumes<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<Outgoing<'a>> {
     let is_exclusive = |claim: &&Manifest| claim.body["spec"]["accessModes"][0] != "ReadWriteMany";
     let mut found = Vec::new();
     for claim in rendered.volumes.values().filter(is_exclusive).map(|claim| claim.id.name.as_str()) {
-        let users: Vec<String> = workloads.iter().filter(|user| uses_claim(user, claim)).map(|user| user.id.to_string()).collect();
+        let users: Vec<&ObjectId> = workloads(rendered).filter(|user| uses_claim(user, claim)).map(|user| &user.id).collect();
         let pods = ns.pods.values().filter(|pod| !users.is_empty() && !pod.ended && pod.claims.iter().any(|used| **used == *claim));
-        for pod in pods.filter(|pod| users.iter().all(|user| *user != *pod.owner)) {
+        for pod in pods {
             let mut recorded = ns.recorded().into_iter().flat_map(|record| &record.objects).map(|object| object.id());
-            let owner = recorded.find(|id| matches!(id.kind.as_str(), "Deployment" | "StatefulSet") && id.to_string() == *pod.owner);
-            found.extend(owner.and_then(|id| cluster.object(ns, &id).map(|live| (id, live))));
+            let Some(id) = recorded.find(|id| has_replicas(id) && id.to_string() == *pod.owner) else { continue };
+            let live = cluster.object(ns, &id);
+            // A StatefulSet waits for its own pods.
+            let is_stopped = |live: &LiveObject| live.held_stopped && id.kind == "Deployment";
+            if live.map_or(pod.deleting, |live| !users.contains(&&id) || is_stopped(live)) {
+                found.push((id, live));
+            }
         }
     }
     found
 }
 
+/// The workloads that are no longer rendered and still run, if the quota refuses a pod of the rendered ones. Old workloads are deleted when
+/// the new ones are ready, which would then never happen.
+pub(crate) fn holding_quota<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<Outgoing<'a>> {
+    let is_refused = |manifest: &Manifest| {
+        let Some(why) = cluster.object(ns, &manifest.id).and_then(|live| live.not_ready.as_deref()) else { return false };
+        why.contains(QUOTA_REFUSAL) || ns.pod_errors.get(manifest.id.to_string().as_str()).is_some_and(|why| why.contains(QUOTA_REFUSAL))
+    };
+    let record = ns.recorded().filter(|_| workloads(rendered).any(is_refused));
+    let stale = record.into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).filter(has_replicas);
+    let running = |id| cluster.object(ns, &id).filter(|live| !live.held_stopped && may_delete(&id, live)).map(|live| (id, Some(live)));
+    stale.filter_map(running).collect()
+}
+
+fn workloads(rendered: &Rendered) -> impl Iterator<Item = &Manifest> {
+    rendered.parts.get(&Part::Workloads).into_iter().flatten()
+}
+
+fn has_replicas(id: &ObjectId) -> bool {
+    matches!(id.kind.as_str(), "Deployment" | "StatefulSet")
+}
+
 /// Names a StatefulSet that keeps all its pods with an earlier template.
 pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
-    let mut workloads = rendered.parts.get(&Part::Workloads)?.iter().map(|manifest| &manifest.id);
-    let id = workloads.find(|id| cluster.object(ns, id).is_some_and(|live| live.keeps_old_pods))?;
+    let id = workloads(rendered).map(|manifest| &manifest.id).find(|id| cluster.object(ns, id).is_some_and(|live| live.keeps_old_pods))?;
     Some(format!("{id}: no pod has the present template, because of its updateStrategy; delete a pod, or lower the partition"))
 }

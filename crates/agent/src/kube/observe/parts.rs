@@ -78,6 +78,7 @@ impl Comparison<'_> {
             }
         }
         let has_stale = part != Part::Secrets && self.has_stale(part, rendered);
+        found.differs |= has_stale && part == Part::Workloads && !old_pods::holding_quota(self.cluster, self.ns, rendered).is_empty();
         let only_reports = self.drift == Drift::Report && part != Part::Secrets && !manifests.is_empty();
         let matched_before = only_reports && self.matched_before(desired, rendered, part);
         if let Some(what) = found.first.as_ref().filter(|_| matched_before) {
@@ -115,9 +116,10 @@ impl Comparison<'_> {
 
     /// Returns a message if the workloads that give up a volume are scaled down, but their pods have not ended yet.
     fn ending_workload(&self, rendered: &Rendered) -> Option<String> {
-        let outgoing = old_pods::outgoing(self.cluster, self.ns, rendered);
-        let (id, _) = outgoing.first().filter(|_| outgoing.iter().all(|(_, live)| live.held_stopped || live.deleting))?;
-        Some(format!("{id} ends before another workload gets its volume"))
+        let outgoing = old_pods::holding_volumes(self.cluster, self.ns, rendered);
+        let (id, _) =
+            outgoing.first().filter(|_| outgoing.iter().all(|(_, live)| live.is_none_or(|live| live.held_stopped || live.deleting)))?;
+        Some(format!("the old pod of {id} must end before a new pod gets its volume"))
     }
 
     /// Whether the part has matched its current rendering before. The record contains this information only with `--on-drift report`.
