@@ -76,11 +76,15 @@ pub(crate) fn move_obstacles(intent: &TenantIntent, rendered: &Rendered) -> Vec<
         return vec![format!("the tenant has secrets, but the target's agent has reported no key: {}", how_to_get_key("TARGET"))];
     }
     let unreadable = to_copy.filter(|secret| secret.sealed.is_none()).map(|secret| unreadable(intent, secret.name.as_str()));
-    let lacking = rendered.secrets.iter().filter_map(|plan| {
+    unreadable.chain(missing(intent, rendered)).collect()
+}
+
+/// The secrets that callers must still give before the tenant can start in any cluster, as messages for people.
+pub(crate) fn missing(intent: &TenantIntent, rendered: &Rendered) -> impl Iterator<Item = String> {
+    rendered.secrets.iter().filter_map(|plan| {
         let given = plan.given().filter(|given| !matches!(given.content, GivenContent::Unreadable(_)))?;
         problem(intent, plan, given, Existing::Nothing).map(|(Problem::Blocks(why) | Problem::Warns(why))| why)
-    });
-    unreadable.chain(lacking).collect()
+    })
 }
 
 fn problem(intent: &TenantIntent, plan: &SecretPlan, given: &GivenSecret, existing: Existing) -> Option<Problem> {

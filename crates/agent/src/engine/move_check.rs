@@ -43,6 +43,16 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
     })
 }
 
+/// Why a tenant that runs in the source could not start again after its stop. Its version and its secrets can change during the copy, and a
+/// return has no stage `Reserve`.
+pub(super) fn start_obstacle(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
+    let found = match &tenant.rendered {
+        Err(why) => Some(why.clone()),
+        Ok(rendered) => undone_class_change(interpreter, tenant)?.or_else(|| given_secrets::missing(&tenant.intent, rendered).next()),
+    };
+    Ok(found.map(|why| truncate_why(&why)))
+}
+
 /// Whether a restore has undone a change of the tenant's class version. The target would start the older version with the newer data.
 fn undone_class_change(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
     let is_after_restore = tenant.intent.copy.as_ref().is_some_and(|copy| copy.migration.incarnation.0 > 0);

@@ -325,6 +325,13 @@ impl<I: Interpreter> Mover<I> {
         {
             return self.fail(error);
         }
+        if !report.is_final && self.side == Side::Source {
+            let newest = self.tenant.borrow().clone();
+            // If the tenant cannot be observed at this moment, the last result stays.
+            if let Ok(found) = move_check::start_obstacle(&self.interpreter, &newest) {
+                self.state.check.obstacles = Vec::from_iter(found);
+            }
+        }
         self.state.trouble = String::new();
         self.failures = Failures::default();
         self.findings.differences.clone_from(&report.differences);

@@ -82,6 +82,9 @@ pub enum Waits {
         "it cannot go on, and its target has the only copy of data that the source has lost; run `roadstead migration confirm-stopped` to start from that copy, or save the data and run `roadstead migration abort --i-know`"
     )]
     OnlyCopy,
+    /// The source's agent has found that the tenant would not start again.
+    #[error("it is not stopped, because it could not start again: {0}")]
+    CannotStart(String),
     /// The last copy would probably fail, so the tenant is not stopped.
     #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]
     StalledCopy,
@@ -135,6 +138,7 @@ impl Waits {
             | Self::LostData
             | Self::DetachedVolume(_)
             | Self::OnlyCopy
+            | Self::CannotStart(_)
             | Self::StalledCopy
             | Self::TooLong { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),
@@ -212,6 +216,9 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             has_evidence(Step::Quiesce)?;
             if loses_volume && !migration.is_loss_accepted {
                 return Err(Waits::Confirmation);
+            }
+            if let Some((_, why)) = migration.obstacle().filter(|_| !migration.is_loss_accepted) {
+                return Err(Waits::CannotStart(why.to_owned()));
             }
             if !troubles.is_empty() || is_round_overdue(migration, now) {
                 return Err(Waits::StalledCopy);

@@ -43,6 +43,7 @@ pub fn troubles(state: &State, id: TenantId, moving: &Moving) -> Vec<MoveTrouble
             found.extend(different_roots(moving, record).filter(|_| found.is_empty()));
             // The target of a return may still have a trouble from the time before the return.
             found.extend(blocked(Side::Target, other).filter(|trouble| trouble.since >= record.started));
+            found.extend(untried_version(state, id, moving, record));
             // A returning tenant is often broken in the cluster that it leaves.
             let is_stopping = moving.stage == Stage::Quiesce && !moving.is_return && moving.source_seen.is_none();
             found.extend(blocked(Side::Source, own).filter(|trouble| is_stopping && trouble.since >= record.stage_since));
@@ -90,6 +91,21 @@ fn different_roots(moving: &Moving, record: &Migration) -> Option<MoveTrouble> {
     let differs = (source.number, source.is_final) == (target.number, target.is_final) && source.root != target.root;
     let outlook = if source.is_final && moving.stage == Stage::FinalCopy { Outlook::Lasts } else { Outlook::MayPass };
     differs.then(|| MoveTrouble { side: Side::Target, why: DIFFERENT_ROOTS.to_owned(), since: record.stage_since, outlook })
+}
+
+/// The trouble of a tenant that ran with an earlier class version, and does not become ready with its present one. Pods of the earlier version
+/// may still serve it. A stop would end them, and no cluster would start them again.
+fn untried_version(state: &State, id: TenantId, moving: &Moving, record: &Migration) -> Option<MoveTrouble> {
+    let is_at_risk = moving.stage == Stage::PreCopy && moving.is_running() && state.has_untried_version(id) && !record.is_loss_accepted;
+    let trouble =
+        state.facts_of(id)?.trouble.as_ref().filter(|trouble| matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Blocked))?;
+    let why = || {
+        format!(
+            "its new version is not ready, and a stop would end the pods of the old one; undo the change, or add --i-know: {}",
+            trouble.why
+        )
+    };
+    is_at_risk.then(|| MoveTrouble { side: Side::Source, why: why(), since: trouble.since, outlook: Outlook::NeedsOperator })
 }
 
 /// The trouble of an agent that cannot create, stop or delete the tenant's objects.

@@ -4,7 +4,8 @@ use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
 use roadstead_core::decide::is_migration_in_trouble;
 use roadstead_core::history::EventKind;
 use roadstead_core::migration::{
-    AbortCause, Control, Findings, MAX_DIFFERENCES, MoveOptions, Outlook, Side, Stage, Step, bounded_differences, differences, troubles,
+    AbortCause, Control, Findings, MAX_DIFFERENCES, MoveCheck, MoveOptions, Outlook, Side, Stage, Step, bounded_differences, differences,
+    troubles,
 };
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running};
@@ -274,4 +275,30 @@ fn a_cluster_without_an_agent_is_not_told_to_upgrade_it() {
     fleet.must(Ask::PutCluster { spec: Box::new(cluster("bare", 5)), expected: None });
     let id = fleet.state.cluster("bare").expect("declared").id;
     assert!(fleet.state.move_obstacle(id).is_some_and(|why| why.contains("has no agent")));
+}
+
+#[test]
+fn a_tenant_that_could_not_start_again_is_not_stopped() {
+    let mut fleet = ready_to_stop();
+    let check = MoveCheck { obstacles: vec!["it lacks its secret".to_owned()], ..MoveCheck::default() };
+    report_checked_mover(&mut fleet, Side::Source, round(1, false, 7, 500), check);
+    fleet.must(control(Control::Switch));
+    assert_eq!(stage_after(&mut fleet, 1), Stage::PreCopy);
+    assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+    report_checked_mover(&mut fleet, Side::Source, round(1, false, 7, 500), MoveCheck::default());
+    assert_eq!(stage_after(&mut fleet, 1), Stage::Quiesce);
+}
+
+#[test]
+fn a_tenant_whose_new_version_is_not_ready_keeps_its_old_pods() {
+    let mut fleet = ready_to_stop();
+    let update = super::move_updates::new_version(&mut fleet, "2", 100, false);
+    fleet.must(update);
+    report_trouble(&mut fleet, Side::Source, TroubleKind::Waits);
+    assert_eq!(stage_after(&mut fleet, 1), Stage::PreCopy);
+    let mut confirmed = fleet.clone();
+    confirmed.must(Ask::AcceptLoss(Box::new(control(Control::Switch))));
+    assert_eq!(stage_after(&mut confirmed, 1), Stage::Quiesce);
+    assert_eq!(stage_after(&mut fleet, 900), Stage::RollBack);
+    assert!(abort_cause(&fleet).to_string().contains("its new version is not ready"));
 }

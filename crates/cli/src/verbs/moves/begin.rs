@@ -57,7 +57,7 @@ pub struct Move {
     /// Copy, then wait for `roadstead migration switch`.
     #[arg(long)]
     hold: bool,
-    /// Move a tenant even if one of its volumes is being deleted. Data of this volume that was not copied yet is lost.
+    /// Move a tenant even if it may not start again, or one of its volumes is being deleted. Data of this volume that was not copied yet is lost.
     #[arg(long)]
     i_know: bool,
     /// Show where the tenants would go, how much would be copied, and what is missing. Changes nothing.

@@ -83,7 +83,7 @@ pub struct Finish {
 pub struct Switch {
     #[command(flatten)]
     target: Target,
-    /// Switch even if one of the tenant's volumes is being deleted. Data of this volume that was not copied yet is lost.
+    /// Switch even if the tenant may not start again, or one of its volumes is being deleted. Data of this volume that was not copied yet is lost.
     #[arg(long)]
     i_know: bool,
 }

@@ -115,7 +115,10 @@ pub(super) async fn until_moved(
             match migration {
                 Some(now) if now.stage() == v1::MigrationStage::RollBack => failures.push(stayed(client, &now).await),
                 // A return in either direction swaps the two clusters, so the tenant ends where it came from.
-                Some(now) if now.target == known.source => failures.push(stayed(client, &known).await),
+                Some(now) if now.target == known.source => {
+                    display.print(&format!("tenant/{name} returns to {}, and {}\n", now.target, sentence(&now)));
+                    failures.push(stayed(client, &known).await);
+                }
                 Some(now) => {
                     if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {
                         still_open.push(name.clone());
