@@ -100,7 +100,7 @@ impl World {
                 }
                 Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK => Control::EndSoak,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
-                Err(Waits::OnlyCopy) => Control::Abort,
+                Err(Waits::OnlyCopy | Waits::CannotStart(_)) => Control::Abort,
                 // A real agent also reports the orphan as an obstacle, which aborts the migration.
                 Err(Waits::Evidence(Missing::Movers))
                     if migration.other_facts.trouble.as_ref().is_some_and(|it| it.why == ORPHAN_IN_TARGET) =>
