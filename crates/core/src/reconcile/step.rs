@@ -111,7 +111,10 @@ fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
         let mut actions = if seen.stopped || keeps_running { Vec::new() } else { vec![Action::Unroute, Action::Stop] };
         // Record that the tenant has left. Otherwise, after a restore, the service could mistake the remaining volumes for the latest data.
         let (_, handed_over) = recorded_by_claim(wanted, (seen.receiving, seen.handed_over));
-        if matches!(seen.namespace, NamespaceSeen::Ours(_)) && handed_over != seen.handed_over {
+        // An abort takes a handover back. Without the new epoch, the tenant would never be reported as stopped.
+        let is_taken_back =
+            |epoch| epoch < wanted.epoch && handed_over == Some(epoch) && wanted.copy.is_none() && !wanted.restore.awaits_reports;
+        if matches!(seen.namespace, NamespaceSeen::Ours(epoch) if handed_over != seen.handed_over || is_taken_back(epoch)) {
             actions.push(Action::Claim);
         }
         return Step { actions, condition: Condition::VolumeLost(lost.name.clone()) };

@@ -164,3 +164,12 @@ fn a_stopped_tenant_that_has_never_run_gets_its_volumes_when_it_begins_to_move()
     lost.volumes[0].uid = Some(VolumeUid(1));
     assert_eq!(step(&lost, &nothing()), Step { actions: vec![], condition: Condition::VolumeLost(name("data")) });
 }
+
+#[test]
+fn a_handover_is_taken_back_also_after_the_loss_of_a_volume() {
+    let mut deleted = wanted(1, 2, Role::Stopped);
+    deleted.volumes[0].uid = Some(VolumeUid(1));
+    let handed_over = TenantSeen { namespace: NamespaceSeen::Ours(epoch(1)), handed_over: Some(epoch(1)), ..nothing() };
+    assert_eq!(step(&deleted, &handed_over).actions, [Action::Claim]);
+    assert_eq!(step(&deleted, &TenantSeen { namespace: NamespaceSeen::Ours(epoch(2)), ..handed_over }).actions, []);
+}
