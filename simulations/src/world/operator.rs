@@ -1,6 +1,6 @@
 //! Simulated operators, who handle migrations that wait for a person.
 
-use roadstead_core::decide::next_step;
+use roadstead_core::decide::{abort_time, next_step};
 use roadstead_core::id::{Name, TenantId};
 use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits, abort_loses_data};
 use roadstead_core::reconcile::ORPHAN_IN_TARGET;
@@ -100,6 +100,8 @@ impl World {
                 }
                 Err(Waits::Evidence(Missing::SoakEnd)) if migration.soak() > LONGEST_SOAK => Control::EndSoak,
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
+                // The leader aborts such a migration too, but only after more time than a run has.
+                Err(Waits::StalledCopy) if abort_time(&state, &tenant).is_some() => Control::Abort,
                 Err(Waits::OnlyCopy | Waits::CannotStart(_)) => Control::Abort,
                 // A real agent also reports the orphan as an obstacle, which aborts the migration.
                 Err(Waits::Evidence(Missing::Movers))
