@@ -341,7 +341,7 @@ test("a roll-out that has stopped is resumed only after a question", async () =>
     async () => (await version()) === "ledger@2.0.0",
     () => "the roll-out does not go on",
   );
-  // An undo counts a trouble that is first reported after its own change as a failure.
+  // A report that is on its way while the undo changes the tenant could count as a failure of the undo.
   await until(
     async () => (await fleet.get("tenant", "cobalt-ledger")).status.trouble?.kind === "Blocked",
     () => "the agent does not report the missing secret",

@@ -27,7 +27,7 @@ const QUANTITIES: &[&str] = &[
     "resourceFieldRef",
     "target",
 ];
-/// Lists whose items are managed one by one, so that nobody manages an empty list.
+/// Lists whose items are managed one by one, so that an empty list has no field manager.
 const KEYED_LISTS: &[&str] = &[
     "env",
     "hostAliases",
