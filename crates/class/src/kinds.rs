@@ -212,7 +212,8 @@ pub(crate) fn pod_template(kind: &str) -> Option<&'static [&'static str]> {
 }
 
 /// Whether workloads of this kind have replicas that can be scaled.
-pub(crate) fn scales(kind: &str) -> bool {
+#[must_use]
+pub fn scales(kind: &str) -> bool {
     matches!(kind, "Deployment" | "StatefulSet")
 }
 

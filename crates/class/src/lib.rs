@@ -65,7 +65,7 @@ pub use class::{Class, class_digest};
 pub use expression::{MAX_EXPRESSION_CHARS, MAX_STEPS, MAX_TEXT_BYTES, unquoted_expression_hint};
 pub use finding::Finding;
 pub use given_secret::{GivenContent, GivenSecret};
-pub use kinds::{RULES as ROLE_RULES, is_custom_resource, reaches_beyond_namespace};
+pub use kinds::{RULES as ROLE_RULES, is_custom_resource, reaches_beyond_namespace, scales};
 pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};

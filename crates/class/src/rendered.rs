@@ -170,9 +170,20 @@ pub struct Rendered {
 }
 
 impl Rendered {
+    /// The objects of a part, in the order in which they are created.
+    pub fn part(&self, part: Part) -> impl Iterator<Item = &Manifest> {
+        self.parts.get(&part).into_iter().flatten()
+    }
+
+    /// The fields of an object that other controllers manage.
+    pub fn ceded_of(&self, id: &ObjectId) -> impl Iterator<Item = &CededField> + use<'_> {
+        let object = id.to_string();
+        self.ceded.iter().filter(move |field| field.object == object)
+    }
+
     /// All objects in the order in which they are created; secrets without their data.
     pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
-        let part = |part: Part| self.parts.get(&part).into_iter().flatten();
+        let part = |part| self.part(part);
         let secrets = self.secrets.iter().map(|secret| &secret.manifest);
         let bounds = std::iter::once(&self.namespace).chain(part(Part::Bounds));
         bounds.chain(part(Part::Secrets)).chain(secrets).chain(self.volumes.values()).chain(part(Part::Workloads)).chain(part(Part::Routes))

@@ -247,3 +247,34 @@ async fn a_kind_that_is_no_longer_served_is_reported_and_affects_no_other_object
     assert_eq!(kept(&client, "gadgets").await?, before);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_stopped_object_whose_name_returns_with_other_immutable_fields_is_replaced() -> Result<()> {
+    const HOME: &str = "returned";
+    let world = World::start(Options::default()).await?;
+    let set_version = |job: &mut DesiredTenant, version: &str| {
+        let mut web = deployment(HOME, 75);
+        for labels in ["/spec/selector/matchLabels", "/spec/template/metadata/labels"] {
+            web.body.pointer_mut(labels).expect("a Deployment has labels")["app"] = json!(version);
+        }
+        let settings = manifest(HOME, 75, "v1", "ConfigMap", "settings", json!({"immutable": true, "data": {"version": version}}));
+        world.change(job, |rendered| rendered.parts.extend([(Part::Bounds, Vec::new()), (Part::Workloads, vec![web, settings])]));
+    };
+    let mut job = tenant(75, HOME, Role::Run);
+    set_version(&mut job, "one");
+    world.until_reason(&job, "pod web-").await?;
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(world.client(), HOME);
+    let claim = claims.get("data").await?.metadata.uid;
+
+    set_version(&mut job, "three");
+    world.until_refused(&job, "Deployment/web cannot be changed as the class wants").await?;
+    job.intent.role = Role::Stopped;
+    world.until_condition(&job, &Condition::Stopped).await?;
+    job.intent.role = Role::Run;
+    world.until_reason(&job, "Deployment/web: 0 of 2 pods are ready").await?;
+    let web = json!(Api::<Deployment>::namespaced(world.client(), HOME).get("web").await?);
+    let settings = json!(Api::<ConfigMap>::namespaced(world.client(), HOME).get("settings").await?);
+    assert_eq!([&web["spec"]["selector"]["matchLabels"]["app"], &settings["data"]["version"]], ["three"; 2]);
+    assert_eq!(claims.get("data").await?.metadata.uid, claim);
+    Ok(())
+}

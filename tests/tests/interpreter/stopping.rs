@@ -343,6 +343,7 @@ async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_le
     let mut with = without.clone();
     world.change(&mut with, |rendered| rendered.parts.entry(Part::Workloads).or_default().push(crate::world::job(HOME, 16, "seed")));
     world.until_condition(&without, &Condition::Running).await?;
+    assert!(!world.kube.observe(&without)?.is_version_unproven);
     let mut stored: Value = serde_json::from_str(&record(&world, HOME).await?)?;
     stored["skippedJobs"] = json!(["seed"]);
     let maps = Api::<ConfigMap>::namespaced(world.client(), HOME);
@@ -356,6 +357,7 @@ async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_le
     for completions in [0, 1] {
         agent.until_condition(&with, &Condition::Running).await?;
         assert_eq!(jobs.get("seed").await?.spec.and_then(|spec| spec.completions), Some(completions));
+        assert!(agent.kube.observe(&with)?.is_version_unproven, "no controller has ended the Job");
         agent.step_until("the Job is pruned", &without, || async { Ok(jobs.get_opt("seed").await?.is_none()) }).await?;
         agent.until_condition(&without, &Condition::Running).await?;
     }

@@ -129,14 +129,17 @@ fn by_admission(message: &str) -> bool {
     by_policy || (message.contains("admission webhook \"") && message.contains(" denied the request"))
 }
 
+/// If the API server's message refuses the change of an immutable field of `what`: the advice for that kind.
+pub(crate) fn immutable_advice(message: &str, what: &str) -> Option<&'static str> {
+    let is_fixed =
+        ["immutable", "updates to statefulset spec", "may not change", "cannot change"].iter().any(|text| message.contains(text));
+    let kind = what.split('/').next()?;
+    IMMUTABLE.iter().find(|(known, _)| is_fixed && *known == kind).map(|(_, advice)| *advice)
+}
+
 fn invalid(message: &str, what: &str) -> String {
-    let fixed = message.contains("immutable")
-        || message.contains("updates to statefulset spec")
-        || message.contains("may not change")
-        || message.contains("cannot change");
-    let kind = what.split('/').next().unwrap_or_default();
-    match IMMUTABLE.iter().find(|(known, _)| fixed && *known == kind) {
-        Some((_, advice)) => format!("{what} cannot be changed as the class wants: {advice} ({message})"),
+    match immutable_advice(message, what) {
+        Some(advice) => format!("{what} cannot be changed as the class wants: {advice} ({message})"),
         None => format!("{what}: the API server rejects it: {message}"),
     }
 }

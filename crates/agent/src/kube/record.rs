@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube::api::ObjectMeta;
-use roadstead_class::{ObjectId, Rendered, TENANT_LABEL};
+use roadstead_class::{Manifest, ObjectId, Rendered, TENANT_LABEL};
 use roadstead_core::id::TenantId;
 use roadstead_core::reconcile::Part;
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,8 @@ pub(crate) struct Record {
     /// Vanished pods by UID. While the record contains such pods, the tenant does not count as stopped.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) vanished: BTreeMap<String, VanishedPod>,
-    /// Jobs that have completed in another cluster. They are created with zero completions, so that they complete without a pod.
+    /// Jobs that have completed in another cluster. They are created with zero completions, so that they complete without a pod. Each entry
+    /// is a [`job_key`], or a name that stands for every template.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) skipped_jobs: BTreeSet<String>,
 }
@@ -151,6 +152,11 @@ impl RecordedObject {
     }
 }
 
+/// A Job's name with a hash of its template, so that a later Job with the same name is not mistaken for it.
+pub(crate) fn job_key(job: &Manifest) -> String {
+    format!("{}/{}", job.id.name, &blake3::hash(job.body["spec"]["template"].to_string().as_bytes()).to_hex()[..16])
+}
+
 /// Whether a rendering contains a secret of this name.
 pub(crate) fn renders_secret(rendered: &Rendered, name: &str) -> bool {
     rendered.secrets.iter().any(|plan| plan.manifest.id.name == *name)
@@ -209,6 +215,18 @@ impl Record {
         record
     }
 
+    /// Whether a Job has completed in another cluster.
+    pub(crate) fn skips(&self, job: &Manifest) -> bool {
+        !self.skipped_jobs.is_empty() && (self.skipped_jobs.contains(&job.id.name) || self.skipped_jobs.contains(&job_key(job)))
+    }
+
+    /// Lets a Job run again if a later version has it. Ignores other kinds. Returns whether the record has changed.
+    pub(crate) fn forget_job(&mut self, id: &ObjectId) -> bool {
+        let before = self.skipped_jobs.len();
+        self.skipped_jobs.retain(|key| id.kind != "Job" || key.split('/').next() != Some(&id.name));
+        self.skipped_jobs.len() < before
+    }
+
     /// Whether the record contains everything that was created. This is also true if the record contains a volume's UID, because the
     /// secrets that protect the volume were recorded before the UID.
     pub(crate) fn is_complete(&self) -> bool {
@@ -240,6 +258,15 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_with_another_template_is_not_skipped() {
+        let id = ObjectId { api_version: "batch/v1".to_owned(), kind: "Job".to_owned(), name: "migrate".to_owned() };
+        let job = |image: &str| Manifest { id: id.clone(), body: json!({"spec": {"template": {"image": image}}}) };
+        let mut record = Record { skipped_jobs: BTreeSet::from([job_key(&job("1"))]), ..Record::default() };
+        assert!(record.skips(&job("1")) && !record.skips(&job("2")));
+        assert!(record.forget_job(&id) && !record.skips(&job("1")));
+    }
 
     #[test]
     fn a_record_keeps_its_stored_form() {

@@ -104,8 +104,9 @@ pub struct TenantSeen {
     pub stop_blocker: Option<String>,
     /// A problem that does not keep the tenant from running, as a message for people.
     pub warning: Option<String>,
-    /// Whether a workload keeps all its pods with an earlier template on purpose. The tenant then proves nothing about its class version.
-    pub keeps_old_pods: bool,
+    /// Whether the tenant proves nothing about its class version, even if it is ready: a Job may still fail, or a workload keeps all its pods
+    /// with an earlier template on purpose.
+    pub is_version_unproven: bool,
     /// How often each pod or process has restarted, by a name for people such as `pod web-0`. Has no entry without a restart.
     pub restarts: BTreeMap<String, u32>,
     /// A hash of the rendered objects that the tenant's objects were compared with, if that is known. If the hash is the same as before, a

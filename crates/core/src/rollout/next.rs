@@ -111,10 +111,16 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     };
     let within = rollout.options.ready_within;
     (now.since(since.max(silent_until).max(restarted)) >= within).then(|| {
-        let cause = trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
+        let cause = trouble.map_or_else(|| without_trouble(&tenant, member), |trouble| format!(": {}", trouble.why));
         let after = if member.relapse.is_some() { " of its first trouble, or not for long" } else { "" };
         RolloutStep::Fail(id, format!("not ready within {within}{after}{cause}"))
     })
+}
+
+/// The probable cause if a member runs without a trouble, but is not reported as ready.
+fn without_trouble(tenant: &Tenant, member: &Member) -> String {
+    let runs = matches!(tenant.phase, Phase::Bound { running: true, .. }) && member.relapse.is_none();
+    if runs { "; if one of its Jobs still runs, raise --ready-within".to_owned() } else { String::new() }
 }
 
 /// The step for a member whose tenant was deleted. If a cohort loses all its tenants, they stay as skipped members: a cohort without members

@@ -54,7 +54,12 @@ impl TenantReport {
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,
-            class_digest: if seen.keeps_old_pods { String::new() } else { (*class_digest).to_owned() },
+            // The placement service counts a running tenant as ready with its version only if the report names that version.
+            class_digest: if seen.is_version_unproven && *condition == Condition::Running {
+                String::new()
+            } else {
+                (*class_digest).to_owned()
+            },
             short_volumes: seen.short_volumes.clone(),
         }
     }

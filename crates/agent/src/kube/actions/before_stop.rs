@@ -52,5 +52,5 @@ pub(super) fn spec_before_stop(object: &DynamicObject) -> Option<Value> {
 }
 
 fn is_ceded(rendered: &Rendered, id: &ObjectId, field: &str) -> bool {
-    rendered.ceded.iter().any(|ceded| ceded.path == ["spec", field] && ceded.object == id.to_string())
+    rendered.ceded_of(id).any(|ceded| ceded.path == ["spec", field])
 }

@@ -11,7 +11,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use roadstead_class::{CededField, Manifest, ObjectId, Rendered, TENANT_LABEL};
+use roadstead_class::{CededField, Manifest, Rendered, TENANT_LABEL};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 use tracing::warn;
@@ -46,14 +46,14 @@ impl TenantWork<'_> {
         let key = format!("sent-{}", copy.migration);
         let before = stored.remove(&key).unwrap_or_default();
         let mut values = before.clone();
-        for Manifest { id, body } in workloads(rendered).filter(|manifest| fields_of(rendered, &manifest.id).next().is_some()) {
+        for Manifest { id, body } in rendered.part(Part::Workloads).filter(|manifest| rendered.ceded_of(&manifest.id).next().is_some()) {
             let (_, api) = self.writer.api(id, &self.namespace)?;
             let Some(object) = call_opt(&id.to_string(), api.get(&id.name)).await? else { continue };
             let managed = object.metadata.managed_fields.as_deref().unwrap_or_default();
             let is_kept = |field: &CededField| field.path.get(1).is_some_and(|name| is_kept_by_stop(managed, name));
             let mut found = json!({"spec": object.data["spec"]});
             let noted = spec_before_stop(&object);
-            for field in fields_of(rendered, id).filter(|field| has_stop_fields(managed) && is_set_by_stop(field) && !is_kept(field)) {
+            for field in rendered.ceded_of(id).filter(|field| has_stop_fields(managed) && is_set_by_stop(field) && !is_kept(field)) {
                 cede(
                     &mut found,
                     &field.path,
@@ -82,7 +82,7 @@ impl TenantWork<'_> {
         let Some(values) = self.stored_fields().await?.remove(RECEIVED) else { return Ok(()) };
         let rendered = self.rendered()?;
         self.update_record(true).await?;
-        for manifest in workloads(rendered) {
+        for manifest in rendered.part(Part::Workloads) {
             match self.put_with(rendered, manifest, &values).await {
                 Err(Failed::Refused(_)) => {
                     self.put_object(rendered, manifest).await?;
@@ -102,7 +102,7 @@ impl TenantWork<'_> {
         if let Some(live) = self.live(id) {
             let (what, (kind, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
             let mut object = call(&what, api.get(&id.name)).await?;
-            for field in fields_of(rendered, id).filter(|field| !(live.held_stopped && is_set_by_stop(field))) {
+            for field in rendered.ceded_of(id).filter(|field| !(live.held_stopped && is_set_by_stop(field))) {
                 cede(&mut object.data, &field.path, received);
             }
             let patch = json!({"metadata": {"resourceVersion": object.metadata.resource_version}, "spec": object.data["spec"]});
@@ -111,7 +111,7 @@ impl TenantWork<'_> {
             self.writer.store.put(kind, written, true);
         }
         let mut manifest = manifest.clone();
-        for field in fields_of(rendered, id) {
+        for field in rendered.ceded_of(id) {
             cede(&mut manifest.body, &field.path, received);
         }
         self.put_object(rendered, &manifest).await.map(drop)
@@ -129,15 +129,6 @@ impl TenantWork<'_> {
         let body = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {key: ByteString(text.into())}});
         self.writer.apply(&core_object("Secret", SECRET), &self.namespace, &body, MOVE_MANAGER).await.map(drop)
     }
-}
-
-fn workloads(rendered: &Rendered) -> impl Iterator<Item = &Manifest> {
-    rendered.parts.get(&Part::Workloads).into_iter().flatten()
-}
-
-fn fields_of<'a>(rendered: &'a Rendered, id: &ObjectId) -> impl Iterator<Item = &'a CededField> {
-    let object = id.to_string();
-    rendered.ceded.iter().filter(move |field| field.object == object)
 }
 
 /// Whether the agent overwrites the field, or a part of it, to stop a workload.

@@ -43,7 +43,7 @@ impl TenantWork<'_> {
                     diffs.extend(if exists { self.grown(name, claim).await? } else { Some(created(&claim.id, &claim.body)) });
                 }
             }
-            for manifest in rendered.parts.get(&part).into_iter().flatten() {
+            for manifest in rendered.part(part) {
                 let body = self.body(rendered, manifest);
                 diffs.extend(if exists { self.dry_run(&manifest.id, &body).await? } else { Some(created(&manifest.id, &body)) });
             }

@@ -10,15 +10,25 @@ use serde_json::Value;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::LiveObject;
+use crate::kube::record::job_key;
 use crate::kube::requests::call_opt;
 
 impl TenantWork<'_> {
     /// The names of the tenant's Jobs that have completed, here or in an earlier cluster.
     pub(super) async fn completed_jobs(&self) -> Result<BTreeSet<String>, Failed> {
-        let mut names = self.read_record().await?.skipped_jobs;
-        let completed = self.existing(Part::Workloads).into_iter().filter(|(id, live)| id.kind == "Job" && is_complete(live));
-        names.extend(completed.map(|(id, _)| id.name));
+        let (record, mut names) = (self.read_record().await?, BTreeSet::new());
+        for job in self.rendered()?.part(Part::Workloads).filter(|manifest| manifest.id.kind == "Job") {
+            if record.skips(job) || self.has_completed_here(job).await? {
+                names.insert(job.id.name.clone());
+            }
+        }
         Ok(names)
+    }
+
+    /// A completed Job of an earlier version may have the same name, and does not count.
+    async fn has_completed_here(&self, job: &Manifest) -> Result<bool, Failed> {
+        let is_complete = self.live(&job.id).is_some_and(|live| live.conditions.iter().any(|condition| &**condition == "Complete"));
+        Ok(is_complete && !self.is_unchangeable(job).await?)
     }
 
     /// Records that the Jobs that have completed in another cluster are created without pods.
@@ -27,14 +37,16 @@ impl TenantWork<'_> {
         let mut record = known.clone();
         let all: Vec<&Manifest> = self.rendered()?.manifests().collect();
         let jobs = all.iter().filter(|manifest| manifest.id.kind == "Job" && !has_rights(&manifest.body, &all));
-        for id in jobs.map(|job| &job.id).filter(|id| completed.contains(&id.name) && !known.skipped_jobs.contains(&id.name)) {
+        for job in jobs.filter(|job| completed.contains(&job.id.name) && !known.skips(job)) {
             // A tenant that moves back still has its Jobs here, and their number of completions cannot change.
-            match self.live(id) {
-                Some(live) if is_complete(&live) => continue,
-                Some(live) => self.writer.delete(id, &self.namespace, &live).await?,
-                None => {}
+            if self.has_completed_here(job).await? {
+                continue;
             }
-            record.skipped_jobs.insert(id.name.clone());
+            if let Some(live) = self.live(&job.id) {
+                self.writer.delete(&job.id, &self.namespace, &live).await?;
+            }
+            record.forget_job(&job.id);
+            record.skipped_jobs.insert(job_key(job));
         }
         if record == known { Ok(()) } else { self.write_record(&record).await }
     }
@@ -70,10 +82,6 @@ fn has_rights(job: &Value, all: &[&Manifest]) -> bool {
     let account = &job["spec"]["template"]["spec"]["serviceAccountName"];
     let bindings = all.iter().filter(|manifest| manifest.id.kind == "RoleBinding");
     bindings.filter_map(|binding| binding.body["subjects"].as_array()).flatten().any(|subject| subject["name"] == *account)
-}
-
-fn is_complete(job: &LiveObject) -> bool {
-    job.conditions.iter().any(|condition| &**condition == "Complete")
 }
 
 #[cfg(test)]

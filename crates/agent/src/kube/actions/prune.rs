@@ -23,10 +23,9 @@ impl TenantWork<'_> {
         for (id, live) in self.stale(part, rendered) {
             self.keep_secret_of(&id).await?;
             self.writer.delete(&id, &self.namespace, &live).await?;
-            // A Job runs again if a later version has it.
             if id.kind == "Job" {
                 let mut record = self.read_record().await?;
-                if record.skipped_jobs.remove(&id.name) {
+                if record.forget_job(&id) {
                     self.write_record(&record).await?;
                 }
             }
@@ -66,7 +65,7 @@ impl TenantWork<'_> {
         for id in old {
             if self.live(&id).is_none() && self.is_gone(&id).await {
                 record.objects.retain(|object| object.id() != id);
-                record.skipped_jobs.retain(|name| id.kind != "Job" || id.name != *name);
+                record.forget_job(&id);
                 record.secrets.retain(|name, _| id != core_object("Secret", name));
             }
         }

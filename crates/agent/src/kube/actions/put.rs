@@ -28,12 +28,12 @@ impl TenantWork<'_> {
             self.report_if_repair(&rendered.namespace.id, Some("its labels or annotations"));
         }
         self.update_record(part == Part::Workloads).await?;
-        for manifest in rendered.parts.get(&part).into_iter().flatten() {
+        for manifest in rendered.part(part) {
             in_sync &= !self.put_object(rendered, &*self.as_before_stop(rendered, manifest).await?).await?;
             self.replace_blocking_pod(manifest).await?;
         }
         let is_waiting = |manifest: &Manifest| self.live(&manifest.id).is_none_or(|live| live.not_ready.is_some());
-        if in_sync && !rendered.parts.get(&part).into_iter().flatten().any(is_waiting) {
+        if in_sync && !rendered.part(part).any(is_waiting) {
             self.prune(part, rendered).await?;
         }
         if self.writer.drift == Drift::Report {

@@ -38,7 +38,7 @@ const FAILURE_WAIT: Duration = Duration::from_millis(100);
 const QUOTA_WAIT: Duration = Duration::from_secs(1);
 /// How long a target waits for its agent to claim the namespace before it reports a trouble. The namespace may be unclaimed when a tenant
 /// moves back, because such a move skips the stage `Reserve`.
-const CLAIM_WAIT: Duration = Duration::from_secs(1);
+const CLAIM_WAIT: Duration = Duration::from_secs(10);
 /// After this number of failures, a target waits for a new list of volumes. An operator may have removed the cause in the source.
 const ATTEMPTS_PER_LIST: u32 = 10;
 
@@ -130,8 +130,9 @@ impl PodCopier {
     async fn receive_if_allowed(&mut self, desired: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
         let CopyPods { writer, tenant, namespace } = self.shared.pods.clone();
         let refusal = || guard::refusal(&writer.store.read(), &namespace, tenant, desired.intent.epoch);
-        if self.receiving.is_empty() && refusal().is_some() {
-            tokio::time::sleep(CLAIM_WAIT).await;
+        let patience = tokio::time::Instant::now() + CLAIM_WAIT;
+        while self.receiving.is_empty() && refusal().is_some() && tokio::time::Instant::now() < patience {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let refused = async {
             loop {

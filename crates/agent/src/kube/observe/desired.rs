@@ -33,7 +33,7 @@ pub(crate) fn desired_body<'a>(
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
     }
     if manifest.id.kind == "Job"
-        && ns.recorded().is_some_and(|record| record.skipped_jobs.contains(&manifest.id.name))
+        && ns.recorded().is_some_and(|record| record.skips(manifest))
         && let Some(spec) = body.to_mut()["spec"].as_object_mut()
     {
         spec.insert("completions".to_owned(), 0.into());

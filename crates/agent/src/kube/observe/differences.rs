@@ -20,9 +20,8 @@ fn ceded<'a>(rendered: &'a Rendered, manifest: &Manifest, live: &LiveObject) -> 
     if live.managed.is_empty() || rendered.ceded.is_empty() {
         return Vec::new();
     }
-    let id = manifest.id.to_string();
     let stops = |path: &[String]| live.held_stopped && (path == ["spec", "replicas"] || path == ["spec", "suspend"]);
-    rendered.ceded.iter().filter(|ceded| ceded.object == id && !stops(&ceded.path)).map(|ceded| ceded.path.as_slice()).collect()
+    rendered.ceded_of(&manifest.id).filter(|ceded| !stops(&ceded.path)).map(|ceded| ceded.path.as_slice()).collect()
 }
 
 /// Returns the body to apply: the desired body, in which the ceded fields of an existing object keep their values.
@@ -116,7 +115,7 @@ pub(crate) fn has_secret(cluster: &ClusterState, namespace: &str, plan: &SecretP
 /// Returns a hash of the desired bodies of all objects in a part (see [`desired_body`]).
 pub(crate) fn part_hash(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant, rendered: &Rendered, part: Part) -> String {
     let mut hasher = blake3::Hasher::new();
-    for manifest in rendered.parts.get(&part).into_iter().flatten() {
+    for manifest in rendered.part(part) {
         hasher.update(desired_body(cluster, ns, rendered, manifest).to_string().as_bytes());
     }
     if part == Part::Bounds {

@@ -101,7 +101,8 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
     seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered));
-    seen.keeps_old_pods = seen.warning.is_some();
+    let mut jobs = rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).filter(|manifest| manifest.id.kind == "Job");
+    seen.is_version_unproven = seen.warning.is_some() || jobs.any(|job| cluster.object(ns, &job.id).is_some_and(|live| !live.stopped));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));

@@ -1,6 +1,6 @@
 //! Finds pods of an earlier class version, or of an earlier run, that Kubernetes does not replace in time, or not at all.
 
-use roadstead_class::{Manifest, ObjectId, Rendered, uses_claim};
+use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
 use roadstead_core::reconcile::Part;
 
 use super::ownership::may_delete;
@@ -19,11 +19,11 @@ pub(crate) fn holding_volumes<'a>(cluster: &'a ClusterState, ns: &'a NamespaceSt
     let is_exclusive = |claim: &&Manifest| claim.body["spec"]["accessModes"][0] != "ReadWriteMany";
     let mut found = Vec::new();
     for claim in rendered.volumes.values().filter(is_exclusive).map(|claim| claim.id.name.as_str()) {
-        let users: Vec<&ObjectId> = workloads(rendered).filter(|user| uses_claim(user, claim)).map(|user| &user.id).collect();
+        let users: Vec<&ObjectId> = rendered.part(Part::Workloads).filter(|user| uses_claim(user, claim)).map(|user| &user.id).collect();
         let pods = ns.pods.values().filter(|pod| !users.is_empty() && !pod.ended && pod.claims.iter().any(|used| **used == *claim));
         for pod in pods {
             let mut recorded = ns.recorded().into_iter().flat_map(|record| &record.objects).map(|object| object.id());
-            let Some(id) = recorded.find(|id| has_replicas(id) && id.to_string() == *pod.owner) else { continue };
+            let Some(id) = recorded.find(|id| scales(&id.kind) && id.to_string() == *pod.owner) else { continue };
             let live = cluster.object(ns, &id);
             // A StatefulSet waits for its own pods.
             let is_stopped = |live: &LiveObject| live.held_stopped && id.kind == "Deployment";
@@ -42,22 +42,17 @@ pub(crate) fn holding_quota<'a>(cluster: &'a ClusterState, ns: &'a NamespaceStat
         let Some(why) = cluster.object(ns, &manifest.id).and_then(|live| live.not_ready.as_deref()) else { return false };
         why.contains(QUOTA_REFUSAL) || ns.pod_errors.get(manifest.id.to_string().as_str()).is_some_and(|why| why.contains(QUOTA_REFUSAL))
     };
-    let record = ns.recorded().filter(|_| workloads(rendered).any(is_refused));
-    let stale = record.into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).filter(has_replicas);
+    let record = ns.recorded().filter(|_| rendered.part(Part::Workloads).any(is_refused));
+    let stale = record.into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).filter(|id| scales(&id.kind));
     let running = |id| cluster.object(ns, &id).filter(|live| !live.held_stopped && may_delete(&id, live)).map(|live| (id, Some(live)));
     stale.filter_map(running).collect()
 }
 
-fn workloads(rendered: &Rendered) -> impl Iterator<Item = &Manifest> {
-    rendered.parts.get(&Part::Workloads).into_iter().flatten()
-}
-
-fn has_replicas(id: &ObjectId) -> bool {
-    matches!(id.kind.as_str(), "Deployment" | "StatefulSet")
-}
-
 /// Names a StatefulSet that keeps all its pods with an earlier template.
 pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
-    let id = workloads(rendered).map(|manifest| &manifest.id).find(|id| cluster.object(ns, id).is_some_and(|live| live.keeps_old_pods))?;
+    let id = rendered
+        .part(Part::Workloads)
+        .map(|manifest| &manifest.id)
+        .find(|id| cluster.object(ns, id).is_some_and(|live| live.keeps_old_pods))?;
     Some(format!("{id}: no pod has the present template, because of its updateStrategy; delete a pod, or lower the partition"))
 }

@@ -7,6 +7,7 @@ use roadstead_core::intent::Role;
 use roadstead_core::reconcile::{Part, PartSeen, TenantSeen};
 
 use super::desired::desired_body;
+use super::old_pods::holding_volumes;
 use super::rendering_hash;
 use crate::interpreter::DesiredTenant;
 use crate::kube::store::{ClusterState, DesiredKey, NamespaceState};
@@ -15,7 +16,7 @@ use crate::kube::store::{ClusterState, DesiredKey, NamespaceState};
 fn desired_key(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant) -> Option<DesiredKey> {
     let rendered = desired.rendered.as_deref().ok().filter(|_| desired.intent.role == Role::Run)?;
     let mut quotas = DefaultHasher::new();
-    for quota in rendered.parts.get(&Part::Bounds).into_iter().flatten().filter(|manifest| manifest.id.kind == "ResourceQuota") {
+    for quota in rendered.part(Part::Bounds).filter(|manifest| manifest.id.kind == "ResourceQuota") {
         desired_body(cluster, ns, rendered, quota)["spec"].hash(&mut quotas);
     }
     Some((rendering_hash(cluster, rendered), desired.intent.epoch, quotas.finish()))
@@ -23,7 +24,9 @@ fn desired_key(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTen
 
 /// Remembers that a tenant matches its desired objects, or forgets the match if the desired objects have changed.
 pub(crate) fn remember_match(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant, seen: &TenantSeen) {
-    let matches = seen.parts.values().all(|part| matches!(part, PartSeen::Ready | PartSeen::Waits(_)));
+    // Workloads that wait for an old pod have not been compared.
+    let is_compared = || desired.rendered.as_ref().is_ok_and(|rendered| holding_volumes(cluster, ns, rendered).is_empty());
+    let matches = seen.parts.values().all(|part| *part == PartSeen::Ready || matches!(part, PartSeen::Waits(_)) && is_compared());
     let mut matched = ns.matched.lock().unwrap_or_else(PoisonError::into_inner);
     *matched = desired_key(cluster, ns, desired).filter(|key| matches || *matched == Some(*key));
 }

@@ -338,7 +338,7 @@ fn size_of(intent: &TenantIntent, name: &Name) -> u64 {
 
 /// The time between SIGTERM and SIGKILL for a workload: its pods' own setting, or else the time that the class allows for a stop.
 fn grace_period(rendered: &Rendered, workload: &str) -> Duration {
-    let mut manifests = rendered.parts.get(&Part::Workloads).into_iter().flatten().filter(|manifest| manifest.id.name == workload);
+    let mut manifests = rendered.part(Part::Workloads).filter(|manifest| manifest.id.name == workload);
     let seconds = manifests.find_map(|manifest| manifest.body["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_u64());
     let of_class = rendered.stop_within.map(|within| Duration::from_millis(within.0));
     seconds.map(Duration::from_secs).or(of_class).unwrap_or(GRACE_PERIOD)
@@ -347,7 +347,7 @@ fn grace_period(rendered: &Rendered, workload: &str) -> Duration {
 /// A digest of the manifests of a part.
 pub(super) fn digest(rendered: &Rendered, part: Part) -> String {
     let mut hasher = blake3::Hasher::new();
-    for manifest in rendered.parts.get(&part).into_iter().flatten() {
+    for manifest in rendered.part(part) {
         hasher.update(manifest.body.to_string().as_bytes());
     }
     hasher.finalize().to_hex().to_string()
