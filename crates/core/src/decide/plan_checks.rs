@@ -243,6 +243,10 @@ impl<'a> Progress<'a> {
                 }
             }
             Phase::Moving(moving) if !moving.stage.is_counted() && moving.serving().cluster == planned.source => {
+                // A migration never ends without the lost cluster.
+                if self.plan.purpose.is_failover() {
+                    return never("the tenant's last move has not ended; it gets a place when the cluster is forgotten");
+                }
                 return Err(Turn::MuchLater(Wait::OwnSoak));
             }
             Phase::Moving(moving) => return never(format!("another request moves the tenant to {}", name(moving.target.cluster))),

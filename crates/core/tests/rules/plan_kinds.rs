@@ -320,6 +320,18 @@ fn a_failover_does_not_wait_for_room_that_only_its_own_end_frees() {
 }
 
 #[test]
+fn a_failover_does_not_wait_for_an_abort_that_needs_the_lost_cluster() {
+    let mut fleet = before_a_failover();
+    fleet.must(Ask::MoveTenant { name: name("plain"), to: Some(name("c1")), options: MoveOptions::default() });
+    fleet.must(Ask::ControlMigration { name: name("plain"), control: Control::Abort });
+    lose_c0(&mut fleet);
+    fleet.must(fail_over(true));
+    act(&mut fleet);
+    assert_eq!(run_of(&fleet, "p").state, RunState::Done);
+    assert!(fleet.tenant("plain").phase.binding().is_some() && fleet.state.cluster("c0").is_none());
+}
+
+#[test]
 fn a_failover_never_gives_up_data_that_it_does_not_list() {
     let mut fleet = before_a_failover();
     lose_c0(&mut fleet);
