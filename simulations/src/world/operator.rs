@@ -3,6 +3,7 @@
 use roadstead_core::decide::{abort_time, next_step};
 use roadstead_core::id::{Name, TenantId};
 use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits, abort_loses_data};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::reconcile::ORPHAN_IN_TARGET;
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
@@ -89,6 +90,10 @@ impl World {
                 Err(Waits::Switch | Waits::ShorterStop { .. } | Waits::TooLong { .. } | Waits::Window { .. } | Waits::Confirmation) => {
                     Control::Switch
                 }
+                // A restore may bring back a tenant whose volumes a purge has deleted in both clusters.
+                Err(Waits::Evidence(Missing::Running)) if migration.has_lost_copy() && has_lost_volume(&state, id) => {
+                    return Some(Ask::ReleaseTenant { name: tenant.spec.name, purge: true, expected: None });
+                }
                 Err(Waits::Evidence(Missing::Running | Missing::SoakEnd)) if may_return && rng.percent(RETURN_PERCENT) => Control::Back,
                 // A restore may bring back a tenant whose volumes a purge has deleted since.
                 Err(Waits::LostData) if tenant.phase.is_deleted() => {
@@ -140,4 +145,8 @@ impl World {
             }
         }
     }
+}
+
+fn has_lost_volume(state: &State, id: TenantId) -> bool {
+    state.facts_of(id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
 }

@@ -142,6 +142,7 @@ pub(crate) fn check_control(
     if control == Control::Abort && !accepts_loss {
         check_abort(state, tenant)?;
     }
+    let may_return = record.may_return_by_itself() && !(record.has_lost_copy() && state.level() >= FeatureLevel::LAST_COPIES);
     let problem = match control {
         Control::Switch | Control::Pause | Control::Resume if stage > Stage::PreCopy => Some("it is past the copy in rounds"),
         Control::Abort if stage.is_switched() => Some("it was switched already; `roadstead migration back` returns it"),
@@ -165,7 +166,7 @@ pub(crate) fn check_control(
         Control::Revert if !accepts_loss => Some(
             "it would start with the volumes that it left at the switch, and lose everything that it wrote since, in all volumes; confirm with --i-know",
         ),
-        Control::EndSoak if stage != Stage::Soak && (stage != Stage::Activate || record.may_return_by_itself()) => {
+        Control::EndSoak if stage != Stage::Soak && (stage != Stage::Activate || may_return) => {
             Some("only a migration in the stage Soak can be finished, or in the stage Activate if the tenant will not return by itself")
         }
         Control::EndSoak if has_lost_data(state, tenant.id) && !record.has_lost_copy() => Some(

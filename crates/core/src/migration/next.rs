@@ -234,7 +234,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             has_evidence(step).or_else(|waits| if lasts_longer_than(limit) { Ok(Step::RollBack) } else { Err(waits) })
         }
         Stage::Activate => {
-            let may_return = migration.may_return_by_itself() && silent.is_none() && !loses_volume;
+            let may_return = migration.may_return_by_itself() && !migration.has_lost_copy() && silent.is_none() && !loses_volume;
             has_evidence(Step::Soak)
                 .or_else(|waits| if may_return && migration.is_start_overdue(now) { Ok(Step::Return) } else { Err(waits) })
         }

@@ -43,13 +43,18 @@ pub fn troubles(state: &State, id: TenantId, moving: &Moving) -> Vec<MoveTrouble
             found.extend(different_roots(moving, record).filter(|_| found.is_empty()));
             // The target of a return may still have a trouble from the time before the return.
             found.extend(blocked(Side::Target, other).filter(|trouble| trouble.since >= record.started));
-            found.extend(untried_version(state, id, moving, record));
+            let is_stop_ahead = moving.stage == Stage::PreCopy && moving.is_running() && !record.is_loss_accepted;
+            found.extend(untried_version(state, id).filter(|_| is_stop_ahead));
             // A returning tenant is often broken in the cluster that it leaves.
             let is_stopping = moving.stage == Stage::Quiesce && !moving.is_return && moving.source_seen.is_none();
             found.extend(blocked(Side::Source, own).filter(|trouble| is_stopping && trouble.since >= record.stage_since));
         }
         Stage::Activate => found.extend(blocked(Side::Target, own)),
-        Stage::Soak | Stage::Cleanup => found.extend(blocked(Side::Source, other)),
+        Stage::Soak | Stage::Cleanup => {
+            // A return reaches these stages even if the tenant never becomes ready.
+            found.extend(blocked(Side::Target, own).filter(|_| !moving.is_running()));
+            found.extend(blocked(Side::Source, other));
+        }
         Stage::RollBack => found.extend(blocked(Side::Target, other)),
     }
     found.sort_by_key(|trouble| std::cmp::Reverse(trouble.outlook));
@@ -95,17 +100,14 @@ fn different_roots(moving: &Moving, record: &Migration) -> Option<MoveTrouble> {
 
 /// The trouble of a tenant that ran with an earlier class version, and does not become ready with its present one. Pods of the earlier version
 /// may still serve it. A stop would end them, and no cluster would start them again.
-fn untried_version(state: &State, id: TenantId, moving: &Moving, record: &Migration) -> Option<MoveTrouble> {
-    let is_at_risk = moving.stage == Stage::PreCopy && moving.is_running() && state.has_untried_version(id) && !record.is_loss_accepted;
-    let trouble =
-        state.facts_of(id)?.trouble.as_ref().filter(|trouble| matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Blocked))?;
-    let why = || {
-        format!(
-            "its new version is not ready, and a stop would end the pods of the old one; undo the change, or add --i-know: {}",
-            trouble.why
-        )
-    };
-    is_at_risk.then(|| MoveTrouble { side: Side::Source, why: why(), since: trouble.since, outlook: Outlook::NeedsOperator })
+#[must_use]
+pub fn untried_version(state: &State, id: TenantId) -> Option<MoveTrouble> {
+    let Trouble { kind, why, since } = state.facts_of(id)?.trouble.as_ref().filter(|_| state.has_untried_version(id))?;
+    matches!(kind, TroubleKind::Waits | TroubleKind::Blocked).then(|| {
+        let why =
+            format!("its new version is not ready, and a stop would end the pods of the old one; undo the change, or add --i-know: {why}");
+        MoveTrouble { side: Side::Source, why, since: *since, outlook: Outlook::NeedsOperator }
+    })
 }
 
 /// The trouble of an agent that cannot create, stop or delete the tenant's objects.

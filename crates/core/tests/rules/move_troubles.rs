@@ -302,3 +302,23 @@ fn a_tenant_whose_new_version_is_not_ready_keeps_its_old_pods() {
     assert_eq!(stage_after(&mut fleet, 900), Stage::RollBack);
     assert!(abort_cause(&fleet).to_string().contains("its new version is not ready"));
 }
+
+#[test]
+fn a_tenant_without_usable_old_volumes_does_not_return_and_its_migration_can_be_finished() {
+    let mut fleet = at_stage(Stage::Activate);
+    report_trouble(&mut fleet, Side::Source, TroubleKind::VolumeLost);
+    assert_eq!((stage_after(&mut fleet, 3600), moving(&fleet).is_return), (Stage::Activate, false));
+    assert!(fleet.state.migration_of(fleet.tenant("a").id).is_some_and(|record| record.returns == 0));
+    fleet.must(control(Control::EndSoak));
+    assert_eq!(moving(&fleet).stage, Stage::Soak);
+}
+
+#[test]
+fn a_return_that_does_not_make_the_tenant_ready_stays_in_trouble() {
+    let mut fleet = at_stage(Stage::Soak);
+    fleet.must(control(Control::Back));
+    advance_to(&mut fleet, Stage::Activate);
+    report_trouble(&mut fleet, Side::Target, TroubleKind::Blocked);
+    assert_eq!(stage_after(&mut fleet, 601), Stage::Soak);
+    assert_eq!(troubles(&fleet.state, fleet.tenant("a").id, &moving(&fleet))[0].why, WHY);
+}

@@ -117,7 +117,10 @@ pub(super) async fn until_moved(
                 // A return in either direction swaps the two clusters, so the tenant ends where it came from.
                 Some(now) if now.target == known.source => {
                     display.print(&format!("tenant/{name} returns to {}, and {}\n", now.target, sentence(&now)));
-                    failures.push(stayed(client, &known).await);
+                    let hint = format!(
+                        "`roadstead migration back {name} --wait` waits for the return, and `roadstead events {name}` shows its cause"
+                    );
+                    failures.push(Failure::failed(format!("tenant/{name} did not move; it returns to {}", now.target)).hint(hint));
                 }
                 Some(now) => {
                     if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {
