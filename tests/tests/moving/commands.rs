@@ -193,7 +193,8 @@ async fn an_unready_tenant_returns_with_its_writes(world: &World, name: &str) ->
     world.run(&["uncordon", FIRST])?;
     let volume = until_running(world, name, SECOND).await?;
     fs::write(volume.join("name"), name)?;
-    world.run(&["move", name, "--to", FIRST])?;
+    let failure = world.run(&["move", name, "--to", FIRST, "--wait"]).err().context("a tenant that never became ready has moved")?;
+    says(&failure.to_string(), &[&format!("did not move; it returns to {SECOND}"), &format!("migration back {name} --wait")])?;
     until("the tenant has returned", async || {
         let status: Value = world.get("migration", name)?["status"].take();
         ensure!(status["stage"] == "Soak" && status["target"] == SECOND, "{status}");

@@ -36,7 +36,13 @@ async fn a_given_secret_moves_and_returns_with_its_tenant_and_is_stored_only_in_
     world.run_with_input(&["secret", "set", "anvils", "licence", "--from-file", "key=-"], "set-after-the-move")?;
     until_started_with(&world, SECOND, Some(&home)).await?;
 
+    // The tenant could not start again without its secret, so a return does not stop it.
+    world.run(&["secret", "delete", "anvils", "smtp"])?;
+    until_lacking(&world).await?;
     world.run(&["migration", "back", "anvils"])?;
+    let waits_for = || anyhow::Ok(world.get("migration", "anvils")?["status"]["waitsFor"].to_string());
+    until("the return names the secret", async || says(&waits_for()?, &["it could not start again", "smtp"])).await?;
+    world.run_with_input(&set, SECOND)?;
     assert_eq!(until_started_with(&world, SECOND, Some(&away)).await?, home);
     let secret = |path: &str| fs::read(home.join("../../secrets").join(path));
     assert_eq!(

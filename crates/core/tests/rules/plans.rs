@@ -255,6 +255,19 @@ fn an_abort_rolls_back_the_moves_before_their_stop_and_lets_the_others_finish() 
 }
 
 #[test]
+fn an_abort_pauses_a_move_whose_copy_may_be_all_that_is_left() {
+    let mut fleet = fleet_with(&[("a", "c0")]);
+    let plan = plan_of(&fleet, "p", &[("a", "c1")]);
+    apply(&mut fleet, plan);
+    fleet.must(control("p", PlanControl::Pause));
+    carry(&mut fleet, "a", Stage::Quiesce);
+    fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c0") });
+    fleet.must(control("p", PlanControl::Abort));
+    assert_eq!(stage_of(&fleet, "a"), Some(Stage::PreCopy));
+    assert!(fleet.state.migration_of(fleet.tenant("a").id).is_some_and(|record| record.is_paused));
+}
+
+#[test]
 fn plans_that_share_a_cluster_run_in_the_order_of_their_approval_and_others_run_at_once() {
     let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0"), ("d", "c2")]);
     let plans = [("z", "a", "c1"), ("y", "b", "c1"), ("x", "c", "c1"), ("other", "d", "c3")];

@@ -323,10 +323,10 @@ fn a_lost_detached_volume_is_reported_without_a_trouble() {
 }
 
 #[test]
-fn a_tenant_that_keeps_its_old_pods_is_reported_without_a_class_digest() {
+fn a_tenant_that_proves_nothing_about_its_version_is_reported_without_a_class_digest() {
     let ((intent, seen), facts) = (with_volumes(1, 1, &[]), ClusterFacts::default());
-    for (keeps_old_pods, digest) in [(false, "c1a55"), (true, "")] {
-        let seen = TenantSeen { keeps_old_pods, ..seen.clone() };
+    for (is_version_unproven, digest) in [(false, "c1a55"), (true, "")] {
+        let seen = TenantSeen { is_version_unproven, ..seen.clone() };
         let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
         assert_eq!(ReportBuilder::default().build(&now, false).expect("everything is new").tenants[0].class_digest, digest);
     }
