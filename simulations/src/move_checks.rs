@@ -78,8 +78,9 @@ impl MoveChecks {
     pub fn check_left_behind(&self, id: TenantId, number: usize, clusters: &[Cluster]) -> Result<(), String> {
         let Some(expected) = self.written.get(&id).filter(|data| !data.is_empty() && !self.confirmed.contains(&id)) else { return Ok(()) };
         let others = clusters.iter().enumerate().filter(|(other, _)| *other != number);
-        let mut others =
-            others.filter_map(|(_, cluster)| cluster.namespaces.get(&id)).filter(|other| other.gone_at.is_none() && !other.receiving);
+        // A restore can undo a return before its first round. The original volumes then stay marked as a copy until the next claim.
+        let is_original = |other: &&Namespace| other.gone_at.is_none() && (!other.receiving || other.handed_over.is_some());
+        let mut others = others.filter_map(|(_, cluster)| cluster.namespaces.get(&id)).filter(is_original);
         if others.any(|other| first_loss(expected, &other.data()).is_none()) {
             return Ok(());
         }

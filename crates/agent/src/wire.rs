@@ -224,7 +224,7 @@ pub(crate) fn wire_tenant(seen: &ObservedFacts, observed: Option<ObservedPhase>,
         volumes: volumes.map(|(name, uid)| v1::TenantVolume { name: name.to_string(), uid: uid.to_string() }).collect(),
         trouble,
         class_digest: class_digest.to_owned(),
-        short_volumes: Vec::new(),
+        ..v1::SeenTenant::default()
     }
 }
 

@@ -173,7 +173,7 @@ fn approximate_bytes(request: &Request) -> usize {
             spec.values.len() + spec.hostnames.iter().map(String::len).sum::<usize>()
         }
         Ask::Rollout(RolloutAsk::Start(start) | RolloutAsk::Retry(start)) => 24 * start.members.len(),
-        Ask::Rollout(RolloutAsk::Ready(report)) => 32 * report.tenants.len(),
+        Ask::Rollout(RolloutAsk::Ready(report) | RolloutAsk::Idle(report)) => 32 * report.tenants.len(),
         Ask::Rollout(RolloutAsk::Control { .. } | RolloutAsk::Override(_)) => 0,
         Ask::PutClass { class } => class.template.len() + class.values_schema.len(),
         Ask::Report(report) => approximate_report_bytes(report),

@@ -10,6 +10,7 @@ use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Po
 use kube::core::GroupVersionKind;
 use kube::{Api, Client};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
+use roadstead_api::v1::object_diff::Change;
 use roadstead_core::intent::Role;
 use roadstead_core::reconcile::{Action, Condition, Part};
 use roadstead_tests::process::until;
@@ -92,6 +93,7 @@ async fn an_old_workload_is_deleted_only_when_its_replacement_is_ready() -> Resu
         agent.kube.execute(&job, &Action::Put(Part::Workloads)).await?;
         agent.until_reason(&job, "Deployment/next: 1 of 2 pods are ready").await?;
     }
+    assert!(world.kube.observe(&job)?.stop_obstacle.is_some_and(|why| why.starts_with("Deployment/web still serves it")));
     let found = deployments.get("web").await?.metadata;
     assert_eq!((found.uid, found.generation, found.deletion_timestamp), (before.uid, before.generation, None));
 
@@ -276,5 +278,19 @@ async fn a_stopped_object_whose_name_returns_with_other_immutable_fields_is_repl
     let settings = json!(Api::<ConfigMap>::namespaced(world.client(), HOME).get("settings").await?);
     assert_eq!([&web["spec"]["selector"]["matchLabels"]["app"], &settings["data"]["version"]], ["three"; 2]);
     assert_eq!(claims.get("data").await?.metadata.uid, claim);
+
+    // A new strategy needs no new object, although the API server refuses it in a plain apply.
+    let deployments = Api::<Deployment>::namespaced(world.client(), HOME);
+    for strategy in ["Recreate", "RollingUpdate", "Recreate"] {
+        world.change(&mut job, |rendered| {
+            rendered.parts.entry(Part::Workloads).or_default()[0].body["spec"]["strategy"] = json!({"type": strategy});
+        });
+        let diffs = world.kube.diff(&job).await?;
+        ensure!(diffs.len() == 1 && diffs[0].change() == Change::Changed, "{diffs:?}");
+        let has_strategy = || async { Ok(json!(deployments.get("web").await?)["spec"]["strategy"]["type"] == strategy) };
+        world.step_until("the strategy is changed", &job, has_strategy).await?;
+        world.until_reason(&job, "Deployment/web: 0 of 2 pods are ready").await?;
+    }
+    assert_eq!(json!(deployments.get("web").await?.metadata.uid), web["metadata"]["uid"]);
     Ok(())
 }

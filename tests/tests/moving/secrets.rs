@@ -41,7 +41,7 @@ async fn a_given_secret_moves_and_returns_with_its_tenant_and_is_stored_only_in_
     until_lacking(&world).await?;
     world.run(&["migration", "back", "anvils"])?;
     let waits_for = || anyhow::Ok(world.get("migration", "anvils")?["status"]["waitsFor"].to_string());
-    until("the return names the secret", async || says(&waits_for()?, &["it could not start again", "smtp"])).await?;
+    until("the return names the secret", async || says(&waits_for()?, &["it might stay down", "smtp"])).await?;
     world.run_with_input(&set, SECOND)?;
     assert_eq!(until_started_with(&world, SECOND, Some(&away)).await?, home);
     let secret = |path: &str| fs::read(home.join("../../secrets").join(path));

@@ -1,7 +1,7 @@
 //! Checks a move before the first byte is copied. The same checks answer a dry run and guard the stage `Reserve`.
 
 use roadstead_core::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
-use roadstead_core::reconcile;
+use roadstead_core::reconcile::{self, Part, PartSeen, TenantSeen};
 use roadstead_core::shared_storage::VolumeFacts;
 
 use crate::copier::Reach;
@@ -30,7 +30,11 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
                 devices.map(|(name, _)| format!("volume {name} is a block device, and only files can be copied")).collect();
             let is_source = tenant.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
-            let known = if is_source { undone_class_change(interpreter, tenant)? } else { orphan(interpreter, tenant) };
+            let known = match is_source {
+                true if is_after_restore(tenant) => undone_class_change(tenant, &interpreter.observe(tenant)?),
+                true => None,
+                false => orphan(interpreter, tenant),
+            };
             [Vec::from_iter(known), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
         }
     };
@@ -43,20 +47,36 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
     })
 }
 
-/// Why a tenant that runs in the source could not start again after its stop. Its version and its secrets can change during the copy, and a
-/// return has no stage `Reserve`.
-pub(super) fn start_obstacle(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
+/// Why a tenant that runs in the source might not stop, or not start again. Its version, values and secrets can change during the copy, and
+/// a return has no stage `Reserve`.
+pub(super) fn source_obstacle(tenant: &DesiredTenant, seen: &TenantSeen) -> Option<String> {
+    let differs = || !seen.stopped && [Part::Secrets, Part::Workloads].iter().any(|part| seen.parts.get(part) == Some(&PartSeen::Differs));
+    let untried = || seen.stop_obstacle.clone().or_else(|| differs().then(|| "its last change is not carried out yet".to_owned()));
     let found = match &tenant.rendered {
         Err(why) => Some(why.clone()),
-        Ok(rendered) => undone_class_change(interpreter, tenant)?.or_else(|| given_secrets::missing(&tenant.intent, rendered).next()),
+        Ok(rendered) => {
+            undone_class_change(tenant, seen).or_else(|| given_secrets::missing(&tenant.intent, rendered).next()).or_else(untried)
+        }
     };
-    Ok(found.map(|why| truncate_why(&why)))
+    found.map(|why| truncate_why(&why))
+}
+
+/// What the target lacks to start the tenant with its present version.
+pub(super) async fn target_obstacle(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
+    let found = match &tenant.rendered {
+        Err(why) => Some(why.clone()),
+        Ok(_) => interpreter.move_obstacles(tenant).await?.into_iter().next(),
+    };
+    Ok(found.map(|why| truncate_why(&format!("in the target, {why}"))))
+}
+
+fn is_after_restore(tenant: &DesiredTenant) -> bool {
+    tenant.intent.copy.as_ref().is_some_and(|copy| copy.migration.incarnation.0 > 0)
 }
 
 /// Whether a restore has undone a change of the tenant's class version. The target would start the older version with the newer data.
-fn undone_class_change(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<Option<String>, Failed> {
-    let is_after_restore = tenant.intent.copy.as_ref().is_some_and(|copy| copy.migration.incarnation.0 > 0);
-    Ok(if is_after_restore { reconcile::undone_class_change(&tenant.intent, &interpreter.observe(tenant)?) } else { None })
+fn undone_class_change(tenant: &DesiredTenant, seen: &TenantSeen) -> Option<String> {
+    reconcile::undone_class_change(&tenant.intent, seen).filter(|_| is_after_restore(tenant))
 }
 
 /// Whether the target has an orphan of the tenant. If the tenant cannot be observed at present, the agent protects the orphan later.

@@ -12,6 +12,7 @@ use roadstead_core::id::{Revision, TenantId};
 use roadstead_core::intent::CopyIntent;
 use roadstead_core::join::Digest;
 use roadstead_core::migration::{CopyProgress, MoverState, ObservedMover, Outlook, Round, Side, Stage};
+use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::shared_storage::VolumeFacts;
 use roadstead_core::time::Millis;
 use roadstead_mover::{CopyKey, Fingerprint, Identity, RoundReport};
@@ -113,6 +114,7 @@ impl Movers {
                 state: MoverState::default(),
                 findings: Findings::default(),
                 failures: Failures::default(),
+                checked_digest: None,
                 volumes: None,
                 progress: CopyProgress::default(),
                 sender: self.sender.clone(),
@@ -138,17 +140,23 @@ impl Movers {
         }
     }
 
-    /// The state of every mover, with the epoch in the tenant's current intent.
-    pub(super) fn states(&self) -> impl Iterator<Item = MoverReport> {
-        self.tasks.iter().map(|(id, task)| {
-            let intent = &task.tenant.borrow().intent;
-            let mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.state.clone() };
-            MoverReport {
+    /// The state of every mover, with the epoch in the tenant's current intent. `seen` returns a tenant's observation for this intent.
+    ///
+    /// A source's report permits the stop, so it is left out while the tenant has no such observation.
+    pub(super) fn states<'a>(&self, seen: impl Fn(TenantId) -> Option<&'a TenantSeen>) -> impl Iterator<Item = MoverReport> {
+        self.tasks.iter().filter_map(move |(id, task)| {
+            let tenant = task.tenant.borrow();
+            let intent = &tenant.intent;
+            let mut mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.state.clone() };
+            if task.side == Side::Source && intent.copy.as_ref().is_some_and(|copy| copy.stage == Stage::PreCopy) {
+                mover.state.check.obstacles = Vec::from_iter(move_check::source_obstacle(&tenant, seen(*id)?));
+            }
+            Some(MoverReport {
                 mover,
                 outlook: if task.state.trouble.is_empty() { Outlook::MayPass } else { task.findings.outlook },
                 differences: task.findings.differences.clone(),
                 volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned(),
-            }
+            })
         })
     }
 }
@@ -201,6 +209,8 @@ struct Mover<I> {
     volumes: Option<Vec<VolumeFacts>>,
     progress: CopyProgress,
     failures: Failures,
+    /// The digest of the last rendering for which the target has found no obstacle.
+    checked_digest: Option<String>,
     sender: mpsc::UnboundedSender<Update>,
 }
 
@@ -325,12 +335,11 @@ impl<I: Interpreter> Mover<I> {
         {
             return self.fail(error);
         }
-        if !report.is_final && self.side == Side::Source {
-            let newest = self.tenant.borrow().clone();
-            // If the tenant cannot be observed at this moment, the last result stays.
-            if let Ok(found) = move_check::start_obstacle(&self.interpreter, &newest) {
-                self.state.check.obstacles = Vec::from_iter(found);
-            }
+        if !report.is_final
+            && self.side == Side::Target
+            && let Err(error) = self.check_target().await
+        {
+            return self.fail(error);
         }
         self.state.trouble = String::new();
         self.failures = Failures::default();
@@ -345,6 +354,18 @@ impl<I: Interpreter> Mover<I> {
             duration: Millis(u64::try_from(report.duration.as_millis()).unwrap_or(u64::MAX)),
         });
         self.publish();
+    }
+
+    /// Checks each new rendering of the tenant, until the target has no obstacle for it.
+    async fn check_target(&mut self) -> Result<(), Failed> {
+        let tenant = self.tenant.borrow().clone();
+        let digest = tenant.rendered.as_ref().ok().map(|rendered| rendered.digest.clone());
+        if digest.is_none() || digest != self.checked_digest {
+            let found = move_check::target_obstacle(&self.interpreter, &tenant).await?;
+            self.checked_digest = digest.filter(|_| found.is_none());
+            self.state.check.obstacles = Vec::from_iter(found);
+        }
+        Ok(())
     }
 
     /// Reports why the copy cannot continue. The caller tries again.

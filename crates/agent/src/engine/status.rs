@@ -120,7 +120,7 @@ impl<'a> Sources<'a> {
             static_volumes: &facts.static_volumes,
             mover_support: mover_support.clone(),
             shared_drivers,
-            movers: movers.states().collect(),
+            movers: movers.states(|id| self.seen(id).filter(|_| is_decided && observations.is_known(id) && !workers.has(id))).collect(),
             copies: movers.progress().collect(),
             time,
         }

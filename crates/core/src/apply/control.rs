@@ -35,6 +35,10 @@ impl Applier<'_> {
         let (revision, time) = (self.revision(), self.time());
         match control {
             Control::Abort => return self.take_step(tenant, moving, record, Step::RollBack, Some(AbortCause::Requested)),
+            // After an aborted return, the tenant may still have the pods that it had before. So the copy begins without a stop again.
+            Control::Back if record.returns > 0 && self.state.level() >= FeatureLevel::OVERTAKEN_MOVES => {
+                return self.take_step(tenant, Moving { stage: Stage::Soak, ..moving }, record, Step::Return, None);
+            }
             Control::Back => return self.take_step(tenant, moving, record, Step::Return, None),
             Control::Switch => self.keep_migration(tenant.id, Migration { is_switch_requested: true, ..record }),
             Control::Pause | Control::Resume => {

@@ -216,6 +216,19 @@ impl Applier<'_> {
         tenant.phase = Phase::Moving(moving);
     }
 
+    /// Holds the stop of a tenant back until its source has checked a change of its spec or secrets. Returns whether the tenant's phase has
+    /// changed. The caller stores the tenant.
+    pub(super) fn await_check_of_change(&mut self, tenant: &mut Tenant) -> bool {
+        let is_copying = |(moving, _): &(Moving, _)| moving.stage == Stage::PreCopy && self.state.level() >= FeatureLevel::UPDATES_IN_MOVES;
+        let Some((mut moving, mut record)) = migration_of(self.state, tenant).filter(is_copying) else { return false };
+        // Only a report with the new epoch replaces this obstacle.
+        moving.source.epoch = self.revision();
+        record.source.check.obstacles = vec!["its agent has not checked its last change yet".to_owned()];
+        self.keep_migration(tenant.id, Migration { stage_since: self.time(), ..record });
+        tenant.phase = Phase::Moving(moving);
+        true
+    }
+
     /// Deletes a tenant that moves.
     pub(super) fn release_moving(&mut self, tenant: Tenant, purge: bool) -> CommandResult {
         let (moving, record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;

@@ -81,7 +81,7 @@ pub(crate) use plan::check_plans_supported;
 pub(crate) use report::{check_uid, has_later_epoch, is_restoring, may_be_adopted};
 pub(crate) use restored::{has_moved, moving_after};
 pub(crate) use restored_orders::ends_wait_for_orders;
-pub(crate) use rollout::{check_rollout_control, member_becoming_ready, proves_version};
+pub(crate) use rollout::{check_rollout_control, member_becoming_idle, member_becoming_ready, proves_version};
 pub(crate) use rollout_start::{check_rollout_start, check_rollout_stop};
 pub(crate) use secret::{check_secret, has_news_about_secrets};
 pub(crate) use shared_storage::awaits_choice;
@@ -369,7 +369,9 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::QueueMoves { .. } => true,
         Command::Plan(command) => command.needs_reports_of_all_clusters(),
         Command::Secret(command) => command.changes_tenant(),
-        Command::Rollout(command) => !matches!(command, RolloutCommand::Control { .. } | RolloutCommand::Ready(_)),
+        Command::Rollout(command) => {
+            !matches!(command, RolloutCommand::Control { .. } | RolloutCommand::Ready(_) | RolloutCommand::Idle(_))
+        }
         // These commands check the fence themselves.
         Command::Storage(_) => false,
         Command::Capacity(command) => !matches!(command, CapacityCommand::Request(_)),

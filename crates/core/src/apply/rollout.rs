@@ -7,8 +7,8 @@ use crate::command::{Done, FeatureLevel, Kind, Rejection};
 use crate::id::{ClusterId, Name};
 use crate::observed::{Trouble, TroubleKind};
 use crate::rollout::{
-    Evidence, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry,
-    RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, soaking_members,
+    Evidence, IdleReport, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Relapse, Rollout, RolloutCommand, RolloutControl,
+    RolloutRetry, RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, soaking_members,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -21,6 +21,7 @@ impl Applier<'_> {
             RolloutCommand::Retry(RolloutRetry::V1(start)) => self.start_rollout(start, true),
             RolloutCommand::Control { class, control } => self.control_rollout(class, *control),
             RolloutCommand::Ready(report) => self.report_ready(report),
+            RolloutCommand::Idle(IdleReport::V1(report)) => self.report_idle(report),
             RolloutCommand::Override { spec, expected } => self.update_tenant(spec, *expected),
             RolloutCommand::Step { class, rollout, steps } => self.step_rollout(class, *rollout, steps),
         }
@@ -79,6 +80,18 @@ impl Applier<'_> {
             }
             if let Some((class, member)) = member_becoming_ready(self.state, cluster.id, seen) {
                 self.state.put_member(&class, seen.id, Member { status: MemberStatus::Ready { since: self.time() }, ..member });
+            }
+        }
+        Ok(self.done())
+    }
+
+    fn report_idle(&mut self, report: &ReadyReport) -> CommandResult {
+        let name = report.cluster.as_str();
+        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
+        check_uid(&cluster, &report.uid)?;
+        for seen in &report.tenants {
+            if let Some((class, member)) = member_becoming_idle(self.state, cluster.id, seen) {
+                self.state.put_member(&class, seen.id, Member { status: MemberStatus::Unverified, ..member });
             }
         }
         Ok(self.done())
@@ -264,4 +277,10 @@ pub(crate) fn member_becoming_ready(state: &State, cluster: ClusterId, seen: &Re
         MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => Some((tenant.spec.class, member.clone())),
         MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Skipped(_) => None,
     }
+}
+
+/// Like [`member_becoming_ready`], for a report that the tenant is scaled to zero. A failure stays, because nothing has refuted it.
+pub(crate) fn member_becoming_idle(state: &State, cluster: ClusterId, seen: &ReadyTenant) -> Option<(Name, Member)> {
+    let is_awaited = |member: &Member| matches!(member.status, MemberStatus::Changing { .. }) && member.relapse.is_none();
+    member_becoming_ready(state, cluster, seen).filter(|(_, member)| is_awaited(member) && state.level() >= FeatureLevel::FAILED_VERSIONS)
 }

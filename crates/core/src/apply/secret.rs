@@ -39,6 +39,12 @@ impl Applier<'_> {
             }
             SecretCommand::Report(report) => self.report_secrets(reporting_cluster(self.state, report)?.id, report),
         }
+        if let SecretCommand::Put { tenant, .. } | SecretCommand::Delete { tenant, .. } = command
+            && let Some(mut tenant) = self.state.tenant_by_id(*tenant)
+            && self.await_check_of_change(&mut tenant)
+        {
+            self.keep_tenant(tenant, None);
+        }
         Ok(self.done())
     }
 

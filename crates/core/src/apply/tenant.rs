@@ -92,6 +92,9 @@ impl Applier<'_> {
         if changes_shape(&tenant.spec, spec) {
             self.adapt_migration(&mut after);
         }
+        if (&tenant.spec.class, &tenant.spec.version, &tenant.spec.values) != (&spec.class, &spec.version, &spec.values) {
+            self.await_check_of_change(&mut after);
+        }
         after.misplaced = self.misplaced(Some(&tenant), &after);
         let event = (after.misplaced != tenant.misplaced).then(|| self.misplaced_event(after.misplaced)).flatten();
         self.keep_tenant(after, [self.update_event(&tenant.spec, spec)].into_iter().chain(left).chain(event));

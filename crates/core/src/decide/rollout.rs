@@ -6,8 +6,8 @@ use super::request::{Decided, find_cluster};
 use super::{Decision, WorkingCopy};
 use crate::apply;
 use crate::command::{Command, Done, FeatureLevel, Outcome};
-use crate::id::Name;
-use crate::rollout::{Progress, ReadyReport, RolloutAsk, RolloutCommand, RolloutRetry, Silences, next_steps};
+use crate::id::{ClusterId, Name};
+use crate::rollout::{IdleReport, Progress, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutRetry, Silences, next_steps};
 use crate::state::State;
 use crate::time::{Millis, Timestamp};
 
@@ -44,7 +44,16 @@ impl WorkingCopy {
                 apply::check_rollout_control(state, class, *control)?;
                 RolloutCommand::Control { class: class.clone(), control: *control }
             }
-            RolloutAsk::Ready(report) => return report_ready(state, report),
+            RolloutAsk::Ready(report) => {
+                let is_news = |cluster, seen: &_| {
+                    apply::proves_version(state, cluster, seen) || apply::member_becoming_ready(state, cluster, seen).is_some()
+                };
+                return propose_news(state, report, is_news, RolloutCommand::Ready);
+            }
+            RolloutAsk::Idle(report) => {
+                let is_news = |cluster, seen: &_| apply::member_becoming_idle(state, cluster, seen).is_some();
+                return propose_news(state, report, is_news, |report| RolloutCommand::Idle(IdleReport::V1(report)));
+            }
             RolloutAsk::Override(ask) => match self.decide_new(state, ask, now)? {
                 Decision::Propose(Command::UpdateTenant { spec, expected }) if state.level() >= FeatureLevel::ROLLOUTS => {
                     RolloutCommand::Override { spec, expected }
@@ -77,14 +86,17 @@ impl WorkingCopy {
 }
 
 /// Proposes the part of a report that changes something.
-fn report_ready(state: &State, report: &ReadyReport) -> Decided {
+fn propose_news(
+    state: &State,
+    report: &ReadyReport,
+    is_news: impl Fn(ClusterId, &ReadyTenant) -> bool,
+    command: fn(Box<ReadyReport>) -> RolloutCommand,
+) -> Decided {
     let cluster = find_cluster(state, &report.cluster)?;
     let mut report = report.clone();
-    report
-        .tenants
-        .retain(|seen| apply::proves_version(state, cluster, seen) || apply::member_becoming_ready(state, cluster, seen).is_some());
+    report.tenants.retain(|seen| is_news(cluster, seen));
     if report.tenants.is_empty() {
         return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
     }
-    Ok(Decision::Propose(Command::Rollout(RolloutCommand::Ready(Box::new(report)))))
+    Ok(Decision::Propose(Command::Rollout(command(Box::new(report)))))
 }

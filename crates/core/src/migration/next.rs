@@ -82,8 +82,8 @@ pub enum Waits {
         "it cannot go on, and its target has the only copy of data that the source has lost; run `roadstead migration confirm-stopped` to start from that copy, or save the data and run `roadstead migration abort --i-know`"
     )]
     OnlyCopy,
-    /// The source's agent has found that the tenant would not start again.
-    #[error("it is not stopped, because it could not start again: {0}")]
+    /// An agent has found that the tenant might not start again.
+    #[error("it is not stopped, because it might stay down: {0}; `roadstead migration switch --i-know` stops it anyway")]
     CannotStart(String),
     /// The last copy would probably fail, so the tenant is not stopped.
     #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]

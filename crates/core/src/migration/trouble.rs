@@ -43,8 +43,7 @@ pub fn troubles(state: &State, id: TenantId, moving: &Moving) -> Vec<MoveTrouble
             found.extend(different_roots(moving, record).filter(|_| found.is_empty()));
             // The target of a return may still have a trouble from the time before the return.
             found.extend(blocked(Side::Target, other).filter(|trouble| trouble.since >= record.started));
-            let is_stop_ahead = moving.stage == Stage::PreCopy && moving.is_running() && !record.is_loss_accepted;
-            found.extend(untried_version(state, id).filter(|_| is_stop_ahead));
+            found.extend(start_obstacle(record, own).filter(|_| moving.stage == Stage::PreCopy));
             // A returning tenant is often broken in the cluster that it leaves.
             let is_stopping = moving.stage == Stage::Quiesce && !moving.is_return && moving.source_seen.is_none();
             found.extend(blocked(Side::Source, own).filter(|trouble| is_stopping && trouble.since >= record.stage_since));
@@ -98,16 +97,11 @@ fn different_roots(moving: &Moving, record: &Migration) -> Option<MoveTrouble> {
     differs.then(|| MoveTrouble { side: Side::Target, why: DIFFERENT_ROOTS.to_owned(), since: record.stage_since, outlook })
 }
 
-/// The trouble of a tenant that ran with an earlier class version, and does not become ready with its present one. Pods of the earlier version
-/// may still serve it. A stop would end them, and no cluster would start them again.
-#[must_use]
-pub fn untried_version(state: &State, id: TenantId) -> Option<MoveTrouble> {
-    let Trouble { kind, why, since } = state.facts_of(id)?.trouble.as_ref().filter(|_| state.has_untried_version(id))?;
-    matches!(kind, TroubleKind::Waits | TroubleKind::Blocked).then(|| {
-        let why =
-            format!("its new version is not ready, and a stop would end the pods of the old one; undo the change, or add --i-know: {why}");
-        MoveTrouble { side: Side::Source, why, since: *since, outlook: Outlook::NeedsOperator }
-    })
+/// The trouble of a tenant that the source must not stop. The obstacle alone passes with every change of the tenant, so it counts only while
+/// the tenant has a trouble too.
+fn start_obstacle(record: &Migration, own: Option<&Trouble>) -> Option<MoveTrouble> {
+    let why = record.source.check.obstacles.first().filter(|_| !record.is_loss_accepted)?.clone();
+    Some(MoveTrouble { side: Side::Source, why, since: own?.since.max(record.stage_since), outlook: Outlook::NeedsOperator })
 }
 
 /// The trouble of an agent that cannot create, stop or delete the tenant's objects.

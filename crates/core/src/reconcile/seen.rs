@@ -107,6 +107,13 @@ pub struct TenantSeen {
     /// Whether the tenant proves nothing about its class version, even if it is ready: a Job may still fail, or a workload keeps all its pods
     /// with an earlier template on purpose.
     pub is_version_unproven: bool,
+    /// Whether the tenant has workloads, and all of them are scaled to zero.
+    pub is_scaled_to_zero: bool,
+    /// Whether a container counts as ready as soon as it has started, because it has no probe.
+    pub lacks_probe: bool,
+    /// Why a move should not stop the tenant, as a message for people: a pod would not end, or pods of an earlier configuration serve the
+    /// tenant while the present one has not proved to work.
+    pub stop_obstacle: Option<String>,
     /// How often each pod or process has restarted, by a name for people such as `pod web-0`. Has no entry without a restart.
     pub restarts: BTreeMap<String, u32>,
     /// A hash of the rendered objects that the tenant's objects were compared with, if that is known. If the hash is the same as before, a

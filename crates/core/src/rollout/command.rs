@@ -28,6 +28,8 @@ pub enum RolloutAsk {
     Override(Box<Ask>),
     /// Like `Start`, but the version may have failed.
     Retry(Box<Start>),
+    /// Report tenants that are ready only because they are scaled to zero. Requires [`crate::command::FeatureLevel::FAILED_VERSIONS`].
+    Idle(Box<ReadyReport>),
 }
 
 /// A command about a roll-out.
@@ -62,6 +64,15 @@ pub enum RolloutCommand {
     },
     /// Like `Start`, but the version may have failed. Requires [`crate::command::FeatureLevel::FAILED_VERSIONS`].
     Retry(RolloutRetry),
+    /// Stop waiting for members that run no pod. Requires [`crate::command::FeatureLevel::FAILED_VERSIONS`].
+    Idle(IdleReport),
+}
+
+/// An agent's report of tenants that have their version, but are scaled to zero.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IdleReport {
+    /// The first shape.
+    V1(Box<ReadyReport>),
 }
 
 /// An operator's order to roll out a version although it has failed, or although its roll-out was aborted.

@@ -21,7 +21,9 @@ mod evidence;
 mod next;
 mod restored;
 
-pub use command::{Chosen, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start};
+pub use command::{
+    Chosen, IdleReport, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start,
+};
 pub use evidence::{Evidence, evidence};
 pub use failed::{FailedVersion, has_failed, left_by_undo};
 pub use member::{Member, MemberStatus, Relapse};

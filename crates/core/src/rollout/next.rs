@@ -120,7 +120,7 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
 /// The probable cause if a member runs without a trouble, but is not reported as ready.
 fn without_trouble(tenant: &Tenant, member: &Member) -> String {
     let runs = matches!(tenant.phase, Phase::Bound { running: true, .. }) && member.relapse.is_none();
-    if runs { "; if one of its Jobs still runs, raise --ready-within".to_owned() } else { String::new() }
+    if runs { "; one of its Jobs may still run, or it may be scaled to zero".to_owned() } else { String::new() }
 }
 
 /// The step for a member whose tenant was deleted. If a cohort loses all its tenants, they stay as skipped members: a cohort without members

@@ -55,6 +55,10 @@ fn retry_undone_version(fleet: &mut Fleet) {
     fleet.must(Ask::Rollout(RolloutAsk::Retry(start)));
     fleet.settle();
     let [canary, other] = if fleet.tenant("blog-b").spec.version == "2" { ["blog-b", "blog-c"] } else { ["blog-c", "blog-b"] };
+    let (idle, binding) = (fleet.tenant(canary).id, fleet.tenant(canary).phase.binding().expect("bound"));
+    let tenants = vec![ReadyTenant { id: idle, epoch: binding.epoch, version: "2".to_owned() }];
+    fleet.must(Ask::Rollout(RolloutAsk::Idle(Box::new(ReadyReport { cluster: name("c0"), uid: "uid-c0".to_owned(), tenants }))));
+    fleet.settle();
     for desired in [Desired::Hibernated, Desired::Running, Desired::Hibernated] {
         let spec = Box::new(TenantSpec { desired, ..fleet.tenant(canary).spec });
         fleet.must(Ask::UpdateTenant { spec, expected: None });

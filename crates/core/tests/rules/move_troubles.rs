@@ -3,13 +3,16 @@
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
 use roadstead_core::decide::is_migration_in_trouble;
 use roadstead_core::history::EventKind;
+use roadstead_core::intent::Role;
 use roadstead_core::migration::{
-    AbortCause, Control, Findings, MAX_DIFFERENCES, MoveCheck, MoveOptions, Outlook, Side, Stage, Step, bounded_differences, differences,
-    troubles,
+    AbortCause, Control, Findings, MAX_DIFFERENCES, MoveCheck, MoveOptions, ObservedMover, Outlook, Side, Stage, Step, bounded_differences,
+    differences, troubles,
 };
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running};
 use roadstead_core::request::{Ask, Observation};
+use roadstead_core::rollout::{RolloutAsk, RolloutOptions, select};
+use roadstead_core::tenant::TenantSpec;
 
 use super::common::*;
 use super::moving_fleet::*;
@@ -289,18 +292,47 @@ fn a_tenant_that_could_not_start_again_is_not_stopped() {
     assert_eq!(stage_after(&mut fleet, 1), Stage::Quiesce);
 }
 
-#[test]
-fn a_tenant_whose_new_version_is_not_ready_keeps_its_old_pods() {
+/// A migration whose source has found old pods, while the tenant is not ready.
+fn held_by_old_pods() -> Fleet {
     let mut fleet = ready_to_stop();
-    let update = super::move_updates::new_version(&mut fleet, "2", 100, false);
-    fleet.must(update);
+    let check = MoveCheck { obstacles: vec!["old pods serve it".to_owned()], ..MoveCheck::default() };
+    report_checked_mover(&mut fleet, Side::Source, round(1, false, 7, 500), check);
     report_trouble(&mut fleet, Side::Source, TroubleKind::Waits);
     assert_eq!(stage_after(&mut fleet, 1), Stage::PreCopy);
+    fleet
+}
+
+#[test]
+fn a_tenant_whose_last_change_is_not_ready_keeps_its_old_pods() {
+    let mut fleet = held_by_old_pods();
     let mut confirmed = fleet.clone();
     confirmed.must(Ask::AcceptLoss(Box::new(control(Control::Switch))));
     assert_eq!(stage_after(&mut confirmed, 1), Stage::Quiesce);
     assert_eq!(stage_after(&mut fleet, 900), Stage::RollBack);
-    assert!(abort_cause(&fleet).to_string().contains("its new version is not ready"));
+    assert_eq!(abort_cause(&fleet).to_string(), "old pods serve it");
+}
+
+#[test]
+fn a_tenant_is_not_stopped_until_its_source_has_checked_its_last_change() {
+    let mut fleet = ready_to_stop();
+    let (before, record) = (moving(&fleet).source.epoch, fleet.state.migration_of(fleet.tenant("a").id).expect("it moves").clone());
+    fleet.must(super::move_updates::update(TenantSpec { values: "typo".to_owned(), ..fleet.tenant("a").spec }));
+    fleet.must(copy_report("c0", None, vec![ObservedMover { id: fleet.tenant("a").id, epoch: before, state: record.source }]));
+    assert_eq!(stage_after(&mut fleet, 1), Stage::PreCopy);
+    report_checked_mover(&mut fleet, Side::Source, round(1, false, 7, 500), MoveCheck::default());
+    assert_eq!(stage_after(&mut fleet, 1), Stage::Quiesce);
+}
+
+#[test]
+fn a_held_move_gives_way_to_a_rollout_that_waits_for_it() {
+    let mut fleet = held_by_old_pods();
+    super::move_updates::new_version(&mut fleet, "2", 100, true);
+    let start = select(&fleet.state, &name("shop"), "2", RolloutOptions::default(), |_| None).expect("a selection");
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    for _ in 0..4 {
+        stage_after(&mut fleet, 1);
+    }
+    assert_eq!((moving(&fleet).stage, fleet.tenant("a").spec.version.as_str()), (Stage::RollBack, "2"));
 }
 
 #[test]
@@ -321,4 +353,13 @@ fn a_return_that_does_not_make_the_tenant_ready_stays_in_trouble() {
     report_trouble(&mut fleet, Side::Target, TroubleKind::Blocked);
     assert_eq!(stage_after(&mut fleet, 601), Stage::Soak);
     assert_eq!(troubles(&fleet.state, fleet.tenant("a").id, &moving(&fleet))[0].why, WHY);
+}
+
+#[test]
+fn a_second_return_after_an_abort_does_not_begin_with_a_stop() {
+    let mut fleet = at_stage(Stage::Soak);
+    for request in [Control::Back, Control::Abort, Control::Back] {
+        fleet.must(control(request));
+    }
+    assert_eq!((moving(&fleet).stage, roles(&fleet)), (Stage::PreCopy, (Role::Run, Role::Receive)));
 }

@@ -91,7 +91,8 @@ pub(super) fn advance_to(fleet: &mut Fleet, stage: Stage) {
                 observe(fleet, Side::Target, Receiving);
             }
             Stage::PreCopy => {
-                report_mover(fleet, Side::Source, round(1, false, 7, 500));
+                let check = fleet.state.migration_of(fleet.tenant("a").id).expect("moves").source.check.clone();
+                report_checked_mover(fleet, Side::Source, round(1, false, 7, 500), MoveCheck { obstacles: Vec::new(), ..check });
                 report_mover(fleet, Side::Target, round(1, false, 7, 500));
             }
             Stage::Quiesce => observe(fleet, Side::Source, Stopped),

@@ -122,7 +122,7 @@ impl AgentService for Agents {
             }
         }
         // Submit readiness before troubles: a roll-out must not take the report of a tenant that runs with a new trouble as its recovery.
-        if let Some(ask) = super::rollout::readiness(&state, &observation.report, &message.tenants) {
+        for ask in super::rollout::readiness(&state, &observation.report, &message.tenants) {
             self.context.submit(by, None, ask).await?;
         }
         // Submit static volumes before the capacity: new capacity triggers the placement of waiting tenants, which may need the volumes.

@@ -13,10 +13,10 @@ use roadstead_core::decide::{MoveForecast, forecast_move_with};
 use roadstead_core::id::{ClusterId, Name};
 use roadstead_core::intent;
 use roadstead_core::maintenance::Schedule;
-use roadstead_core::migration::{MoveOptions, Side, predicted_restart, untried_version};
+use roadstead_core::migration::{MoveOptions, Side, predicted_restart};
 use roadstead_core::shared_storage::{Choice, ReattachIntent, Way, choose, declared_storage, way_of_next_move, why_no_reattachment};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
+use roadstead_core::tenant::Tenant;
 use roadstead_core::time::Millis;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -78,11 +78,6 @@ pub(super) async fn forecast(
     if loses_volume && !options.accepts_loss {
         lacks.push("one of its volumes is being deleted, and is lost when the tenant stops; confirm with --i-know".to_owned());
     }
-    let runs = match tenant.phase {
-        Phase::Moving(moving) => moving.is_running(),
-        phase => matches!(phase, Phase::Bound { running: true, .. }),
-    };
-    lacks.extend(untried_version(&state, tenant.id).filter(|_| runs && !options.accepts_loss).map(|trouble| trouble.why));
     let max_stop = options.max_stop.or(max_stop).or(Some(state.move_policy().max_stop));
     let cluster_name = cluster_names(&state);
     let migration = v1::Migration {
@@ -105,7 +100,9 @@ pub(super) async fn forecast(
     let restart = predicted_restart(&state, &tenant).map(wire_duration);
     let volumes = shared_storage::wire_choices(&choices);
     let forecast = v1::MoveForecast { bytes, price_micros, lacks: [lacks, obstacles].concat(), waits_for, restart, unchecked, volumes };
-    let warnings = egress_warnings(&state, target.map(|target| (tenant.id, target)), now);
+    let mut warnings = egress_warnings(&state, target.map(|target| (tenant.id, target)), now);
+    let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+    warnings.extend(trouble.map(|trouble| format!("the move waits before the stop if this trouble may prevent a start: {}", trouble.why)));
     Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast), warnings, companions: Vec::new() })
 }
 

@@ -217,10 +217,19 @@ pub(super) fn with_override(level: FeatureLevel, ask: Ask) -> Ask {
     if level >= FeatureLevel::ROLLOUTS { Ask::Rollout(RolloutAsk::Override(Box::new(ask))) } else { ask }
 }
 
-/// The request that reports tenants as ready with a new version; `None` if an agent's report has no such tenant. `report` must contain
-/// `Running` only for tenants whose class digest in `seen` is empty or belongs to their version in `state`.
-pub(super) fn readiness(state: &State, report: &Report, seen: &[v1::SeenTenant]) -> Option<Ask> {
-    let rendered: BTreeSet<&str> = seen.iter().filter(|seen| !seen.class_digest.is_empty()).map(|seen| seen.uid.as_str()).collect();
+/// The requests that report tenants as ready with a new version, or as scaled to zero. `report` must contain `Running` only for tenants
+/// whose class digest in `seen` is empty or belongs to their version in `state`.
+pub(super) fn readiness(state: &State, report: &Report, seen: &[v1::SeenTenant]) -> Vec<Ask> {
+    let rendered = seen.iter().filter(|seen| !seen.class_digest.is_empty());
+    let (idle, active) = rendered.partition(|seen| seen.scaled_to_zero && state.level() >= FeatureLevel::FAILED_VERSIONS);
+    let asks =
+        [with_new_version(state, report, active).map(RolloutAsk::Ready), with_new_version(state, report, idle).map(RolloutAsk::Idle)];
+    asks.into_iter().flatten().map(Ask::Rollout).collect()
+}
+
+/// The running tenants among `seen` whose readiness a roll-out still needs; `None` if there is no such tenant.
+fn with_new_version(state: &State, report: &Report, seen: Vec<&v1::SeenTenant>) -> Option<Box<ReadyReport>> {
+    let rendered: BTreeSet<&str> = seen.into_iter().map(|seen| seen.uid.as_str()).collect();
     let ready = |seen: &ObservedTenant| {
         let is_untried = state.has_untried_version(seen.id);
         let is_followed = is_untried || state.rolled_out(seen.id).is_some();
@@ -237,8 +246,7 @@ pub(super) fn readiness(state: &State, report: &Report, seen: &[v1::SeenTenant])
         (!is_final).then_some(ReadyTenant { id: seen.id, epoch: seen.epoch, version })
     };
     let tenants: Vec<ReadyTenant> = report.tenants.iter().filter_map(ready).collect();
-    let report = (!tenants.is_empty()).then(|| ReadyReport { cluster: report.cluster.clone(), uid: report.uid.clone(), tenants })?;
-    Some(Ask::Rollout(RolloutAsk::Ready(Box::new(report))))
+    (!tenants.is_empty()).then(|| Box::new(ReadyReport { cluster: report.cluster.clone(), uid: report.uid.clone(), tenants }))
 }
 
 #[tonic::async_trait]

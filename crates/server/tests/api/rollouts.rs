@@ -93,9 +93,11 @@ async fn a_rollout_goes_on_only_with_the_digest_of_the_new_version() {
     assert_eq!(trial.read().await.unwrap().why, "waits for 1 tenant to become ready; tenant anvils: a pod crashes");
     trial.report_running("anvils", "2.0.0").await;
     trial.until_version("bolts", "2.0.0").await;
-    trial.report_running("bolts", "2.0.0").await;
+    trial.report("bolts", "2.0.0", v1::SeenTenant { observed: Observed::Running.into(), scaled_to_zero: true, ..Default::default() }).await;
     let done = until("the roll-out ends", || async { trial.read().await.ok().filter(|rollout| rollout.state() == State::Done) }).await;
-    assert_eq!(done.counts, Some(v1::RolloutCounts { total: 3, ready: 2, skipped: 1, ..Default::default() }));
+    assert_eq!(done.counts, Some(v1::RolloutCounts { total: 3, ready: 1, unverified: 1, skipped: 1, ..Default::default() }));
+    trial.report_running("bolts", "2.0.0").await;
+    assert_eq!(trial.read().await.unwrap().counts, Some(v1::RolloutCounts { total: 3, ready: 2, skipped: 1, ..Default::default() }));
     let again = trial.rollouts.start_rollout(request).await.unwrap().into_inner().rollout.unwrap();
     assert_eq!(again.id, begun.id, "a retry begins no second roll-out");
 }

@@ -25,6 +25,8 @@ const REPORT_WAIT_AFTER: Millis = Millis::from_secs(5);
 const REPORT_REASON_EVERY: Millis = Millis::from_secs(10);
 /// A restart that is already over is reported as a trouble for this time, so that the leader of the placement service acts on it.
 const REPORT_RESTART_FOR: Millis = Millis::from_secs(5);
+/// A container without a probe is ready even if it exits at once. So it must run for this time to prove a new version.
+const PROVEN_WITHOUT_PROBE: Millis = Millis::from_secs(8);
 /// The longest reason in a shortened report, in bytes.
 const MAX_SHORT_WHY_BYTES: usize = 32;
 
@@ -34,6 +36,7 @@ pub(super) struct TenantReport {
     seen: ObservedFacts,
     observed: Option<ObservedPhase>,
     class_digest: String,
+    is_scaled_to_zero: bool,
     short_volumes: Vec<(Name, u64)>,
 }
 
@@ -51,15 +54,14 @@ impl TenantReport {
         };
         let trouble = trouble(status, cluster, accepted.and_then(|report| report.seen.trouble.as_ref()), waits, now);
         let trouble = trouble.map(|(kind, why)| (kind, truncate_why(&why)));
+        // The placement service counts a running tenant as ready with its version only if the report names that version.
+        let has_just_started = waits.ready.get(&intent.id).is_none_or(|ready| now.since(ready.since) < PROVEN_WITHOUT_PROBE);
+        let is_unproven = seen.is_version_unproven || seen.lacks_probe && seen.class_mark.is_some() && has_just_started;
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,
-            // The placement service counts a running tenant as ready with its version only if the report names that version.
-            class_digest: if seen.is_version_unproven && *condition == Condition::Running {
-                String::new()
-            } else {
-                (*class_digest).to_owned()
-            },
+            class_digest: if is_unproven && *condition == Condition::Running { String::new() } else { (*class_digest).to_owned() },
+            is_scaled_to_zero: seen.is_scaled_to_zero && *condition == Condition::Running,
             short_volumes: seen.short_volumes.clone(),
         }
     }
@@ -72,6 +74,7 @@ impl TenantReport {
             seen: ObservedFacts { id, epoch, volumes: Vec::new(), trouble: None },
             observed,
             class_digest: String::new(),
+            is_scaled_to_zero: false,
             short_volumes: Vec::new(),
         })
     }
@@ -92,7 +95,11 @@ impl TenantReport {
     pub(super) fn to_wire(&self) -> v1::SeenTenant {
         let short = |(name, bytes): &(Name, u64)| v1::ShortVolume { name: name.to_string(), size_bytes: *bytes };
         let short_volumes = self.short_volumes.iter().take(MAX_VOLUMES).map(short).collect();
-        v1::SeenTenant { short_volumes, ..wire::wire_tenant(&self.seen, self.observed, &self.class_digest) }
+        v1::SeenTenant {
+            short_volumes,
+            scaled_to_zero: self.is_scaled_to_zero,
+            ..wire::wire_tenant(&self.seen, self.observed, &self.class_digest)
+        }
     }
 }
 
@@ -106,6 +113,8 @@ pub(super) struct Waits {
 
 #[derive(Debug)]
 struct Ready {
+    /// Since when the tenant is ready without a restart.
+    since: Timestamp,
     /// See [`configuration`].
     configuration: u64,
     /// See [`TenantSeen::restarts`].
@@ -136,12 +145,13 @@ impl Waits {
         let (id, configuration, restarts) = (status.intent.id, configuration(status), &status.seen.restarts);
         let before = self.ready.remove(&id).filter(|before| before.configuration == configuration);
         if status.condition == Condition::Running {
+            let since = before.as_ref().filter(|before| before.restarts == *restarts).map_or(now, |before| before.since);
             let missed = before.and_then(|before| {
                 let risen = restarts.iter().find(|(name, count)| before.restarts.get(*name).is_none_or(|known| known < *count));
                 let new = risen.map(|(name, _)| (now, (TroubleKind::Waits, truncate_why(&format!("{name} has restarted")))));
                 new.or(before.missed.filter(|(since, trouble)| accepted != Some(trouble) || now.since(*since) < REPORT_RESTART_FOR))
             });
-            self.ready.insert(id, Ready { configuration, restarts: restarts.clone(), missed: missed.clone() });
+            self.ready.insert(id, Ready { since, configuration, restarts: restarts.clone(), missed: missed.clone() });
             return missed.map(|(_, trouble)| trouble);
         }
         if before.is_some()
@@ -196,6 +206,9 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
         Condition::VolumeLost(name) => Some((TroubleKind::VolumeLost, volume_lost(name))),
         Condition::SecretLost(name) => Some((TroubleKind::SecretLost, secret_lost(name))),
         Condition::HeldBack => Some((TroubleKind::HeldBack, held_back(cluster))),
+        Condition::Blocked(why) if has_lost_namespace(status) => {
+            Some((TroubleKind::VolumeLost, format!("its volumes count as lost: {why}")))
+        }
         Condition::Blocked(why) => Some((TroubleKind::Blocked, why.clone())),
     };
     if !matches!(status.condition, Condition::Progressing(_) | Condition::Late(_)) {
@@ -207,6 +220,12 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let deleted = reconcile::volume_being_deleted(status.intent, status.seen).filter(|name| !is_lost(name));
     let kind = if status.seen.stopped { TroubleKind::VolumeLost } else { TroubleKind::VolumeDeleting };
     deleted.map(|name| (kind, volume_being_deleted(name))).or(trouble)
+}
+
+/// Whether the namespace with the tenant's volumes is being deleted, or was replaced. Other copies of the volumes must then be kept.
+fn has_lost_namespace(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> bool {
+    let had_volumes = intent.role != Role::Absent && intent.volumes.iter().any(|volume| volume.uid.is_some());
+    had_volumes && matches!(seen.namespace, NamespaceSeen::Foreign(_) | NamespaceSeen::Terminating(_))
 }
 
 fn volume_lost(name: &Name) -> String {

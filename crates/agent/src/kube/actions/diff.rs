@@ -16,6 +16,7 @@ use crate::interpreter::Failed;
 use crate::kube::errors::{self, REQUEST_TIMEOUT};
 use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::observe::differences::body_to_apply;
 use crate::kube::observe::namespace::namespace_body;
 use crate::kube::record::core_object;
@@ -45,7 +46,7 @@ impl TenantWork<'_> {
             }
             for manifest in rendered.part(part) {
                 let body = self.body(rendered, manifest);
-                diffs.extend(if exists { self.dry_run(&manifest.id, &body).await? } else { Some(created(&manifest.id, &body)) });
+                diffs.extend(if exists { self.changed(manifest, body).await? } else { Some(created(&manifest.id, &body)) });
             }
             if part == Part::Secrets {
                 for plan in &rendered.secrets {
@@ -74,6 +75,21 @@ impl TenantWork<'_> {
     async fn get(&self, id: &ObjectId) -> Result<Option<DynamicObject>, Failed> {
         let (_, api) = self.writer.api(id, &self.namespace)?;
         call_opt(&id.to_string(), api.get(&id.name)).await
+    }
+
+    /// Like [`Self::dry_run`]. A new strategy needs two writes, so the dry run leaves it out, and a note names it.
+    async fn changed(&self, manifest: &Manifest, mut body: Value) -> Result<Option<ObjectDiff>, Failed> {
+        let id = &manifest.id;
+        let Some(field) = self.live(id).and_then(|live| ended_rolling_update(manifest, &live)) else {
+            return self.dry_run(id, &body).await;
+        };
+        let strategy = body["spec"].as_object_mut().and_then(|spec| spec.remove(field)).unwrap_or_default();
+        let only_strategy = || ObjectDiff { object: id.to_string(), change: Change::Changed.into(), ..ObjectDiff::default() };
+        let mut diff = self.dry_run(id, &body).await?.unwrap_or_else(only_strategy);
+        if diff.note.is_empty() {
+            diff.note = format!("spec.{field} becomes {strategy}");
+        }
+        Ok(Some(diff))
     }
 
     /// Sends a write to the API server as a dry run. Returns `None` if nothing would change.

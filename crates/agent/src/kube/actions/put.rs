@@ -1,5 +1,6 @@
 //! Applies a part's objects as rendered.
 
+use kube::api::{Patch, PatchParams};
 use roadstead_class::{Manifest, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::json;
@@ -7,10 +8,12 @@ use serde_json::json;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::managed_fields::{MANAGER, STOP_MANAGER, has_stop_fields};
+use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::object::version;
 use crate::kube::observe::differences::{body_to_apply, check_object, part_hash, pod_to_replace};
 use crate::kube::observe::namespace::{namespace_body, namespace_differs};
 use crate::kube::observe::repairs::is_repair;
+use crate::kube::requests::call_opt;
 use crate::kube::{Drift, errors};
 
 impl TenantWork<'_> {
@@ -81,6 +84,12 @@ impl TenantWork<'_> {
             let body = body_to_apply(&cluster, ns, rendered, manifest);
             (body, live.is_some_and(|live| live.held_stopped), difference)
         };
+        if let Some(field) = self.live(&manifest.id).and_then(|live| ended_rolling_update(manifest, &live)) {
+            let patch = json!({"spec": {field: {"type": body["spec"][field]["type"], "rollingUpdate": null}}});
+            let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+            let (_, api) = self.writer.api(&manifest.id, &self.namespace)?;
+            call_opt(&manifest.id.to_string(), api.patch(&manifest.id.name, &params, &Patch::Merge(patch))).await?;
+        }
         let mut object = self.writer.apply(&manifest.id, &self.namespace, &body, MANAGER).await?;
         if is_held && has_stop_fields(object.metadata.managed_fields.as_deref().unwrap_or_default()) {
             // An empty apply releases the fields that kept the object scaled down.

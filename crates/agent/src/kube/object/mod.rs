@@ -10,6 +10,7 @@ pub(crate) mod cede;
 pub(crate) mod compare;
 pub(crate) mod ready;
 pub(crate) mod secrets;
+pub(crate) mod strategy;
 pub(crate) mod secret_texts;
 pub(crate) mod pods;
 pub(crate) mod rolling_update;
@@ -56,6 +57,8 @@ pub(crate) struct LiveObject {
     pub(crate) rolling_update: Option<Box<RollingUpdate>>,
     /// See [`rolling_update::keeps_old_pods`].
     pub(crate) keeps_old_pods: bool,
+    /// See [`ready::is_replacing_pods`].
+    pub(crate) is_replacing_pods: bool,
     /// Facts that only some kinds have.
     pub(crate) extra: Extra,
 }
@@ -123,6 +126,7 @@ impl LiveObject {
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
+            is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
             extra,
         }
     }

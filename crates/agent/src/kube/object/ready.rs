@@ -2,7 +2,7 @@
 //! with three exceptions: a running Job is ready, a claim that waits for its first consumer is ready, and Services and Ingresses are ready
 //! at once.
 
-use roadstead_class::ISSUED_LABEL;
+use roadstead_class::{ISSUED_LABEL, scales};
 use serde_json::Value;
 
 /// Why an object is not ready, for operators. In messages, the text follows the object's name.
@@ -62,6 +62,13 @@ pub(crate) fn is_stopped(kind: &str, live: &Value) -> bool {
         "HorizontalPodAutoscaler" | "DaemonSet" => false,
         _ => true,
     }
+}
+
+/// Whether a workload has ready pods, and waits for pods with a new template to replace them.
+pub(crate) fn is_replacing_pods(kind: &str, live: &Value) -> bool {
+    let count = |field: &str| number(&live["status"][field], 0);
+    let has_old_pods = || behind(live).is_some() || count("replicas") > count("updatedReplicas");
+    scales(kind) && count("readyReplicas") > 0 && has_old_pods() && not_ready(kind, live).is_some()
 }
 
 fn number(value: &Value, otherwise: i64) -> i64 {
@@ -165,6 +172,16 @@ mod tests {
         let quota =
             json!({"observedGeneration": 2, "conditions": [{"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: q"}]});
         assert_eq!(reason(quota).as_deref(), Some("0 of 2 pods are ready: exceeded quota: q"));
+    }
+
+    #[test]
+    fn a_deployment_replaces_pods_only_while_an_old_one_is_ready() {
+        let replaces = |generation: u32, all: u32, ready: u32| {
+            let status = json!({"observedGeneration": generation, "replicas": all, "updatedReplicas": 1, "readyReplicas": ready, "availableReplicas": ready});
+            is_replacing_pods("Deployment", &deployment(json!(1), status))
+        };
+        assert!(replaces(1, 1, 1) && replaces(2, 2, 1));
+        assert!(!replaces(2, 1, 1) && !replaces(2, 1, 0) && !replaces(2, 2, 0));
     }
 
     #[test]

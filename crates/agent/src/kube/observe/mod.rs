@@ -23,14 +23,14 @@ mod parts;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use roadstead_class::{Rendered, SecretPlan, SecretSource};
+use roadstead_class::{ObjectId, Rendered, SecretPlan, SecretSource, scales};
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::intent::{Role, VolumeIntent};
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
 use self::namespace::observe_namespace;
 use self::ownership::was_created_for;
-use self::stop_blockers::stop_blocker;
+use self::stop_blockers::{foreign_pod, stop_blocker};
 use super::Drift;
 use super::object::claim_size::ClaimSize;
 use super::object::{Extra, LiveObject};
@@ -101,8 +101,13 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
     seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered));
-    let mut jobs = rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).filter(|manifest| manifest.id.kind == "Job");
-    seen.is_version_unproven = seen.warning.is_some() || jobs.any(|job| cluster.object(ns, &job.id).is_some_and(|live| !live.stopped));
+    let workloads = || rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|manifest| &manifest.id);
+    let is_active = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.stopped);
+    let scaled = || workloads().filter(|id| scales(&id.kind));
+    seen.is_version_unproven = seen.warning.is_some() || workloads().any(|id| id.kind == "Job" && is_active(id));
+    seen.is_scaled_to_zero = scaled().next().is_some() && !scaled().any(is_active);
+    seen.lacks_probe = rendered.is_some_and(lacks_probe);
+    seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
@@ -130,6 +135,12 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         seen.parts.insert(Part::Secrets, PartSeen::Differs);
     }
     if comparison.lookups.is_empty() { Ok(seen) } else { Err(comparison.lookups) }
+}
+
+fn lacks_probe(rendered: &Rendered) -> bool {
+    let workloads = rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
+    let mut containers = workloads.filter_map(|manifest| manifest.body["spec"]["template"]["spec"]["containers"].as_array()).flatten();
+    containers.any(|container| container["readinessProbe"].is_null() && container["startupProbe"].is_null())
 }
 
 /// A hash of everything that a tenant is compared with: its rendering, and the originals of its copied secrets.

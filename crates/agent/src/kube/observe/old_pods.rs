@@ -56,3 +56,14 @@ pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
         .find(|id| cluster.object(ns, id).is_some_and(|live| live.keeps_old_pods))?;
     Some(format!("{id}: no pod has the present template, because of its updateStrategy; delete a pod, or lower the partition"))
 }
+
+/// Names a workload that serves the tenant with pods of an earlier configuration, while the present one has not proved to work.
+pub(super) fn still_serving(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    let holds = |id: &ObjectId, test: fn(&LiveObject) -> bool| cluster.object(ns, id).is_some_and(test);
+    let mut own = rendered.part(Part::Workloads).map(|manifest| &manifest.id);
+    let mut stale = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered));
+    let updated = own.find(|id| holds(id, |live| live.is_replacing_pods || live.keeps_old_pods)).cloned();
+    let serves = |live: &LiveObject| !live.held_stopped && !live.controlled && live.not_ready.is_none();
+    let id = updated.or_else(|| stale.find(|id| scales(&id.kind) && holds(id, serves)))?;
+    Some(format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"))
+}

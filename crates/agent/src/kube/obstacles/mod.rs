@@ -13,7 +13,7 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use roadstead_class::{Rendered, SecretSource};
 use roadstead_core::intent::{CopyIntent, Role};
-use roadstead_core::migration::Side;
+use roadstead_core::migration::{Side, Stage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -23,6 +23,7 @@ use super::copies::manifests::{self, MOVER_NAMESPACE};
 use super::copies::{MoveSettings, choose_relay, volumes};
 use super::errors;
 use super::object::secrets::no_template;
+use super::observe::differences::has_secret;
 use super::observe::kinds::listed;
 use super::observe::namespace::{namespace_body, namespace_of};
 use super::observe::stop_blockers::foreign_pod;
@@ -37,10 +38,33 @@ const ANY_UID: &str = "00000000-0000-0000-0000-000000000000";
 /// The obstacles that one check has found.
 type Found = Result<Vec<String>, Failed>;
 
-/// Runs all checks for this cluster's side of the move.
+/// Runs the checks for this cluster's side of the move. Once the copy has begun, only checks whether the tenant can start here.
 pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &DesiredTenant) -> Found {
     let (Some(copy), Ok(rendered)) = (&desired.intent.copy, &desired.rendered) else { return Ok(Vec::new()) };
     listed(&writer.store.read())?;
+    let mut checks = if copy.stage == Stage::Reserve { before_copy(writer, settings, desired, copy, rendered).await } else { Vec::new() };
+    if copy.side == Side::Target {
+        checks.push(missing_kinds(writer, rendered).await);
+        checks.push(Ok(missing_templates(writer, desired, rendered)));
+    }
+    let mut obstacles = Vec::new();
+    for check in checks {
+        match check {
+            Ok(found) => obstacles.extend(found),
+            Err(Failed::Refused(why)) => obstacles.push(why),
+            Err(later @ (Failed::Transient { .. } | Failed::Throttled { .. })) => return Err(later),
+        }
+    }
+    Ok(obstacles)
+}
+
+async fn before_copy(
+    writer: &Writer,
+    settings: &MoveSettings,
+    desired: &DesiredTenant,
+    copy: &CopyIntent,
+    rendered: &Rendered,
+) -> Vec<Found> {
     let movers: Api<Pod> = Api::namespaced(writer.client.clone(), MOVER_NAMESPACE);
     let mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
     let mut checks = vec![unreachable_relay(settings, copy).await, try_to_create(&movers, "the pod that copies volumes", mover).await];
@@ -53,22 +77,12 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
         Side::Target => {
             let namespaces: Api<Namespace> = Api::all(writer.client.clone());
             checks.push(try_to_create(&namespaces, "namespace", namespace_body(desired, rendered)).await);
-            checks.push(missing_kinds(writer, rendered).await);
-            checks.push(Ok(missing_templates(writer, rendered)));
             let copied: Vec<_> =
                 desired.intent.volumes.iter().filter(|volume| !desired.intent.reattaches(volume.name.as_str())).cloned().collect();
             checks.push(storage::check(&writer.client, &copied, rendered).await);
         }
     }
-    let mut obstacles = Vec::new();
-    for check in checks {
-        match check {
-            Ok(found) => obstacles.extend(found),
-            Err(Failed::Refused(why)) => obstacles.push(why),
-            Err(later @ (Failed::Transient { .. } | Failed::Throttled { .. })) => return Err(later),
-        }
-    }
-    Ok(obstacles)
+    checks
 }
 
 async fn unreachable_relay(settings: &MoveSettings, copy: &CopyIntent) -> Found {
@@ -139,9 +153,12 @@ async fn missing_kinds(writer: &Writer, rendered: &Rendered) -> Found {
     Ok(missing)
 }
 
-fn missing_templates(writer: &Writer, rendered: &Rendered) -> Vec<String> {
+fn missing_templates(writer: &Writer, desired: &DesiredTenant, rendered: &Rendered) -> Vec<String> {
     let cluster = writer.store.read();
-    let missing = rendered.secrets.iter().filter_map(|plan| match &plan.source {
+    // A tenant that returns may still have its copy of a secret.
+    let missing = rendered.secrets.iter().filter(|plan| !has_secret(&cluster, &namespace_of(desired), plan)).filter_map(|plan| match &plan
+        .source
+    {
         SecretSource::Copy { from } => (!cluster.templates.contains_key(from.as_str())).then(|| no_template(from, &plan.manifest.id.name)),
         SecretSource::Generate { .. } | SecretSource::Texts | SecretSource::Given(_) => None,
     });

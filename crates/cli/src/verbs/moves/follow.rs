@@ -120,7 +120,10 @@ pub(super) async fn until_moved(
                     let hint = format!(
                         "`roadstead migration back {name} --wait` waits for the return, and `roadstead events {name}` shows its cause"
                     );
-                    failures.push(Failure::failed(format!("tenant/{name} did not move; it returns to {}", now.target)).hint(hint));
+                    failures.push(
+                        Failure::failed(format!("tenant/{name} did not move; it returns to {}, and may be down until then", now.target))
+                            .hint(hint),
+                    );
                 }
                 Some(now) => {
                     if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {

@@ -50,6 +50,18 @@ fn a_canary_that_is_hibernated_or_deleted_stops_the_rollout_even_if_it_was_ready
 }
 
 #[test]
+fn a_canary_that_is_scaled_to_zero_releases_nothing() {
+    let mut fleet = begun();
+    let canary = fleet.tenant("canary");
+    let tenants = vec![ReadyTenant { id: canary.id, epoch: canary.phase.binding().expect("bound").epoch, version: "2".to_owned() }];
+    fleet.must(Ask::Rollout(RolloutAsk::Idle(Box::new(ReadyReport { cluster: name("c0"), uid: "uid-c0".to_owned(), tenants }))));
+    assert_eq!(status(&fleet, "canary"), MemberStatus::Unverified);
+    pass(&mut fleet, 1);
+    pass(&mut fleet, 3600);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
+}
+
+#[test]
 fn a_resumed_rollout_waits_for_a_canary_that_was_woken() {
     let mut fleet = begun();
     set_desired(&mut fleet, Desired::Hibernated);

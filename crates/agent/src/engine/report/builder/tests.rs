@@ -2,7 +2,7 @@ use roadstead_core::id::{Epoch, Incarnation, Name, Owner, ShardId, VolumeUid};
 use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
 use roadstead_core::migration::MoverSupport;
 use roadstead_core::observed::MAX_VOLUMES;
-use roadstead_core::reconcile::{Condition, NamespaceSeen, TenantSeen, VolumeSeen};
+use roadstead_core::reconcile::{ClassMark, Condition, NamespaceSeen, TenantSeen, VolumeSeen};
 use roadstead_core::resources::{Bytes, Requests};
 use roadstead_core::time::Timestamp;
 
@@ -329,5 +329,34 @@ fn a_tenant_that_proves_nothing_about_its_version_is_reported_without_a_class_di
         let seen = TenantSeen { is_version_unproven, ..seen.clone() };
         let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
         assert_eq!(ReportBuilder::default().build(&now, false).expect("everything is new").tenants[0].class_digest, digest);
+    }
+}
+
+#[test]
+fn the_volumes_in_a_namespace_that_is_being_deleted_or_was_replaced_count_as_lost() {
+    let ((mut intent, seen), facts) = (with_volumes(1, 1, &["data"]), ClusterFacts::default());
+    let blocked = Condition::Blocked("why".to_owned());
+    for namespace in [NamespaceSeen::Terminating(None), NamespaceSeen::Foreign("another".to_owned())] {
+        let seen = TenantSeen { namespace, ..seen.clone() };
+        for (uid, kind) in [(None, v1::trouble::Kind::Blocked), (Some(VolumeUid(1)), v1::trouble::Kind::VolumeLost)] {
+            intent.volumes[0].uid = uid;
+            let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &blocked)]);
+            let tenant = ReportBuilder::default().build(&now, false).expect("everything is new").tenants.remove(0);
+            assert_eq!(tenant.trouble.map(|trouble| trouble.kind()), Some(kind));
+        }
+    }
+}
+
+#[test]
+fn a_container_without_a_probe_proves_a_new_version_only_after_it_has_run_for_some_time() {
+    let ((intent, seen), facts) = (with_volumes(1, 1, &[]), ClusterFacts::default());
+    let class_mark = Some(ClassMark { set_at: Epoch::default(), class: "shop@2".to_owned() });
+    let mut builder = ReportBuilder::default();
+    for (seconds, restarts, digest) in [(0, 0, ""), (7, 1, ""), (14, 1, ""), (15, 1, "c1a55")] {
+        let restarts = [("pod web".to_owned(), restarts)].into();
+        let seen = TenantSeen { lacks_probe: true, class_mark: class_mark.clone(), restarts, ..seen.clone() };
+        let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
+        let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
+        assert_eq!(report.tenants[0].class_digest, digest, "after {seconds} s");
     }
 }
