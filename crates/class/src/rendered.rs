@@ -10,6 +10,7 @@ use roadstead_core::time::Millis;
 use serde_json::Value;
 
 use crate::given_secret::GivenSecret;
+use crate::kinds::scales;
 use crate::secret_text::{GeneratedValue, SecretText};
 
 /// Identifies an object in a tenant's namespace, or the namespace itself.
@@ -169,7 +170,21 @@ pub struct Rendered {
     pub local: BTreeMap<String, LocalProcess>,
 }
 
+/// A container without a probe is ready even if it exits at once, so it proves to work only by running for this time.
+const TIME_WITHOUT_PROBE: Millis = Millis::from_secs(8);
+
 impl Rendered {
+    /// How long the tenant must be ready to prove that it works. Zero if all containers of its Deployments and StatefulSets have probes.
+    #[must_use]
+    pub fn time_to_prove(&self) -> Millis {
+        let workloads = self.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
+        let mut containers = workloads.filter_map(|manifest| manifest.body["spec"]["template"]["spec"]["containers"].as_array()).flatten();
+        if containers.all(|container| container["readinessProbe"].is_object() || container["startupProbe"].is_object()) {
+            return Millis(0);
+        }
+        self.ready_within.map_or(TIME_WITHOUT_PROBE, |within| TIME_WITHOUT_PROBE.min(Millis(within.0 / 2)))
+    }
+
     /// The objects of a part, in the order in which they are created.
     pub fn part(&self, part: Part) -> impl Iterator<Item = &Manifest> {
         self.parts.get(&part).into_iter().flatten()

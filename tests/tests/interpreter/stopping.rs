@@ -332,6 +332,7 @@ async fn a_stop_deletes_autoscalers_and_suspends_cron_jobs_and_ends_their_runs()
         world.until_condition(&job, &condition).await?;
     }
     assert!(suspended().await?);
+    assert_eq!(crons.get("night").await?.metadata.annotations, None, "a later stop must not find the note of this one");
     Ok(())
 }
 

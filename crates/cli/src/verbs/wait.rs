@@ -103,7 +103,11 @@ pub async fn until_changed(client: &Client, names: &BTreeSet<String>, timeout: D
                     waiting.remove(&name);
                 }
                 Ok(()) => drop(why.entry(name).or_insert_with_key(|name| format!("{name} was changed just now"))),
-                Err(reason) => drop(why.insert(name, reason)),
+                Err(reason) => {
+                    // The time without trouble begins again.
+                    waiting.entry(name.clone()).and_modify(|since| *since = since.map(|_| Instant::now()));
+                    why.insert(name, reason);
+                }
             }
         }
         if !waiting.is_empty() && begun.elapsed() >= timeout {

@@ -210,15 +210,15 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         Stage::Reserve if volumes == VolumePlan::Undecided => Err(Missing::Movers.into()),
         Stage::Reserve => has_evidence(Step::Copy),
         Stage::PreCopy => {
+            if let Some((_, why)) = migration.obstacle().filter(|_| migration.has_complete_copy() && !migration.is_loss_accepted) {
+                return Err(Waits::CannotStart(why.to_owned()));
+            }
             if !troubles.is_empty() && migration.verified_round().is_none() {
                 return Err(Waits::StalledCopy);
             }
             has_evidence(Step::Quiesce)?;
             if loses_volume && !migration.is_loss_accepted {
                 return Err(Waits::Confirmation);
-            }
-            if let Some((_, why)) = migration.obstacle().filter(|_| !migration.is_loss_accepted) {
-                return Err(Waits::CannotStart(why.to_owned()));
             }
             if !troubles.is_empty() || is_round_overdue(migration, now) {
                 return Err(Waits::StalledCopy);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{ClassMark, DisksSeen};
 use crate::id::{Epoch, Name, Revision, TenantId, VolumeUid};
+use crate::time::Millis;
 
 /// Groups of a tenant's objects, in the order in which they are created. Volumes are created one by one ([`VolumeSeen`]), before the
 /// workloads.
@@ -109,8 +110,10 @@ pub struct TenantSeen {
     pub is_version_unproven: bool,
     /// Whether the tenant has workloads, and all of them are scaled to zero.
     pub is_scaled_to_zero: bool,
-    /// Whether a container counts as ready as soon as it has started, because it has no probe.
-    pub lacks_probe: bool,
+    /// How long the tenant must be ready to prove that a new version works. Zero if probes decide when its containers are ready.
+    pub time_to_prove_version: Millis,
+    /// The same for a new cluster.
+    pub time_to_prove_cluster: Millis,
     /// Why a move should not stop the tenant, as a message for people: a pod would not end, or pods of an earlier configuration serve the
     /// tenant while the present one has not proved to work.
     pub stop_obstacle: Option<String>,

@@ -16,11 +16,13 @@ use crate::migration::{Stage, UpdateWait, version_wait};
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
-use crate::time::Timestamp;
+use crate::time::{Millis, Timestamp};
 
 /// The maximum number of members in a cluster that are changed and not ready yet. Agents have the same limit
 /// ([`crate::reconcile::Limits::max_changing`]), so a member's time does not run out while it waits for the agent.
 pub const MAX_CHANGING_PER_CLUSTER: usize = 20;
+/// A member without a trouble gets at least this time, because its agent watches containers without a probe for some seconds.
+const TIME_TO_PROVE: Millis = Millis::from_secs(20);
 /// The maximum number of steps in one command: some milliseconds of work.
 const MAX_STEPS: usize = 256;
 
@@ -110,7 +112,8 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
         _ => since,
     };
     let within = rollout.options.ready_within;
-    (now.since(since.max(silent_until).max(restarted)) >= within).then(|| {
+    let limit = if trouble.is_none() && member.relapse.is_none() { within.max(TIME_TO_PROVE) } else { within };
+    (now.since(since.max(silent_until).max(restarted)) >= limit).then(|| {
         let cause = trouble.map_or_else(|| without_trouble(&tenant, member), |trouble| format!(": {}", trouble.why));
         let after = if member.relapse.is_some() { " of its first trouble, or not for long" } else { "" };
         RolloutStep::Fail(id, format!("not ready within {within}{after}{cause}"))

@@ -146,7 +146,7 @@ impl Cause {
     pub fn describe(self) -> &'static str {
         match self {
             Self::Dedicated => "dedicated to other owners, or to none",
-            Self::Cluster => "not the cluster that it is pinned to",
+            Self::Cluster => "not the cluster that it is pinned or sent to",
             Self::Pool => "in another pool",
             Self::Provider => "of another provider",
             Self::Region => "in another region",

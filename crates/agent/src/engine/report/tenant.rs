@@ -10,6 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use roadstead_api::v1;
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::intent::{Role, TenantIntent};
+use roadstead_core::migration::{Side, Stage};
 use roadstead_core::observed::{MAX_VOLUMES, ObservedFacts, TroubleKind, one_line};
 use roadstead_core::reconcile::{self, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, presence};
 use roadstead_core::request::ObservedPhase;
@@ -25,8 +26,6 @@ const REPORT_WAIT_AFTER: Millis = Millis::from_secs(5);
 const REPORT_REASON_EVERY: Millis = Millis::from_secs(10);
 /// A restart that is already over is reported as a trouble for this time, so that the leader of the placement service acts on it.
 const REPORT_RESTART_FOR: Millis = Millis::from_secs(5);
-/// A container without a probe is ready even if it exits at once. So it must run for this time to prove a new version.
-const PROVEN_WITHOUT_PROBE: Millis = Millis::from_secs(8);
 /// The longest reason in a shortened report, in bytes.
 const MAX_SHORT_WHY_BYTES: usize = 32;
 
@@ -54,9 +53,12 @@ impl TenantReport {
         };
         let trouble = trouble(status, cluster, accepted.and_then(|report| report.seen.trouble.as_ref()), waits, now);
         let trouble = trouble.map(|(kind, why)| (kind, truncate_why(&why)));
+        let ready_for = waits.ready.get(&intent.id).map(|ready| now.since(ready.since)).unwrap_or_default();
         // The placement service counts a running tenant as ready with its version only if the report names that version.
-        let has_just_started = waits.ready.get(&intent.id).is_none_or(|ready| now.since(ready.since) < PROVEN_WITHOUT_PROBE);
-        let is_unproven = seen.is_version_unproven || seen.lacks_probe && seen.class_mark.is_some() && has_just_started;
+        let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove_version;
+        // The first `Running` ends the stage `Activate`, and with it the automatic return.
+        let is_starting = intent.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (Side::Target, Stage::Activate));
+        let observed = observed.filter(|_| !(is_starting && *condition == Condition::Running && ready_for < seen.time_to_prove_cluster));
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,

@@ -32,6 +32,17 @@ impl TenantWork<'_> {
         call(&what, api.patch(&id.name, &params, &Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION: noted}}})))).await.map(drop)
     }
 
+    /// Removes the note from an object that runs again. A later stop may write none, if its class version cedes nothing.
+    pub(super) async fn drop_note(&self, id: &ObjectId, object: &DynamicObject) -> Result<(), Failed> {
+        if !object.annotations().contains_key(ANNOTATION) {
+            return Ok(());
+        }
+        let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
+        let (patch, (_, api)) =
+            (Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION: null}}})), self.writer.api(id, &self.namespace)?);
+        call(&id.to_string(), api.patch(&id.name, &params, &patch)).await.map(drop)
+    }
+
     /// The manifest with which an object runs again. Without a stop or a noted value, this is the rendered manifest.
     pub(super) async fn as_before_stop<'m>(&self, rendered: &Rendered, manifest: &'m Manifest) -> Result<Cow<'m, Manifest>, Failed> {
         let (id, mut resumed) = (&manifest.id, Cow::Borrowed(manifest));

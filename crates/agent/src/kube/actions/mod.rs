@@ -3,7 +3,7 @@
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
 //! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered) with `record` (what was created),
-//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `put` (a part's objects), `unchangeable`,
+//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `put` (a part's objects), `unchangeable`, `first_mount`,
 //! `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `jobs`, `stop`, `failed_steps`,
 //! `created_secrets` and `ceded` (what moves with a tenant), `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
 //! module (which method carries out an action).
@@ -21,6 +21,7 @@ mod exec;
 mod before_stop;
 mod put;
 mod unchangeable;
+mod first_mount;
 mod given_secrets;
 mod secrets;
 mod volumes;
@@ -64,6 +65,7 @@ impl TenantWork<'_> {
             Action::Put(Part::Secrets) => self.put_secrets().await,
             Action::Put(Part::Workloads) if self.stop_outgoing().await? => Ok(()),
             Action::Put(Part::Workloads) => {
+                self.clear_way_for_first_mount().await?;
                 let start = async {
                     self.start_with_received_fields().await?;
                     self.put(Part::Workloads).await

@@ -97,6 +97,7 @@ impl TenantWork<'_> {
                 json!({ "apiVersion": manifest.id.api_version, "kind": manifest.id.kind, "metadata": { "name": manifest.id.name } });
             object = self.writer.apply(&manifest.id, &self.namespace, &nothing, STOP_MANAGER).await?;
         }
+        self.drop_note(&manifest.id, &object).await?;
         let version = version(object.metadata.resource_version.as_deref());
         self.writer.store.change_namespace(&self.namespace, |ns| {
             ns.unapplied.remove(&manifest.id);

@@ -17,11 +17,14 @@ use super::pods::{CopyPods, POLL_INTERVAL, has_ended, name_of, node_of, uid_of};
 use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::requests::call;
+use crate::kube::store::NamespaceState;
 use crate::mover_pod::protocol::MountedVolume;
 use crate::mover_pod::volumes::CSI;
 
 /// Pause before the next attempt after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long the volumes are left to the tenant's new pods: at least, and at most while these pods are not ready.
+const FIRST_MOUNT: (Duration, Duration) = (Duration::from_secs(25), Duration::from_secs(300));
 
 /// For each volume: the name of the mover that mounts the volume, and where the mover finds the volume.
 pub(super) type Places = BTreeMap<String, (String, MountedVolume)>;
@@ -67,6 +70,9 @@ impl Mounter {
     fn access(&self, follower: &mut Follower) -> Vec<Access> {
         let cluster = self.pods.writer.store.read();
         let ns = cluster.namespaces.get(&self.pods.namespace).filter(|_| self.is_source);
+        if ns.is_some_and(awaits_first_mount) {
+            return vec![Access::Unavailable; self.groups.len()];
+        }
         self.groups.iter().map(|group| ns.map_or(Access::Holder(None), |ns| follower.access(&cluster, ns, group))).collect()
     }
 
@@ -103,7 +109,9 @@ impl Mounter {
                 (Access::Holder(_), Some(holder)) => (uid_of(holder).to_owned(), self.pods.until_running(holder).await?),
                 (Access::Holder(_) | Access::Unavailable, _) => {
                     let name = &group.volumes[0].name;
-                    return Err(errors::retry(format!("only one pod can mount volume {name}; waiting until this pod runs or has ended")));
+                    return Err(errors::retry(format!(
+                        "the tenant's own pod needs volume {name} first; waiting until this pod runs or has ended"
+                    )));
                 }
             };
             let on_node = nodes.entry(node).or_default();
@@ -184,4 +192,9 @@ impl Mounter {
         let below = if spec.csi.is_some() { format!("/{CSI}/{name}") } else { String::new() };
         Ok((name, below))
     }
+}
+
+fn awaits_first_mount(ns: &NamespaceState) -> bool {
+    let is_starting = || ns.objects.values().flat_map(BTreeMap::values).any(|live| live.not_ready.is_some());
+    ns.first_mount.map(|since| since.elapsed()).is_some_and(|waited| waited < FIRST_MOUNT.0 || waited < FIRST_MOUNT.1 && is_starting())
 }

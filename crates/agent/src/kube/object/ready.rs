@@ -110,6 +110,9 @@ fn deployment(live: &Value) -> Option<String> {
         return (old > 0).then(|| format!("pods of the old version that still exist: {old}"));
     }
     let refused = condition(live, "ReplicaFailure", "True").map(|why| format!(": {why}")).unwrap_or_default();
+    if live["spec"]["paused"] == true && updated < wanted {
+        return Some("is paused, so its pods are not replaced; run `kubectl rollout resume`".to_owned());
+    }
     Some(format!("{} of {wanted} pods are ready{refused}", updated.min(available)))
 }
 

@@ -106,7 +106,8 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     let scaled = || workloads().filter(|id| scales(&id.kind));
     seen.is_version_unproven = seen.warning.is_some() || workloads().any(|id| id.kind == "Job" && is_active(id));
     seen.is_scaled_to_zero = scaled().next().is_some() && !scaled().any(is_active);
-    seen.lacks_probe = rendered.is_some_and(lacks_probe);
+    seen.time_to_prove_version = rendered.map(Rendered::time_to_prove).unwrap_or_default();
+    seen.time_to_prove_cluster = seen.time_to_prove_version;
     seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
@@ -135,12 +136,6 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         seen.parts.insert(Part::Secrets, PartSeen::Differs);
     }
     if comparison.lookups.is_empty() { Ok(seen) } else { Err(comparison.lookups) }
-}
-
-fn lacks_probe(rendered: &Rendered) -> bool {
-    let workloads = rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
-    let mut containers = workloads.filter_map(|manifest| manifest.body["spec"]["template"]["spec"]["containers"].as_array()).flatten();
-    containers.any(|container| container["readinessProbe"].is_null() && container["startupProbe"].is_null())
 }
 
 /// A hash of everything that a tenant is compared with: its rendering, and the originals of its copied secrets.

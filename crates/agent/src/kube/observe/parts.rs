@@ -268,7 +268,16 @@ impl Comparison<'_> {
             let advice = self.advice_for_old_pod(&id.to_string(), live).unwrap_or_default();
             found.waits = Some(format!("{id}: {why}{pods}{advice}"));
         }
+        if id.kind == "StatefulSet" && !live.stopped && found.waits.is_none() {
+            found.waits = self.only_ending_pod(&id.to_string()).map(|pod| format!("{id}: pod {pod} is ending"));
+        }
         None
+    }
+
+    /// A pod of a workload whose pods are all being deleted. The status of a StatefulSet counts such pods as ready.
+    fn only_ending_pod(&self, workload: &str) -> Option<&str> {
+        let pods = || self.ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload);
+        pods().next().filter(|_| pods().all(|(_, pod)| pod.deleting)).map(|(name, _)| &**name)
     }
 
     /// Advice for operators if a pod blocks an update and the agent will not replace that pod.

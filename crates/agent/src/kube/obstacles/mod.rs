@@ -42,10 +42,18 @@ type Found = Result<Vec<String>, Failed>;
 pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &DesiredTenant) -> Found {
     let (Some(copy), Ok(rendered)) = (&desired.intent.copy, &desired.rendered) else { return Ok(Vec::new()) };
     listed(&writer.store.read())?;
-    let mut checks = if copy.stage == Stage::Reserve { before_copy(writer, settings, desired, copy, rendered).await } else { Vec::new() };
+    let mut checks = Vec::new();
+    if copy.stage == Stage::Reserve {
+        checks = before_copy(writer, settings, desired, copy, rendered).await;
+    }
     if copy.side == Side::Target {
         checks.push(missing_kinds(writer, rendered).await);
         checks.push(Ok(missing_templates(writer, desired, rendered)));
+    }
+    if (copy.side, copy.stage) == (Side::Target, Stage::Reserve) {
+        let copied: Vec<_> =
+            desired.intent.volumes.iter().filter(|volume| !desired.intent.reattaches(volume.name.as_str())).cloned().collect();
+        checks.push(storage::check(&writer.client, &copied, rendered).await);
     }
     let mut obstacles = Vec::new();
     for check in checks {
@@ -77,9 +85,6 @@ async fn before_copy(
         Side::Target => {
             let namespaces: Api<Namespace> = Api::all(writer.client.clone());
             checks.push(try_to_create(&namespaces, "namespace", namespace_body(desired, rendered)).await);
-            let copied: Vec<_> =
-                desired.intent.volumes.iter().filter(|volume| !desired.intent.reattaches(volume.name.as_str())).cloned().collect();
-            checks.push(storage::check(&writer.client, &copied, rendered).await);
         }
     }
     checks

@@ -100,6 +100,8 @@ pub(crate) struct NamespaceState {
     /// Identifies the desired objects that the tenant has matched. Cleared when the desired objects change.
     pub(crate) matched: Mutex<Option<DesiredKey>>,
     pub(crate) unapplied: Unapplied,
+    /// When the workloads last got pods that must mount their volumes before any holder does.
+    pub(crate) first_mount: Option<std::time::Instant>,
     /// Counts the changes of this namespace.
     pub(crate) changes: u64,
     /// The last comparison with the tenant's intent, and its inputs.

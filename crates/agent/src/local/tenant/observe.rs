@@ -50,7 +50,21 @@ impl Tenant {
         let class_mark = self.record.class_mark();
         let restarted = self.processes.iter().filter(|(_, process)| process.restarts > 0);
         let restarts = restarted.map(|(name, process)| (format!("process {name}"), process.restarts)).collect();
-        TenantSeen { namespace, parts, volumes, stopped, receiving, handed_over, class_mark, warning, restarts, ..TenantSeen::default() }
+        let time_to_prove_version =
+            desired.and_then(|desired| desired.rendered.as_deref().ok()).map(Rendered::time_to_prove).unwrap_or_default();
+        TenantSeen {
+            namespace,
+            parts,
+            volumes,
+            stopped,
+            receiving,
+            handed_over,
+            class_mark,
+            warning,
+            restarts,
+            time_to_prove_version,
+            ..TenantSeen::default()
+        }
     }
 
     /// A problem with a secret that does not keep the tenant from running.

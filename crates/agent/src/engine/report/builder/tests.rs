@@ -1,10 +1,10 @@
 use roadstead_core::id::{Epoch, Incarnation, Name, Owner, ShardId, VolumeUid};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
-use roadstead_core::migration::MoverSupport;
+use roadstead_core::intent::{CopyIntent, Role, TenantIntent, VolumeIntent};
+use roadstead_core::migration::{MoverSupport, Side, Stage};
 use roadstead_core::observed::MAX_VOLUMES;
 use roadstead_core::reconcile::{ClassMark, Condition, NamespaceSeen, TenantSeen, VolumeSeen};
 use roadstead_core::resources::{Bytes, Requests};
-use roadstead_core::time::Timestamp;
+use roadstead_core::time::{Millis, Timestamp};
 
 use super::*;
 use crate::engine::status::TenantStatus;
@@ -354,9 +354,31 @@ fn a_container_without_a_probe_proves_a_new_version_only_after_it_has_run_for_so
     let mut builder = ReportBuilder::default();
     for (seconds, restarts, digest) in [(0, 0, ""), (7, 1, ""), (14, 1, ""), (15, 1, "c1a55")] {
         let restarts = [("pod web".to_owned(), restarts)].into();
-        let seen = TenantSeen { lacks_probe: true, class_mark: class_mark.clone(), restarts, ..seen.clone() };
+        let seen = TenantSeen { time_to_prove_version: Millis::from_secs(8), class_mark: class_mark.clone(), restarts, ..seen.clone() };
         let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
         let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
         assert_eq!(report.tenants[0].class_digest, digest, "after {seconds} s");
+    }
+}
+
+#[test]
+fn a_container_without_a_probe_ends_the_start_in_a_target_only_after_it_has_run_for_some_time() {
+    let ((mut intent, seen), facts) = (with_volumes(1, 1, &[]), ClusterFacts::default());
+    intent.copy = Some(CopyIntent {
+        migration: Epoch::default(),
+        side: Side::Target,
+        stage: Stage::Activate,
+        peer: None,
+        peer_address: String::new(),
+        max_rate: None,
+        leave: Vec::new(),
+        forward_to: None,
+        reattach: None,
+    });
+    let (seen, mut builder) = (TenantSeen { time_to_prove_cluster: Millis::from_secs(8), ..seen }, ReportBuilder::default());
+    for (seconds, runs) in [(0, false), (7, false), (8, true)] {
+        let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
+        let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
+        assert_eq!(report.tenants[0].observed() == v1::observed_tenant::Observed::Running, runs, "after {seconds} s");
     }
 }

@@ -1,0 +1,60 @@
+//! Lets new pods mount their volumes before the holders of a copy do.
+//!
+//! The kubelet gives a `local` volume to a pod's `fsGroup` only if no other pod has mounted the volume.
+
+use std::time::{Duration, Instant};
+
+use roadstead_class::Manifest;
+use roadstead_core::migration::{Side, Stage};
+use roadstead_core::reconcile::Part;
+use serde_json::Value;
+
+use super::work::TenantWork;
+use crate::interpreter::Failed;
+
+/// How long a change waits for the holders to end.
+const WAIT_FOR_HOLDERS: Duration = Duration::from_secs(20);
+/// How often the store is read meanwhile. This sends no request.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl TenantWork<'_> {
+    /// Makes the source of a copy end its holders if the rendered workloads need a volume with a new group.
+    pub(super) async fn clear_way_for_first_mount(&self) -> Result<(), Failed> {
+        let is_copied = self.desired.intent.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (Side::Source, Stage::PreCopy));
+        let needs_group =
+            |manifest: &Manifest| needs_new_group(&manifest.body, self.live(&manifest.id).map(|live| live.managed.to_value()));
+        if !is_copied || !self.rendered()?.part(Part::Workloads).any(needs_group) {
+            return Ok(());
+        }
+        let began = Instant::now();
+        self.writer.store.change_namespace(&self.namespace, |ns| ns.first_mount = Some(began));
+        let has_holders = || self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| ns.holders().next().is_some()));
+        while has_holders() && began.elapsed() < WAIT_FOR_HOLDERS {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+/// Whether a workload gets another `fsGroup`, or a replica whose volumes may never have been mounted.
+fn needs_new_group(wanted: &Value, existing: Option<Value>) -> bool {
+    let group = |body: &Value| body.pointer("/spec/template/spec/securityContext/fsGroup").and_then(Value::as_u64);
+    let replicas = |body: &Value| body["spec"]["replicas"].as_u64().unwrap_or(1);
+    let grows = |existing: &Value| wanted["spec"]["volumeClaimTemplates"].is_array() && replicas(wanted) > replicas(existing);
+    group(wanted).is_some() && existing.is_none_or(|existing| group(&existing) != group(wanted) || grows(&existing))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_another_group_or_a_further_replica_needs_a_first_mount() {
+        let set = |group: Option<u32>, replicas: u32| json!({"spec": {"replicas": replicas, "volumeClaimTemplates": [], "template": {"spec": {"securityContext": {"fsGroup": group}}}}});
+        let needs = |wanted: Value| needs_new_group(&wanted, Some(set(Some(1), 2)));
+        assert!(needs(set(Some(2), 2)) && needs(set(Some(1), 3)) && needs_new_group(&set(Some(1), 1), None));
+        assert!(!needs(set(Some(1), 1)) && !needs(set(None, 3)));
+    }
+}
