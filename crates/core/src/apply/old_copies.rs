@@ -8,8 +8,8 @@ use crate::command::{Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Revision};
 use crate::migration::{
-    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, Stage, Step, fallback, fallback_in, needed_copy, old_copy_wait,
-    source_as_old_copy,
+    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, Stage, Step, best_copy, fallback, fallback_in, half_written,
+    needed_copy, old_copy_wait, source_as_old_copy,
 };
 use crate::observed::TenantFacts;
 use crate::occupancy::{Share, places};
@@ -174,7 +174,7 @@ pub(crate) fn old_copy_ending(state: &State, cluster: ClusterId, seen: &Observed
 pub(crate) fn check_room_beside_copies(state: &State, name: &Name, lost: ClusterId) -> Result<(), Rejection> {
     let mut ledger = state.ledger().clone();
     for tenant in state.tenants_of_cluster(lost).filter(|tenant| depends_on_old_copy(state, tenant, lost)) {
-        let Some(copy) = tenant.old_copies.iter().rfind(|copy| copy.binding.cluster != lost && copy.is_usable()) else { continue };
+        let Some(copy) = best_copy(state, &tenant, lost) else { continue };
         ledger.remove_places(&tenant.spec, &places(&tenant));
         let Some((_, place)) = fallback_in(state, &ledger, &tenant, lost) else {
             let other = state.cluster_by_id(copy.binding.cluster).map_or("", |cluster| cluster.spec.name.as_str());
@@ -197,9 +197,13 @@ fn depends_on_old_copy(state: &State, tenant: &Tenant, lost: ClusterId) -> bool 
         && (place_without(state, lost, tenant).is_none() || broken_source(state, tenant, lost).is_some())
 }
 
-/// The source of a tenant that was switched to the cluster `lost`, if that source has lost a volume or is deleting its volumes.
+/// The cluster that a tenant has left for the cluster `lost`, if it has lost a volume or is deleting its volumes, or if a return has half
+/// overwritten them.
 fn broken_source(state: &State, tenant: &Tenant, lost: ClusterId) -> Option<ClusterId> {
     let (moving, record) = migration_of(state, tenant)?;
+    if moving.is_return && moving.serving().cluster == lost && half_written(state, tenant).is_some() {
+        return Some(moving.target.cluster);
+    }
     let is_needed = moving.stage.is_switched() && moving.target.cluster == lost && !tenant.phase.is_purged();
     (is_needed && (record.has_lost_copy() || moving.stage == Stage::Cleanup)).then_some(moving.source.cluster)
 }

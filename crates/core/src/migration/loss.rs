@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fallback_in;
+use super::{best_copy, fallback_in, half_written};
 use crate::id::{ClusterId, TenantId};
 use crate::ledger::Ledger;
 use crate::occupancy::{Role, Share, places};
@@ -37,5 +37,6 @@ fn other_side(state: &State, tenant: &Tenant) -> Option<ClusterId> {
     let other = places(tenant).into_iter().find(|place| place.binding.cluster != moving.serving().cluster)?;
     let is_complete =
         if moving.stage.is_switched() || moving.is_return { !migration.has_lost_copy() } else { migration.has_complete_copy() };
-    (is_complete && other.role != Role::Absent).then_some(other.binding.cluster)
+    let has_better = half_written(state, tenant).is_some() && best_copy(state, tenant, moving.serving().cluster).is_some();
+    (is_complete && !has_better && other.role != Role::Absent).then_some(other.binding.cluster)
 }

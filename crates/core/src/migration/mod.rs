@@ -44,8 +44,8 @@ pub use next::{Situation, Waits, next};
 pub(crate) use observe::{ClaimedVolumes, DataClaim, Sighting};
 pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes, settled_place};
 pub(crate) use old_copy::{
-    blocked_targets, fallback, fallback_in, needed_copy, next_old_copy_step, old_copies_due, source_as_old_copy, source_waits_for_old_copy,
-    why_source_is_needed,
+    best_copy, blocked_targets, fallback, fallback_in, half_written, needed_copy, next_old_copy_step, old_copies_due, source_as_old_copy,
+    source_waits_for_old_copy, why_source_is_needed,
 };
 pub use progress::{CopyProgress, ObservedProgress, ProgressReport};
 pub use queue::{MAX_QUEUED_MOVES, QueuedMove, RequestedMove, Turn};

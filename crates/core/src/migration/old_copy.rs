@@ -269,12 +269,24 @@ pub(crate) fn fallback<'a>(state: &State, tenant: &'a Tenant, lost: ClusterId) -
 
 /// [`fallback`] with a ledger that does not count the tenant.
 pub(crate) fn fallback_in<'a>(state: &State, ledger: &Ledger, tenant: &'a Tenant, lost: ClusterId) -> Option<(&'a OldCopy, Binding)> {
-    let copy = tenant.old_copies.iter().rfind(|copy| copy.binding.cluster != lost && copy.is_usable())?;
+    let copy = best_copy(state, tenant, lost)?;
     let cluster = state.cluster_by_id(copy.binding.cluster)?;
     let shards = [copy.binding.shard].into_iter().chain(ledger.first_shard_with_room(cluster.id, cluster.spec.max_shards));
     let shard =
         shards.into_iter().find(|shard| shard.0 <= cluster.shards && ledger.check_limits(&tenant.spec, cluster.id, *shard).is_ok())?;
     Some((copy, Binding { shard, ..copy.binding }))
+}
+
+/// The newest usable old copy outside of the cluster `lost`. A half-written copy comes last.
+pub(crate) fn best_copy<'a>(state: &State, tenant: &'a Tenant, lost: ClusterId) -> Option<&'a OldCopy> {
+    let usable = tenant.old_copies.iter().filter(|copy| copy.binding.cluster != lost && copy.is_usable());
+    usable.max_by_key(|copy| Some(copy.binding.cluster) != half_written(state, tenant))
+}
+
+/// The target of a tenant's migration, while its first round has begun and not ended. Old volumes there mix old and new data.
+pub(crate) fn half_written(state: &State, tenant: &Tenant) -> Option<ClusterId> {
+    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
+    (!moving.stage.is_switched() && record.has_sent && !record.has_complete_copy()).then_some(moving.target.cluster)
 }
 
 fn name_of(state: &State, cluster: ClusterId) -> Option<Name> {

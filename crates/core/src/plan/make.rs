@@ -270,6 +270,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 "it has lost data in its other cluster, and the only copy of that data may be there".to_owned()
             }
             (Phase::Moving(moving), _) if moving.serving().cluster != lost => RUNS_ELSEWHERE.to_owned(),
+            (_, Some(Data::OlderCopy(other))) if crate::migration::half_written(state, &tenant) == Some(other) => {
+                format!("{STARTS_WITH_COPY}{} with an older copy that its move has half overwritten", cluster_name(state, other))
+            }
             (_, Some(Data::OlderCopy(other))) => format!("{STARTS_WITH_COPY}{} with an older copy", cluster_name(state, other)),
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()

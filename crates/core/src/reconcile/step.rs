@@ -64,6 +64,10 @@ pub struct Step {
 pub const ORPHAN_IN_TARGET: &str =
     "the target has an orphan of the tenant, which the copy would overwrite; save the data that you need, and delete the orphan by hand";
 
+/// The message for a tenant that is placed where an earlier migration has left a part of its data.
+const UNFINISHED_COPY: &str = "its volumes here are an unfinished copy from a lost cluster; save what you need, and delete the namespace or \
+                                   folder by hand: the tenant then starts with empty volumes";
+
 /// The message for a tenant whose objects are being created or updated.
 const BEING_CREATED: &str = "its objects are being created";
 
@@ -83,6 +87,7 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
                 }
             })
         }
+        NamespaceSeen::Ours(_) if finds_unfinished_copy(wanted, seen) => idle(Condition::Blocked(UNFINISHED_COPY.to_owned())),
         // The aborted migration has created nothing here.
         NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) && wanted.role == Role::Absent => idle(Condition::Absent),
         NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) => idle(Condition::Blocked(ORPHAN_IN_TARGET.to_owned())),
@@ -92,14 +97,23 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
 
 /// Whether the target of a migration has complete volumes of the tenant that the placement service does not know. They may have data that
 /// exists nowhere else, so the migration neither overwrites nor deletes them. Agents must not report their UIDs: the intent would then name
-/// them, as it names the volumes of an old copy.
+/// them, as it names the volumes of an old copy. Also true for the unfinished copy that a forgotten source has left.
 #[must_use]
 pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     let is_target =
         wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Reserve | Stage::RollBack));
     let is_unclaimed = matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch) && !seen.receiving;
     let exists = |volume: &VolumeIntent| matches!(seen.volumes.get(&volume.name), Some(VolumeSeen::Present { .. }));
-    is_target && is_unclaimed && wanted.volumes.iter().any(exists) && wanted.volumes.iter().all(|volume| volume.uid.is_none())
+    let are_unknown = wanted.volumes.iter().any(exists) && wanted.volumes.iter().all(|volume| volume.uid.is_none());
+    is_target && is_unclaimed && are_unknown || finds_unfinished_copy(wanted, seen)
+}
+
+/// Whether a tenant that should start with empty volumes finds those of a copy that never became complete. Its source was forgotten, so these
+/// volumes are all that is left.
+fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
+    let is_new = wanted.copy.is_none() && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
+    let has_volume = seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
+    matches!(wanted.role, Role::Run | Role::Stopped) && is_new && has_volume && seen.receiving && seen.handed_over.is_none()
 }
 
 fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {

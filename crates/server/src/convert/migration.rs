@@ -247,7 +247,7 @@ fn trouble_of_old_place(record: &Migration) -> String {
     let Some(trouble) = &record.other_facts.trouble else { return String::new() };
     match trouble.kind {
         TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost => {
-            "the old cluster has lost a volume or secret, so the tenant cannot return".to_owned()
+            "in the old cluster: a volume or secret is lost, so the tenant cannot return".to_owned()
         }
         TroubleKind::Waits | TroubleKind::Blocked | TroubleKind::HeldBack | TroubleKind::Warning => {
             format!("in the old cluster: {}", trouble.why)

@@ -1,6 +1,6 @@
 //! Tests of the next step of one tenant.
 
-use super::{carry_out, epoch, name, nothing, settle, wanted};
+use super::{carry_out, epoch, name, nothing, present, settle, wanted};
 use crate::id::VolumeUid;
 use crate::intent::{Role, TenantIntent};
 use crate::reconcile::step::step;
@@ -172,4 +172,16 @@ fn a_handover_is_taken_back_also_after_the_loss_of_a_volume() {
     let handed_over = TenantSeen { namespace: NamespaceSeen::Ours(epoch(1)), handed_over: Some(epoch(1)), ..nothing() };
     assert_eq!(step(&deleted, &handed_over).actions, [Action::Claim]);
     assert_eq!(step(&deleted, &TenantSeen { namespace: NamespaceSeen::Ours(epoch(2)), ..handed_over }).actions, []);
+}
+
+#[test]
+fn a_tenant_that_should_start_with_empty_volumes_does_not_start_with_an_unfinished_copy() {
+    let volumes = [(name("data"), present(20))].into();
+    let seen = TenantSeen { namespace: NamespaceSeen::Ours(epoch(1)), volumes, receiving: true, stopped: true, ..TenantSeen::default() };
+    let mut placed = wanted(1, 2, Role::Run);
+    let found = step(&placed, &seen);
+    assert!(found.actions.is_empty() && matches!(found.condition, Condition::Blocked(why) if why.contains("unfinished copy")));
+    assert!(crate::reconcile::finds_orphan(&placed, &seen), "the agent must not report the volumes");
+    placed.volumes[0].uid = Some(VolumeUid(1));
+    assert_eq!(step(&placed, &seen).actions[0], Action::Claim, "the placement service has chosen this copy");
 }
