@@ -188,6 +188,8 @@ proptest! {
             (NamespaceSeen::Foreign(_), _) => matches!(step.condition, Condition::Blocked(_)),
             (NamespaceSeen::Ours(known), _) if *known > wanted.epoch => matches!(step.condition, Condition::Blocked(_)),
             (_, Role::Absent) => step.condition == Condition::Absent,
+            // These intents name no volume, so the tenant must not start with a copy that it has begun to receive.
+            _ if super::finds_orphan(&wanted, &seen) => seen.receiving && matches!(step.condition, Condition::Blocked(_)),
             _ if lost => matches!(step.condition, Condition::VolumeLost(_)) && (seen.stopped || is_deleting),
             (_, Role::Run) => step.condition == Condition::Running || is_deleting && matches!(step.condition, Condition::Progressing(_)),
             // The tenant may have run in the present epoch, so its volumes must not receive data.
