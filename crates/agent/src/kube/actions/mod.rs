@@ -3,9 +3,9 @@
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
 //! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered) with `record` (what was created),
-//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `put` (a part's objects), `unchangeable`, `first_mount`,
-//! `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `jobs`, `stop`, `failed_steps`,
-//! `created_secrets` and `ceded` (what moves with a tenant), `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
+//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `put` (a part's objects), `first_mount`,
+//! `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move with a tenant), `unchangeable`,
+//! `jobs`, `stop`, `failed_steps`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
 //! module (which method carries out an action).
 
 mod stop_timers;
@@ -20,17 +20,17 @@ mod record;
 mod exec;
 mod before_stop;
 mod put;
-mod unchangeable;
 mod first_mount;
 mod given_secrets;
 mod secrets;
 mod volumes;
 mod receive;
+mod ceded;
+mod unchangeable;
 mod jobs;
 mod stop;
 mod failed_steps;
 mod created_secrets;
-mod ceded;
 mod kept_secrets;
 mod hand_over;
 mod diff;
@@ -66,13 +66,9 @@ impl TenantWork<'_> {
             Action::Put(Part::Workloads) if self.stop_outgoing().await? => Ok(()),
             Action::Put(Part::Workloads) => {
                 self.clear_way_for_first_mount().await?;
-                let start = async {
-                    self.start_with_received_fields().await?;
-                    self.put(Part::Workloads).await
-                };
-                self.or_replace(Part::Workloads, start).await
+                self.put_or_replace(Part::Workloads).await
             }
-            Action::Put(part) => self.or_replace(*part, self.put(*part)).await,
+            Action::Put(part) => self.put_or_replace(*part).await,
             Action::MakeVolume(name) if self.desired.intent.role.is_receiver() => self.wait_for_volume(name).await,
             Action::MakeVolume(name) => self.make_volume(name).await,
             Action::GrowVolume(name) => self.grow_volume(name).await,

@@ -16,13 +16,20 @@ use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::ownership::may_delete;
 
 impl TenantWork<'_> {
-    /// Runs `put`, which applies a part. If the cluster refuses it, deletes the objects that are in the way and serve no pod. The next round
+    /// Applies a part. If the cluster refuses it, deletes the objects that are in the way and serve no pod. The next round
     /// creates them again.
-    pub(super) async fn or_replace(&self, part: Part, put: impl Future<Output = Result<(), Failed>>) -> Result<(), Failed> {
+    pub(super) async fn put_or_replace(&self, part: Part) -> Result<(), Failed> {
         let had_pods = self.read(|cluster| {
             cluster.namespaces.get(&self.namespace).is_some_and(|ns| ns.pods.values().any(|pod| !pod.ended && !ns.is_holder(&pod.uid)))
         });
-        let mut result = put.await;
+        let put = async {
+            if part == Part::Workloads {
+                self.start_with_received_fields().await?;
+            }
+            self.put(part).await
+        };
+        // The future is large, and every caller would have it on its stack.
+        let mut result = Box::pin(put).await;
         if !matches!(result, Err(Failed::Refused(_))) {
             return result;
         }
