@@ -286,7 +286,9 @@ pub(crate) fn best_copy<'a>(state: &State, tenant: &'a Tenant, lost: ClusterId) 
 /// The target of a tenant's migration, while its first round has begun and not ended. Old volumes there mix old and new data.
 pub(crate) fn half_written(state: &State, tenant: &Tenant) -> Option<ClusterId> {
     let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
-    (!moving.stage.is_switched() && record.has_sent && !record.has_complete_copy()).then_some(moving.target.cluster)
+    // Progress is reported seconds late, so the round counts as begun once the movers know each other.
+    let has_begun = record.has_sent || moving.stage != Stage::Reserve && record.source.fingerprint.and(record.target.fingerprint).is_some();
+    (!moving.stage.is_switched() && has_begun && !record.has_complete_copy()).then_some(moving.target.cluster)
 }
 
 fn name_of(state: &State, cluster: ClusterId) -> Option<Name> {
