@@ -21,7 +21,8 @@ use crate::time::{Millis, Timestamp};
 /// The maximum number of members in a cluster that are changed and not ready yet. Agents have the same limit
 /// ([`crate::reconcile::Limits::max_changing`]), so a member's time does not run out while it waits for the agent.
 pub const MAX_CHANGING_PER_CLUSTER: usize = 20;
-/// A member without a trouble gets at least this time, because its agent watches containers without a probe for some seconds.
+/// A member without a trouble gets at least this time, or the policy's `silent_after` if that is shorter. Its agent watches containers
+/// without a probe for some seconds before it reports the version.
 const TIME_TO_PROVE: Millis = Millis::from_secs(20);
 /// The maximum number of steps in one command: some milliseconds of work.
 const MAX_STEPS: usize = 256;
@@ -112,7 +113,8 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
         _ => since,
     };
     let within = rollout.options.ready_within;
-    let limit = if trouble.is_none() && member.relapse.is_none() { within.max(TIME_TO_PROVE) } else { within };
+    let patience = TIME_TO_PROVE.min(state.policy().spec.silent_after);
+    let limit = if trouble.is_none() && member.relapse.is_none() { within.max(patience) } else { within };
     (now.since(since.max(silent_until).max(restarted)) >= limit).then(|| {
         let cause = trouble.map_or_else(|| without_trouble(&tenant, member), |trouble| format!(": {}", trouble.why));
         let after = if member.relapse.is_some() { " of its first trouble, or not for long" } else { "" };
