@@ -148,7 +148,8 @@ impl World {
         let seen = until("the tenant can be observed", || async { Ok(self.kube.observe(job)?) }).await?;
         let (_, step) = self.decide(job, seen);
         for action in &step.actions {
-            match self.kube.execute(job, action).await {
+            // Without optimisation, a test has one copy of this large future on its stack for each call.
+            match Box::pin(self.kube.execute(job, action)).await {
                 Ok(()) => {}
                 Err(Failed::Transient { .. } | Failed::Throttled { .. }) => break,
                 Err(Failed::Refused(why)) => bail!("{action:?}: {why}"),
