@@ -22,7 +22,7 @@ use crate::pod_requests::sum;
 use crate::pods;
 use crate::reachability;
 use crate::references::unresolved;
-use crate::render::{RenderError, try_render};
+use crate::render::{RenderError, restarts, try_render};
 use crate::rendered::{Manifest, ObjectId, Rendered, StopStep};
 use crate::secrets;
 use crate::services;
@@ -104,6 +104,7 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     operator_volumes::warnings(class, &rendered, &mut findings);
     interpreted_values::warnings(class, &mut findings);
     pods::warnings(&rendered, &mut findings);
+    restarts::warnings(class, &rendered, &mut findings);
     reachability::warnings(class, &rendered, &mut findings);
     reachability::services_without_pods(&rendered, &mut findings);
     reachability::blocked_solvers(class, &rendered, &mut findings);

@@ -7,7 +7,7 @@
 
 mod secrets;
 mod workloads;
-mod restarts;
+pub(crate) mod restarts;
 pub(crate) mod escapes;
 mod bounds;
 mod open_ports;

@@ -5,9 +5,12 @@ use serde_json::{Value, json};
 
 use super::RenderedObject;
 use super::workloads::entry;
-use crate::class::hex;
+use crate::class::{Class, hex};
+use crate::finding::Findings;
 use crate::kinds;
-use crate::references::of_pod;
+use crate::manifests::ON_CHANGE;
+use crate::references::{Usage, of_pod};
+use crate::rendered::Rendered;
 
 /// Annotation of a pod template, with a hash of the ConfigMaps that restart its pods.
 const HASH_ANNOTATION: &str = "roadstead.dev/config-maps";
@@ -25,6 +28,22 @@ pub(super) fn add_hashes(objects: &mut [RenderedObject]) {
         if let Some(template) = template.filter(|_| !used.is_empty()) {
             let hash = hex(blake3::Hasher::new().update(used.as_bytes()));
             entry(entry(template, "metadata"), "annotations").insert(HASH_ANNOTATION.to_owned(), json!(hash));
+        }
+    }
+}
+
+/// Warns of ConfigMaps that pods read into their environment, and whose changes restart no pod. Such a change takes effect at some later
+/// start, for example in a move.
+pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findings) {
+    let is_unmarked =
+        |name: &str| class.objects.iter().any(|map| map.kind == "ConfigMap" && map.body["metadata"]["name"] == name && !map.restarts_pods);
+    let (annotation, restart) = ON_CHANGE;
+    for workload in rendered.manifests().filter(|manifest| kinds::scales(&manifest.id.kind)) {
+        let used = of_pod(&workload.body["spec"]["template"]["spec"]).into_iter();
+        for map in used.filter(|used| used.kind == "ConfigMap" && used.usage == Usage::Environment && is_unmarked(used.name)) {
+            let risk = "so a roll-out does not try a change of it, and a later move may find that the pods cannot start";
+            let problem = format!("{}: reads ConfigMap/{} only when it starts, {risk}", workload.id, map.name);
+            findings.add("spec.manifests", format!("{problem}: add the annotation {annotation}: {restart} to the ConfigMap"));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of ConfigMaps whose changes restart pods.
 
-use roadstead_class::render;
+use roadstead_class::{render, warnings};
 use serde_json::{Value, json};
 
 use crate::fixtures::{class_of, site, tenant, workload};
@@ -36,6 +36,15 @@ fn only_a_used_config_map_with_the_annotation_restarts_pods() {
     assert!(restarts("Deployment", "settings", RESTART) && restarts("StatefulSet", "settings", RESTART));
     assert!(!restarts("Deployment", "settings", "{}") && !restarts("Deployment", "other", RESTART));
     assert!(!restarts("Job", "settings", RESTART), "the pods of a Job cannot change");
+}
+
+#[test]
+fn a_config_map_in_the_environment_without_the_annotation_gets_a_warning() {
+    let is_named = |annotations: &str| {
+        let class = class_of(roomy(), &(reader("Deployment") + &config_map("settings", annotations, "plain"))).unwrap();
+        warnings(&class).iter().any(|finding| finding.problem.contains("reads ConfigMap/settings only when it starts"))
+    };
+    assert!(is_named("{}") && !is_named(RESTART));
 }
 
 #[test]
