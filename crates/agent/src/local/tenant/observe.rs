@@ -50,8 +50,8 @@ impl Tenant {
         let class_mark = self.record.class_mark();
         let restarted = self.processes.iter().filter(|(_, process)| process.restarts > 0);
         let restarts = restarted.map(|(name, process)| (format!("process {name}"), process.restarts)).collect();
-        let time_to_prove_version =
-            desired.and_then(|desired| desired.rendered.as_deref().ok()).map(Rendered::time_to_prove).unwrap_or_default();
+        let rendered = desired.and_then(|desired| desired.rendered.as_deref().ok());
+        let time_to_prove = |rendered: Option<&Rendered>| rendered.map(Rendered::time_to_prove).unwrap_or_default();
         TenantSeen {
             namespace,
             parts,
@@ -62,7 +62,9 @@ impl Tenant {
             class_mark,
             warning,
             restarts,
-            time_to_prove_version,
+            time_to_prove_version: time_to_prove(rendered),
+            // The wait counts as a part of the stop, so it would hide how short the stops of simple stand-in processes are.
+            time_to_prove_cluster: time_to_prove(rendered.filter(|rendered| rendered.ready_within.is_some())),
             ..TenantSeen::default()
         }
     }
