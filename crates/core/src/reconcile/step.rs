@@ -111,7 +111,10 @@ pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
 /// Whether a tenant that should start with empty volumes finds those of a copy that never became complete. Its source was forgotten, so these
 /// volumes are all that is left.
 fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
-    let is_new = wanted.copy.is_none() && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
+    // A move or a drain of this tenant must not start it either.
+    let is_at_home =
+        wanted.copy.as_ref().is_none_or(|copy| begins_to_leave(wanted) || (copy.side, copy.stage) == (Side::Source, Stage::RollBack));
+    let is_new = is_at_home && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
     let has_volume = seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
     matches!(wanted.role, Role::Run | Role::Stopped) && is_new && has_volume && seen.receiving && seen.handed_over.is_none()
 }

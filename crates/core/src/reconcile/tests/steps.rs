@@ -3,6 +3,7 @@
 use super::{carry_out, epoch, name, nothing, present, settle, wanted};
 use crate::id::VolumeUid;
 use crate::intent::{Role, TenantIntent};
+use crate::migration::{Side, Stage};
 use crate::reconcile::step::step;
 use crate::reconcile::{Action, Condition, NamespaceSeen, Part, PartSeen, Step, TenantSeen, VolumeSeen, volume_being_deleted};
 
@@ -137,23 +138,24 @@ fn a_receiver_generates_no_secrets() {
     }
 }
 
+fn leaving(tenant: TenantIntent, stage: Stage) -> TenantIntent {
+    let copy = crate::intent::CopyIntent {
+        migration: epoch(2),
+        side: Side::Source,
+        stage,
+        peer: None,
+        peer_address: String::new(),
+        max_rate: None,
+        leave: Vec::new(),
+        forward_to: None,
+        reattach: None,
+    };
+    TenantIntent { copy: Some(copy), ..tenant }
+}
+
 #[test]
 fn a_stopped_tenant_that_has_never_run_gets_its_volumes_when_it_begins_to_move() {
-    use crate::migration::{Side, Stage};
-    let leaving = |stage| {
-        let copy = crate::intent::CopyIntent {
-            migration: epoch(2),
-            side: Side::Source,
-            stage,
-            peer: None,
-            peer_address: String::new(),
-            max_rate: None,
-            leave: Vec::new(),
-            forward_to: None,
-            reattach: None,
-        };
-        TenantIntent { copy: Some(copy), ..wanted(1, 1, Role::Stopped) }
-    };
+    let leaving = |stage| leaving(wanted(1, 1, Role::Stopped), stage);
     let [data, logs] = ["data", "logs"].map(|volume| Action::MakeVolume(name(volume)));
     let created = [Action::Claim, Action::Put(Part::Bounds), Action::Put(Part::Secrets), data, logs];
     assert_eq!(step(&leaving(Stage::Reserve), &nothing()).actions, created);
@@ -180,8 +182,11 @@ fn a_tenant_that_should_start_with_empty_volumes_does_not_start_with_an_unfinish
     let seen = TenantSeen { namespace: NamespaceSeen::Ours(epoch(1)), volumes, receiving: true, stopped: true, ..TenantSeen::default() };
     let mut placed = wanted(1, 2, Role::Run);
     let found = step(&placed, &seen);
-    assert!(found.actions.is_empty() && matches!(found.condition, Condition::Blocked(why) if why.contains("unfinished copy")));
+    assert!(found.actions.is_empty() && matches!(&found.condition, Condition::Blocked(why) if why.contains("unfinished copy")));
     assert!(crate::reconcile::finds_orphan(&placed, &seen), "the agent must not report the volumes");
+    for stage in [Stage::Reserve, Stage::PreCopy, Stage::RollBack] {
+        assert_eq!(step(&leaving(placed.clone(), stage), &seen), found, "{stage:?}");
+    }
     placed.volumes[0].uid = Some(VolumeUid(1));
     assert_eq!(step(&placed, &seen).actions[0], Action::Claim, "the placement service has chosen this copy");
 }
