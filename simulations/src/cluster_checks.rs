@@ -175,7 +175,7 @@ impl ClusterChecks {
         }
         for copy in &tenant.old_copies {
             decided.stopped.insert((tenant.id, copy.binding.epoch));
-            let deleted = copy.is_being_deleted.then_some((tenant.id, copy.binding.epoch));
+            let deleted = copy.is_being_deleted().then_some((tenant.id, copy.binding.epoch));
             decided.left_behind.extend(deleted);
             decided.removed.extend(deleted.filter(|_| tenant.phase.is_purged()));
         }

@@ -129,8 +129,8 @@ impl MoveChecks {
         if !matches!(after.phase, Phase::Moving(moving) if moving.stage.is_switched()) {
             self.soaks.remove(&after.id);
         }
-        let was_kept = |cluster| before.old_copy_in(cluster).is_some_and(|copy| !copy.is_being_deleted);
-        let mut deleted = after.old_copies.iter().filter(|copy| copy.is_being_deleted && was_kept(copy.binding.cluster));
+        let was_kept = |cluster| before.old_copy_in(cluster).is_some_and(|copy| !copy.is_being_deleted());
+        let mut deleted = after.old_copies.iter().filter(|copy| copy.is_being_deleted() && was_kept(copy.binding.cluster));
         if !after.phase.is_purged() && deleted.any(|copy| time < copy.until) {
             return Err("loses an old copy before its soak time has passed");
         }

@@ -225,12 +225,12 @@ fn as_source(state: &State, tenant: &Tenant, copy: &OldCopy) -> CopyIntent {
     CopyIntent {
         migration: copy.migration,
         side: Side::Source,
-        stage: if copy.is_being_deleted { Stage::Cleanup } else { Stage::Soak },
+        stage: if copy.is_being_deleted() { Stage::Cleanup } else { Stage::Soak },
         peer: None,
         peer_address: String::new(),
         max_rate: None,
         leave: copy.leave.clone(),
-        forward_to: crate::routes::present_entry(state, tenant).filter(|_| !copy.is_being_deleted),
+        forward_to: crate::routes::present_entry(state, tenant).filter(|_| !copy.is_being_deleted()),
         reattach: ReattachIntent::of_choices(copy.successor.1.clone(), &copy.choices),
     }
 }

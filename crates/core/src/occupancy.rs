@@ -96,7 +96,7 @@ pub fn places(tenant: &Tenant) -> Places {
 pub(crate) fn with_old_copies(mut places: Places, copies: &[OldCopy]) -> Places {
     for copy in copies.iter().take(MAX_OLD_COPIES) {
         if places.iter().all(|place| place.binding.cluster != copy.binding.cluster) {
-            let role = if copy.is_being_deleted { Role::Absent } else { Role::Stopped };
+            let role = if copy.is_being_deleted() { Role::Absent } else { Role::Stopped };
             places.push(Place { binding: copy.binding, share: Share::OldCopy(copy.spec.requests.total.storage), role });
         }
     }

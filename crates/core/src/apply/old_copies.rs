@@ -8,8 +8,8 @@ use crate::command::{Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Revision};
 use crate::migration::{
-    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, Stage, Step, best_copy, fallback, fallback_in, half_written,
-    needed_copy, old_copy_wait, source_as_old_copy,
+    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, Stage, Step, best_copy, fallback, fallback_in,
+    half_written, is_half_written, needed_copy, old_copy_wait, source_as_old_copy,
 };
 use crate::observed::TenantFacts;
 use crate::occupancy::{Share, places};
@@ -25,7 +25,7 @@ impl Applier<'_> {
     pub(super) fn leave_source_behind(&mut self, tenant: &mut Tenant) -> Option<EventKind> {
         let (Phase::Moving(moving), copy) = (tenant.phase, source_as_old_copy(self.state, tenant)?) else { return None };
         let mut event = None;
-        if copy.is_being_deleted && moving.source_seen == Some(ObservedPhase::Absent) {
+        if copy.is_being_deleted() && moving.source_seen == Some(ObservedPhase::Absent) {
             // The agent does not repeat this report.
             self.record_vacated(tenant.id, &moving);
         } else {
@@ -52,7 +52,9 @@ impl Applier<'_> {
     /// Makes the target of a migration that ends before the switch an old copy again, if it was one. The caller ends the migration.
     pub(super) fn keep_reused_copy(&mut self, tenant: &mut Tenant) {
         let Some((moving, record)) = migration_of(self.state, tenant) else { return };
+        let is_mixed = is_half_written(self.state, tenant, moving.target.cluster);
         if let Some(copy) = tenant.old_copies.iter_mut().find(|copy| copy.binding.cluster == moving.target.cluster) {
+            copy.state = if is_mixed { OldCopyState::HalfWritten } else { OldCopyState::Intact };
             // As a target, the cluster has created and grown the volumes of the present spec.
             (copy.spec, copy.facts) = (tenant.spec.clone(), record.other_facts);
             copy.binding = Binding { epoch: self.revision(), ..moving.target };
@@ -63,7 +65,7 @@ impl Applier<'_> {
     pub(super) fn step_old_copy(&mut self, mut tenant: Tenant, migration: Revision, step: Step) -> CommandResult {
         let position = tenant.old_copies.iter().position(|copy| copy.migration == migration).ok_or(Rejection::Stale)?;
         if step == Step::CleanUp && old_copy_wait(self.state, &tenant, &tenant.old_copies[position], self.time()).is_none() {
-            tenant.old_copies[position].is_being_deleted = true;
+            tenant.old_copies[position].state = OldCopyState::BeingDeleted;
             self.keep_tenant(tenant, None);
             return Ok(self.done());
         }
@@ -160,7 +162,7 @@ pub(crate) fn old_copy_ending(state: &State, cluster: ClusterId, seen: &Observed
     let tenant = state.tenants.with_old_copies().contains(&seen.id).then(|| state.tenant_by_id(seen.id))??;
     let copy = tenant.old_copy_in(cluster)?;
     if seen.phase == ObservedPhase::Absent {
-        return (copy.is_being_deleted && seen.epoch == copy.binding.epoch).then_some((tenant, OldCopyEvent::Deleted));
+        return (copy.is_being_deleted() && seen.epoch == copy.binding.epoch).then_some((tenant, OldCopyEvent::Deleted));
     }
     // The tenant has been in this cluster again since a restored backup was taken. So the volumes may be the latest, and the recorded soak
     // time says nothing about them.

@@ -26,7 +26,7 @@ pub(crate) fn rescued_by<'a>(state: &'a State, id: TenantId, copy: &TenantFacts)
 #[must_use]
 pub fn detached_loss(state: &State, tenant: &Tenant) -> Option<String> {
     lost_detached(state, tenant.id).next()?;
-    old_volumes(state, tenant).iter().rev().filter(|copy| !copy.is_being_deleted).find_map(|copy| {
+    old_volumes(state, tenant).iter().rev().filter(|copy| !copy.is_being_deleted()).find_map(|copy| {
         let (volume, name) = (rescued_by(state, tenant.id, &copy.facts)?, &tenant.spec.name);
         let cluster = &state.cluster_by_id(copy.binding.cluster)?.spec.name;
         Some(format!(

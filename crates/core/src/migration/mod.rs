@@ -42,10 +42,10 @@ pub(crate) use last_copy::{lost_detached, mounts_lost_volume, partly_copied, res
 pub(crate) use loss::surviving_copies;
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{ClaimedVolumes, DataClaim, Sighting};
-pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes, settled_place};
+pub use old_copy::{MAX_OLD_COPIES, OldCopy, OldCopyEvent, OldCopyState, OldCopyWait, old_copy_wait, old_volumes, settled_place};
 pub(crate) use old_copy::{
-    best_copy, blocked_targets, fallback, fallback_in, half_written, needed_copy, next_old_copy_step, old_copies_due, source_as_old_copy,
-    source_waits_for_old_copy, why_source_is_needed,
+    best_copy, blocked_targets, fallback, fallback_in, half_written, is_half_written, needed_copy, next_old_copy_step, old_copies_due,
+    source_as_old_copy, source_waits_for_old_copy, why_source_is_needed,
 };
 pub use progress::{CopyProgress, ObservedProgress, ProgressReport};
 pub use queue::{MAX_QUEUED_MOVES, QueuedMove, RequestedMove, Turn};

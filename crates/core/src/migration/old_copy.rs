@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Stage, Step, has_lost_data, rescued_by};
+use super::{Migration, Stage, Step, has_lost_data, rescued_by};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
 use crate::ledger::Ledger;
@@ -33,8 +33,8 @@ pub struct OldCopy {
     pub until: Timestamp,
     /// Whether an operator has ended the soak time early.
     pub is_soak_ended: bool,
-    /// Whether the cluster has the order to delete the volumes. This cannot be undone.
-    pub is_being_deleted: bool,
+    /// What the volumes are good for.
+    pub state: OldCopyState,
     /// The spec that the cluster renders, apart from the hostnames. Later updates do not reach the copy, so they need no room there.
     pub spec: TenantSpec,
     /// What the cluster's agent has reported.
@@ -43,6 +43,17 @@ pub struct OldCopy {
     pub leave: Vec<String>,
     /// The ways that the volumes took to the successor; empty if the clusters shared no storage.
     pub choices: Vec<Choice>,
+}
+
+/// The state of an old copy's volumes. Variants are stored, so new variants are added only at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OldCopyState {
+    /// The volumes have the data of one complete round.
+    Intact,
+    /// The cluster has the order to delete the volumes. This cannot be undone.
+    BeingDeleted,
+    /// An aborted move has left a mix of old and new data.
+    HalfWritten,
 }
 
 /// What happened to an old copy. Variants are stored in histories, so new variants are added only at the end.
@@ -93,6 +104,12 @@ pub enum OldCopyWait {
 }
 
 impl OldCopy {
+    /// See [`OldCopyState::BeingDeleted`].
+    #[must_use]
+    pub fn is_being_deleted(&self) -> bool {
+        self.state == OldCopyState::BeingDeleted
+    }
+
     /// Whether the successor got some of the disks themselves, so that both clusters name them.
     #[must_use]
     pub fn shares_disks(&self) -> bool {
@@ -107,7 +124,7 @@ impl OldCopy {
 
     /// Whether the tenant could start with this copy.
     pub(crate) fn is_usable(&self) -> bool {
-        !self.is_being_deleted && !self.has_lost_volume()
+        !self.is_being_deleted() && !self.has_lost_volume()
     }
 }
 
@@ -147,7 +164,7 @@ pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCo
         successor: (moving.target.cluster, name_of(state, moving.target.cluster)?),
         until: if is_being_deleted { record.stage_since } else { record.stage_since.after(record.soak()) },
         is_soak_ended: record.is_soak_ended,
-        is_being_deleted,
+        state: if is_being_deleted { OldCopyState::BeingDeleted } else { OldCopyState::Intact },
         spec: tenant.spec.clone(),
         facts: record.other_facts.clone(),
         leave: record.options.leave.clone(),
@@ -180,11 +197,11 @@ pub(crate) fn blocked_targets(state: &State, tenant: &Tenant, way: Way) -> Vec<(
     let has_lost_one = |copy: &OldCopy| rescued_by(state, tenant.id, &copy.facts).is_some();
     let obstacle = |(position, copy): (usize, &OldCopy)| {
         let is_last_source = position + 1 == copies.len() && Some(copy.successor.0) == serving;
-        let why = if copy.is_being_deleted {
+        let why = if copy.is_being_deleted() {
             "is being deleted; try again when it is gone"
         } else if copy.has_lost_volume() {
             "has lost a volume; delete it first with `roadstead migration finish`"
-        } else if has_lost_one(copy) && copies[position + 1..].iter().any(|newer| !newer.is_being_deleted && has_lost_one(newer)) {
+        } else if has_lost_one(copy) && copies[position + 1..].iter().any(|newer| !newer.is_being_deleted() && has_lost_one(newer)) {
             "would replace a lost detached volume with older data than another copy has; `roadstead describe tenant` names that copy"
         } else if !is_last_source && copies[..=position].iter().any(OldCopy::shares_disks) {
             // The claims there may be bound to other disks than the tenant has now.
@@ -206,7 +223,7 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
     if tenant.moves_into(own) {
         return Some(OldCopyWait::Reused);
     }
-    if !is_purged && !copy.is_being_deleted {
+    if !is_purged && !copy.is_being_deleted() {
         // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
         if has_lost_data(state, tenant.id) && !(copy.is_soak_ended && copy.has_lost_volume()) {
             return Some(OldCopyWait::LostData);
@@ -219,11 +236,11 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
         }
     }
     // A silent cluster may have lost the tenant's data.
-    let serving = tenant.phase.binding().map(|binding| binding.cluster).filter(|_| !is_purged && !copy.is_being_deleted);
+    let serving = tenant.phase.binding().map(|binding| binding.cluster).filter(|_| !is_purged && !copy.is_being_deleted());
     if let Some(silent) = [own].into_iter().chain(serving).filter_map(|id| state.cluster_by_id(id)).find(|cluster| cluster.silent) {
         return Some(OldCopyWait::Silent(silent.spec.name.clone()));
     }
-    if copy.is_being_deleted {
+    if copy.is_being_deleted() {
         return Some(OldCopyWait::Removal);
     }
     let older = tenant.old_copies.iter().take_while(|other| other.binding.cluster != own).find(|other| other.shares_disks())?;
@@ -237,7 +254,7 @@ pub(crate) fn source_waits_for_old_copy(tenant: &Tenant) -> bool {
 
 /// The time from which [`next_old_copy_step`] may have a step for a tenant.
 pub(crate) fn old_copies_due(state: &State, tenant: &Tenant) -> Option<Timestamp> {
-    let first = tenant.old_copies.iter().filter(|copy| !copy.is_being_deleted).map(|copy| copy.until).min()?;
+    let first = tenant.old_copies.iter().filter(|copy| !copy.is_being_deleted()).map(|copy| copy.until).min()?;
     Some(if tenant.phase.is_purged() || has_lost_data(state, tenant.id) { Timestamp(0) } else { first })
 }
 
@@ -280,7 +297,14 @@ pub(crate) fn fallback_in<'a>(state: &State, ledger: &Ledger, tenant: &'a Tenant
 /// The newest usable old copy outside of the cluster `lost`. A half-written copy comes last.
 pub(crate) fn best_copy<'a>(state: &State, tenant: &'a Tenant, lost: ClusterId) -> Option<&'a OldCopy> {
     let usable = tenant.old_copies.iter().filter(|copy| copy.binding.cluster != lost && copy.is_usable());
-    usable.max_by_key(|copy| Some(copy.binding.cluster) != half_written(state, tenant))
+    usable.max_by_key(|copy| !is_half_written(state, tenant, copy.binding.cluster))
+}
+
+/// Whether a tenant's old volumes in a cluster mix old and new data, because of its present move or an aborted one.
+pub(crate) fn is_half_written(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
+    let is_marked = tenant.old_copies.iter().any(|copy| copy.binding.cluster == cluster && copy.state == OldCopyState::HalfWritten);
+    let is_repaired = tenant.moves_into(cluster) && state.migration_of(tenant.id).is_some_and(Migration::has_complete_copy);
+    is_marked && !is_repaired || half_written(state, tenant) == Some(cluster)
 }
 
 /// The target of a tenant's migration, while its first round has begun and not ended. Old volumes there mix old and new data.

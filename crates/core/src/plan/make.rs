@@ -270,8 +270,8 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 "it has lost data in its other cluster, and the only copy of that data may be there".to_owned()
             }
             (Phase::Moving(moving), _) if moving.serving().cluster != lost => RUNS_ELSEWHERE.to_owned(),
-            (_, Some(Data::OlderCopy(other))) if crate::migration::half_written(state, &tenant) == Some(other) => {
-                format!("{STARTS_WITH_COPY}{} with an older copy that its move may have half overwritten", cluster_name(state, other))
+            (_, Some(Data::OlderCopy(other))) if crate::migration::is_half_written(state, &tenant, other) => {
+                format!("{STARTS_WITH_COPY}{} with an older copy that a move may have half overwritten", cluster_name(state, other))
             }
             (_, Some(Data::OlderCopy(other))) => format!("{STARTS_WITH_COPY}{} with an older copy", cluster_name(state, other)),
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {

@@ -14,7 +14,7 @@ pub fn wire_all(state: &State, tenant: &Tenant) -> Vec<v1::OldCopy> {
         cluster: state.cluster_by_id(copy.binding.cluster).map(|cluster| cluster.spec.name.to_string()).unwrap_or_default(),
         keep_until: Some(wire_timestamp(copy.until)),
         storage_bytes: copy.spec.requests.total.storage.0,
-        deleting: copy.is_being_deleted,
+        deleting: copy.is_being_deleted(),
         note: note(state, tenant, copy),
     };
     old_volumes(state, tenant).iter().map(wire).collect()

@@ -354,12 +354,15 @@ fn after_a_restore_the_copy_in_which_the_tenant_runs_is_not_called_an_orphan() {
 
 #[test]
 fn a_tenant_whose_cluster_is_forgotten_prefers_an_intact_copy_to_a_half_written_one() {
-    for way_back in [move_to("c1", 10), control(Control::Back)] {
+    for (way_back, is_aborted) in [(move_to("c1", 10), false), (move_to("c1", 10), true), (control(Control::Back), false)] {
         let mut fleet = soaking();
         move_on(&mut fleet, "c2", FIRST_SOAK, Stage::Soak);
         fleet.must(way_back);
         carry(&mut fleet, "a", Stage::PreCopy);
         fleet.must(copy_progress("c2", fleet.tenant("a").id, moving(&fleet).source.epoch, 5));
+        if is_aborted {
+            fleet.must(control(Control::Abort));
+        }
         let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c2") });
         assert!(plan.staying[0].why.ends_with("it starts in c0 with an older copy"), "{:?}", plan.staying);
         forget(&mut fleet, "c2");
