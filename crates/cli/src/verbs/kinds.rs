@@ -88,7 +88,10 @@ pub fn targets(words: &[String]) -> Result<Vec<Target>, Failure> {
         return Ok(kinds.into_iter().map(|kind| Target { kind, name: None }).collect());
     }
     let [kind] = kinds[..] else { return Err(Failure::usage("names can be given for one kind only; write KIND/NAME for several")) };
-    Ok(rest.iter().map(|name| Target { kind, name: Some(name.clone()) }).collect())
+    // `-o name` prints KIND/NAME, and people put its output after the kind.
+    let target =
+        |name: &String| slashed(name).ok().filter(|target| target.kind == kind).unwrap_or(Target { kind, name: Some(name.clone()) });
+    Ok(rest.iter().map(target).collect())
 }
 
 /// The same as [`targets`], but each object must have a name.
@@ -169,6 +172,7 @@ mod tests {
         assert_eq!(tenants(&["a", "b"]).expect("names"), ["a", "b"]);
         assert_eq!(tenants(&["tenant", "a", "b"]).expect("a kind and names"), ["a", "b"]);
         assert_eq!(tenants(&["tenant/a", "t/b"]).expect("both in one"), ["a", "b"]);
+        assert_eq!(tenants(&["tenant", "tenant/a", "b"]).expect("the kind twice"), ["a", "b"]);
         assert_eq!(tenants(&["tenant"]).expect("a tenant with an odd name"), ["tenant"]);
         assert!(tenants(&["cluster", "a"]).is_err() && tenants(&["pool/a"]).is_err());
         let one = |words: &[&str]| one_of_kind(Kind::Cluster, &words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
