@@ -174,12 +174,17 @@ pub struct Rendered {
 const TIME_WITHOUT_PROBE: Millis = Millis::from_secs(8);
 
 impl Rendered {
-    /// How long the tenant must be ready to prove that it works. Zero if all containers of its Deployments and StatefulSets have probes.
+    /// How long the tenant must be ready to prove that it works. Zero if all containers of its Deployments and StatefulSets have probes. Local processes that stand for no
+    /// container have none.
     #[must_use]
     pub fn time_to_prove(&self) -> Millis {
         let workloads = self.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
-        let mut containers = workloads.filter_map(|manifest| manifest.body["spec"]["template"]["spec"]["containers"].as_array()).flatten();
-        if containers.all(|container| container["readinessProbe"].is_object() || container["startupProbe"].is_object()) {
+        let mut containers =
+            workloads.filter_map(|manifest| manifest.body["spec"]["template"]["spec"]["containers"].as_array()).flatten().peekable();
+        let has_only_processes = containers.peek().is_none() && !self.local.is_empty();
+        if !has_only_processes
+            && containers.all(|container| container["readinessProbe"].is_object() || container["startupProbe"].is_object())
+        {
             return Millis(0);
         }
         self.ready_within.map_or(TIME_WITHOUT_PROBE, |within| TIME_WITHOUT_PROBE.min(Millis(within.0 / 2)))
