@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt};
-use k8s_openapi::api::core::v1::{Node, Pod, Taint};
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Node, Pod, Taint};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
@@ -184,6 +184,11 @@ async fn simulate(kubeconfig: &Path, names: &Names) -> Result<()> {
 async fn advance(pods: &Api<Pod>, pod: &Pod, addresses: &AtomicU32) -> kube::Result<()> {
     let name = pod.name_any();
     if pod.metadata.deletion_timestamp.is_some() {
+        // A kubelet reports the end of the containers before it removes a pod.
+        let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.clone()).flatten().collect::<Vec<_>>();
+        let ended = ContainerState { terminated: Some(ContainerStateTerminated::default()), ..ContainerState::default() };
+        containers.iter_mut().for_each(|container| (container.state, container.ready) = (Some(ended.clone()), false));
+        pods.patch_status(&name, &PatchParams::default(), &Patch::Merge(json!({"status": {"containerStatuses": containers}}))).await?;
         return pods.delete(&name, &DeleteParams::default().grace_period(0)).await.map(drop);
     }
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());

@@ -20,7 +20,7 @@ use serde_json::{from_value, json};
 use crate::rendered::{Shop, namespace};
 use crate::world::{AgentOptions, World, manifest, name};
 
-fn on_side(mut tenant: DesiredTenant, side: Side, relay: &str, leave: &[&str]) -> DesiredTenant {
+pub(crate) fn on_side(mut tenant: DesiredTenant, side: Side, relay: &str, leave: &[&str]) -> DesiredTenant {
     let (migration, peer_address, leave) = (Revision::default(), relay.to_owned(), leave.iter().map(ToString::to_string).collect());
     tenant.intent.copy = Some(CopyIntent {
         migration,

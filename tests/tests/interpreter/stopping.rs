@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::faults::Fault;
+use crate::move_obstacles::on_side;
 use crate::rendered::{Shop, namespace};
 use crate::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
@@ -19,6 +20,7 @@ use roadstead_agent::interpreter::{DesiredTenant, Failed, Interpreter};
 use roadstead_class::{Exec, Manifest, StopStep};
 use roadstead_core::id::TenantId;
 use roadstead_core::intent::Role;
+use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::{Action, Condition, Part, PartSeen};
 use roadstead_core::time::Millis;
 use roadstead_tests::process::until;
@@ -275,6 +277,34 @@ async fn a_pod_deleted_while_its_node_was_not_ready_still_counts_as_running() ->
         assert!(!record.contains("vanished"), "{record}");
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn the_stop_of_a_move_waits_for_the_grace_period_of_a_pod_that_was_deleted_by_force() -> Result<()> {
+    const HOME: &str = "forced";
+    let world = World::start(without_controllers()).await?;
+    let mut job = of(&world, 5, HOME, vec![config(HOME, 5, "settings")]);
+    world.until_condition(&job, &Condition::Running).await?;
+    let accounts: Api<ServiceAccount> = Api::namespaced(world.client(), HOME);
+    accounts.create(&PostParams::default(), &serde_json::from_value(json!({"metadata": {"name": "default"}}))?).await?;
+    job.intent.role = Role::Stopped;
+    let mut leaving = on_side(job.clone(), Side::Source, "", &[]);
+    leaving.intent.copy.as_mut().context("the tenant moves")?.stage = Stage::Quiesce;
+    let pods: Api<Pod> = Api::namespaced(world.client(), HOME);
+    let run_and_force = async |name: &str, grace: u32| -> Result<()> {
+        let container = json!({"name": "db", "image": "db:1"});
+        let pod = json!({"metadata": {"name": name}, "spec": {"containers": [container], "terminationGracePeriodSeconds": grace}});
+        pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
+        let running = json!({"name": "db", "image": "db:1", "imageID": "", "ready": true, "restartCount": 0, "state": {"running": {}}});
+        pods.patch_status(name, &PatchParams::default(), &Patch::Merge(json!({"status": {"containerStatuses": [running]}}))).await?;
+        world.until_reason(&leaving, name).await?;
+        Ok(pods.delete(name, &DeleteParams::default().grace_period(0)).await.map(drop)?)
+    };
+    run_and_force("quick", 0).await?;
+    world.until_condition(&leaving, &Condition::Stopped).await?;
+    run_and_force("slow", 3600).await?;
+    world.until_reason(&leaving, "pod slow was deleted by force").await?;
+    world.until_condition(&job, &Condition::Stopped).await
 }
 
 #[tokio::test]

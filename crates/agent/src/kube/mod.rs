@@ -336,6 +336,12 @@ impl Interpreter for KubeInterpreter {
 
     fn observe(&self, desired: &DesiredTenant) -> Result<TenantSeen, Failed> {
         let mut seen = self.compare(desired)?;
+        // The cached comparison does not depend on the stage of a move.
+        let forced = |ns| observe::stop_blockers::forced(ns, &desired.intent).map(|pod| pod.to_string());
+        if let Some(why) = self.writer.store.read().namespaces.get(&observe::namespace::namespace_of(desired)).and_then(forced) {
+            seen.stopped = false;
+            seen.stop_blocker.get_or_insert(why);
+        }
         // PersistentVolumes outlive their namespace, so they are not part of its cached comparison.
         seen.disks = disks::observe(&self.writer.store.read(), desired);
         seen.warning = seen.warning.take().or_else(|| disks::warning(&self.writer.store.read(), desired));

@@ -118,6 +118,9 @@ pub(super) fn holder(
         Some(node) => pin(&mut pod, node),
         None => scheduling::copy_node_rules(&group.template, &mut pod),
     }
+    if is_source && node.is_none() {
+        scheduling::tolerate_cordon(&mut pod);
+    }
     if !is_source {
         group.disk_terms.iter().for_each(|terms| scheduling::require_nodes(terms, &mut pod));
         scheduling::copy_pod_rules(&group.template, &all.iter().map(|group| &group.template).collect::<Vec<_>>(), &mut pod);
@@ -142,7 +145,7 @@ pub(super) fn scratch_holder(settings: &MoveSettings, tenant: TenantId, node: &s
 /// The mover that copies the secrets and the list of volumes. This mover mounts no folder of the node, so it can start before any volume exists.
 pub(super) fn secrets_mover(settings: &MoveSettings, tenant: TenantId) -> Value {
     let [_, secrets, scratch] = FOLDERS;
-    json!({
+    let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
@@ -173,7 +176,9 @@ pub(super) fn secrets_mover(settings: &MoveSettings, tenant: TenantId) -> Value 
             }],
             "volumes": [{"name": "scratch", "emptyDir": {}}, {"name": "secrets", "emptyDir": {"medium": "Memory", "sizeLimit": "16Mi"}}],
         },
-    })
+    });
+    scheduling::tolerate_cordon(&mut pod);
+    pod
 }
 
 /// What the mover of one node mounts.

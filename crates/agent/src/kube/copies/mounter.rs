@@ -14,6 +14,7 @@ use super::MoveSettings;
 use super::layout::{Access, Follower, Group};
 use super::manifests::{self, HOLDER_ANNOTATION, Mounts};
 use super::pods::{CopyPods, POLL_INTERVAL, has_ended, name_of, node_of, uid_of};
+use super::scheduling::tolerates;
 use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::requests::call;
@@ -86,9 +87,16 @@ impl Mounter {
             tokio::time::sleep(RETRY_PAUSE).await;
         };
         mounted.send_modify(|mounted| *mounted = Some(Ok(places)));
-        while pods.iter().all(|pod| self.pods.runs(pod)) {
+        while pods.iter().all(|pod| self.pods.runs(pod) && !self.is_misplaced(pod)) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Whether the node of a holder in the target has got a taint that would keep the tenant's pod off, as a cordon does. A new holder then
+    /// finds another node, or shows before the stop that the tenant has none.
+    fn is_misplaced(&self, pod: &Pod) -> bool {
+        let Some(node) = self.pods.seen(pod).and_then(|seen| seen.node).filter(|_| !self.is_source) else { return false };
+        self.pods.writer.store.read().taints.get(&*node).is_some_and(|keys| !tolerates(pod, keys))
     }
 
     /// Returns the places of the volumes, and all pods that must keep running.
@@ -137,8 +145,8 @@ impl Mounter {
         let fits = |pod: &Pod, manifest: &Value| {
             pod.name_any() == name_of(manifest) && manifest["spec"]["nodeName"].as_str().is_none_or(|node| node_of(pod) == Some(node))
         };
-        let stays =
-            |pod: &Pod| !has_ended(pod) && self.pods.is_recorded(pod) && wanted.iter().flatten().any(|manifest| fits(pod, manifest));
+        let is_usable = |pod: &Pod| !has_ended(pod) && self.pods.is_recorded(pod) && !self.is_misplaced(pod);
+        let stays = |pod: &Pod| is_usable(pod) && wanted.iter().flatten().any(|manifest| fits(pod, manifest));
         let (mut holders, outdated): (Vec<Pod>, Vec<Pod>) = self.pods.holders().await?.into_iter().partition(stays);
         let is_used = |mounted: &str| {
             holders.iter().any(|holder| uid_of(holder) == mounted)

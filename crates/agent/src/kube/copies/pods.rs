@@ -116,7 +116,7 @@ impl CopyPods {
     }
 
     /// A pod as the watch last reported it.
-    fn seen(&self, pod: &Pod) -> Option<SlimPod> {
+    pub(super) fn seen(&self, pod: &Pod) -> Option<SlimPod> {
         let cluster = self.writer.store.read();
         let seen = cluster.namespaces.get(pod.metadata.namespace.as_ref()?)?.pods.get(pod.metadata.name.as_deref()?)?;
         (*seen.uid == *uid_of(pod)).then(|| seen.clone())

@@ -3,9 +3,10 @@
 //! A holder cannot have the labels of the tenant's pod: Services would send traffic to the holder, and ReplicaSets would adopt it. Therefore the
 //! holder gets these labels under other keys, and rules between the tenant's pods become rules between their holders.
 
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -16,6 +17,18 @@ pub(super) fn copy_node_rules(template: &Value, holder: &mut Value) {
         holder["spec"][field] = template["spec"][field].clone();
     }
     holder["spec"]["affinity"]["nodeAffinity"] = template["spec"]["affinity"]["nodeAffinity"].clone();
+}
+
+/// Lets a pod of a copy start on a cordoned node. Operators cordon the nodes of a cluster that its tenants should leave.
+pub(super) fn tolerate_cordon(pod: &mut Value) {
+    let cordon = json!({"key": "node.kubernetes.io/unschedulable", "operator": "Exists"});
+    pod["spec"]["tolerations"] = entries(&pod["spec"]["tolerations"]).cloned().chain([cordon]).collect();
+}
+
+/// Whether a pod may tolerate taints with these keys. Values are not compared.
+pub(super) fn tolerates(pod: &Pod, keys: &[String]) -> bool {
+    let tolerated = || pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten()).map(|one| one.key.as_deref().unwrap_or_default());
+    keys.iter().all(|key| tolerated().any(|tolerated| tolerated.is_empty() || tolerated == key))
 }
 
 /// Limits a holder to the nodes that also match one of these node selector terms. `terms` must not be empty.
@@ -43,8 +56,7 @@ pub(super) fn copy_pod_rules(template: &Value, held: &[&Value], holder: &mut Val
         // Skip rules about pods without volumes. These pods have no holder, so a holder with an affinity to them would never be scheduled.
         let applies = |term: &&Value| names_namespaces(term) || held.iter().any(|template| selects(term, template));
         to["affinity"][kind][REQUIRED] = entries(&from["affinity"][kind][REQUIRED]).filter(applies).map(translated).collect();
-        let weighted =
-            |entry: &Value| serde_json::json!({"weight": entry["weight"], "podAffinityTerm": translated(&entry["podAffinityTerm"])});
+        let weighted = |entry: &Value| json!({"weight": entry["weight"], "podAffinityTerm": translated(&entry["podAffinityTerm"])});
         to["affinity"][kind][PREFERRED] = entries(&from["affinity"][kind][PREFERRED]).map(weighted).collect();
     }
 }

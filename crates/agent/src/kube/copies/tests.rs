@@ -113,6 +113,16 @@ fn a_targets_holder_has_the_rules_of_the_tenants_pod_but_not_its_labels() {
     assert!(spec["securityContext"]["fsGroup"].is_null());
 }
 
+#[test]
+fn a_cordon_keeps_off_only_the_holders_of_a_target() {
+    let all = [Group { volumes: vec![volume("data", "Once")], ..Group::default() }];
+    let (settings, cordon) = (MoveSettings::default(), ["node.kubernetes.io/unschedulable".to_owned()]);
+    let starts = |pod: Value| scheduling::tolerates(&from_value(pod).unwrap(), &cordon);
+    let holder = |is_source| manifests::holder(&settings, TenantId(7), &all[0], &all, is_source, None);
+    assert!(starts(holder(true)) && !starts(holder(false)));
+    assert!(starts(manifests::secrets_mover(&settings, TenantId(7))) && starts(manifests::mover(&settings, TenantId(7), "uid", "node")));
+}
+
 fn node_rule(key: &str, value: &str) -> Value {
     json!({"key": key, "operator": "In", "values": [value]})
 }

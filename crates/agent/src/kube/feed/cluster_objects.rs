@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Secret};
@@ -25,11 +26,15 @@ use crate::watch_stream;
 
 /// Names of these watches, in messages and in `ClusterState::listed`.
 pub(crate) const LISTS: [&str; 5] = ["pods", "nodes", "volume attachments", "secrets to copy", "shared disks"];
+/// What a node may need beyond a grace period: to learn of the deletion, to end a late `preStop` hook, and to kill the containers.
+const TIME_TO_KILL: Duration = Duration::from_secs(5);
 
 /// Starts the watches in `tasks`.
 pub(crate) fn watch(store: &Arc<Store>, client: &Client, template_namespace: &str, tasks: &mut JoinSet<()>) {
     let all = watcher::Config::default;
-    let pod_changed = |store: &Store, pod: Pod| pod_changed(store, &pod);
+    let (for_changes, for_deletions) = (store.clone(), store.clone());
+    let pod_changed = move |_: &Store, pod: Pod| pod_changed(&for_changes, &pod);
+    let pod_deleted = move |_: &Store, place: &Place| pod_deleted(&for_deletions, place);
     tasks.spawn(follow(store.clone(), Api::all(client.clone()), all(), LISTS[0], pod_changed, pod_deleted, known_pods));
     tasks.spawn(follow(store.clone(), Api::all(client.clone()), all(), LISTS[1], node_changed, node_deleted, known_nodes));
     tasks.spawn(follow(
@@ -100,7 +105,7 @@ async fn follow<K>(
     }
 }
 
-fn pod_changed(store: &Store, pod: &Pod) {
+fn pod_changed(store: &Arc<Store>, pod: &Pod) {
     if forwarder::is_pod(pod) {
         return;
     }
@@ -116,6 +121,7 @@ fn pod_changed(store: &Store, pod: &Pod) {
         ns.has_no_pods = false;
         // Another pod has the same name now, so the watch has missed the deletion of the earlier pod.
         if let Some(before) = ns.pods.insert(name.as_str().into(), slim).filter(|before| before.uid != uid) {
+            keep_if_forced(store, &namespace, ns, &name, &before);
             keep_if_vanished(nodes, ns, &name, before);
         }
         vec![namespace]
@@ -133,11 +139,25 @@ pub(crate) fn keep_if_vanished(nodes: &HashMap<String, bool>, ns: &mut Namespace
     }
 }
 
-fn pod_deleted(store: &Store, (namespace, name): &Place) {
+/// Called for a pod that is no longer in the API. A node reports the end of all containers before it removes a pod. Without this report, the
+/// pod was deleted by force, and its containers may use their whole grace period.
+fn keep_if_forced(store: &Arc<Store>, namespace: &str, ns: &mut NamespaceState, name: &str, pod: &SlimPod) {
+    let is_of_tenant = ns.object.as_ref().is_some_and(|object| object.tenant.is_some()) && !pod.is_named_holder;
+    let Some(seconds) = pod.grace_seconds.filter(|_| is_of_tenant) else { return };
+    ns.forced.insert(pod.uid.clone(), name.to_owned());
+    let (store, namespace, uid) = (store.clone(), namespace.to_owned(), pod.uid.clone());
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_secs(seconds.into()) + TIME_TO_KILL).await;
+        store.change_namespace(&namespace, |ns| drop(ns.forced.remove(&uid)));
+    });
+}
+
+fn pod_deleted(store: &Arc<Store>, (namespace, name): &Place) {
     store.change_namespaces(|cluster| {
         let ClusterState { namespaces, nodes, .. } = cluster;
         let Some(ns) = namespaces.get_mut(namespace) else { return Vec::new() };
         if let Some(pod) = ns.pods.remove(name.as_str()) {
+            keep_if_forced(store, namespace, ns, name, &pod);
             keep_if_vanished(nodes, ns, name, pod);
         }
         vec![namespace.clone()]
@@ -154,10 +174,13 @@ fn node_changed(store: &Store, node: Node) {
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let ready = conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True");
     set_node(store, &node.name_any(), Some(ready));
+    let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).filter(|taint| taint.effect != "PreferNoSchedule");
+    store.set_taints(&node.name_any(), taints.map(|taint| taint.key.clone()).collect());
 }
 
 fn node_deleted(store: &Store, (_, name): &Place) {
     set_node(store, name, None);
+    store.set_taints(name, Vec::new());
 }
 
 /// Stores whether a node is ready. `ready` is `None` if the node was deleted. If the node is ready or deleted, its vanished pods count as

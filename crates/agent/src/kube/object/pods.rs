@@ -17,6 +17,8 @@ pub(crate) struct SlimPod {
     pub(crate) deleting: bool,
     /// Whether the pod's phase is `Running`, so its volumes are mounted.
     pub(crate) started: bool,
+    /// While a container runs: how many seconds the node gives it to end.
+    pub(crate) grace_seconds: Option<u32>,
     /// Whether the pod has the name and the label of a holder. This does not prove that the pod is a holder: see `NamespaceState::is_holder`.
     pub(crate) is_named_holder: bool,
     /// Names of the claims that the pod uses.
@@ -44,6 +46,7 @@ impl SlimPod {
             succeeded: phase == Some("Succeeded"),
             deleting: pod.metadata.deletion_timestamp.is_some(),
             started: phase == Some("Running"),
+            grace_seconds: grace_seconds(pod),
             is_named_holder: pod.labels().contains_key(MOVES_LABEL) && pod.name_any().starts_with(HOLDER),
             claims: volumes.filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str().into())).collect(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).map(Box::from),
@@ -102,6 +105,14 @@ fn trouble(pod: &Pod) -> Option<String> {
         Some(container) => format!("pod {name}: container {} is not ready", container.name),
         None => format!("pod {name} is not ready"),
     })
+}
+
+fn grace_seconds(pod: &Pod) -> Option<u32> {
+    let status = pod.status.as_ref()?;
+    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    containers.find(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()))?;
+    let seconds = pod.spec.as_ref()?.termination_grace_period_seconds.max(pod.metadata.deletion_grace_period_seconds)?;
+    Some(u32::try_from(seconds).unwrap_or(u32::MAX))
 }
 
 fn restarts(pod: &Pod) -> u32 {

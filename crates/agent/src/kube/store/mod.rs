@@ -96,6 +96,12 @@ impl Store {
         self.notify(affected, false);
     }
 
+    /// Stores [`ClusterState::taints`] of a node. No comparison depends on them.
+    pub(crate) fn set_taints(&self, node: &str, keys: Vec<String>) {
+        let taints = &mut self.write().taints;
+        drop(if keys.is_empty() { taints.remove(node) } else { taints.insert(node.to_owned(), keys) });
+    }
+
     /// Changes one namespace.
     pub(crate) fn change_namespace(&self, name: &str, change: impl FnOnce(&mut NamespaceState)) {
         let mut cluster = self.write();

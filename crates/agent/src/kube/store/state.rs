@@ -84,6 +84,8 @@ pub(crate) struct NamespaceState {
     pub(crate) pods: BTreeMap<Box<str>, SlimPod>,
     /// Pods that have vanished since this process started, by UID. The record contains pods that vanished earlier.
     pub(crate) vanished: BTreeMap<String, VanishedPod>,
+    /// Names of pods that were deleted by force and whose grace period has not passed, by UID.
+    pub(crate) forced: BTreeMap<Box<str>, String>,
     /// Whether the API server has confirmed that the namespace has no pods. Becomes false again as soon as the namespace gets a pod or an
     /// object that may start pods.
     pub(crate) has_no_pods: bool,
@@ -177,6 +179,8 @@ pub(crate) struct ClusterState {
     pub(crate) by_tenant: HashMap<TenantId, BTreeSet<String>>,
     /// Whether a node is ready, by the name of the node.
     pub(crate) nodes: HashMap<String, bool>,
+    /// The keys of the taints that keep new pods off a node, by the name of the node. Has no entry for a node without such taints.
+    pub(crate) taints: HashMap<String, Vec<String>>,
     /// The attached volumes, by the name of the VolumeAttachment.
     pub(crate) attachments: HashMap<String, Attachment>,
     /// For each tenant with shared disks, their PersistentVolumes by name.
