@@ -34,8 +34,9 @@ use crate::mover_pod::protocol::{SecretData, Start};
 
 /// How long a target collects further failures after a stream has failed. All streams of a mover fail together, and should continue together.
 const FAILURE_WAIT: Duration = Duration::from_millis(100);
-/// Kubernetes needs a moment to enforce a raised quota. So a failure to create claims is reported only if it occurs again after this time.
-const QUOTA_WAIT: Duration = Duration::from_secs(1);
+/// Kubernetes needs a moment to enforce a raised quota, and the agent to confirm that a claim is new. So a failure to create claims is reported
+/// only if it occurs again after each of these pauses.
+const CLAIM_PAUSES: [Duration; 3] = [Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(1)];
 /// How long a target waits for its agent to claim the namespace before it reports a trouble. The namespace may be unclaimed when a tenant
 /// moves back, because such a move skips the stage `Reserve`.
 const CLAIM_WAIT: Duration = Duration::from_secs(10);
@@ -195,9 +196,11 @@ impl PodCopier {
     async fn use_received_volumes(&mut self, desired: &DesiredTenant) -> Result<(), Failed> {
         let Some(volumes) = self.received.as_ref().map(|(_, volumes)| volumes.clone()) else { return Ok(()) };
         let mut result = self.use_volumes(desired, volumes.clone()).await;
-        if result.is_err() && self.failures == 0 {
-            tokio::time::sleep(QUOTA_WAIT).await;
-            result = self.use_volumes(desired, volumes).await;
+        for pause in CLAIM_PAUSES {
+            if result.is_err() && self.failures == 0 {
+                tokio::time::sleep(pause).await;
+                result = self.use_volumes(desired, volumes.clone()).await;
+            }
         }
         self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
         if self.failures == ATTEMPTS_PER_LIST {
