@@ -60,7 +60,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// At most 20 tenants are changed at the same time, and a change counts for at most ten minutes. Within ten minutes, at most 5 tenants
+    /// At most 20 tenants of a class are changed at the same time, and a change counts for at most ten minutes. Within ten minutes, at most 5 tenants
     /// are removed without an approval. In a large cluster, this limit is 1 % of its tenants.
     fn default() -> Self {
         let ten_minutes = Millis::from_secs(600);

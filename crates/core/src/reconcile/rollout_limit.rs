@@ -1,10 +1,10 @@
-//! The roll-out limit: how many running tenants are changed at a time. The next tenant may be changed when one of the changed tenants is
-//! ready again, has failed, or takes too long.
+//! The roll-out limit: how many running tenants of a class are changed at a time. The next tenant may be changed when one of the changed
+//! tenants is ready again, has failed, or takes too long.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Action, Condition, Limits, NamespaceSeen, PartSeen, Step, TenantSeen};
-use crate::id::TenantId;
+use super::{Action, Condition, Limits, NamespaceSeen, Part, PartSeen, Step, TenantSeen};
+use crate::id::{Name, TenantId};
 use crate::intent::{Role, TenantIntent};
 use crate::migration::Stage;
 use crate::time::Timestamp;
@@ -12,8 +12,10 @@ use crate::time::Timestamp;
 /// The tenants that are being changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RolloutLimit {
-    /// Tenants whose running objects were changed and that are not ready again yet, with the time when the change began.
-    changing: BTreeMap<TenantId, Timestamp>,
+    /// Tenants whose running objects were changed and that are not ready again yet, with their class and the time when the change began.
+    changing: BTreeMap<TenantId, (Name, Timestamp)>,
+    /// Tenants whose workloads were not ready when they last matched their rendering. A change may be their repair, so it does not wait.
+    unready: BTreeSet<TenantId>,
     /// Tenants whose objects have been seen since this agent started.
     seen: BTreeSet<TenantId>,
     /// [`TenantSeen::rendering`] of each running tenant at the time when the tenant was last ready.
@@ -28,7 +30,7 @@ impl RolloutLimit {
             return;
         }
         if seen.parts.values().any(|part| matches!(part, PartSeen::Waits(_))) {
-            self.changing.insert(wanted.id, now);
+            self.changing.insert(wanted.id, (wanted.class.clone(), now));
         }
     }
 
@@ -40,16 +42,25 @@ impl RolloutLimit {
     /// Removes the actions of a tenant whose running objects would be changed while the limit is reached.
     pub(super) fn restrict(&mut self, wanted: &TenantIntent, seen: &TenantSeen, step: &mut Step, limits: &Limits, now: Timestamp) {
         let is_repair = self.is_repair(wanted, seen, step);
+        match (wanted.role, seen.parts.get(&Part::Workloads)) {
+            (Role::Run, Some(PartSeen::Waits(_))) => drop(self.unready.insert(wanted.id)),
+            (Role::Run, Some(PartSeen::Differs)) => {}
+            _ => drop(self.unready.remove(&wanted.id)),
+        }
         // The limit does not apply while a moving tenant is stopped, forwarded or started again, because the tenant's clients are waiting.
         let is_switching = wanted.forward_to().is_some() || wanted.copy.as_ref().is_some_and(|copy| copy.stage == Stage::Activate);
         if !changes_running_objects(seen, step) || is_repair || is_switching {
             return;
         }
-        if !self.changing.contains_key(&wanted.id) && self.changing.len() >= limits.max_changing {
+        let others = || self.changing.values().filter(|(class, _)| *class == wanted.class).count();
+        if !self.changing.contains_key(&wanted.id) && !self.unready.contains(&wanted.id) && others() >= limits.max_changing {
             step.actions.clear();
+            if let Condition::Progressing(why) = &mut step.condition {
+                *why = "its change waits until other changed tenants of its class in this cluster are ready".to_owned();
+            }
             return;
         }
-        self.changing.entry(wanted.id).or_insert(now);
+        self.changing.entry(wanted.id).or_insert_with(|| (wanted.class.clone(), now));
     }
 
     /// Whether a change only restores the objects as they were when the tenant was last ready. For this comparison, stores the rendering of
@@ -72,13 +83,14 @@ impl RolloutLimit {
             let named: BTreeSet<TenantId> = steps.iter().map(|(wanted, _)| wanted.id).collect();
             self.ready_as.retain(|id, _| named.contains(id));
             self.seen.retain(|id| named.contains(id));
+            self.unready.retain(|id| named.contains(id));
         }
         if self.changing.is_empty() {
             return;
         }
         let progressing = steps.iter().filter(|(_, step)| matches!(step.condition, Condition::Progressing(_)));
         let progressing: BTreeSet<TenantId> = progressing.map(|(wanted, _)| wanted.id).collect();
-        self.changing.retain(|id, begun| now.since(*begun) < limits.change_timeout && progressing.contains(id));
+        self.changing.retain(|id, (_, begun)| now.since(*begun) < limits.change_timeout && progressing.contains(id));
     }
 }
 

@@ -70,6 +70,22 @@ fn a_restarted_agent_counts_tenants_that_are_being_changed() {
 }
 
 #[test]
+fn a_broken_version_holds_back_neither_another_class_nor_a_tenant_that_is_down() {
+    let (mut intent, mut seen) = rollout();
+    let (limits, mut memory) = (Limits::default(), Memory::default());
+    [98, 99].into_iter().for_each(|id| set(&mut seen, id, PartSeen::Ready));
+    let first = acting(&reconcile(&intent, &seen, &limits, &mut memory, Timestamp(0)));
+    first.iter().chain(&[99]).for_each(|id| set(&mut seen, *id, PartSeen::Waits("a pod keeps exiting".to_owned())));
+    reconcile(&intent, &seen, &limits, &mut memory, Timestamp(1));
+    intent.tenants[97].class = super::name("other");
+    [98, 99].into_iter().for_each(|id| set(&mut seen, id, PartSeen::Differs));
+    let round = reconcile(&intent, &seen, &limits, &mut memory, Timestamp(2));
+    assert_eq!(acting(&round), [97, 99]);
+    let (_, waiting) = round.steps.iter().find(|(id, _)| id.0 == 98).unwrap();
+    assert!(matches!(&waiting.condition, Condition::Progressing(why) if why.contains("other changed tenants")), "{waiting:?}");
+}
+
+#[test]
 fn repairs_do_not_count_for_the_rollout_limit() {
     let (intent, mut seen) = rollout();
     let (limits, mut memory) = (Limits::default(), Memory::default());
