@@ -17,6 +17,7 @@ use crate::migration::{
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
+use crate::rollout::holds_repair_back;
 use crate::secret::are_readable_in;
 use crate::shared_storage::{VolumePlan, Way, volume_plan, way_of_next_move};
 use crate::state::State;
@@ -122,7 +123,11 @@ impl Applier<'_> {
             (record.stop_began, record.accepted_copy) = (Some(self.time()), record.predicted_copy());
         }
         let is_target_silent = self.state.cluster_by_id(moving.target.cluster).is_some_and(|cluster| cluster.silent);
-        let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving));
+        let for_repair = || {
+            let what = "the tenant is down, and a roll-out cannot change its version during the copy".to_owned();
+            holds_repair_back(self.state, &tenant).then_some(AbortCause::Obstacle { side: Side::Source, what })
+        };
+        let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair);
         let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
         if step == Step::Return && moving.stage == Stage::Activate && self.state.level() >= FeatureLevel::MOVER_FINDINGS {
             // Drains and plans avoid a target that had an obstacle. Another attempt there would be another outage.

@@ -9,7 +9,7 @@ use crate::migration::{
     next, next_old_copy_step, partly_copied, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
-use crate::rollout::{MemberStatus, RolloutState, move_wait};
+use crate::rollout::{holds_repair_back, holds_rollout_back};
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
 use crate::state::State;
@@ -80,7 +80,11 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     );
     let is_forbidden = || apply::why_target_is_forbidden(state, tenant, &moving).is_some();
     // The roll-out may bring the version with which the tenant can start, so the two must not wait for each other.
-    let blocks_repair = matches!(step, Err(Waits::CannotStart(_))) && holds_rollout_back(state, tenant);
+    let blocks_repair = match step {
+        Err(Waits::CannotStart(_)) => holds_rollout_back(state, tenant),
+        Err(Waits::Paused | Waits::Silent(_)) => false,
+        Ok(_) | Err(_) => holds_repair_back(state, tenant),
+    };
     if step == Ok(Step::RollBack) || blocks_repair || (!matches!(step, Err(Waits::Paused | Waits::Silent(_))) && is_forbidden()) {
         return Some(if abort_loses_data(state, tenant) { Err(Waits::OnlyCopy) } else { Ok(Step::RollBack) });
     }
@@ -104,13 +108,6 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     }
     let lacks_secrets = step == Ok(Step::Copy) && !are_readable_in(state, tenant.id, moving.target.cluster);
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
-}
-
-fn holds_rollout_back(state: &State, tenant: &Tenant) -> bool {
-    let class = &tenant.spec.class;
-    let Some((rollout, member)) = state.rollout_of(class.as_str()).zip(state.member_of(class, tenant.id)) else { return false };
-    let is_due = rollout.state == RolloutState::Running && member.status == MemberStatus::Waiting && member.cohort <= rollout.cohort;
-    is_due && move_wait(state, tenant).is_some()
 }
 
 /// Whether a tenant's migration has a trouble, is overdue, or waits for something that an operator must repair or decide. A queued move is

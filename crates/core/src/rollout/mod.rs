@@ -35,6 +35,6 @@ pub use restored::{Diverged, diverged_from, left_by_restore};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
 pub(crate) use failed::{is_broken, troubled_canary};
-pub(crate) use next::{Silences, next_steps};
+pub(crate) use next::{Silences, holds_repair_back, holds_rollout_back, next_steps};
 pub(crate) use progress::soaking_members;
 pub(crate) use record::{UntriedVersion, fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};

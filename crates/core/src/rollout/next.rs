@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use super::select::spec_with;
 use super::{
-    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_stopped_by_move,
-    is_troubled, reports_readiness, silent_cluster,
+    Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_broken,
+    is_stopped_by_move, is_troubled, reports_readiness, silent_cluster,
 };
-use crate::command::{Kind, Rejection};
+use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::id::{ClusterId, TenantId};
 use crate::migration::{Stage, UpdateWait, version_wait};
 use crate::observed::TroubleKind;
@@ -52,6 +52,23 @@ pub fn delay(state: &State, tenant: &Tenant) -> Option<Delay> {
 #[must_use]
 pub fn move_wait(state: &State, tenant: &Tenant) -> Option<UpdateWait> {
     version_wait(state, tenant, state.rollout_of(tenant.spec.class.as_str())?.version_for(state, tenant)?)
+}
+
+/// Whether a running roll-out would change a tenant now, if the tenant did not move.
+pub(crate) fn holds_rollout_back(state: &State, tenant: &Tenant) -> bool {
+    let class = &tenant.spec.class;
+    let Some((rollout, member)) = state.rollout_of(class.as_str()).zip(state.member_of(class, tenant.id)) else { return false };
+    let is_due = rollout.state == RolloutState::Running && member.status == MemberStatus::Waiting && member.cohort <= rollout.cohort;
+    is_due && move_wait(state, tenant).is_some()
+}
+
+/// Whether a tenant is down, and the copy of its volumes keeps a roll-out from changing it. [`crate::apply`] uses this function, so its
+/// results never change.
+pub(crate) fn holds_repair_back(state: &State, tenant: &Tenant) -> bool {
+    let is_copying = matches!(tenant.phase, Phase::Moving(moving) if moving.stage <= Stage::PreCopy);
+    let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+    let is_down = || trouble.is_some_and(|it| it.kind == TroubleKind::Blocked || it.kind == TroubleKind::Waits && is_broken(state, tenant));
+    is_copying && state.level() >= FeatureLevel::UPDATES_IN_MOVES && is_down() && holds_rollout_back(state, tenant)
 }
 
 /// The next steps of a roll-out that has not ended.

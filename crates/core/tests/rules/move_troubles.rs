@@ -336,6 +336,22 @@ fn a_held_move_gives_way_to_a_rollout_that_waits_for_it() {
 }
 
 #[test]
+fn the_copy_of_a_tenant_gives_way_to_a_rollout_only_if_the_tenant_is_down() {
+    let mut fleet = at_stage(Stage::PreCopy);
+    super::move_updates::new_version(&mut fleet, "2", 100, true);
+    let start = select(&fleet.state, &name("shop"), "2", RolloutOptions::default(), |_| None).expect("a selection");
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    report_trouble(&mut fleet, Side::Source, TroubleKind::Waits);
+    assert_eq!(stage_after(&mut fleet, 1), Stage::PreCopy);
+    report_trouble(&mut fleet, Side::Source, TroubleKind::Blocked);
+    for _ in 0..4 {
+        stage_after(&mut fleet, 1);
+    }
+    assert_eq!((moving(&fleet).stage, fleet.tenant("a").spec.version.as_str()), (Stage::RollBack, "2"));
+    assert!(abort_cause(&fleet).to_string().contains("the tenant is down"));
+}
+
+#[test]
 fn a_tenant_without_usable_old_volumes_does_not_return_and_its_migration_can_be_finished() {
     let mut fleet = at_stage(Stage::Activate);
     report_trouble(&mut fleet, Side::Source, TroubleKind::VolumeLost);
