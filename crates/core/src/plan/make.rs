@@ -289,6 +289,12 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 let other = cluster_name(state, other.cluster);
                 format!("if its loss is accepted, it gets its damaged copy in {other}, and stays stopped while a volume is missing there")
             }
+            _ if let Some(other) = crate::migration::half_written(state, &tenant) => {
+                let other = cluster_name(state, other);
+                format!(
+                    "its data is only there, but for an unfinished copy in {other}; if it is placed there, it stays stopped until you delete that"
+                )
+            }
             _ if casualty.is_some_and(|casualty| casualty.restart_in.is_some()) => "its data is only there".to_owned(),
             _ => {
                 let data = if has_data { "its data is only there, and " } else { "" };

@@ -31,7 +31,7 @@ pub(crate) use make::copy_cost;
 pub use make::{ClassObstacle, Order, RUNS_ELSEWHERE, make, make_at, name_for};
 pub use policy::{PlanPolicy, Rebalancer, RebalancerMode};
 pub use record::{Limits, MAX_MOVES, MAX_PLANS, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, StoredPlan};
-pub use remaining::{Remaining, awaited_departure, left_by_failover, remaining};
+pub use remaining::{LeftByFailover, Remaining, awaited_departure, left_by_failover, remaining};
 pub use run::{Approval, Ending, Halt, MoveState, PlannedMove, Run, RunState, Setback, Skip};
 pub use upgrade::explain_upgrade;
 pub use windows::conflicting_planned_moves;

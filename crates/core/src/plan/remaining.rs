@@ -9,7 +9,8 @@ use crate::decide::volume_bytes;
 use crate::history::EventKind;
 use crate::id::Name;
 use crate::migration::Stage;
-use crate::observed::one_line;
+use crate::observed::{TroubleKind, one_line};
+use crate::rollout::reports_readiness;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Binding, Phase, Tenant};
@@ -53,14 +54,33 @@ pub fn remaining(state: &State, plan: &Plan, run: &Run) -> Option<Vec<Remaining>
     Some(state.tenants_of_cluster(subject.id).filter_map(examine).collect())
 }
 
-/// The number of tenants that a finished failover has not started: they are still in the lost cluster, or wait for a place. `None` for any
-/// other plan.
+/// The tenants of a finished failover that do not run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeftByFailover {
+    /// Tenants that are still in the lost cluster, wait for a place, or cannot start in their new cluster.
+    pub down: u32,
+    /// Tenants whose new agent has reported neither their start nor a failure.
+    pub starting: u32,
+}
+
+/// What a finished failover has left; `None` for any other plan.
 #[must_use]
-pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<usize> {
+pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByFailover> {
     let lost = plan.subject().filter(|_| plan.purpose.is_failover() && run.state == RunState::Done)?.id;
     let ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
-    let is_down = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.phase.binding().is_none_or(|binding| binding.cluster == lost);
-    Some(ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(is_down).count())
+    let mut left = LeftByFailover::default();
+    for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {
+        let cluster = tenant.phase.binding().filter(|at| at.cluster != lost).and_then(|at| state.cluster_by_id(at.cluster));
+        let should_start = matches!(tenant.phase, Phase::Bound { running: false, .. }) && reports_readiness(state, &tenant);
+        let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+        let has_failed = trouble.is_some_and(|trouble| !matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Warning));
+        if cluster.is_none_or(|cluster| should_start && (has_failed || cluster.silent)) {
+            left.down += 1;
+        } else if should_start {
+            left.starting += 1;
+        }
+    }
+    Some(left)
 }
 
 /// A tenant that another request is moving out of the plan's cluster or shard. A plan whose own moves have ended waits for such tenants,

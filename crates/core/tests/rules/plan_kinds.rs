@@ -8,13 +8,14 @@ use roadstead_core::command::Command;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::ShardId;
 use roadstead_core::migration::{Control, MoveOptions, Stage};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{
-    Automatic, Halt, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState,
-    explain_upgrade, make,
+    Automatic, Halt, LeftByFailover, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode,
+    RunState, explain_upgrade, left_by_failover, make,
 };
 use roadstead_core::planner::Goals;
 use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::Ask;
+use roadstead_core::request::{Ask, ObservedPhase};
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::time::Millis;
 
@@ -298,6 +299,19 @@ fn a_failover_leaves_tenants_with_data_unless_their_loss_is_accepted() {
         assert_eq!([home_of(&fleet, "data"), home_of(&fleet, "plain")], [if accepts_loss { target(0) } else { "c0" }, target(1)]);
         assert_eq!(fleet.state.cluster("c0").is_none(), accepts_loss, "the cluster is forgotten only with its data");
     }
+}
+
+#[test]
+fn a_failover_counts_tenants_that_cannot_start_in_their_new_cluster() {
+    let mut fleet = before_a_failover();
+    lose_c0(&mut fleet);
+    fleet.must(fail_over(true));
+    act(&mut fleet);
+    let left = |fleet: &Fleet| left_by_failover(&fleet.state, &fleet.state.plan("p").expect("stored").plan, &run_of(fleet, "p"));
+    assert_eq!(left(&fleet), Some(LeftByFailover { down: 0, starting: 2 }));
+    fleet.observe("plain", ObservedPhase::Running);
+    fleet.report_facts("data", &[], Some((TroubleKind::Blocked, "its volumes here are an unfinished copy")));
+    assert_eq!(left(&fleet), Some(LeftByFailover { down: 1, starting: 0 }));
 }
 
 #[test]

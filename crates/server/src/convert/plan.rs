@@ -96,10 +96,12 @@ fn wire_stored(state: &State, stored: &StoredPlan, run: &Run, left: Option<&[Rem
     let (head, staying) = (wire_head(&stored.plan), count(|_| true).unwrap_or(stored.plan.staying_count));
     let emptied = stored.plan.subject().filter(|_| left.is_some());
     let shard = if let Purpose::Evacuate { shard, .. } = stored.plan.purpose { Some(shard) } else { None };
+    let of_failover = left_by_failover(state, &stored.plan, run);
     let status = v1::PlanStatus {
+        starting: of_failover.map_or(0, |left| left.starting),
         stopping: emptied.map_or(0, |cluster| state.stopping_count(cluster.id, shard)),
         orphans: emptied.map_or(0, |cluster| state.orphan_count(cluster.id)),
-        remaining: count(|it| !it.is_deleted).or_else(|| u32::try_from(left_by_failover(state, &stored.plan, run)?).ok()),
+        remaining: count(|it| !it.is_deleted).or(of_failover.map(|left| left.down)),
         unforeseen: count(|it| !it.is_foreseen).unwrap_or(0),
         ..wire_status(state, stored, run, staying)
     };

@@ -6,7 +6,7 @@ use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 
-use super::follow::{check_emptiness, follow, until_stopped, verdict};
+use super::follow::{check_emptiness, follow, until_started, until_stopped, verdict};
 use super::read::print;
 use super::{plan_name, text};
 use crate::client::{Client, Connection};
@@ -104,6 +104,7 @@ impl Apply {
             Err(failure) => return Err(failure),
         }
         let mut ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
+        ended = until_started(&client, ended, deadline, require_empty).await?;
         if require_empty {
             ended = until_stopped(&client, ended, deadline).await?;
         }

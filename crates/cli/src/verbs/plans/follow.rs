@@ -81,6 +81,33 @@ pub(super) async fn until_stopped(client: &Client, mut plan: v1::Plan, deadline:
     Ok(plan)
 }
 
+/// Reads a failover that is done until each of its tenants runs, or cannot start. Fails at the `deadline` only with `require_empty`.
+pub(super) async fn until_started(
+    client: &Client,
+    mut plan: v1::Plan,
+    deadline: Option<Instant>,
+    require_empty: bool,
+) -> Result<v1::Plan, Failure> {
+    let mut printed = 0;
+    while let Some(&v1::PlanStatus { starting: starting @ 1.., .. }) = plan.status.as_ref() {
+        let wait = format!("plan/{} is done; tenants that are not ready yet: {starting}", plan.name);
+        if std::mem::replace(&mut printed, starting) != starting {
+            print_note!("{wait}");
+        }
+        match deadline.filter(|deadline| Instant::now() > *deadline) {
+            Some(_) if require_empty => {
+                return Err(
+                    Failure::new(Exit::Unavailable, format!("the time is up; {wait}")).hint("run this command again to go on waiting")
+                );
+            }
+            Some(_) => break,
+            None => tokio::time::sleep(READ_EVERY).await,
+        }
+        plan = client.plan(&plan.name).await?;
+    }
+    Ok(plan)
+}
+
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
 pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     let (name, status) = (&plan.name, plan.status.clone().unwrap_or_default());
@@ -116,7 +143,9 @@ pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<()
     }
     // The list of a failover also names the tenants that it has started.
     if kind_of(plan) == v1::PlanKind::Failover {
-        return Err(Failure::failed(message).hint(format!("`roadstead get tenants` shows them as pending, or in {cluster}")));
+        return Err(
+            Failure::failed(message).hint(format!("`roadstead get tenants` shows them as pending, in {cluster}, or with a trouble"))
+        );
     }
     let unforeseen = if status.unforeseen > 0 { format!(", {} of them unforeseen", status.unforeseen) } else { String::new() };
     let listed: String = plan.staying.iter().take(MAX_LINES).map(|stays| format!("\n  tenant/{}: {}", stays.tenant, stays.why)).collect();
