@@ -111,6 +111,10 @@ async fn a_closed_window_holds_the_migration_that_get_and_describe_show(world: &
     let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().take(4).collect()).collect();
     assert_eq!(rows, [["TENANT", "FROM", "TO", "STAGE"], ["anvils", FIRST, SECOND, "PreCopy"]], "{table}");
 
+    let repeat = |to| world.watch(&["move", "anvils", "--to", to, "--wait", "--timeout", "3s"]).err().context("the window is closed");
+    until("the repeated command follows the move", async || says(&repeat(SECOND)?.to_string(), &["tenant/anvils still moves"])).await?;
+    until("another target is refused", async || says(&repeat(FIRST)?.to_string(), &["it moves already"])).await?;
+
     world.run(&["migration", "switch", "anvils"])?;
     until("the tenant has moved", async || {
         says(&world.run(&["describe", "migration", "anvils"])?, &["Soak since", "migration back anvils"])

@@ -8,6 +8,7 @@ use roadstead_api::v1;
 
 use super::document::{MigrationDocument, forecast, sentence};
 use super::follow::{Display, until_moved};
+use super::read::read;
 use super::ways::{self, Way};
 use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, parse_span, request_id};
@@ -116,7 +117,18 @@ impl Move {
             Ok(answer) => answer.forecast.as_ref().is_some_and(|found| !found.lacks.is_empty()),
             Err(failure) => failure.exit == Exit::Failed,
         };
+        if is_refused && let Some(migration) = self.begun_earlier(client, name).await {
+            return Ok(v1::MoveTenantResponse { migration: Some(migration), ..Default::default() });
+        }
         if is_refused && all.len() > 1 { self.begin(client, name, all).await } else { alone }
+    }
+
+    /// The migration that a repeated `move --to CLUSTER --wait` follows.
+    async fn begun_earlier(&self, client: &Client, name: &str) -> Option<v1::Migration> {
+        use v1::MigrationStage::{Activate, FinalCopy, PreCopy, Queued, Quiesce, Reserve};
+        let to = self.to.as_ref().filter(|_| (self.wait || self.watch) && !self.dry_run)?;
+        let found = read(client, name).await.ok()?;
+        (found.target == *to && matches!(found.stage(), Queued | Reserve | PreCopy | Quiesce | FinalCopy | Activate)).then_some(found)
     }
 
     async fn begin(&self, client: &Client, name: &str, along: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
