@@ -86,6 +86,10 @@ fn refused(status: &Status, what: &str) -> Failed {
         403 if message.contains(QUOTA_UNCOUNTED) => {
             retry(format!("{what}: the quota's use is still being counted: {}", from_text(message, QUOTA_UNCOUNTED)))
         }
+        // A new volume raises the quota, and the API server enforces the old limit until kube-controller-manager has seen the new one.
+        403 if message.contains("exceeded quota") && what.starts_with("PersistentVolumeClaim/") => {
+            retry(format!("{what}: the quota does not allow it: {}", from_text(message, "exceeded quota")))
+        }
         403 if message.contains("exceeded quota") => {
             Failed::Refused(format!("{what}: the quota does not allow it: {}", from_text(message, "exceeded quota")))
         }
@@ -196,6 +200,7 @@ mod tests {
         assert!(later(&status(503, "")));
         assert!(later(&cause("NamespaceTerminating", "", "")));
         assert!(!later(&status(403, "exceeded quota: q, requested: pods=1")));
+        assert!(matches!(refused(&status(403, "exceeded quota: q"), "PersistentVolumeClaim/data"), Failed::Transient { .. }));
         assert!(!later(&status(422, "spec.selector: field is immutable")));
     }
 
