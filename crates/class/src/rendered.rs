@@ -190,6 +190,14 @@ impl Rendered {
         self.ready_within.map_or(TIME_WITHOUT_PROBE, |within| TIME_WITHOUT_PROBE.min(Millis(within.0 / 2)))
     }
 
+    /// How long a stop may take by what the class names: its stop steps, and the longest grace period of its pods. `None` if it names neither.
+    #[must_use]
+    pub fn longest_stop(&self) -> Option<Millis> {
+        let grace = |manifest: &Manifest| manifest.body["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_u64();
+        let longest = self.part(Part::Workloads).filter_map(grace).max().map(|seconds| Millis(seconds.saturating_mul(1000)));
+        self.stop_within.into_iter().chain(longest).reduce(|steps, grace| Millis(steps.0.saturating_add(grace.0)))
+    }
+
     /// The objects of a part, in the order in which they are created.
     pub fn part(&self, part: Part) -> impl Iterator<Item = &Manifest> {
         self.parts.get(&part).into_iter().flatten()

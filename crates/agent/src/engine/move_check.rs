@@ -43,7 +43,7 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
         obstacles: obstacles.iter().take(MAX_OBSTACLES).map(|obstacle| truncate_why(obstacle)).collect(),
         max_stop: rendered.and_then(|rendered| rendered.max_stop),
         ready_within: rendered.and_then(|rendered| rendered.ready_within),
-        stop_within: rendered.and_then(|rendered| rendered.stop_within),
+        stop_within: rendered.and_then(|rendered| rendered.longest_stop()),
     })
 }
 

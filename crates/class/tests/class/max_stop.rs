@@ -21,3 +21,15 @@ fn a_longest_stop_without_a_unit_is_refused() {
     let found = problems(with("quiesce", json!({"maxStop": "5"})), &workload("Deployment", ""));
     assert!(found.len() == 1 && found[0].contains("is not a duration"), "{found:?}");
 }
+
+#[test]
+fn the_time_for_a_stop_includes_the_grace_period_of_the_pods() {
+    let longest_stop = |pod_fields: &str| {
+        let class = class_of(with("quiesce", json!({"within": "1m"})), &(workload("Deployment", "") + pod_fields)).unwrap();
+        render(&class, &tenant(&class, &json!({})), &site()).unwrap().longest_stop()
+    };
+    assert_eq!(
+        [longest_stop(""), longest_stop("      terminationGracePeriodSeconds: 300\n")],
+        [60, 360].map(|it| Some(Millis::from_secs(it)))
+    );
+}
