@@ -1,6 +1,7 @@
 //! Tests of pruning: when the interpreter deletes objects that a class no longer renders, and how it reacts when the cluster no longer
 //! serves a kind.
 
+use crate::move_obstacles::on_side;
 use crate::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -12,6 +13,7 @@ use kube::{Api, Client};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
 use roadstead_api::v1::object_diff::Change;
 use roadstead_core::intent::Role;
+use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::{Action, Condition, Part};
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
@@ -292,5 +294,33 @@ async fn a_stopped_object_whose_name_returns_with_other_immutable_fields_is_repl
         world.until_reason(&job, "Deployment/web: 0 of 2 pods are ready").await?;
     }
     assert_eq!(json!(deployments.get("web").await?.metadata.uid), web["metadata"]["uid"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_tenant_that_returns_to_a_paused_deployment_starts_its_present_version() -> Result<()> {
+    const HOME: &str = "paused";
+    let world = World::start(Options::default()).await?;
+    let set_image = |job: &mut DesiredTenant, image: &str| {
+        let mut web = deployment(HOME, 76);
+        web.body["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image);
+        world.change(job, |rendered| rendered.parts.extend([(Part::Bounds, Vec::new()), (Part::Workloads, vec![web])]));
+    };
+    let mut job = tenant(76, HOME, Role::Run);
+    set_image(&mut job, "shop:1");
+    world.until_reason(&job, "pod web-").await?;
+    let pause = kube::api::Patch::Merge(json!({"spec": {"paused": true}}));
+    Api::<Deployment>::namespaced(world.client(), HOME).patch("web", &kube::api::PatchParams::default(), &pause).await?;
+    job.intent.role = Role::Stopped;
+    world.until_condition(&job, &Condition::Stopped).await?;
+
+    set_image(&mut job, "shop:2");
+    job.intent.role = Role::Run;
+    let mut job = on_side(job, Side::Target, "", &[]);
+    job.intent.copy.as_mut().expect("the tenant moves").stage = Stage::Activate;
+    world.until_reason(&job, "pod web-").await?;
+    let pods =
+        Api::<k8s_openapi::api::core::v1::Pod>::namespaced(world.client(), HOME).list(&kube::api::ListParams::default()).await?.items;
+    assert!(!pods.is_empty() && pods.iter().all(|pod| json!(pod)["spec"]["containers"][0]["image"] == "shop:2"), "{pods:?}");
     Ok(())
 }

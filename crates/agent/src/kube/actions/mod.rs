@@ -63,7 +63,7 @@ impl TenantWork<'_> {
         }
         match action {
             Action::Put(Part::Secrets) => self.put_secrets().await,
-            Action::Put(Part::Workloads) if self.stop_outgoing().await? => Ok(()),
+            Action::Put(Part::Workloads) if self.stop_outgoing().await? || self.replace_outdated_workloads().await? => Ok(()),
             Action::Put(Part::Workloads) => {
                 self.clear_way_for_first_mount().await?;
                 self.put_or_replace(Part::Workloads).await

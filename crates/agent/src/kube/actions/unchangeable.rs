@@ -1,10 +1,11 @@
-//! Replaces stopped objects whose immutable fields differ from their rendering.
+//! Replaces stopped objects that no change can make like their rendering, such as those whose immutable fields differ.
 //!
 //! The checks of a class refuse such a change between two versions. But a name may leave the class and return with other fields, and a
 //! hibernated tenant or an old copy skips the versions in between.
 
 use kube::api::{Patch, PatchParams};
 use roadstead_class::Manifest;
+use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 use tracing::info;
 
@@ -45,6 +46,21 @@ impl TenantWork<'_> {
             }
         }
         result
+    }
+
+    /// Deletes the workloads of an old copy that would start pods of an earlier version with the data that has just arrived. Returns whether
+    /// there was one. The next round creates it again.
+    pub(super) async fn replace_outdated_workloads(&self) -> Result<bool, Failed> {
+        let has_arrived = self.desired.intent.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (Side::Target, Stage::Activate));
+        let mut is_found = false;
+        for Manifest { id, .. } in self.rendered()?.part(Part::Workloads).filter(|_| has_arrived) {
+            if let Some(live) = self.live(id).filter(|live| live.held_stopped && live.may_start_old_pods && may_delete(id, live)) {
+                info!(tenant = %self.desired.intent.name, object = %id, "replacing a stopped workload that may start old pods");
+                self.writer.delete(id, &self.namespace, &live).await?;
+                is_found = true;
+            }
+        }
+        Ok(is_found)
     }
 
     /// Whether an object exists, and an immutable field keeps it from becoming like its rendering. Only the API server knows the defaults

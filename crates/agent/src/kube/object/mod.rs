@@ -57,6 +57,8 @@ pub(crate) struct LiveObject {
     pub(crate) rolling_update: Option<Box<RollingUpdate>>,
     /// See [`rolling_update::keeps_old_pods`].
     pub(crate) keeps_old_pods: bool,
+    /// Whether new pods may get an earlier template: a Deployment is paused, or a StatefulSet has a partition.
+    pub(crate) may_start_old_pods: bool,
     /// See [`ready::is_replacing_pods`].
     pub(crate) is_replacing_pods: bool,
     /// Facts that only some kinds have.
@@ -126,6 +128,11 @@ impl LiveObject {
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
+            may_start_old_pods: match kind.kind.as_str() {
+                "Deployment" => live["spec"]["paused"] == true,
+                "StatefulSet" => rolling_update::has_partition(&live),
+                _ => false,
+            },
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
             extra,
         }

@@ -39,8 +39,11 @@ impl RollingUpdate {
 }
 
 fn may_keep_pods(set: &Value) -> bool {
-    let strategy = &set["spec"]["updateStrategy"];
-    strategy["type"] == "OnDelete" || strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0) > 0
+    set["spec"]["updateStrategy"]["type"] == "OnDelete" || has_partition(set)
+}
+
+pub(super) fn has_partition(set: &Value) -> bool {
+    set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64().unwrap_or(0) > 0
 }
 
 /// Whether a StatefulSet has pods, of which none has its present template, and need not replace them.
