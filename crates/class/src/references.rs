@@ -13,7 +13,7 @@ use crate::render::certificates::secret_of;
 use crate::rendered::{Rendered, SecretSource};
 
 /// Objects that clusters create in every namespace.
-pub(crate) const PROVIDED: [(&str, &str); 4] = [
+pub const PROVIDED: [(&str, &str); 4] = [
     ("ServiceAccount", "default"),
     ("ConfigMap", "kube-root-ca.crt"),
     ("ConfigMap", "openshift-service-ca.crt"),

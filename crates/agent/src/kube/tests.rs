@@ -244,6 +244,20 @@ fn a_deleted_pod_has_vanished_unless_its_node_is_ready_or_has_reported_its_succe
 }
 
 #[test]
+fn a_pod_on_a_cordoned_node_holds_a_stop_back_if_it_has_volumes_or_no_other_node() {
+    let is_held = |claims: &[&str], cordoned: &[&str]| {
+        let (mut cluster, mut ns) = (ClusterState::default(), NamespaceState::default());
+        cluster.nodes.extend(["node", "other"].map(|node| (node.to_owned(), true)));
+        cluster.taints.extend(cordoned.iter().map(|node| ((*node).to_owned(), vec!["node.kubernetes.io/unschedulable".to_owned()])));
+        let claims = claims.iter().map(|claim| Box::from(*claim)).collect();
+        ns.pods.insert("db-0".into(), SlimPod { started: true, claims, ..pod("StatefulSet/db", "node", false) });
+        super::observe::old_pods::on_cordoned_node(&cluster, &ns).is_some()
+    };
+    assert!(is_held(&["data"], &["node"]) && is_held(&[], &["node", "other"]));
+    assert!(!is_held(&["data"], &["other"]) && !is_held(&[], &["node"]));
+}
+
+#[test]
 fn a_vanished_pod_blocks_the_stop_until_its_node_is_back_or_deleted_and_the_record_is_updated() {
     let (mut cluster, mut ns) = (ClusterState::default(), NamespaceState::default());
     let pod = VanishedPod { pod: "db-0".to_owned(), node: "far".to_owned() };

@@ -19,6 +19,8 @@ pub const COMMAND: [&str; 2] = ["roadstead", "mover"];
 pub(crate) const MOVES_LABEL: &str = "roadstead.dev/moves";
 /// Annotation with UIDs of pods, separated by commas. A namespace lists its holders. A mover lists the pods whose volumes it mounts.
 pub(crate) const HOLDER_ANNOTATION: &str = "roadstead.dev/holder";
+/// The key of the taint that a cordoned node has.
+pub(crate) const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 /// Where the mover finds the volumes, secrets and working files.
 pub const FOLDERS: [&str; 3] = ["/volumes", "/secrets", "/scratch"];
 /// What the mover may do as root: read, write and create files of any owner, mode and type.

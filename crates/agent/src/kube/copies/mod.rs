@@ -5,7 +5,7 @@
 //!   (in the quota), `guard` (whether a target may write).
 //! - Pods: `pods` (starts and ends them), `mounter` (keeps the right pods running), `keeper` (removes the pods of ended copies).
 //! - Copying: `totals` (one result for all volumes), `connection` (orders for a mover), `stream` (one volume), `exchange` (the list of volumes),
-//!   `rounds` (one side of a copy).
+//!   `left_behind` (objects that do not move), `rounds` (one side of a copy).
 
 pub(crate) mod volumes;
 mod layout;
@@ -13,6 +13,7 @@ mod scheduling;
 pub mod manifests;
 pub(crate) mod room;
 mod guard;
+mod left_behind;
 mod pods;
 mod mounter;
 mod keeper;

@@ -24,7 +24,7 @@ use super::room::{ROOM_ANNOTATION, Room};
 use super::stream::{Outcome, Shared, Stream};
 use super::totals::{Meter, combine};
 use super::volumes::{self, MovingVolume, SECRETS};
-use super::{MoveSettings, choose_relay, guard};
+use super::{MoveSettings, choose_relay, guard, left_behind};
 use crate::copier::{Copier, CopyError, CopyPart, Monitor};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
@@ -61,6 +61,8 @@ pub struct PodCopier {
     received: Option<(SecretData, Vec<MovingVolume>)>,
     /// What a target has last written to its cluster.
     stored: Option<(SecretData, Vec<MovingVolume>)>,
+    /// What a source has last found that the move leaves behind.
+    left_behind: Option<String>,
     /// How often in a row a target has failed to prepare these volumes.
     failures: u32,
 }
@@ -101,6 +103,7 @@ impl PodCopier {
             reports,
             received,
             stored: None,
+            left_behind: None,
             failures: 0,
         })
     }
@@ -110,6 +113,10 @@ impl PodCopier {
         let work = TenantWork::new(&writer, desired);
         let (secrets, volumes) = join(work.generated_secrets(), self.interpreter.offer_volumes(desired, round.is_final)).await;
         let (mut secrets, volumes) = (secrets?, volumes?);
+        // The last round does not look again, because the tenant is stopped.
+        if let Some(rendered) = desired.rendered.as_deref().ok().filter(|_| !round.is_final) {
+            self.left_behind = left_behind::find(&writer.client, &self.shared.pods.namespace, rendered).await?;
+        }
         volumes::add_list(&mut secrets, &volumes);
         let copies_files = !volumes::copied(&volumes).is_empty();
         self.use_volumes(desired, volumes).await?;
@@ -124,6 +131,7 @@ impl PodCopier {
         let reports = results.into_iter().collect::<Result<_, _>>()?;
         let mut report = combine(&reports).ok_or_else(|| errors::retry("the movers have reported different rounds"))?;
         report.differences.extend(desired.rendered.as_deref().ok().filter(|_| copies_files).and_then(hidden_attributes));
+        report.differences.extend(self.left_behind.clone());
         Ok(report)
     }
 

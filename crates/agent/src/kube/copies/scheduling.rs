@@ -8,6 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt};
 use serde_json::{Map, Value, json};
 
+use super::manifests::CORDON_TAINT;
+
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
@@ -19,9 +21,9 @@ pub(super) fn copy_node_rules(template: &Value, holder: &mut Value) {
     holder["spec"]["affinity"]["nodeAffinity"] = template["spec"]["affinity"]["nodeAffinity"].clone();
 }
 
-/// Lets a pod of a copy start on a cordoned node. Operators cordon the nodes of a cluster that its tenants should leave.
+/// Lets a pod of a copy start on a cordoned node. Otherwise no data could leave that node.
 pub(super) fn tolerate_cordon(pod: &mut Value) {
-    let cordon = json!({"key": "node.kubernetes.io/unschedulable", "operator": "Exists"});
+    let cordon = json!({"key": CORDON_TAINT, "operator": "Exists"});
     pod["spec"]["tolerations"] = entries(&pod["spec"]["tolerations"]).cloned().chain([cordon]).collect();
 }
 

@@ -256,3 +256,20 @@ fn trusted_attributes_are_named_only_if_the_tenants_pods_may_use_them() {
     };
     assert_eq!(["restricted", "baseline", "privileged"].map(is_named), [false, false, true]);
 }
+
+#[test]
+fn secrets_and_config_maps_that_were_created_by_hand_are_named() {
+    let owner = json!([{"apiVersion": "v1", "kind": "Widget", "name": "w", "uid": "u"}]);
+    let objects = [
+        ("Secret", json!({"name": "by-hand"})),
+        ("Secret", json!({"name": "tls"})),
+        ("Secret", json!({"name": "of-operator", "ownerReferences": owner})),
+        ("ConfigMap", json!({"name": "kube-root-ca.crt"})),
+        ("ConfigMap", json!({"name": "tls"})),
+    ]
+    .map(|(kind, metadata)| (kind, from_value(metadata).unwrap()));
+    let rendered = Rendered { certificates: vec!["tls".to_owned()], ..Rendered::default() };
+    let note = |objects: &[_]| left_behind::note(objects.iter().map(|(kind, metadata)| (*kind, metadata)), &rendered);
+    assert!(note(&objects).unwrap().ends_with("not copied: Secret/by-hand, ConfigMap/tls"));
+    assert_eq!(note(&objects[1..4]), None);
+}

@@ -109,6 +109,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.time_to_prove_version = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.time_to_prove_cluster = seen.time_to_prove_version;
     seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
+    seen.stop_obstacle = seen.stop_obstacle.take().or_else(|| old_pods::on_cordoned_node(cluster, ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));

@@ -1,4 +1,4 @@
-//! Finds pods of an earlier class version, or of an earlier run, that Kubernetes does not replace in time, or not at all.
+//! Finds pods that Kubernetes does not replace in time, or not at all: those of an earlier class version or run, or on a cordoned node.
 
 use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
 use roadstead_core::reconcile::Part;
@@ -66,4 +66,14 @@ pub(super) fn still_serving(cluster: &ClusterState, ns: &NamespaceState, rendere
     let serves = |live: &LiveObject| !live.held_stopped && !live.controlled && live.not_ready.is_none();
     let id = updated.or_else(|| stale.find(|id| scales(&id.kind) && holds(id, serves)))?;
     Some(format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"))
+}
+
+/// Names a serving pod that might get no node again after a stop: its node is cordoned, and its volumes may be bound to that node, or all
+/// other nodes are cordoned too.
+pub(crate) fn on_cordoned_node(cluster: &ClusterState, ns: &NamespaceState) -> Option<String> {
+    let has_open_node = || cluster.nodes.keys().any(|node| !cluster.is_cordoned(node));
+    ns.pods.iter().filter(|(_, pod)| pod.has_running_containers() && !pod.is_named_holder).find_map(|(name, pod)| {
+        let node = pod.node.as_deref().filter(|node| cluster.is_cordoned(node) && (!pod.claims.is_empty() || !has_open_node()))?;
+        Some(format!("pod {name} runs on the cordoned node {node}, and may find no node if the move fails; run `kubectl uncordon {node}`"))
+    })
 }

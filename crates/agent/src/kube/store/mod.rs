@@ -96,10 +96,16 @@ impl Store {
         self.notify(affected, false);
     }
 
-    /// Stores [`ClusterState::taints`] of a node. No comparison depends on them.
+    /// Stores [`ClusterState::taints`] of a node.
     pub(crate) fn set_taints(&self, node: &str, keys: Vec<String>) {
-        let taints = &mut self.write().taints;
-        drop(if keys.is_empty() { taints.remove(node) } else { taints.insert(node.to_owned(), keys) });
+        if self.read().taints.get(node).map_or(&[][..], Vec::as_slice) == keys {
+            return;
+        }
+        self.change_namespaces(|cluster| {
+            drop(if keys.is_empty() { cluster.taints.remove(node) } else { cluster.taints.insert(node.to_owned(), keys) });
+            let on_node = cluster.namespaces.iter().filter(|(_, ns)| ns.pods.values().any(|pod| pod.node.as_deref() == Some(node)));
+            on_node.map(|(name, _)| name.clone()).collect()
+        });
     }
 
     /// Changes one namespace.
