@@ -13,7 +13,7 @@ use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::reconcile::{ClassMark, Part, recorded_by_claim};
 use roadstead_mover::VolumePath;
 
-use super::{STOP_WITHIN, Tenant, VOLUME_FILE, VOLUME_PREFIX, log, routes};
+use super::{IDENTITIES, STOP_WITHIN, Tenant, VOLUME_FILE, VOLUME_PREFIX, folder_identity, log, routes};
 use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::folders::make_writable;
@@ -200,6 +200,10 @@ impl Tenant {
         let uid = existing.unwrap_or_else(|| VolumeUid(rand::rng().random())).to_string();
         let create = || {
             fs::create_dir_all(self.volume(name.as_str()))?;
+            if let Some(identity) = folder_identity(&self.volume(name.as_str())) {
+                fs::create_dir_all(self.folder.join(IDENTITIES))?;
+                write_whole(&self.folder.join(IDENTITIES).join(name.as_str()), identity.as_bytes())?;
+            }
             write_whole(&file, uid.as_bytes())
         };
         if existing.is_none() {
@@ -307,9 +311,11 @@ impl Tenant {
     /// never counts as a complete volume. The record comes last, because it identifies the owner of the folder.
     pub(in crate::local) fn deletion_order(&self) -> io::Result<Vec<PathBuf>> {
         let file = self.folder.join(record::FILE);
-        let mut paths: Vec<PathBuf> = self.record.volumes.keys().map(|name| self.volume(name).join(VOLUME_FILE)).collect();
+        let identities = self.folder.join(IDENTITIES);
+        let mut paths = Vec::from_iter(Some(identities.clone()).filter(|path| path.exists()));
+        paths.extend(self.record.volumes.keys().map(|name| self.volume(name).join(VOLUME_FILE)));
         for entry in fs::read_dir(&self.folder)? {
-            paths.extend(Some(entry?.path()).filter(|path| *path != file));
+            paths.extend(Some(entry?.path()).filter(|path| *path != file && *path != identities));
         }
         paths.push(file);
         Ok(paths)

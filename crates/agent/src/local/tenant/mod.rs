@@ -9,8 +9,9 @@ mod diff;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource};
 use roadstead_core::intent::TenantIntent;
@@ -21,6 +22,8 @@ use super::secrets;
 
 /// A file in each volume's folder that contains the volume's uid.
 const VOLUME_FILE: &str = ".roadstead-volume";
+/// A folder with the [`folder_identity`] of each volume, for tenants that delete their [`VOLUME_FILE`].
+const IDENTITIES: &str = "identities";
 /// In a copy, the name of a volume's folder is this text and the volume's name.
 pub(super) const VOLUME_PREFIX: &str = "volumes/";
 /// How long processes may take to end when the agent itself ends.
@@ -127,7 +130,11 @@ impl Tenant {
     }
 
     fn has_volume(&self, name: &str, volume: &Volume) -> bool {
-        fs::read_to_string(self.volume(name).join(VOLUME_FILE)).is_ok_and(|uid| uid.trim() == volume.uid)
+        let recorded = || fs::read_to_string(self.folder.join(IDENTITIES).join(name)).ok();
+        match fs::read_to_string(self.volume(name).join(VOLUME_FILE)) {
+            Ok(uid) => uid.trim() == volume.uid,
+            Err(_) => folder_identity(&self.volume(name)).is_some_and(|identity| recorded() == Some(identity)),
+        }
     }
 
     /// Whether the folder is empty, apart from the temporary file of a record that was never completed.
@@ -173,4 +180,10 @@ fn log(folder: &Path, name: &str) -> PathBuf {
 /// The tenant's hostnames, as they are recorded.
 fn routes(intent: &TenantIntent) -> String {
     intent.hostnames.join(" ")
+}
+
+/// A text that no other folder has, not even a later one with the same name; `None` if the file system records no time of creation.
+fn folder_identity(folder: &Path) -> Option<String> {
+    let status = fs::symlink_metadata(folder).ok()?;
+    Some(format!("{} {}", status.ino(), status.created().ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos()))
 }

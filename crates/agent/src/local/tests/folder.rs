@@ -135,12 +135,25 @@ async fn a_deletion_that_was_interrupted_anywhere_is_completed() {
         }
         steps += 1;
     }
-    assert_eq!(steps, 5, "the file that identifies the volume, three folders, the record");
+    assert_eq!(steps, 6, "the two things that identify the volume, three folders, the record");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_that_was_emptied_is_not_lost_but_a_new_folder_in_its_place_is() {
+    let mut world = World::new().await;
+    world.send(intent(5, vec![tenant(Role::Stopped)])).await;
+    world.until_observed(Observed::Stopped).await;
+    let mut world = world.restart_after(|tenant| std::fs::remove_file(tenant.join("volumes/data/.roadstead-volume")).unwrap()).await;
+    world.send(intent(6, vec![tenant(Role::Run)])).await;
+    world.until_observed(Observed::Running).await;
+    std::fs::rename(world.tenant().join("volumes/data"), world.folder.path().join("lost")).unwrap();
+    std::fs::create_dir(world.tenant().join("volumes/data")).unwrap();
+    world.until("the loss is reported", |seen| seen.trouble.as_ref().is_some_and(|trouble| trouble.kind() == Kind::VolumeLost)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partly_deleted_volume_counts_as_lost() {
-    let (mut world, _) = half_deleted(1).await;
+    let (mut world, _) = half_deleted(2).await;
     assert!(world.tenant().join("volumes/data").exists());
     world.send(intent(6, vec![tenant(Role::Run)])).await;
     world.until("the loss is reported", |seen| seen.trouble.as_ref().is_some_and(|trouble| trouble.kind() == Kind::VolumeLost)).await;
