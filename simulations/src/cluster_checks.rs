@@ -11,6 +11,7 @@ use roadstead_core::intent::{ClusterIntent, Role, of_tenant};
 use roadstead_core::migration::{Moving, Stage};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::occupancy::place_in;
+use roadstead_core::reconcile::UNFINISHED_COPY;
 use roadstead_core::reconcile::{Limits, TenantSeen, undone_class_change};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Desired, Phase, Tenant};
@@ -445,6 +446,11 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
     // After a waiver, a tenant that was handed over since the backup may run in the waived cluster. It stays stopped, and shows a trouble.
     let is_handed_over = later && namespace.is_some_and(|namespace| namespace.handed_over.is_some());
     if is_handed_over && trouble == Some(TroubleKind::Blocked) {
+        return None;
+    }
+    // The unfinished copy is all that is left of the tenant's data, so only an operator deletes it.
+    let why = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.why.as_str());
+    if why == Some(UNFINISHED_COPY) && namespace.is_some_and(|namespace| namespace.receiving && namespace.pods == Pods::None) {
         return None;
     }
     let pods = namespace.map_or(Pods::None, |namespace| namespace.pods);

@@ -39,7 +39,7 @@ pub use memory::Memory;
 pub(crate) use restore_guard::read_undone_class_change;
 pub use restore_guard::{ClassMark, undone_class_change};
 pub use seen::{ClusterSeen, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
-pub use step::{Action, Condition, ORPHAN_IN_TARGET, Step, finds_orphan, recorded_by_claim, volume_being_deleted};
+pub use step::{Action, Condition, ORPHAN_IN_TARGET, Step, UNFINISHED_COPY, finds_orphan, recorded_by_claim, volume_being_deleted};
 
 /// Limits on how many tenants are changed or removed at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -65,7 +65,7 @@ pub const ORPHAN_IN_TARGET: &str =
     "the target has an orphan of the tenant, which the copy would overwrite; save the data that you need, and delete the orphan by hand";
 
 /// The message for a tenant that is placed where an earlier migration has left a part of its data.
-const UNFINISHED_COPY: &str = "its volumes here are an unfinished copy from a lost cluster; save what you need, and delete the namespace or \
+pub const UNFINISHED_COPY: &str = "its volumes here are an unfinished copy from a lost cluster; save what you need, and delete the namespace or \
                                    folder by hand: the tenant then starts with empty volumes";
 
 /// The message for a tenant whose objects are being created or updated.
