@@ -164,7 +164,11 @@ pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCo
         successor: (moving.target.cluster, name_of(state, moving.target.cluster)?),
         until: if is_being_deleted { record.stage_since } else { record.stage_since.after(record.soak()) },
         is_soak_ended: record.is_soak_ended,
-        state: if is_being_deleted { OldCopyState::BeingDeleted } else { OldCopyState::Intact },
+        state: match is_half_written(state, tenant, moving.source.cluster) {
+            _ if is_being_deleted => OldCopyState::BeingDeleted,
+            true => OldCopyState::HalfWritten,
+            false => OldCopyState::Intact,
+        },
         spec: tenant.spec.clone(),
         facts: record.other_facts.clone(),
         leave: record.options.leave.clone(),
@@ -300,11 +304,13 @@ pub(crate) fn best_copy<'a>(state: &State, tenant: &'a Tenant, lost: ClusterId) 
     usable.max_by_key(|copy| !is_half_written(state, tenant, copy.binding.cluster))
 }
 
-/// Whether a tenant's old volumes in a cluster mix old and new data, because of its present move or an aborted one.
+/// Whether a tenant's old volumes in a cluster may mix old and new data, because of its present move or an aborted one.
 pub(crate) fn is_half_written(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
     let is_marked = tenant.old_copies.iter().any(|copy| copy.binding.cluster == cluster && copy.state == OldCopyState::HalfWritten);
     let is_repaired = tenant.moves_into(cluster) && state.migration_of(tenant.id).is_some_and(Migration::has_complete_copy);
-    is_marked && !is_repaired || half_written(state, tenant) == Some(cluster)
+    let is_source = matches!(tenant.phase, Phase::Moving(it) if it.source.cluster == cluster && it.stage.is_switched() && !it.is_return);
+    let has_aborted_return = is_source && state.migration_of(tenant.id).is_some_and(|record| record.returns > 0);
+    is_marked && !is_repaired || has_aborted_return || half_written(state, tenant) == Some(cluster)
 }
 
 /// The target of a tenant's migration, while its first round has begun and not ended. Old volumes there mix old and new data.

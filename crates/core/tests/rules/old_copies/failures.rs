@@ -369,3 +369,12 @@ fn a_tenant_whose_cluster_is_forgotten_prefers_an_intact_copy_to_a_half_written_
         assert_runs_with_first_volume(&fleet);
     }
 }
+
+#[test]
+fn a_failover_warns_of_old_volumes_that_an_aborted_return_has_written_to() {
+    let mut fleet = soaking();
+    fleet.must(control(Control::Back));
+    fleet.must(control(Control::Abort));
+    let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") });
+    assert!(plan.staying[0].why.ends_with("in c0 with an older copy that a move may have half overwritten"), "{:?}", plan.staying);
+}
