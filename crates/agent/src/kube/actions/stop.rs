@@ -117,7 +117,6 @@ impl TenantWork<'_> {
             self.stop_object(id, live).await?;
             self.end_runs(id).await?;
         }
-        self.report_foreign_pod();
         let steps: &[StopStep] = self.desired.rendered.as_ref().map_or(&[], |rendered| &rendered.stop_steps);
         for step in steps {
             match step {
