@@ -324,3 +324,28 @@ async fn a_tenant_that_returns_to_a_paused_deployment_starts_its_present_version
     assert!(!pods.is_empty() && pods.iter().all(|pod| json!(pod)["spec"]["containers"][0]["image"] == "shop:2"), "{pods:?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_quota_shrinks_only_when_the_new_pods_are_ready() -> Result<()> {
+    const HOME: &str = "smaller";
+    let world = World::start(Options::default()).await?;
+    let set_version = |job: &mut DesiredTenant, pods: &str, replicas: u32| {
+        let quota = manifest(HOME, 77, "v1", "ResourceQuota", "bounds", json!({"spec": {"hard": {"pods": pods}}}));
+        let mut web = deployment(HOME, 77);
+        web.body["spec"]["replicas"] = json!(replicas);
+        web.body["spec"]["template"]["spec"]["containers"][0]["image"] = json!(format!("shop:{pods}"));
+        world.change(job, |rendered| rendered.parts.extend([(Part::Bounds, vec![quota]), (Part::Workloads, vec![web])]));
+    };
+    let quotas: Api<k8s_openapi::api::core::v1::ResourceQuota> = Api::namespaced(world.client(), HOME);
+    let limit = async || anyhow::Ok(json!(quotas.get("bounds").await?)["spec"]["hard"]["pods"].take());
+    let mut job = tenant(77, HOME, Role::Run);
+    set_version(&mut job, "4", 2);
+    world.until_reason(&job, "pod web-").await?;
+
+    // No node runs the pods, so they never become ready.
+    set_version(&mut job, "2", 1);
+    world.until_reason(&job, "0 of 1 pods are ready").await?;
+    assert_eq!(limit().await?, "4");
+    set_version(&mut job, "2", 0);
+    world.step_until("the quota is smaller", &job, || async { Ok(limit().await? == "2") }).await
+}

@@ -5,8 +5,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use roadstead_class::{Manifest, Rendered};
+use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
+use super::differences::check_object;
+use super::ownership::may_delete;
 use super::unescaped::kept_body;
 use crate::kube::copies::room::Room;
 use crate::kube::object::Extra;
@@ -17,6 +20,8 @@ use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The number of billionths in a whole unit.
 const NANO: i128 = 1_000_000_000;
+/// The limits of a quota that old pods and Services use.
+const KEPT_LIMITS: [&str; 5] = ["pods", "requests.cpu", "requests.memory", "services.nodeports", "services.loadbalancers"];
 
 /// Returns the body of a tenant's object.
 pub(crate) fn desired_body<'a>(
@@ -31,6 +36,7 @@ pub(crate) fn desired_body<'a>(
         let (claims, bytes) = detached(cluster, ns, rendered);
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
+        keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
     }
     if manifest.id.kind == "Job"
         && ns.recorded().is_some_and(|record| record.skips(manifest))
@@ -70,6 +76,31 @@ fn oversize(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) ->
         Extra::Nothing | Extra::Secret(_) => None,
     };
     rendered.volumes.values().filter_map(more).fold(0, u64::saturating_add)
+}
+
+/// Keeps the higher limits of the existing quota until an update has ended. The old pods would use up a smaller quota, and most of them end
+/// only when the new pods are ready.
+fn keep_room_for_old_pods(body: &mut Cow<'_, Value>, cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, quota: &Manifest) {
+    let Some(live) = cluster.object(ns, &quota.id).map(|live| live.managed.to_value()) else { return };
+    let is_higher =
+        |name: &&str| nano(&body["spec"]["hard"][*name]).is_some_and(|wanted| nano(&live["spec"]["hard"][*name]) > Some(wanted));
+    let higher: Vec<&str> = KEPT_LIMITS.into_iter().filter(is_higher).collect();
+    if !higher.is_empty() && is_updating(cluster, ns, rendered) {
+        higher.into_iter().for_each(|name| body.to_mut()["spec"]["hard"][name] = live["spec"]["hard"][name].clone());
+    }
+}
+
+/// Whether a tenant has pods, and its workloads are not yet ready as rendered, or old workloads still exist.
+fn is_updating(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
+    let has_pods = ns.pods.values().any(|pod| !pod.ended && !pod.is_named_holder);
+    let mut stale = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered));
+    let is_done = |manifest: &Manifest| {
+        let live = cluster.object(ns, &manifest.id).filter(|live| live.not_ready.is_none());
+        live.is_some_and(|live| check_object(cluster, ns, manifest, rendered, live).is_ok())
+    };
+    has_pods
+        && (stale.any(|id| cluster.object(ns, &id).is_some_and(|live| may_delete(&id, live)))
+            || !rendered.part(Part::Workloads).all(is_done))
 }
 
 /// Raises a quota. The quota is rendered only for what the class contains, but Kubernetes counts every claim and every pod.
