@@ -240,6 +240,10 @@ impl WorkingCopy {
     ) -> Result<Target, Rejection> {
         let (source, mut ledger) = self.prepare_search(state, tenant, to, way, closed)?;
         left_by_companions(state, tenant).into_iter().filter_map(|id| state.cluster_by_id(id)).for_each(|it| close(&mut ledger, state, it));
+        let named = to.and_then(|to| state.cluster_by_id(to));
+        if let Some(pin) = tenant.spec.constraints.cluster.as_ref().filter(|pin| named.is_some_and(|to| to.spec.name != **pin)) {
+            return Err(refused(tenant, &format!("it is pinned to {pin}; change its `constraints.cluster` first")));
+        }
         self.place_elsewhere(state, &ledger, tenant, source, to)
     }
 

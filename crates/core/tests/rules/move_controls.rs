@@ -168,6 +168,15 @@ fn pin(fleet: &mut Fleet, cluster: &str) {
 }
 
 #[test]
+fn a_move_to_a_named_cluster_does_not_overrule_a_pin() {
+    let mut fleet = fleet_with_movers();
+    fleet.must(Ask::AdoptTenant { spec: Box::new(spec("a")), cluster: name("c0"), shard: None });
+    pin(&mut fleet, "c0");
+    let refusal = fleet.refused(Ask::MoveTenant { name: name("a"), to: Some(name("c1")), options: MoveOptions::default() });
+    assert!(refusal.to_string().contains("it is pinned to c0"), "{refusal}");
+}
+
+#[test]
 fn a_move_is_aborted_if_new_constraints_forbid_its_target() {
     for stage in [Stage::Reserve, Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy] {
         let mut fleet = at_stage(stage);
