@@ -97,7 +97,15 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
             Evidence::Missing => vec![RolloutStep::Stop],
         };
     }
-    if progress.all.waiting == 0 { vec![RolloutStep::Finish] } else { Vec::new() }
+    if progress.all.waiting > 0 {
+        return Vec::new();
+    }
+    // Members that are ready are not judged again, although someone may have given them another version since.
+    let is_edited = |id| state.tenant_by_id(id).is_some_and(|tenant| !tenant.phase.is_deleted() && !rollout.has_changed(state, &tenant));
+    let edited =
+        state.members_of(&rollout.class).filter(|(id, member)| matches!(member.status, MemberStatus::Ready { .. }) && is_edited(*id));
+    let skips: Vec<RolloutStep> = edited.map(|(id, _)| RolloutStep::Skip(id, Skip::Edited)).take(MAX_STEPS).collect();
+    if skips.is_empty() { vec![RolloutStep::Finish] } else { skips }
 }
 
 /// The step for a changed member that is not ready; `None` while the roll-out keeps waiting for it.

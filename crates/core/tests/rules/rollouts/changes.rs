@@ -61,6 +61,17 @@ fn values_that_were_edited_after_the_check_never_get_the_version() {
 }
 
 #[test]
+fn a_tenant_that_is_put_back_in_the_last_soak_time_does_not_count_as_ready() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(30), ..cohorts("100%") });
+    all_ready(&mut fleet, "2");
+    fleet.must(Ask::Rollout(RolloutAsk::Override(Box::new(edit(&fleet, "t0", |spec| spec.version = "1".to_owned())))));
+    pass(&mut fleet, 40);
+    assert_eq!((status(&fleet, "t0"), counts(&fleet).ready), (MemberStatus::Skipped(Skip::Edited), 1));
+    assert_eq!(state(&fleet), RolloutState::Done);
+}
+
+#[test]
 fn larger_requests_never_exceed_the_room_of_a_cluster() {
     let mut fleet = fleet_of(0);
     fleet.must(Ask::PutClass { class: Box::new(class("large", 4000)) });
