@@ -141,6 +141,8 @@ async fn a_deletion_that_was_interrupted_anywhere_is_completed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_volume_that_was_emptied_is_not_lost_but_a_new_folder_in_its_place_is() {
     let mut world = World::new().await;
+    world.send(intent(4, vec![tenant(Role::Run)])).await;
+    world.until_observed(Observed::Running).await;
     world.send(intent(5, vec![tenant(Role::Stopped)])).await;
     world.until_observed(Observed::Stopped).await;
     let mut world = world.restart_after(|tenant| std::fs::remove_file(tenant.join("volumes/data/.roadstead-volume")).unwrap()).await;
