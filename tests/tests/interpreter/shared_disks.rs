@@ -243,6 +243,7 @@ async fn the_target_gets_the_disk_only_after_it_is_retained_and_detached(old: &S
         ensure!(taken.pointer(field) == original.pointer(field), "{field} differs: {taken:#}");
     }
     ensure!(new.policy(id).await? == "Retain" && new.claim_phase(id).await? == "Bound", "{taken:#}");
+    new.world.until_condition(&new.moving(id, Side::Target, Stage::Activate, Role::Run)?, &Condition::Running).await?;
 
     // Before the cleanup, an operator removes the protection by hand.
     let unprotected = json!({"metadata": {"labels": null}, "spec": {"persistentVolumeReclaimPolicy": "Delete"}});
