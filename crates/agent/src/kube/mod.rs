@@ -337,8 +337,7 @@ impl Interpreter for KubeInterpreter {
     fn observe(&self, desired: &DesiredTenant) -> Result<TenantSeen, Failed> {
         let mut seen = self.compare(desired)?;
         // The cached comparison does not depend on the stage of a move.
-        let forced = |ns| observe::stop_blockers::forced(ns, &desired.intent).map(|pod| pod.to_string());
-        if let Some(why) = self.writer.store.read().namespaces.get(&observe::namespace::namespace_of(desired)).and_then(forced) {
+        if let Some(why) = observe::stop_blockers::forced(&self.writer.store, desired) {
             seen.stopped = false;
             seen.stop_blocker.get_or_insert(why);
         }

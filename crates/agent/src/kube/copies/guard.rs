@@ -21,7 +21,7 @@ pub(super) fn refusal(cluster: &ClusterState, namespace: &str, tenant: TenantId,
         return Some(format!("pod {name} exists"));
     }
     match stop_blocker(cluster, ns)? {
-        blocker @ (StopBlocker::Vanished(_) | StopBlocker::Forced(_) | StopBlocker::Controller(..)) => Some(blocker.to_string()),
+        blocker @ (StopBlocker::Vanished(_) | StopBlocker::Controller(..)) => Some(blocker.to_string()),
         // Ignore these blockers, because replacing a holder causes them: the old holder leaves an attachment, and the new holder is not
         // recorded at once.
         StopBlocker::BarePod(_)

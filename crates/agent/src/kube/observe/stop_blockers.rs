@@ -5,21 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roadstead_class::is_custom_resource;
-use roadstead_core::intent::TenantIntent;
 use roadstead_core::migration::{Side, Stage};
 
+use super::namespace::namespace_of;
+use crate::interpreter::DesiredTenant;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::{Extra, LiveObject};
 use crate::kube::record::{PartName, VanishedPod};
-use crate::kube::store::{Attachment, ClusterState, NamespaceState};
+use crate::kube::store::{Attachment, ClusterState, NamespaceState, Store};
 
 /// A reason why a tenant is not stopped. The text is for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StopBlocker<'a> {
     /// A pod was removed from the API while its node was not ready.
     Vanished(&'a VanishedPod),
-    /// A pod was deleted by force, and its grace period has not passed.
-    Forced(&'a str),
     /// All vanished pods have ended, but the record still contains such a pod.
     RecordOutdated,
     /// A pod without a controller, which nothing will end.
@@ -41,7 +40,6 @@ impl fmt::Display for StopBlocker<'_> {
                 f,
                 "pod {pod} was deleted while its node {node} was not ready, and may still run there; start the node again, or delete the Node once its machine is off"
             ),
-            Self::Forced(pod) => write!(f, "pod {pod} was deleted by force, and may write until its grace period has passed"),
             Self::RecordOutdated => {
                 write!(f, "the node of a deleted pod is ready again, or was deleted, too; the agent is updating the tenant's record")
             }
@@ -85,11 +83,13 @@ pub(crate) fn stop_blocker<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState
     })
 }
 
-/// Returns a pod that may still write to volumes that a move is about to copy for the last time. Other stops do not wait for such a pod,
+/// Names a pod that may still write to volumes that a move is about to copy for the last time. Other stops do not wait for such a pod,
 /// because its data stays where it is, and an operator has chosen not to wait.
-pub(crate) fn forced<'a>(ns: &'a NamespaceState, intent: &TenantIntent) -> Option<StopBlocker<'a>> {
-    intent.copy.as_ref().filter(|copy| (copy.side, copy.stage) == (Side::Source, Stage::Quiesce))?;
-    ns.forced.values().next().map(|pod| StopBlocker::Forced(pod))
+pub(crate) fn forced(store: &Store, desired: &DesiredTenant) -> Option<String> {
+    desired.intent.copy.as_ref().filter(|copy| (copy.side, copy.stage) == (Side::Source, Stage::Quiesce))?;
+    let cluster = store.read();
+    let pod = cluster.namespaces.get(&namespace_of(desired))?.forced.values().next()?;
+    Some(format!("pod {pod} was deleted by force, and may write until its grace period has passed"))
 }
 
 /// Returns a pod that keeps the tenant from counting as stopped. If there is no such pod, returns an object that may start pods.
