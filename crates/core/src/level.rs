@@ -32,6 +32,8 @@ impl FeatureLevel {
     pub const MIGRATION: Self = Self(9);
     /// Class, volumes and requests of a tenant can change while it moves.
     pub const UPDATES_IN_MOVES: Self = Self(12);
+    /// A tenant that is started in its soak time returns if it does not become ready.
+    pub const LATE_STARTS: Self = Self(12);
     /// No tenant is switched to a target that its constraints forbid, and a moving or undeleted tenant can become misplaced.
     pub const CONSTRAINTS_IN_MOVES: Self = Self(12);
     /// A tenant can move on in its soak time, and keeps its old copies.

@@ -12,7 +12,7 @@ use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_waits_for_old_copy, why_source_is_needed,
+    lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_waits_for_old_copy, starts_late, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
@@ -87,7 +87,11 @@ impl Applier<'_> {
         if tenant.old_copies.iter().any(|copy| copy.migration == migration) {
             return self.step_old_copy(tenant, migration, step);
         }
-        let (moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
+        let (mut moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
+        if step == Step::Return && moving.stage == Stage::Soak && self.state.level() >= FeatureLevel::LATE_STARTS {
+            // The tenant is down, so it returns without rounds, as after a first start.
+            moving.stage = starts_late(self.state, &tenant).then_some(Stage::Activate).ok_or(Rejection::Stale)?;
+        }
         if record.id != migration || check(&moving, &record, tenant.spec.desired, self.time(), step).is_err() {
             return Err(Rejection::Stale);
         }

@@ -11,8 +11,9 @@
 //! Modules in reading order: `queue` (moves that have not begun), `stage` (stages, steps, places), `record` (what is stored about a
 //! migration), `progress` (how far the copy is), `findings` (what movers find out), `trouble` (what holds a migration up), `stop_time` (how
 //! long the tenant will be stopped), `abort` (why a migration ended early), `observe` (reports of phases), `check` (the evidence for each
-//! step), `next` (what the leader proposes), `update` (changes of the class during a move), `old_copy` (moving on in the soak
-//! time), `loss` (the copies that survive a lost cluster). Requires [`crate::command::FeatureLevel::MIGRATION`].
+//! step), `next` (what the leader proposes), `late_start` (a first start in the soak time), `update` (changes of the class during a
+//! move), `old_copy` (moving on in the soak time), `loss` (the copies that survive a lost cluster). Requires
+//! [`crate::command::FeatureLevel::MIGRATION`].
 
 mod queue;
 mod stage;
@@ -25,6 +26,7 @@ mod abort;
 mod observe;
 mod check;
 mod next;
+mod late_start;
 mod update;
 mod old_copy;
 mod loss;
@@ -39,6 +41,7 @@ pub(crate) use findings::{StoredFindings, known_findings};
 pub(crate) use last_copy::may_have_lost_source;
 pub use last_copy::{abort_loses_data, detached_loss};
 pub(crate) use last_copy::{lost_detached, mounts_lost_volume, partly_copied, rescued_by};
+pub(crate) use late_start::{after_late_start, starts_late};
 pub(crate) use loss::surviving_copies;
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{ClaimedVolumes, DataClaim, Sighting};

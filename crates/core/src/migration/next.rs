@@ -74,6 +74,11 @@ pub enum Waits {
         "the tenant has lost a volume or secret in the target, or is about to, so the source keeps its copy; `roadstead migration back` rescues a volume that is being deleted, and `roadstead migration revert` replaces a lost one"
     )]
     LostData,
+    /// The tenant would return by itself if its source was open.
+    #[error(
+        "the tenant does not become ready in the target, and its source is cordoned; `roadstead migration back` returns it anyway, and `roadstead migration finish` deletes the old volumes"
+    )]
+    ReturnToCordoned,
     /// One side has lost a detached volume. The text names the next steps.
     #[error("{0}")]
     DetachedVolume(String),
@@ -136,6 +141,7 @@ impl Waits {
             Self::Silent(_)
             | Self::Confirmation
             | Self::LostData
+            | Self::ReturnToCordoned
             | Self::DetachedVolume(_)
             | Self::OnlyCopy
             | Self::CannotStart(_)

@@ -254,7 +254,12 @@ impl Migration {
 
     /// Whether the present stage has lasted longer than the tenant may take to become ready.
     pub(super) fn is_start_overdue(&self, now: Timestamp) -> bool {
-        now.since(self.stage_since) > self.target.check.ready_within.unwrap_or(READY_LIMIT)
+        now.since(self.stage_since) > self.time_to_start()
+    }
+
+    /// How long the tenant may take to become ready in its target.
+    pub(super) fn time_to_start(&self) -> Millis {
+        self.target.check.ready_within.unwrap_or(READY_LIMIT)
     }
 
     /// Whether the tenant returns by itself if it does not become ready in its target.

@@ -25,6 +25,7 @@ mod move_restores;
 mod move_updates;
 mod move_troubles;
 mod last_copy;
+mod late_starts;
 mod notices;
 mod owners;
 mod old_copies;

@@ -1,0 +1,76 @@
+//! Tests of tenants that start in their target for the first time during the soak time.
+
+use super::common::*;
+use super::moving_fleet::*;
+use roadstead_core::decide::{is_migration_in_trouble, next_step};
+use roadstead_core::migration::{Control, Side, Stage, Waits};
+use roadstead_core::observed::{ObservedFacts, TroubleKind};
+use roadstead_core::request::ObservedPhase::{Running, Stopped};
+use roadstead_core::request::{Ask, Observation};
+use roadstead_core::tenant::{Desired, TenantSpec};
+use roadstead_core::time::Millis;
+
+fn desire(fleet: &mut Fleet, desired: Desired) {
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { desired, ..fleet.tenant("a").spec }), expected: None });
+}
+
+/// The tenant is stopped in the stage Activate, is started again, and waits for a pod.
+fn restarted(by_deletion: bool) -> Fleet {
+    let mut fleet = moving_fleet(OPTIONS);
+    advance_to(&mut fleet, Stage::Activate);
+    if by_deletion {
+        fleet.must(Ask::ReleaseTenant { name: name("a"), purge: false, expected: None });
+        fleet.must(Ask::UndeleteTenant { name: name("a") });
+    } else {
+        desire(&mut fleet, Desired::Hibernated);
+        observe(&mut fleet, Side::Target, Stopped);
+        fleet.settle();
+        desire(&mut fleet, Desired::Running);
+    }
+    let trouble = Some((TroubleKind::Waits, "a pod is not ready".to_owned()));
+    let seen = ObservedFacts { id: fleet.tenant("a").id, epoch: moving(&fleet).target.epoch, volumes: Vec::new(), trouble };
+    fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
+    fleet
+}
+
+fn pass(fleet: &mut Fleet, seconds: u64) -> Stage {
+    fleet.time = fleet.time.after(Millis::from_secs(seconds));
+    fleet.settle();
+    fleet.check();
+    moving(fleet).stage
+}
+
+#[test]
+fn a_tenant_that_does_not_start_returns_once_and_keeps_its_old_volumes_until_then() {
+    for by_deletion in [false, true] {
+        let mut fleet = restarted(by_deletion);
+        let source = moving(&fleet).source.cluster;
+        assert_eq!(pass(&mut fleet, 300), Stage::Soak, "the soak time has passed, the time to become ready has not");
+        assert_eq!(pass(&mut fleet, 301), Stage::Quiesce);
+        advance_to(&mut fleet, Stage::Activate);
+        assert_eq!((pass(&mut fleet, 601), moving(&fleet).serving().cluster), (Stage::Soak, source));
+        assert_eq!(pass(&mut fleet, 601), Stage::Cleanup);
+    }
+}
+
+#[test]
+fn the_soak_time_ends_when_the_tenant_is_ready_or_an_operator_ends_it() {
+    let mut fleet = restarted(false);
+    observe(&mut fleet, Side::Target, Running);
+    assert_eq!(pass(&mut fleet, 601), Stage::Cleanup);
+
+    let mut fleet = restarted(false);
+    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::EndSoak });
+    assert_eq!(pass(&mut fleet, 601), Stage::Cleanup);
+}
+
+#[test]
+fn only_an_operator_returns_a_tenant_to_a_cordoned_cluster() {
+    let mut fleet = restarted(false);
+    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
+    assert_eq!(pass(&mut fleet, 601), Stage::Soak);
+    assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::ReturnToCordoned)));
+    assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
+    assert!(moving(&fleet).is_return);
+}
