@@ -128,6 +128,10 @@ impl LocalInterpreter {
         let mut tenants = BTreeMap::new();
         for entry in std::fs::read_dir(folder.join("tenants"))? {
             let path = entry?.path();
+            // A deletion that was interrupted after the record has left an empty folder. A folder with contents is not removed.
+            if std::fs::remove_dir(&path).is_ok() {
+                continue;
+            }
             match Tenant::load(path.clone(), folder.join("templates")) {
                 Ok(tenant) => {
                     if let Some(id) = tenant.record().id() {

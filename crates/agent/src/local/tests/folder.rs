@@ -125,11 +125,10 @@ async fn a_deletion_that_was_interrupted_anywhere_is_completed() {
     let mut steps = 0;
     loop {
         let (mut world, all) = half_deleted(steps).await;
-        assert!(world.tenant().exists());
+        assert_eq!(world.tenant().exists(), steps < all);
         world.send(intent(6, vec![tenant(Role::Absent)])).await;
         world.until_observed(Observed::Absent).await;
-        let left = std::fs::read_dir(world.tenant()).map_or(0, Iterator::count);
-        assert_eq!(left, 0, "after {steps} of {all} steps");
+        assert!(!world.tenant().exists(), "after {steps} of {all} steps");
         if steps == all {
             break;
         }
