@@ -112,12 +112,23 @@ struct Results {
     output: Vec<String>,
     /// Number of further lines to keep of the current test's output.
     left: usize,
+    /// Where the current test's output begins in `output`; 0 before the first test.
+    first_line: usize,
 }
 
 impl Results {
+    fn is_first_error(&self, line: &str) -> bool {
+        let is_error = |line: &str| line.starts_with("Error: ") || (line.starts_with("thread ") && line.contains(" panicked"));
+        self.first_line > 0 && is_error(line) && !self.output[self.first_line..].iter().any(|kept| is_error(kept))
+    }
+
     fn read(&mut self, line: &str) {
         if line.starts_with("---- ") && line.ends_with(" stdout ----") {
-            self.left = KEPT_LINES;
+            (self.left, self.first_line) = (KEPT_LINES, self.output.len() + 1);
+        } else if self.is_first_error(line) {
+            // What the test has printed before its error must not displace the error.
+            self.output.truncate(self.first_line);
+            self.left = KEPT_LINES - 1;
         } else if line == "failures:" || line.starts_with("test result: ") {
             self.left = 0;
         }
@@ -173,8 +184,9 @@ mod tests {
     fn output_of_failed_tests_is_kept_without_backtraces() {
         let mut results = Results::default();
         let long: Vec<String> = (0..40).map(|number| format!("frame {number}")).collect();
-        let output = ["test a ... FAILED", "failures:", "", "---- a stdout ----", "thread 'a' panicked: why"];
-        output.into_iter().chain(long.iter().map(String::as_str)).for_each(|line| results.read(line));
+        for start in [["test a ... FAILED", "failures:", "", "---- a stdout ----"].as_slice(), &["thread 'a' panicked: why"]] {
+            start.iter().copied().chain(long.iter().map(String::as_str)).for_each(|line| results.read(line));
+        }
         ["---- b stdout ----", "no", "", "failures:", "    a", "test result: FAILED."].into_iter().for_each(|line| results.read(line));
         assert_eq!(results.output.len(), KEPT_LINES + 2);
         assert_eq!(results.output[1], "thread 'a' panicked: why");
