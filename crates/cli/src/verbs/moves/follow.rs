@@ -163,6 +163,11 @@ pub(super) async fn until_moved(
     if failures.is_empty() && !unready.is_empty() {
         let left = deadline.map_or(Duration::ZERO, |deadline| deadline.saturating_duration_since(Instant::now()));
         failures.extend(until_running(client, &unready, left).await.err());
+        for last in latest.values().filter(|last| last.unready) {
+            if is_in(client, &last.tenant, &last.source).await {
+                failures.push(stayed(client, last).await);
+            }
+        }
     }
     (latest.into_values().collect(), failures.into_iter().reduce(joined).map_or(Ok(()), Err))
 }
