@@ -84,6 +84,12 @@ impl TenantIntent {
         self.volumes.iter().all(|own| own.name.as_str() != volume)
     }
 
+    /// Whether the tenant moves, this cluster is on `side`, and the migration is in `stage`.
+    #[must_use]
+    pub fn is_at(&self, side: Side, stage: Stage) -> bool {
+        self.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (side, stage))
+    }
+
     /// See [`CopyIntent::forward_to`].
     #[must_use]
     pub fn forward_to(&self) -> Option<&[String]> {

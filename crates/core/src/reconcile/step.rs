@@ -112,8 +112,7 @@ pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
 /// volumes are all that is left.
 fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     // A move or a drain of this tenant must not start it either.
-    let is_at_home =
-        wanted.copy.as_ref().is_none_or(|copy| begins_to_leave(wanted) || (copy.side, copy.stage) == (Side::Source, Stage::RollBack));
+    let is_at_home = wanted.copy.is_none() || begins_to_leave(wanted) || wanted.is_at(Side::Source, Stage::RollBack);
     let is_new = is_at_home && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
     let has_volume = seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
     matches!(wanted.role, Role::Run | Role::Stopped) && is_new && has_volume && seen.receiving && seen.handed_over.is_none()
@@ -237,7 +236,7 @@ fn run(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> St
 fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> Step {
     let stopped = seen.stopped || seen.namespace == NamespaceSeen::None;
     let (routes, keeps_routes) = (part_seen(seen, Part::Routes), wanted.forward_to().is_some());
-    let is_quiescing = !stopped && wanted.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (Side::Source, Stage::Quiesce));
+    let is_quiescing = !stopped && wanted.is_at(Side::Source, Stage::Quiesce);
     if !keeps_routes && *routes != PartSeen::Missing {
         actions.push(Action::Unroute);
     } else if keeps_routes && is_quiescing && *routes == PartSeen::Differs {

@@ -57,7 +57,7 @@ impl TenantReport {
         // The placement service counts a running tenant as ready with its version only if the report names that version.
         let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove_version;
         // The first `Running` ends the stage `Activate`, and with it the automatic return.
-        let is_starting = intent.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (Side::Target, Stage::Activate));
+        let is_starting = intent.is_at(Side::Target, Stage::Activate);
         let observed = observed.filter(|_| !(is_starting && *condition == Condition::Running && ready_for < seen.time_to_prove_cluster));
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },

@@ -45,8 +45,7 @@ impl TenantWork<'_> {
 
     /// Reports a pod that keeps the source of a move from stopping, so that the move is aborted at once.
     pub(crate) fn report_foreign_pod(&self) {
-        let is_stopped_by_move =
-            self.desired.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source && copy.stage == Stage::Quiesce);
+        let is_stopped_by_move = self.desired.intent.is_at(Side::Source, Stage::Quiesce);
         let why = self.read(|cluster| Some(foreign_pod(cluster.namespaces.get(&self.namespace)?)?.to_string()));
         if let Some(why) = why.filter(|_| is_stopped_by_move) {
             // This starts the timer of the stop, which remembers the report.

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 impl TenantWork<'_> {
     /// Makes the source of a copy end its holders if the rendered workloads need a volume with a new group.
     pub(super) async fn clear_way_for_first_mount(&self) -> Result<(), Failed> {
-        let is_copied = self.desired.intent.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (Side::Source, Stage::PreCopy));
+        let is_copied = self.desired.intent.is_at(Side::Source, Stage::PreCopy);
         let needs_group =
             |manifest: &Manifest| needs_new_group(&manifest.body, self.live(&manifest.id).map(|live| live.managed.to_value()));
         if !is_copied || !self.rendered()?.part(Part::Workloads).any(needs_group) {

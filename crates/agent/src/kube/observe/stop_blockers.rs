@@ -86,7 +86,7 @@ pub(crate) fn stop_blocker<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState
 /// Names a pod that may still write to volumes that a move is about to copy for the last time. Other stops do not wait for such a pod,
 /// because its data stays where it is, and an operator has chosen not to wait.
 pub(crate) fn forced(store: &Store, desired: &DesiredTenant) -> Option<String> {
-    desired.intent.copy.as_ref().filter(|copy| (copy.side, copy.stage) == (Side::Source, Stage::Quiesce))?;
+    desired.intent.is_at(Side::Source, Stage::Quiesce).then_some(())?;
     let cluster = store.read();
     let pod = cluster.namespaces.get(&namespace_of(desired))?.forced.values().next()?;
     Some(format!("pod {pod} was deleted by force, and may write until its grace period has passed"))
