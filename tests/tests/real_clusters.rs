@@ -289,6 +289,9 @@ async fn edit_by_hand(group: &Group, red: &Site) -> Result<()> {
         let web = deployments.get("web").await?;
         let labelled = web.metadata.labels.unwrap_or_default().contains_key("roadstead.dev/tenant");
         ensure!(labelled && web.spec.and_then(|spec| spec.replicas) == Some(2), "the label or the replicas are not restored");
+        // Until Kubernetes has caught up, it may still end a pod because of the edit.
+        let status = web.status.unwrap_or_default();
+        ensure!(status.observed_generation == web.metadata.generation && status.ready_replicas == Some(2), "{status:?}");
         Ok(())
     })
     .await?;
