@@ -207,5 +207,14 @@ async fn an_unready_tenant_returns_with_its_writes(world: &World, name: &str) ->
     .await?;
     assert_eq!(world.volume(name)?.as_ref(), Some(&volume));
     assert_eq!(fs::read_to_string(volume.join("name"))?, name);
-    says(&fs::read_to_string(volume.join("starts"))?, &[&format!("/clusters/{FIRST}/")])
+    says(&fs::read_to_string(volume.join("starts"))?, &[&format!("/clusters/{FIRST}/")])?;
+
+    // The same holds if the tenant moves in hibernation, and first starts in its soak time.
+    world.run(&["hibernate", name, "--wait"])?;
+    world.run(&["move", name, "--to", FIRST, "--wait"])?;
+    world.run(&["wake", name])?;
+    let failure = world.run(&["move", name, "--to", FIRST, "--wait"]).err().context("a tenant that has returned counts as moved")?;
+    says(&failure.to_string(), &["did not move"])?;
+    assert_eq!(fs::read_to_string(until_running(world, name, SECOND).await?.join("name"))?, name);
+    Ok(())
 }

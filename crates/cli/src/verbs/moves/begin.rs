@@ -125,10 +125,9 @@ impl Move {
 
     /// The migration that a repeated `move --to CLUSTER --wait` follows.
     async fn begun_earlier(&self, client: &Client, name: &str) -> Option<v1::Migration> {
-        use v1::MigrationStage::{Activate, FinalCopy, PreCopy, Queued, Quiesce, Reserve};
         let to = self.to.as_ref().filter(|_| (self.wait || self.watch) && !self.dry_run)?;
         let found = read(client, name).await.ok()?;
-        (found.target == *to && matches!(found.stage(), Queued | Reserve | PreCopy | Quiesce | FinalCopy | Activate)).then_some(found)
+        (found.target == *to && found.stage() != v1::MigrationStage::RollBack).then_some(found)
     }
 
     async fn begin(&self, client: &Client, name: &str, along: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
