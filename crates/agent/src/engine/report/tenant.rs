@@ -56,9 +56,14 @@ impl TenantReport {
         let ready_for = waits.ready.get(&intent.id).map(|ready| now.since(ready.since)).unwrap_or_default();
         // The placement service counts a running tenant as ready with its version only if the report names that version.
         let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove_version;
-        // The first `Running` ends the stage `Activate`, and with it the automatic return.
-        let is_starting = intent.is_at(Side::Target, Stage::Activate);
-        let observed = observed.filter(|_| !(is_starting && *condition == Condition::Running && ready_for < seen.time_to_prove_cluster));
+        // The first `Running` in a target rules the automatic return out. A tenant that was stopped first starts in its soak time.
+        let starts_late = intent.is_at(Side::Target, Stage::Soak) && accepted.is_some_and(|it| it.observed != Some(ObservedPhase::Running));
+        let is_starting = starts_late || intent.is_at(Side::Target, Stage::Activate);
+        let is_on_trial = is_starting && *condition == Condition::Running && ready_for < seen.time_to_prove_cluster;
+        let observed = observed.filter(|_| !is_on_trial);
+        // The age of the trouble times a late start, so the short runs between crashes must not end the trouble.
+        let earlier = accepted.and_then(Self::trouble).filter(|(kind, _)| matches!(kind, TroubleKind::Waits | TroubleKind::Blocked));
+        let trouble = earlier.filter(|_| starts_late && is_on_trial).map(|(_, why)| (TroubleKind::Waits, why.clone())).or(trouble);
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,

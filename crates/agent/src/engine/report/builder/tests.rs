@@ -381,4 +381,19 @@ fn a_container_without_a_probe_ends_the_start_in_a_target_only_after_it_has_run_
         let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
         assert_eq!(report.tenants[0].observed() == v1::observed_tenant::Observed::Running, runs, "after {seconds} s");
     }
+
+    // A tenant that is woken in its soak time crashes once, and has a trouble until it has proved itself.
+    intent.copy.as_mut().unwrap().stage = Stage::Soak;
+    let (up, down, mut builder) = (Condition::Running, Condition::Progressing("exited".to_owned()), ReportBuilder::default());
+    let steps = [(0, &Condition::Stopped), (1, &up), (2, &down), (7, &down), (8, &up), (15, &up), (16, &up)];
+    let mut known = v1::SeenTenant::default();
+    let reported = steps.map(|(seconds, condition)| {
+        let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, condition)]);
+        let mut report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, true).expect("a report is due");
+        accept(&mut builder);
+        known = report.tenants.pop().unwrap_or(known.clone());
+        (known.observed() == v1::observed_tenant::Observed::Running, known.trouble.is_some())
+    });
+    assert_eq!(reported.map(|(runs, _)| runs), [false, false, false, false, false, false, true]);
+    assert_eq!(reported[3..].iter().map(|(_, has_trouble)| *has_trouble).collect::<Vec<_>>(), [true, true, true, false]);
 }
