@@ -68,7 +68,7 @@ pub fn check(moving: &Moving, migration: &Migration, desired: Desired, now: Time
         }
         // If a returned tenant does not become ready in its original cluster either, it stays there. Another copy would not help.
         Step::Soak if moving.is_return && !migration.is_stop_confirmed && migration.is_start_overdue(now) => Ok(()),
-        Step::Soak => needs(moving.is_running() || is_stopped_as_desired(moving, desired), Missing::Running),
+        Step::Soak => needs(is_as_desired(moving, desired), Missing::Running),
         Step::CleanUp if moving.deletion.is_some_and(|deletion| deletion.purge) => Ok(()),
         Step::CleanUp => {
             let has_soaked = now >= migration.stage_since.after(migration.soak());
@@ -101,9 +101,7 @@ pub(crate) fn has_lost_data(state: &State, id: TenantId) -> bool {
     })
 }
 
-fn is_stopped_as_desired(moving: &Moving, desired: Desired) -> bool {
-    match desired {
-        Desired::Running => false,
-        Desired::Hibernated | Desired::Archived => moving.target_seen == Some(ObservedPhase::Stopped),
-    }
+/// Whether the target has reported that the tenant runs, or that it is stopped as desired.
+pub(super) fn is_as_desired(moving: &Moving, desired: Desired) -> bool {
+    moving.is_running() || (desired != Desired::Running && moving.target_seen == Some(ObservedPhase::Stopped))
 }

@@ -14,7 +14,8 @@ pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
     let should_run = moving.deletion.is_none() && tenant.spec.desired == Desired::Running;
     // After a restore, a tenant may serve although its agent reports a trouble instead of a phase.
     let is_restored = record.id.incarnation != state.incarnation();
-    let can_return = record.may_return_by_itself() && !record.is_soak_ended && !record.has_lost_copy() && !is_restored;
+    let has_way_back = record.is_planned_return(&moving) || (!moving.is_return && !record.is_stop_confirmed);
+    let can_return = has_way_back && !record.is_soak_ended && !record.has_lost_copy() && !is_restored;
     moving.stage == Stage::Soak && should_run && !moving.is_running() && can_return && state.level() >= FeatureLevel::LATE_STARTS
 }
 
@@ -22,8 +23,9 @@ pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
 pub(crate) fn after_late_start(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
     let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
     let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+    // Agents report a tenant that has waited for too long as blocked, unless it runs briefly in between.
     let is_overdue = trouble.is_some_and(|trouble| {
-        matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Blocked) && now.since(trouble.since) > record.time_to_start()
+        trouble.kind == TroubleKind::Blocked || (trouble.kind == TroubleKind::Waits && now.since(trouble.since) > record.time_to_start())
     });
     // A drain may have reported the source as empty, so its nodes may be gone at any time.
     let is_cordoned = state.cluster_by_id(moving.source.cluster).is_some_and(|source| source.spec.cordoned || source.spec.draining);

@@ -1,6 +1,7 @@
 //! What the leader proposes next for a migration, and what the migration waits for. Replicas need not agree on this: [`super::check`] guards every
 //! step.
 
+use super::check::is_as_desired;
 use super::{Migration, Missing, MoveTrouble, Moving, Side, Stage, Step, check};
 use crate::id::Name;
 use crate::maintenance::Closed;
@@ -240,9 +241,12 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             has_evidence(step).or_else(|waits| if lasts_longer_than(limit) { Ok(Step::RollBack) } else { Err(waits) })
         }
         Stage::Activate => {
-            let may_return = migration.may_return_by_itself() && !migration.has_lost_copy() && silent.is_none() && !loses_volume;
+            let has_way_back = migration.may_return_by_itself() || migration.is_planned_return(moving);
+            let may_return = has_way_back && !migration.has_lost_copy() && silent.is_none() && !loses_volume;
+            if may_return && migration.is_start_overdue(now) && !is_as_desired(moving, desired) {
+                return Ok(Step::Return);
+            }
             has_evidence(Step::Soak)
-                .or_else(|waits| if may_return && migration.is_start_overdue(now) { Ok(Step::Return) } else { Err(waits) })
         }
         Stage::Soak if needs_old_volumes => Err(Waits::LostData),
         Stage::Soak => has_evidence(Step::CleanUp),

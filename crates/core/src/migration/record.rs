@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Moving;
 use crate::id::{Epoch, Name, Revision, TenantId};
 use crate::join::Digest;
 use crate::observed::TenantFacts;
@@ -190,7 +191,7 @@ pub struct Migration {
     pub is_loss_accepted: bool,
     /// Whether an operator has ended the soak time early.
     pub is_soak_ended: bool,
-    /// Number of returns, automatic or requested. A tenant returns automatically only if it has not returned before.
+    /// Number of returns, automatic or requested.
     pub returns: u8,
     /// Reported facts about the volumes in the cluster where the tenant does not run.
     pub other_facts: TenantFacts,
@@ -262,7 +263,12 @@ impl Migration {
         self.target.check.ready_within.unwrap_or(READY_LIMIT)
     }
 
-    /// Whether the tenant returns by itself if it does not become ready in its target.
+    /// Whether a return began with rounds of copying, because an operator requested it for a tenant that may have been serving.
+    pub(super) fn is_planned_return(&self, moving: &Moving) -> bool {
+        moving.is_return && self.stop_began.is_some() && !self.is_stop_confirmed
+    }
+
+    /// Whether the tenant has never returned, and returns by itself if it does not become ready in its target.
     pub(crate) fn may_return_by_itself(&self) -> bool {
         self.returns == 0 && !self.is_stop_confirmed
     }

@@ -19,18 +19,26 @@ fn restarted(by_deletion: bool) -> Fleet {
     let mut fleet = moving_fleet(OPTIONS);
     advance_to(&mut fleet, Stage::Activate);
     if by_deletion {
-        fleet.must(Ask::ReleaseTenant { name: name("a"), purge: false, expected: None });
-        fleet.must(Ask::UndeleteTenant { name: name("a") });
+        delete_and_undelete(&mut fleet);
     } else {
         desire(&mut fleet, Desired::Hibernated);
         observe(&mut fleet, Side::Target, Stopped);
         fleet.settle();
         desire(&mut fleet, Desired::Running);
     }
-    let trouble = Some((TroubleKind::Waits, "a pod is not ready".to_owned()));
-    let seen = ObservedFacts { id: fleet.tenant("a").id, epoch: moving(&fleet).target.epoch, volumes: Vec::new(), trouble };
-    fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
+    report_waiting(&mut fleet);
     fleet
+}
+
+fn delete_and_undelete(fleet: &mut Fleet) {
+    fleet.must(Ask::ReleaseTenant { name: name("a"), purge: false, expected: None });
+    fleet.must(Ask::UndeleteTenant { name: name("a") });
+}
+
+fn report_waiting(fleet: &mut Fleet) {
+    let trouble = Some((TroubleKind::Waits, "a pod is not ready".to_owned()));
+    let seen = ObservedFacts { id: fleet.tenant("a").id, epoch: moving(fleet).target.epoch, volumes: Vec::new(), trouble };
+    fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
 }
 
 fn pass(fleet: &mut Fleet, seconds: u64) -> Stage {
@@ -73,4 +81,25 @@ fn only_an_operator_returns_a_tenant_to_a_cordoned_cluster() {
     assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
     fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
     assert!(moving(&fleet).is_return);
+}
+
+#[test]
+fn a_deletion_does_not_use_up_the_return_that_it_aborts() {
+    let mut fleet = restarted(false);
+    assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
+    delete_and_undelete(&mut fleet);
+    report_waiting(&mut fleet);
+    assert_eq!(moving(&fleet).stage, Stage::Soak);
+    assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
+}
+
+#[test]
+fn a_requested_return_is_reversed_once_if_the_tenant_does_not_start() {
+    let mut fleet = at_stage(Stage::Soak);
+    let served = moving(&fleet).target.cluster;
+    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
+    advance_to(&mut fleet, Stage::Activate);
+    assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
+    advance_to(&mut fleet, Stage::Activate);
+    assert_eq!((pass(&mut fleet, 601), moving(&fleet).serving().cluster), (Stage::Soak, served));
 }

@@ -363,7 +363,7 @@ fn a_tenant_without_usable_old_volumes_does_not_return_and_its_migration_can_be_
 
 #[test]
 fn a_return_that_does_not_make_the_tenant_ready_stays_in_trouble() {
-    let mut fleet = at_stage(Stage::Soak);
+    let mut fleet = at_stage(Stage::Activate);
     fleet.must(control(Control::Back));
     advance_to(&mut fleet, Stage::Activate);
     report_trouble(&mut fleet, Side::Target, TroubleKind::Blocked);
