@@ -123,17 +123,23 @@ impl Applier<'_> {
     }
 
     /// Takes back the readiness of a member that stops running before its soak time is over. The time begins again with its next report.
+    /// A member that stops in trouble fails, because its stop must not hide a broken version.
     pub(super) fn interrupt_soak(&mut self, tenant: &Tenant) {
         let class = &tenant.spec.class;
         let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
-        let soaks = matches!(member.status, MemberStatus::Ready { since } if since.after(rollout.options.soak) > self.time());
-        if soaks
-            && self.state.level() >= FeatureLevel::FAILED_VERSIONS
-            && (tenant.phase.is_deleted() || !reports_readiness(self.state, tenant))
-        {
-            let member = Member { status: MemberStatus::Unverified, relapse: None, ..member.clone() };
-            self.state.put_member(class, tenant.id, member);
+        if self.state.level() < FeatureLevel::FAILED_VERSIONS || (!tenant.phase.is_deleted() && reports_readiness(self.state, tenant)) {
+            return;
         }
+        let trouble = self.state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).filter(|it| is_troubled(Some(it)));
+        let status = match (&member.status, trouble) {
+            (MemberStatus::Ready { since }, _) if since.after(rollout.options.soak) > self.time() => MemberStatus::Unverified,
+            (MemberStatus::Changing { was_troubled: false, .. }, Some(trouble)) => {
+                MemberStatus::Failed { why: format!("stopped before it was ready: {}", trouble.why), counts: true }
+            }
+            _ => return,
+        };
+        let member = Member { status, relapse: None, ..member.clone() };
+        self.state.put_member(class, tenant.id, member);
     }
 
     /// Waits again for a member that a move stops or starts. Both its soak time and its time to become ready begin again.

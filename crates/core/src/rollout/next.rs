@@ -121,10 +121,11 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     if !rollout.has_changed(state, &tenant) {
         return Some(RolloutStep::Skip(id, Skip::Edited));
     }
+    // A failure stays if the tenant stops, because nothing has refuted it.
+    let since = since?;
     if !reports_readiness(state, &tenant) {
         return Some(RolloutStep::Unverify(id));
     }
-    let since = since?;
     let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref());
     if let Some(blocked) = trouble.filter(|known| is_troubled(trouble) && known.kind != TroubleKind::Waits && known.since >= since) {
         return Some(RolloutStep::Fail(id, blocked.why.clone()));

@@ -207,3 +207,19 @@ fn a_canary_that_got_the_version_by_an_update_counts_only_after_its_report() {
         assert_eq!(having(&fleet, "2").len(), 5, "{options}");
     }
 }
+
+#[test]
+fn a_canary_that_is_stopped_in_trouble_fails_although_another_is_ready() {
+    let stops: [fn(&mut Fleet); 2] = [|fleet| set_desired(fleet, Desired::Hibernated), |fleet| _ = fleet.release("canary")];
+    for stop in stops {
+        let mut fleet = fleet_of(4);
+        add(&mut fleet, staff(Desired::Running), "c0");
+        add(&mut fleet, TenantSpec { name: name("second"), ..staff(Desired::Running) }, "c0");
+        start(&mut fleet, "2", cohorts("owner:staff,100%"));
+        report_ready(&mut fleet, "second", "2");
+        fleet.report_facts("canary", &[], Some((TroubleKind::Waits, "keeps exiting")));
+        stop(&mut fleet);
+        pass(&mut fleet, 3600);
+        assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
+    }
+}
