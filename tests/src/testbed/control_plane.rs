@@ -308,7 +308,9 @@ impl ControlPlane {
     }
 
     fn start_scheduler(&self) -> Result<Process> {
-        let command = self.client_part("kube-scheduler", "system:kube-scheduler")?;
+        let mut command = self.client_part("kube-scheduler", "system:kube-scheduler")?;
+        // If the scheduler misses that a volume has become available, it by default tries the pod again only after a test has given up.
+        command.arg("--pod-max-in-unschedulable-pods-duration=10s");
         start("kube-scheduler", command, self.folder.path())
     }
 }
