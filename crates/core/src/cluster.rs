@@ -58,6 +58,13 @@ pub struct ClusterSpec {
     pub draining: bool,
 }
 
+impl ClusterSpec {
+    /// Whether the cluster takes no new tenants, because it is cordoned or being drained.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.cordoned || self.draining
+    }
+}
+
 /// Where traffic enters a cluster, according to the cluster's agent. Requires [`crate::command::FeatureLevel::MIGRATION`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterEntry {

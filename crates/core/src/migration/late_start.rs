@@ -21,6 +21,9 @@ pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
 
 /// The next step of a tenant that [`starts_late`].
 pub(crate) fn after_late_start(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
+    if !starts_late(state, tenant) {
+        return None;
+    }
     let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
     let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
     // Agents report a tenant that has waited for too long as blocked, unless it runs briefly in between.
@@ -28,8 +31,8 @@ pub(crate) fn after_late_start(state: &State, tenant: &Tenant, now: Timestamp) -
         trouble.kind == TroubleKind::Blocked || (trouble.kind == TroubleKind::Waits && now.since(trouble.since) > record.time_to_start())
     });
     // A drain may have reported the source as empty, so its nodes may be gone at any time.
-    let is_cordoned = state.cluster_by_id(moving.source.cluster).is_some_and(|source| source.spec.cordoned || source.spec.draining);
-    starts_late(state, tenant).then(|| match (is_overdue, is_cordoned) {
+    let is_cordoned = state.cluster_by_id(moving.source.cluster).is_some_and(|source| source.spec.is_closed());
+    Some(match (is_overdue, is_cordoned) {
         (false, _) => Err(Missing::Running.into()),
         (true, true) => Err(Waits::ReturnToCordoned),
         (true, false) => Ok(Step::Return),

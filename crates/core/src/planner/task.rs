@@ -155,7 +155,7 @@ impl<'a> Task<'a> {
         if let Some(obstacle) = self.state.move_obstacle(cluster.id) {
             return Some(format!("cannot take part in moves: {obstacle}"));
         }
-        if self.filled().is_some() && (cluster.spec.cordoned || cluster.spec.draining) {
+        if self.filled().is_some() && cluster.spec.is_closed() {
             return Some("takes no tenants; end its cordon or drain first".to_owned());
         }
         if let Kind::Evacuate(_, shard) = self.snapshot.kind

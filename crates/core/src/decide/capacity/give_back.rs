@@ -59,7 +59,7 @@ impl Surpluses {
         for (index, rented) in draft.rented.iter().enumerate() {
             let Some((order, needed)) = rented.order.zip(draft.needed_nodes(rented)) else { continue };
             let (name, cloud) = (order.name.clone(), rented.cloud);
-            let is_open = state.cluster(name.as_str()).is_some_and(|cluster| !cluster.spec.cordoned && !cluster.spec.draining);
+            let is_open = state.cluster(name.as_str()).is_some_and(|cluster| !cluster.spec.is_closed());
             let mut needed = needed.max(u32::from(keeps_one && index == 0 && is_open));
             if is_over_limit(state, &order.pool, cloud, now)
                 && let Some(in_use) = without_forecast.rented.get(index).and_then(|rented| without_forecast.needed_nodes(rented))
