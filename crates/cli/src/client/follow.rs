@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use roadstead_api::v1;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Response, Status, Streaming};
 
 use super::Client;
 use super::attempts::{Attempts, NOTICE_AFTER};
@@ -28,6 +29,8 @@ pub enum WatchUpdate {
 pub struct Follow {
     client: Client,
     request: v1::WatchRequest,
+    /// The call that opens the stream. It is kept here, so that a caller that stops waiting does not start it again.
+    opening: Option<BoxFuture<'static, Result<Response<Streaming<v1::WatchResponse>>, Status>>>,
     stream: Option<Streaming<v1::WatchResponse>>,
     updates: VecDeque<WatchUpdate>,
     /// Whether an initial state was requested and is not complete yet.
@@ -52,6 +55,7 @@ impl Follow {
         Self {
             client,
             request,
+            opening: None,
             stream: None,
             updates: VecDeque::new(),
             initial_pending,
@@ -62,7 +66,7 @@ impl Follow {
         }
     }
 
-    /// Waits for the next update.
+    /// Waits for the next update. Cancelling the wait loses no update and no progress.
     ///
     /// # Errors
     /// The service refuses the watch, or no longer has the events after its position (`compacted`), or no replica answers within the time
@@ -92,7 +96,10 @@ impl Follow {
         {
             (request.after, request.after_ordinal) = (Some(after), ordinal);
         }
-        match self.client.services().placement().watch(request).await {
+        let mut placement = self.client.services().placement();
+        let opened = self.opening.get_or_insert_with(|| Box::pin(async move { placement.watch(request).await })).await;
+        self.opening = None;
+        match opened {
             Ok(response) => {
                 self.stream = Some(response.into_inner());
                 Ok(())

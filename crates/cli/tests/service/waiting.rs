@@ -1,6 +1,28 @@
-//! `--wait` with a cluster that really runs its tenants.
+//! Watches, and `--wait` with a cluster that really runs its tenants.
+
+use futures::FutureExt;
+use roadstead_cli::client::follow::{Follow, WatchUpdate};
 
 use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_opens_although_every_wait_for_it_is_cancelled() {
+    let service = Service::start_with(0, |_| {}).await;
+    let kinds = vec![roadstead_api::v1::WatchKind::Tenant.into()];
+    let request = roadstead_api::v1::WatchRequest { kinds, with_initial_state: true, ..Default::default() };
+    let mut follow = Follow::new(service.client.clone(), request);
+    let polls = async {
+        loop {
+            match follow.next().now_or_never() {
+                Some(update) => break update,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    let first = tokio::time::timeout(Duration::from_secs(300), polls).await.expect("the watch opens");
+    assert!(matches!(first, Ok(WatchUpdate::InitialStateComplete(_))));
+    service.stop().await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_returns_after_a_change_is_carried_out_without_trouble() {
