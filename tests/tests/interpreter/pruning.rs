@@ -309,19 +309,21 @@ async fn a_tenant_that_returns_to_a_paused_deployment_starts_its_present_version
     let mut job = tenant(76, HOME, Role::Run);
     set_image(&mut job, "shop:1");
     world.until_reason(&job, "pod web-").await?;
-    let pause = kube::api::Patch::Merge(json!({"spec": {"paused": true}}));
-    Api::<Deployment>::namespaced(world.client(), HOME).patch("web", &kube::api::PatchParams::default(), &pause).await?;
-    job.intent.role = Role::Stopped;
-    world.until_condition(&job, &Condition::Stopped).await?;
+    for (stage, image) in [(Stage::Activate, "shop:2"), (Stage::Soak, "shop:3")] {
+        let pause = kube::api::Patch::Merge(json!({"spec": {"paused": true}}));
+        Api::<Deployment>::namespaced(world.client(), HOME).patch("web", &kube::api::PatchParams::default(), &pause).await?;
+        (job.intent.role, job.intent.copy) = (Role::Stopped, None);
+        world.until_condition(&job, &Condition::Stopped).await?;
 
-    set_image(&mut job, "shop:2");
-    job.intent.role = Role::Run;
-    let mut job = on_side(job, Side::Target, "", &[]);
-    job.intent.copy.as_mut().expect("the tenant moves").stage = Stage::Activate;
-    world.until_reason(&job, "pod web-").await?;
-    let pods =
-        Api::<k8s_openapi::api::core::v1::Pod>::namespaced(world.client(), HOME).list(&kube::api::ListParams::default()).await?.items;
-    assert!(!pods.is_empty() && pods.iter().all(|pod| json!(pod)["spec"]["containers"][0]["image"] == "shop:2"), "{pods:?}");
+        set_image(&mut job, image);
+        job.intent.role = Role::Run;
+        job = on_side(job, Side::Target, "", &[]);
+        job.intent.copy.as_mut().expect("the tenant moves").stage = stage;
+        world.until_reason(&job, "pod web-").await?;
+        let pods =
+            Api::<k8s_openapi::api::core::v1::Pod>::namespaced(world.client(), HOME).list(&kube::api::ListParams::default()).await?.items;
+        assert!(!pods.is_empty() && pods.iter().all(|pod| json!(pod)["spec"]["containers"][0]["image"] == image), "{pods:?}");
+    }
     Ok(())
 }
 

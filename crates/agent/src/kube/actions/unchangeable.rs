@@ -51,7 +51,8 @@ impl TenantWork<'_> {
     /// Deletes the workloads of an old copy that would start pods of an earlier version with the data that has just arrived. Returns whether
     /// there was one. The next round creates it again.
     pub(super) async fn replace_outdated_workloads(&self) -> Result<bool, Failed> {
-        let has_arrived = self.desired.intent.is_at(Side::Target, Stage::Activate);
+        // A tenant that was moved while it was stopped has its first start in the soak time.
+        let has_arrived = [Stage::Activate, Stage::Soak].into_iter().any(|stage| self.desired.intent.is_at(Side::Target, stage));
         let mut is_found = false;
         for Manifest { id, .. } in self.rendered()?.part(Part::Workloads).filter(|_| has_arrived) {
             if let Some(live) = self.live(id).filter(|live| live.held_stopped && live.may_start_old_pods && may_delete(id, live)) {
