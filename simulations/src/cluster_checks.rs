@@ -429,7 +429,7 @@ pub fn orphans(state: &State, clusters: &[Cluster]) -> (u64, u64) {
 }
 
 fn has_undone_class_change(state: &State, tenant: &Tenant, clusters: &[Cluster]) -> bool {
-    let is_blocked = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|it| it.kind == TroubleKind::Blocked);
+    let is_blocked = state.trouble_of(tenant.id).is_some_and(|it| it.kind == TroubleKind::Blocked);
     let Some(home) = tenant.phase.binding().filter(|_| is_blocked).and_then(|at| state.cluster_by_id(at.cluster)) else { return false };
     let namespace = clusters.iter().find(|cluster| cluster.name == home.spec.name).and_then(|cluster| cluster.namespaces.get(&tenant.id));
     let seen = TenantSeen { class_mark: namespace.and_then(|namespace| namespace.class_mark.clone()), ..TenantSeen::default() };
@@ -437,7 +437,7 @@ fn has_undone_class_change(state: &State, tenant: &Tenant, clusters: &[Cluster])
 }
 
 fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace>) -> Option<String> {
-    let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.kind);
+    let trouble = state.trouble_of(tenant.id).map(|trouble| trouble.kind);
     let later = namespace.zip(tenant.phase.binding()).is_some_and(|(namespace, binding)| namespace.epoch > binding.epoch);
     if later && state.level() < FeatureLevel::OBSERVED_FACTS {
         // The namespace has an epoch that a restore has undone. Below this feature level, the service cannot adopt such a tenant.
@@ -449,7 +449,7 @@ fn tenant_unsettled(state: &State, tenant: &Tenant, namespace: Option<&Namespace
         return None;
     }
     // The unfinished copy is all that is left of the tenant's data, so only an operator deletes it.
-    let why = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.why.as_str());
+    let why = state.trouble_of(tenant.id).map(|trouble| trouble.why.as_str());
     if why == Some(UNFINISHED_COPY) && namespace.is_some_and(|namespace| namespace.receiving && namespace.pods == Pods::None) {
         return None;
     }

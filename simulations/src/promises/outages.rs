@@ -73,7 +73,7 @@ fn moving(state: &State, id: TenantId) -> Option<Moving> {
 /// the tenant leaves because it never became ready there.
 fn would_abort_help(state: &State, id: TenantId) -> bool {
     let Some((moving, migration)) = moving(state, id).zip(state.migration_of(id)) else { return false };
-    let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref());
+    let trouble = state.trouble_of(id);
     matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy)
         && migration.stop_began.is_some()
         && state.cluster_by_id(moving.source.cluster).is_some_and(|source| !source.silent)

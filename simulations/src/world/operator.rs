@@ -2,8 +2,7 @@
 
 use roadstead_core::decide::{abort_time, next_step};
 use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::{Control, Migration, Missing, Stage, Waits, abort_loses_data};
-use roadstead_core::observed::TroubleKind;
+use roadstead_core::migration::{Control, Migration, Missing, OldCopy, SoakEnd, Stage, Waits, abort_loses_data};
 use roadstead_core::reconcile::ORPHAN_IN_TARGET;
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
@@ -91,12 +90,12 @@ impl World {
                     Control::Switch
                 }
                 // A restore may bring back a tenant whose volumes a purge has deleted in both clusters.
-                Err(Waits::Evidence(Missing::Running)) if migration.has_lost_copy() && has_lost_volume(&state, id) => {
+                Err(Waits::Evidence(Missing::Running)) if migration.has_lost_copy() && state.has_lost_volume(id) => {
                     return Some(Ask::ReleaseTenant { name: tenant.spec.name, purge: true, expected: None });
                 }
                 Err(Waits::Evidence(Missing::Running | Missing::SoakEnd)) if may_return && rng.percent(RETURN_PERCENT) => Control::Back,
                 // A restore may bring back a tenant whose volumes a purge has deleted since.
-                Err(Waits::LostData) if tenant.phase.is_deleted() => {
+                Err(Waits::LostData | Waits::FailedStart) if tenant.phase.is_deleted() => {
                     return Some(Ask::ReleaseTenant { name: tenant.spec.name, purge: true, expected: None });
                 }
                 // Only a purge ends the soak time of a deleted tenant early.
@@ -108,6 +107,7 @@ impl World {
                 // The leader aborts such a migration too, but only after more time than a run has.
                 Err(Waits::StalledCopy) if abort_time(&state, &tenant).is_some() => Control::Abort,
                 Err(Waits::ReturnToCordoned) => Control::Back,
+                Err(Waits::FailedStart) => Control::EndSoak,
                 Err(Waits::OnlyCopy | Waits::CannotStart(_)) => Control::Abort,
                 // A real agent also reports the orphan as an obstacle, which aborts the migration.
                 Err(Waits::Evidence(Missing::Movers))
@@ -129,7 +129,8 @@ impl World {
 
     /// Ends the long soak time of an old copy. The old copies of a damaged tenant may be all that is left of its data.
     fn finish_old_copies(&self, state: &State) -> Option<Ask> {
-        let waits = |tenant: &Tenant| tenant.old_copies.iter().any(|copy| copy.until > state.time().after(LONGEST_SOAK));
+        let is_long = |copy: &OldCopy| copy.until > state.time().after(LONGEST_SOAK) || copy.soak_end == SoakEnd::AfterStart;
+        let waits = |tenant: &Tenant| tenant.old_copies.iter().any(is_long);
         let tenant = state.tenants_with_old_copies().find(|tenant| waits(tenant) && !self.cluster_checks.is_damaged(tenant.id))?;
         Some(Ask::ControlMigration { name: tenant.spec.name, control: Control::EndSoak })
     }
@@ -146,8 +147,4 @@ impl World {
             }
         }
     }
-}
-
-fn has_lost_volume(state: &State, id: TenantId) -> bool {
-    state.facts_of(id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
 }

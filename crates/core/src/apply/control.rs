@@ -5,8 +5,8 @@ use super::{Applier, CommandResult, check_abort, find_tenant, in_use};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
-use crate::migration::{AbortCause, Control, Migration, Moving, Stage, Step, detached_loss, has_lost_data, lost_detached};
-use crate::observed::{TenantFacts, TroubleKind};
+use crate::migration::{AbortCause, Control, Migration, Moving, SoakEnd, Stage, Step, detached_loss, has_lost_data, lost_detached};
+use crate::observed::TenantFacts;
 use crate::request::ObservedPhase;
 use crate::shared_storage::volume_plan;
 use crate::state::State;
@@ -32,7 +32,7 @@ impl Applier<'_> {
         let (moving, mut record) = check_control(self.state, &tenant, control, accepts_loss)?;
         // A return resets the accepted loss, because the operator accepted it for the volumes in the other cluster.
         record.is_loss_accepted = accepts_loss || (record.is_loss_accepted && control != Control::Back);
-        let (revision, time) = (self.revision(), self.time());
+        let revision = self.revision();
         match control {
             Control::Abort => return self.take_step(tenant, moving, record, Step::RollBack, Some(AbortCause::Requested)),
             // After an aborted return, the tenant may still have the pods that it had before. So the copy begins without a stop again.
@@ -56,7 +56,7 @@ impl Applier<'_> {
             }
             Control::Revert => {
                 let after = Moving { is_return: true, ..moving.switched_back(revision) };
-                self.switch_without_copy(tenant, moving, after, record.reversed(revision, true, time));
+                self.switch_without_copy(tenant, moving, after, record.reversed(true, self.state));
             }
             Control::EndSoak => {
                 if accepts_loss {
@@ -64,7 +64,7 @@ impl Applier<'_> {
                     give_up_detached(self.state, tenant.id, &mut record.other_facts);
                 }
                 let tenant = self.end_soak_of_old_copies(tenant);
-                record.is_soak_ended = true;
+                record.soak_end = SoakEnd::Early;
                 if moving.stage == Stage::Activate {
                     return self.take_step(tenant, moving, record, Step::Soak, None);
                 }
@@ -158,10 +158,10 @@ pub(crate) fn check_control(
         Control::Back | Control::Revert if record.has_lost_copy() => {
             Some("one of its old volumes is lost; finish this migration, then move the tenant again")
         }
-        Control::Back if has_lost_volume(state, tenant) && state.level() >= FeatureLevel::OLD_COPIES => Some(
+        Control::Back if state.has_lost_volume(tenant.id) && state.level() >= FeatureLevel::OLD_COPIES => Some(
             "it has lost a volume in its target, so its data cannot be copied back; `roadstead migration revert` starts it with its old volumes",
         ),
-        Control::Revert if !has_lost_volume(state, tenant) => {
+        Control::Revert if !state.has_lost_volume(tenant.id) => {
             Some("it has not lost a volume in its target; `roadstead migration back` returns it with everything that it wrote")
         }
         Control::Revert if moving.target_seen != Some(ObservedPhase::Stopped) => {
@@ -201,12 +201,7 @@ pub(crate) fn check_control(
 /// Whether a migration's source may still send a last copy: its agent reports, and has not stopped the tenant for the loss of a volume. A
 /// disk that is handed over needs the source's agent to give it up.
 fn may_source_go_on(state: &State, tenant: &Tenant, moving: &Moving) -> bool {
-    let is_broken = has_lost_volume(state, tenant) && moving.is_stopped() && !volume_plan(state, tenant.id).shares_disks();
+    let is_broken = state.has_lost_volume(tenant.id) && moving.is_stopped() && !volume_plan(state, tenant.id).shares_disks();
     let is_given_up = is_broken && state.level() >= FeatureLevel::LAST_COPIES;
     !is_given_up && state.cluster_by_id(moving.source.cluster).is_some_and(|cluster| !cluster.silent)
-}
-
-/// Whether a tenant has lost a volume in the cluster where it should run. Its agent does not start such a tenant.
-fn has_lost_volume(state: &State, tenant: &Tenant) -> bool {
-    state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
 }

@@ -12,7 +12,8 @@ use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_waits_for_old_copy, starts_late, why_source_is_needed,
+    lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_awaits_start, source_waits_for_old_copy, starts_late,
+    why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
@@ -123,6 +124,9 @@ impl Applier<'_> {
         if step == Step::CleanUp && (needs_old_volumes(self.state, id, &moving) || source_waits_for_old_copy(&tenant)) {
             return Err(Rejection::Stale);
         }
+        if step == Step::CleanUp && source_awaits_start(self.state, &tenant, self.time()) {
+            return Err(Rejection::Stale);
+        }
         if step == Step::Quiesce {
             (record.stop_began, record.accepted_copy) = (Some(self.time()), record.predicted_copy());
         }
@@ -134,8 +138,7 @@ impl Applier<'_> {
         let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair);
         let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
         if step == Step::Return && moving.stage == Stage::Activate && self.state.level() >= FeatureLevel::MOVER_FINDINGS {
-            // Drains and plans avoid a target that had an obstacle. Another attempt there would be another outage.
-            let cause = AbortCause::Obstacle { side: Side::Target, what: "the tenant did not become ready in the target".to_owned() };
+            let cause = AbortCause::not_ready();
             self.add_event(id, EventKind::RolledBack { from: moving.source.cluster, to: moving.target.cluster, cause });
         }
         self.take_step(tenant, moving, record, step, cause)
@@ -186,7 +189,7 @@ impl Applier<'_> {
                 // A reversal resets the record: the earlier rounds copied in the other direction, and a confirmed stop applied to the
                 // previous source.
                 let is_reversed = after.source.cluster != moving.source.cluster;
-                let record = if is_reversed { record.reversed(self.revision(), after.is_return, self.time()) } else { record };
+                let record = if is_reversed { record.reversed(after.is_return, self.state) } else { record };
                 self.keep_moving(tenant, moving, after, record, event);
             }
             After::Bound { .. } | After::Deleted { .. } => self.end_migration(tenant, after),
@@ -243,8 +246,7 @@ impl Applier<'_> {
         let (moving, record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
         let since = moving.deletion.map_or(self.time(), |deletion| deletion.since);
         let after = moving.deleted(Deletion { since, purge }, self.revision());
-        let record =
-            if after.is_return == moving.is_return { record } else { record.reversed(self.revision(), after.is_return, self.time()) };
+        let record = if after.is_return == moving.is_return { record } else { record.reversed(after.is_return, self.state) };
         self.keep_moving(tenant, moving, after, record, Some(EventKind::Released { purge }));
         Ok(self.done())
     }
@@ -263,7 +265,7 @@ impl Applier<'_> {
         match (purge, seen) {
             (true, Some(ObservedPhase::Absent)) => self.drop_tenant(tenant.id),
             (false, Some(ObservedPhase::Stopped)) => {
-                let until = self.time().after(self.retention(&tenant));
+                let until = self.time().after(self.state.retention(&tenant));
                 self.keep_tenant(Tenant { phase: Phase::Retained { binding, until }, ..tenant }, Some(EventKind::Retained { until }));
             }
             _ => self.keep_tenant(Tenant { phase: Phase::Releasing { binding, since, purge }, ..tenant }, None),
@@ -325,8 +327,7 @@ impl Applier<'_> {
             self.state.put_facts(cluster, &tenant, self.claimed_facts(tenant.id, cluster));
         }
         let Some((_, record)) = migration_of(self.state, &tenant) else { return };
-        let record =
-            if after.source.cluster == moving.source.cluster { record } else { record.reversed(self.revision(), true, self.time()) };
+        let record = if after.source.cluster == moving.source.cluster { record } else { record.reversed(true, self.state) };
         self.keep_moving(tenant, moving, after, record, None);
     }
 

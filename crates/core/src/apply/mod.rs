@@ -8,8 +8,8 @@
 //!
 //! - Tenants: `tenant`, `misplaced` (constraints that no longer hold), `events` (their histories).
 //! - Reports of agents: `report`, `restored` and `restored_orders` (after a restore), `observed`, `notices`.
-//! - Moves: `stops` (stops that destroy a volume), `migration`, `old_copies`, `control` (what operators change about migrations), `shared_storage`,
-//!   `group` (tenants that move together).
+//! - Moves: `stops` (stops that destroy a volume), `migration`, `old_copies`, `failed_starts`, `control` (what operators change about
+//!   migrations), `shared_storage`, `group` (tenants that move together).
 //! - Roll-outs and plans: `rollout`, `rollout_start`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`, `plan_cordon`, `precedence`
 //!   (operators' orders end automatic work).
 //! - The fleet: `join` (tokens), `secret`, `cluster`, `fleet` (pools, classes, policy), `capacity` (rented clusters), `bookkeeping` (history
@@ -28,6 +28,7 @@ mod stops;
 mod migration;
 mod findings;
 mod old_copies;
+mod failed_starts;
 mod control;
 mod group;
 mod shared_storage;
@@ -303,6 +304,7 @@ impl<'a> Applier<'a> {
     /// Adds or replaces a tenant, and adds events to the tenant's history.
     fn keep_tenant(&mut self, mut tenant: Tenant, events: impl IntoIterator<Item = EventKind>) {
         tenant.changed = self.revision();
+        self.forget_failed_start(&mut tenant);
         let packed = self.state.tenants.get(tenant.id);
         let before = packed.map(|packed| Arc::new(packed.tenant()));
         let mut history = packed.map(Packed::history).unwrap_or_default();

@@ -36,6 +36,7 @@ impl Applier<'_> {
             self.add_trouble_event(cluster.id, &tenant, facts.trouble.as_ref());
             self.doubt_readiness(cluster.id, &tenant, facts.trouble.as_ref());
             self.state.put_facts(cluster.id, &tenant, facts);
+            self.record_failed_start(&tenant);
             let tenant = Some(Arc::new(tenant));
             let facts = self.state.records.tenant_facts.get(&seen.id).cloned();
             self.changes.push(Change::Tenant { before: tenant.clone(), after: tenant, facts });

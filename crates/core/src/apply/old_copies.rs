@@ -8,7 +8,7 @@ use crate::command::{Kind, Rejection};
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Revision};
 use crate::migration::{
-    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, Stage, Step, best_copy, fallback, fallback_in,
+    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, SoakEnd, Stage, Step, best_copy, fallback, fallback_in,
     half_written, is_half_written, needed_copy, old_copy_wait, source_as_old_copy,
 };
 use crate::observed::TenantFacts;
@@ -86,7 +86,7 @@ impl Applier<'_> {
     /// Ends the soak times of all old copies. Returns the stored tenant.
     pub(super) fn end_soak_of_old_copies(&mut self, mut tenant: Tenant) -> Tenant {
         if !tenant.old_copies.is_empty() {
-            tenant.old_copies.iter_mut().for_each(|copy| (copy.until, copy.is_soak_ended) = (copy.until.min(self.state.time()), true));
+            tenant.old_copies.iter_mut().for_each(|copy| (copy.until, copy.soak_end) = (copy.until.min(self.state.time()), SoakEnd::Early));
             self.keep_tenant(tenant.clone(), None);
         }
         tenant

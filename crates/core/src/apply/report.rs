@@ -97,7 +97,7 @@ impl Applier<'_> {
                 ObservedPhase::Stopped | ObservedPhase::Absent | ObservedPhase::Receiving | ObservedPhase::HandedOver,
             ) => (Some(Phase::Bound { binding, running: false }), None),
             (Phase::Releasing { purge: false, .. }, ObservedPhase::Stopped) => {
-                let until = self.time().after(self.retention(&tenant));
+                let until = self.time().after(self.state.retention(&tenant));
                 (Some(Phase::Retained { binding, until }), Some(EventKind::Retained { until }))
             }
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, ObservedPhase::Absent) => (None, None),
@@ -144,10 +144,6 @@ impl Applier<'_> {
         let shard = self.state.ledger().first_shard_with_room(id, all_shards(cluster)).unwrap_or(ShardId(0));
         self.open_shard(id, shard).ok()?;
         Some(shard)
-    }
-
-    pub(super) fn retention(&self, tenant: &Tenant) -> crate::time::Millis {
-        self.state.class(tenant.spec.class.as_str(), &tenant.spec.version).map_or_else(Default::default, |class| class.retain)
     }
 
     pub(super) fn mark_silent(&mut self, cluster: ClusterId) -> CommandResult {

@@ -130,7 +130,7 @@ impl Applier<'_> {
         if self.state.level() < FeatureLevel::FAILED_VERSIONS || (!tenant.phase.is_deleted() && reports_readiness(self.state, tenant)) {
             return;
         }
-        let trouble = self.state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).filter(|it| is_troubled(Some(it)));
+        let trouble = self.state.trouble_of(tenant.id).filter(|it| is_troubled(Some(it)));
         let status = match (&member.status, trouble) {
             (MemberStatus::Ready { since }, _) if since.after(rollout.options.soak) > self.time() => MemberStatus::Unverified,
             (MemberStatus::Changing { was_troubled: false, .. }, Some(trouble)) => {

@@ -46,7 +46,7 @@ fn risk<'a>(state: &'a State, tenant: &Tenant) -> Option<&'a Trouble> {
     if place.role != Role::Run || state.level() < FeatureLevel::SAFE_STOPS {
         return None;
     }
-    let trouble = state.facts_of(tenant.id)?.trouble.as_ref()?;
+    let trouble = state.trouble_of(tenant.id)?;
     let is_at_risk = match trouble.kind {
         TroubleKind::VolumeDeleting => true,
         // Older agents report a volume that is being deleted as lost, too. If the tenant still runs, its pods may use the volume.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Contacts;
 use crate::id::{ClusterId, Revision, TenantId};
-use crate::migration::{Stage, needs_old_volumes, old_copy_wait};
+use crate::migration::{Stage, needs_old_volumes, old_copy_wait, source_awaits_start};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 use crate::time::{Millis, Timestamp};
@@ -58,7 +58,9 @@ pub fn report_interval(state: &State, cluster: ClusterId, usual: Millis) -> Mill
     let horizon = state.time().after(usual);
     let is_soak_over = |tenant: Tenant| match tenant.phase {
         Phase::Moving(moving) if moving.target.cluster == cluster => {
-            matches!(moving.stage, Stage::Activate | Stage::Soak) && !needs_old_volumes(state, tenant.id, &moving)
+            matches!(moving.stage, Stage::Activate | Stage::Soak)
+                && !needs_old_volumes(state, tenant.id, &moving)
+                && !source_awaits_start(state, &tenant, horizon)
         }
         _ => false,
     };

@@ -6,7 +6,7 @@ use crate::command::Command;
 use crate::maintenance::Schedule;
 use crate::migration::{
     Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, after_late_start, detached_loss, has_lost_data, is_overdue,
-    needs_old_volumes, next, next_old_copy_step, partly_copied, source_waits_for_old_copy, troubles,
+    needs_old_volumes, next, next_old_copy_step, partly_copied, source_awaits_start, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
 use crate::rollout::{holds_repair_back, holds_rollout_back};
@@ -81,6 +81,9 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     let is_soaking = matches!(step, Ok(Step::CleanUp) | Err(Waits::Evidence(Missing::SoakEnd)));
     if is_soaking && let Some(step) = after_late_start(state, tenant, now) {
         return Some(step);
+    }
+    if step == Ok(Step::CleanUp) && source_awaits_start(state, tenant, now) {
+        return Some(Err(Waits::FailedStart));
     }
     let is_forbidden = || apply::why_target_is_forbidden(state, tenant, &moving).is_some();
     // The roll-out may bring the version with which the tenant can start, so the two must not wait for each other.

@@ -49,6 +49,15 @@ pub enum AbortCause {
     Companion(Name),
 }
 
+impl AbortCause {
+    /// The cause with which a tenant returns by itself after the switch. It is an obstacle, so that drains and plans avoid the target:
+    /// another attempt there would be another outage.
+    #[must_use]
+    pub fn not_ready() -> Self {
+        Self::Obstacle { side: Side::Target, what: "the tenant did not become ready in the target".to_owned() }
+    }
+}
+
 impl Migration {
     /// Why a mover cannot continue; the source's trouble if both movers have one.
     pub(super) fn trouble(&self) -> Option<&str> {

@@ -1,6 +1,6 @@
 //! The evidence that each step needs. [`crate::apply`] takes no step without it.
 
-use super::{Migration, Moving, Stage, Step, rescued_by};
+use super::{Migration, Moving, SoakEnd, Stage, Step, rescued_by};
 use crate::id::TenantId;
 use crate::observed::TroubleKind;
 use crate::request::ObservedPhase;
@@ -88,14 +88,14 @@ pub fn check(moving: &Moving, migration: &Migration, desired: Desired, now: Time
 /// Whether the source must keep its volumes beyond the soak time, because the tenant has lost data in its target.
 pub(crate) fn needs_old_volumes(state: &State, id: TenantId, moving: &Moving) -> bool {
     // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
-    let is_given_up = state.migration_of(id).is_some_and(|record| record.is_soak_ended && record.has_lost_copy());
+    let is_given_up = state.migration_of(id).is_some_and(|record| record.soak_end == SoakEnd::Early && record.has_lost_copy());
     let has_detached = state.migration_of(id).is_some_and(|record| rescued_by(state, id, &record.other_facts).is_some());
     (has_detached || (has_lost_data(state, id) && !is_given_up)) && !moving.deletion.is_some_and(|deletion| deletion.purge)
 }
 
 /// Whether a tenant has lost a volume or secret in the cluster where it should run, or is about to.
 pub(crate) fn has_lost_data(state: &State, id: TenantId) -> bool {
-    state.facts_of(id).and_then(|facts| facts.trouble.as_ref()).is_some_and(|trouble| match trouble.kind {
+    state.trouble_of(id).is_some_and(|trouble| match trouble.kind {
         TroubleKind::VolumeLost | TroubleKind::VolumeDeleting | TroubleKind::SecretLost => true,
         TroubleKind::Waits | TroubleKind::Blocked | TroubleKind::HeldBack | TroubleKind::Warning => false,
     })

@@ -1,33 +1,60 @@
 //! A tenant that is hibernated or deleted reaches the stage `Soak` without a start in its target. If it is started later, the same rules
 //! hold as in the stage `Activate`: the source keeps its volumes, and the tenant returns if it does not become ready.
+//!
+//! A tenant that is stopped, or moves on, while its start fails cannot return by itself. Its old volumes then stay until it has been ready.
 
-use super::{Missing, Stage, Step, Waits};
+use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits};
 use crate::command::FeatureLevel;
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::Timestamp;
 
+/// The migration of a tenant that is switched, is not ready, and has a source to return to.
+fn with_way_back<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
+    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
+    let is_unready = matches!(moving.stage, Stage::Activate | Stage::Soak) && !moving.is_running();
+    let has_way_back = record.is_planned_return(&moving) || (!moving.is_return && !record.is_stop_confirmed);
+    let can_return = has_way_back && record.soak_end != SoakEnd::Early && !record.has_lost_copy();
+    (is_unready && can_return && state.level() >= FeatureLevel::LATE_STARTS).then_some((moving, record))
+}
+
+/// Like [`with_way_back`], for a tenant that should run.
+fn starting<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
+    let should_run = !tenant.phase.is_deleted() && tenant.spec.desired == Desired::Running;
+    // After a restore, a tenant may serve although its agent reports a trouble instead of a phase.
+    with_way_back(state, tenant).filter(|(_, record)| should_run && record.id.incarnation == state.incarnation())
+}
+
 /// Whether a tenant was stopped in its soak time, should run again, and is not ready yet.
 pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
-    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return false };
-    let should_run = moving.deletion.is_none() && tenant.spec.desired == Desired::Running;
-    // After a restore, a tenant may serve although its agent reports a trouble instead of a phase.
-    let is_restored = record.id.incarnation != state.incarnation();
-    let has_way_back = record.is_planned_return(&moving) || (!moving.is_return && !record.is_stop_confirmed);
-    let can_return = has_way_back && !record.is_soak_ended && !record.has_lost_copy() && !is_restored;
-    moving.stage == Stage::Soak && should_run && !moving.is_running() && can_return && state.level() >= FeatureLevel::LATE_STARTS
+    starting(state, tenant).is_some_and(|(moving, _)| moving.stage == Stage::Soak)
+}
+
+/// Whether a tenant should run in its target, and has a trouble instead of being ready.
+pub(crate) fn has_failed_start(state: &State, tenant: &Tenant) -> bool {
+    let is_troubled = state.trouble_of(tenant.id).is_some_and(|trouble| matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Blocked));
+    is_troubled && starting(state, tenant).is_some()
+}
+
+/// Whether old volumes stay beyond their soak time, because of [`SoakEnd::AfterStart`].
+pub(super) fn awaits_start(state: &State, tenant: &Tenant, soak_end: SoakEnd, now: Timestamp) -> bool {
+    // The retention of a deleted tenant begins only when its migration has ended, so this wait needs its own limit.
+    let deletion = if let Phase::Moving(moving) = tenant.phase { moving.deletion } else { None };
+    let is_given_up = deletion.is_some_and(|deletion| deletion.purge || now >= deletion.since.after(state.retention(tenant)));
+    soak_end == SoakEnd::AfterStart && !is_given_up
+}
+
+/// [`awaits_start`] for the source of a tenant's migration.
+pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
+    with_way_back(state, tenant).is_some_and(|(_, record)| awaits_start(state, tenant, record.soak_end, now))
 }
 
 /// The next step of a tenant that [`starts_late`].
 pub(crate) fn after_late_start(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
-    if !starts_late(state, tenant) {
-        return None;
-    }
-    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
-    let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+    let (moving, record) = starting(state, tenant).filter(|(moving, _)| moving.stage == Stage::Soak)?;
     // Agents report a tenant that has waited for too long as blocked, unless it runs briefly in between.
-    let is_overdue = trouble.is_some_and(|trouble| {
+    let is_overdue = state.trouble_of(tenant.id).is_some_and(|trouble| {
         trouble.kind == TroubleKind::Blocked || (trouble.kind == TroubleKind::Waits && now.since(trouble.since) > record.time_to_start())
     });
     // A drain may have reported the source as empty, so its nodes may be gone at any time.

@@ -41,7 +41,7 @@ pub(crate) use findings::{StoredFindings, known_findings};
 pub(crate) use last_copy::may_have_lost_source;
 pub use last_copy::{abort_loses_data, detached_loss};
 pub(crate) use last_copy::{lost_detached, mounts_lost_volume, partly_copied, rescued_by};
-pub(crate) use late_start::{after_late_start, starts_late};
+pub(crate) use late_start::{after_late_start, has_failed_start, source_awaits_start, starts_late};
 pub(crate) use loss::surviving_copies;
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{ClaimedVolumes, DataClaim, Sighting};
@@ -54,7 +54,7 @@ pub use progress::{CopyProgress, ObservedProgress, ProgressReport};
 pub use queue::{MAX_QUEUED_MOVES, QueuedMove, RequestedMove, Turn};
 pub use record::{
     Control, CopyReport, MAX_ADDRESS_BYTES, MAX_LEFT_CLAIMS, MAX_OBSTACLES, Migration, MoveCheck, MoveOptions, MoverState, MoverSupport,
-    ObservedMover, Round, Side,
+    ObservedMover, Round, Side, SoakEnd,
 };
 pub use stage::{After, Deletion, IllegalStep, Moving, Stage, Step};
 pub(crate) use stop_time::Restarts;

@@ -80,6 +80,11 @@ pub enum Waits {
         "the tenant does not become ready in the target, and its source is cordoned; `roadstead migration back` returns it anyway, and `roadstead migration finish` deletes the old volumes"
     )]
     ReturnToCordoned,
+    /// See [`super::SoakEnd::AfterStart`].
+    #[error(
+        "the tenant was stopped while it failed to start, so the source keeps its volumes; start the tenant, or delete them with `roadstead migration finish` or a purge"
+    )]
+    FailedStart,
     /// One side has lost a detached volume. The text names the next steps.
     #[error("{0}")]
     DetachedVolume(String),
@@ -143,6 +148,7 @@ impl Waits {
             | Self::Confirmation
             | Self::LostData
             | Self::ReturnToCordoned
+            | Self::FailedStart
             | Self::DetachedVolume(_)
             | Self::OnlyCopy
             | Self::CannotStart(_)

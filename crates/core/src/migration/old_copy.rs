@@ -6,7 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Migration, Stage, Step, has_lost_data, rescued_by};
+use super::late_start::awaits_start;
+use super::{Migration, SoakEnd, Stage, Step, has_lost_data, rescued_by};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
 use crate::ledger::Ledger;
@@ -31,8 +32,8 @@ pub struct OldCopy {
     pub successor: (ClusterId, Name),
     /// When the soak time ends.
     pub until: Timestamp,
-    /// Whether an operator has ended the soak time early.
-    pub is_soak_ended: bool,
+    /// When the volumes may be deleted.
+    pub soak_end: SoakEnd,
     /// What the volumes are good for.
     pub state: OldCopyState,
     /// The spec that the cluster renders, apart from the hostnames. Later updates do not reach the copy, so they need no room there.
@@ -81,6 +82,9 @@ pub enum OldCopyWait {
     /// The soak time must pass.
     #[error("its soak time has not passed")]
     SoakEnd,
+    /// See [`SoakEnd::AfterStart`].
+    #[error("the tenant has not been ready since a start that failed; `roadstead migration finish` deletes the copy anyway")]
+    FailedStart,
     /// A migration updates the copy.
     #[error("the tenant moves back into it")]
     Reused,
@@ -163,7 +167,7 @@ pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCo
         migration: record.id,
         successor: (moving.target.cluster, name_of(state, moving.target.cluster)?),
         until: if is_being_deleted { record.stage_since } else { record.stage_since.after(record.soak()) },
-        is_soak_ended: record.is_soak_ended,
+        soak_end: record.soak_end,
         state: match is_half_written(state, tenant, moving.source.cluster) {
             _ if is_being_deleted => OldCopyState::BeingDeleted,
             true => OldCopyState::HalfWritten,
@@ -229,7 +233,7 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
     }
     if !is_purged && !copy.is_being_deleted() {
         // If both clusters have lost data, only the operator can decide that the remaining old volumes are useless.
-        if has_lost_data(state, tenant.id) && !(copy.is_soak_ended && copy.has_lost_volume()) {
+        if has_lost_data(state, tenant.id) && !(copy.soak_end == SoakEnd::Early && copy.has_lost_volume()) {
             return Some(OldCopyWait::LostData);
         }
         if let Some(volume) = rescued_by(state, tenant.id, &copy.facts) {
@@ -237,6 +241,9 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
         }
         if now < copy.until {
             return Some(OldCopyWait::SoakEnd);
+        }
+        if awaits_start(state, tenant, copy.soak_end, now) && copy.is_usable() {
+            return Some(OldCopyWait::FailedStart);
         }
     }
     // A silent cluster may have lost the tenant's data.

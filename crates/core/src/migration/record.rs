@@ -3,10 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::Moving;
+use crate::command::FeatureLevel;
 use crate::id::{Epoch, Name, Revision, TenantId};
 use crate::join::Digest;
 use crate::observed::TenantFacts;
 use crate::policy::MovePolicy;
+use crate::state::State;
 use crate::time::{Millis, Timestamp};
 use crate::window::Window;
 
@@ -166,6 +168,17 @@ pub enum Control {
     Revert,
 }
 
+/// When old volumes may be deleted. Variants are stored, so new variants are added only at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SoakEnd {
+    /// When the soak time has passed.
+    OnTime,
+    /// At once, because an operator has ended the soak time.
+    Early,
+    /// When the soak time has passed and the tenant has been ready again. Its last start had a trouble.
+    AfterStart,
+}
+
 /// A migration as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
@@ -189,8 +202,8 @@ pub struct Migration {
     pub is_stop_confirmed: bool,
     /// Whether the tenant may be stopped although it then loses a volume that is being deleted.
     pub is_loss_accepted: bool,
-    /// Whether an operator has ended the soak time early.
-    pub is_soak_ended: bool,
+    /// When the source may delete its volumes.
+    pub soak_end: SoakEnd,
     /// Number of returns, automatic or requested.
     pub returns: u8,
     /// Reported facts about the volumes in the cluster where the tenant does not run.
@@ -226,7 +239,7 @@ impl Migration {
             is_switch_requested: false,
             is_stop_confirmed: false,
             is_loss_accepted: false,
-            is_soak_ended: false,
+            soak_end: SoakEnd::OnTime,
             returns: 0,
             other_facts: TenantFacts::default(),
             max_rate: None,
@@ -239,18 +252,23 @@ impl Migration {
         }
     }
 
-    /// The record of a new migration `id` in the other direction. It keeps the known facts about the tenant's volumes.
-    #[must_use]
-    pub fn reversed(self, id: Revision, is_return: bool, now: Timestamp) -> Self {
-        let options = MoveOptions { hold: false, ..self.options };
+    /// The record of a new migration in the other direction, which begins with the entry that is being applied to `state`. It keeps what is
+    /// known about the tenant's volumes and its start.
+    pub(crate) fn reversed(self, is_return: bool, state: &State) -> Self {
+        let mut new = Self::new(state.revision(), MoveOptions { hold: false, ..self.options }, state.time());
+        if state.level() >= FeatureLevel::LATE_STARTS {
+            // After an aborted return, no agent reports this time again.
+            new.target.check.ready_within = self.target.check.ready_within;
+        }
+        let soak_end = if self.soak_end == SoakEnd::Early { SoakEnd::OnTime } else { self.soak_end };
         let returns = self.returns.saturating_add(u8::from(is_return));
-        Self { returns, other_facts: self.other_facts, is_loss_accepted: self.is_loss_accepted, ..Self::new(id, options, now) }
+        Self { returns, soak_end, other_facts: self.other_facts, is_loss_accepted: self.is_loss_accepted, ..new }
     }
 
     /// How long the source keeps its volumes after the tenant has started in the target.
     #[must_use]
     pub fn soak(&self) -> Millis {
-        if self.is_soak_ended { Millis(0) } else { self.options.soak }
+        if self.soak_end == SoakEnd::Early { Millis(0) } else { self.options.soak }
     }
 
     /// Whether the present stage has lasted longer than the tenant may take to become ready.

@@ -35,7 +35,7 @@ pub struct MoveTrouble {
 #[must_use]
 pub fn troubles(state: &State, id: TenantId, moving: &Moving) -> Vec<MoveTrouble> {
     let Some(record) = state.migration_of(id) else { return Vec::new() };
-    let (own, other) = (state.facts_of(id).and_then(|facts| facts.trouble.as_ref()), record.other_facts.trouble.as_ref());
+    let (own, other) = (state.trouble_of(id), record.other_facts.trouble.as_ref());
     let mut found = Vec::new();
     match moving.stage {
         Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy => {

@@ -44,7 +44,7 @@ pub(crate) fn proof(state: &State, plan: &Plan, run: &Run) -> Proof {
         if cluster != planned.target || tenant.spec.desired != Desired::Running {
             continue;
         }
-        match state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.kind) {
+        match state.trouble_of(tenant.id).map(|trouble| trouble.kind) {
             None | Some(TroubleKind::Warning | TroubleKind::HeldBack) => is_given |= is_running,
             Some(_) if !planned.is_canary => {}
             Some(TroubleKind::Waits) => awaited = Some(planned.tenant.clone()),

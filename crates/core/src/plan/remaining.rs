@@ -72,7 +72,7 @@ pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByF
     for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {
         let cluster = tenant.phase.binding().filter(|at| at.cluster != lost).and_then(|at| state.cluster_by_id(at.cluster));
         let should_start = matches!(tenant.phase, Phase::Bound { running: false, .. }) && reports_readiness(state, &tenant);
-        let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+        let trouble = state.trouble_of(tenant.id);
         let has_failed = trouble.is_some_and(|trouble| !matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Warning));
         if cluster.is_none_or(|cluster| should_start && (has_failed || cluster.silent)) {
             left.down += 1;

@@ -66,7 +66,7 @@ pub(crate) fn holds_rollout_back(state: &State, tenant: &Tenant) -> bool {
 /// results never change.
 pub(crate) fn holds_repair_back(state: &State, tenant: &Tenant) -> bool {
     let is_copying = matches!(tenant.phase, Phase::Moving(moving) if moving.stage <= Stage::PreCopy);
-    let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+    let trouble = state.trouble_of(tenant.id);
     let is_down = || trouble.is_some_and(|it| it.kind == TroubleKind::Blocked || it.kind == TroubleKind::Waits && is_broken(state, tenant));
     is_copying && state.level() >= FeatureLevel::UPDATES_IN_MOVES && is_down() && holds_rollout_back(state, tenant)
 }
@@ -126,7 +126,7 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     if !reports_readiness(state, &tenant) {
         return Some(RolloutStep::Unverify(id));
     }
-    let trouble = state.facts_of(id).and_then(|facts| facts.trouble.as_ref());
+    let trouble = state.trouble_of(id);
     if let Some(blocked) = trouble.filter(|known| is_troubled(trouble) && known.kind != TroubleKind::Waits && known.since >= since) {
         return Some(RolloutStep::Fail(id, blocked.why.clone()));
     }

@@ -170,7 +170,7 @@ pub fn is_stopped_by_move(tenant: &Tenant) -> bool {
 
 /// Whether a tenant's agent reports a trouble that keeps the tenant from being ready.
 pub(crate) fn has_trouble(state: &State, id: TenantId) -> bool {
-    is_troubled(state.facts_of(id).and_then(|facts| facts.trouble.as_ref()))
+    is_troubled(state.trouble_of(id))
 }
 
 /// Marks a tenant whose agent has not reported it as ready since its class or version changed.

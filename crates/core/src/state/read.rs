@@ -13,7 +13,7 @@ use crate::id::{ClusterId, Incarnation, Name, Owner, Revision, ShardId, TenantId
 use crate::join::JoinToken;
 use crate::ledger::{Ledger, Refusal, Residents};
 use crate::migration::{CopyProgress, Migration, MoverSupport, QueuedMove};
-use crate::observed::{ClusterInfo, KnownDetails, TenantFacts, TroubleKind};
+use crate::observed::{ClusterInfo, KnownDetails, TenantFacts, Trouble, TroubleKind};
 use crate::occupancy::{Place, Role, Share, place_in, places};
 use crate::policy::{MovePolicy, Policy};
 use crate::pool::{EgressPrice, Pool};
@@ -165,6 +165,23 @@ impl State {
     #[must_use]
     pub fn facts_of(&self, id: TenantId) -> Option<&TenantFacts> {
         self.records.tenant_facts.get(&id).map(|facts| &**facts)
+    }
+
+    /// A tenant's trouble in the cluster where it should run.
+    #[must_use]
+    pub fn trouble_of(&self, id: TenantId) -> Option<&Trouble> {
+        self.facts_of(id)?.trouble.as_ref()
+    }
+
+    /// Whether a tenant has lost a volume in the cluster where it should run. Its agent neither starts nor copies such a tenant.
+    #[must_use]
+    pub fn has_lost_volume(&self, id: TenantId) -> bool {
+        self.trouble_of(id).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
+    }
+
+    /// How long a tenant's volumes are kept after its deletion.
+    pub(crate) fn retention(&self, tenant: &Tenant) -> crate::time::Millis {
+        self.class(tenant.spec.class.as_str(), &tenant.spec.version).map_or_else(Default::default, |class| class.retain)
     }
 
     /// The UIDs of a tenant's volumes in one cluster, if the cluster's agent has reported them.

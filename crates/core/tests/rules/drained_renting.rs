@@ -9,6 +9,7 @@ use roadstead_core::command::Command;
 use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
 use roadstead_core::decide::{DrainForecast, forecast_drain};
 use roadstead_core::migration::Stage;
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{Automatic, Halt, PlanCommand, PlanRequest, Purpose};
 use roadstead_core::request::Ask;
 use roadstead_core::tenant::TenantSpec;
@@ -72,6 +73,17 @@ fn a_drain_rents_nothing_while_it_is_stopped_or_own_clusters_have_room() {
         act(fleet);
         assert_eq!(orders(fleet), []);
     }
+}
+
+#[test]
+fn a_drain_rents_nothing_for_tenants_that_have_lost_a_volume() {
+    let mut fleet = movable_fleet(cloud());
+    for tenant in ["own-0", "own-1"] {
+        fleet.report_facts(tenant, &[], Some((TroubleKind::VolumeLost, "volume data is gone")));
+    }
+    drain(&mut fleet, "c0", false);
+    act(&mut fleet);
+    assert_eq!(orders(&fleet), []);
 }
 
 /// The tenant `t-0` runs in `aws-1`, and `c1` has room for it.

@@ -71,7 +71,7 @@ fn a_long_trouble_keeps_its_cause_at_every_feature_level() {
         let tenants = vec![ObservedFacts { id, epoch, volumes: Vec::new(), trouble: Some((TroubleKind::Waits, why.clone())) }];
         let observation = Observation { report: report("c0", None, Vec::new()), tenants, info: None };
         fleet.must(Ask::Observe(Box::new(observation.shortened_for(level))));
-        let stored = &fleet.state.facts_of(id).and_then(|facts| facts.trouble.as_ref()).expect("a trouble").why;
+        let stored = &fleet.state.trouble_of(id).expect("a trouble").why;
         assert!(stored.starts_with("Pod/db-0: ") && stored.ends_with("not found"), "{stored}");
         assert_eq!(*stored == why, is_whole);
     }

@@ -1,7 +1,9 @@
 //! Tests of tenants that start in their target for the first time during the soak time.
 
 use super::common::*;
+use super::move_updates::update;
 use super::moving_fleet::*;
+use roadstead_core::class::ClassVersion;
 use roadstead_core::decide::{is_migration_in_trouble, next_step};
 use roadstead_core::migration::{Control, Side, Stage, Waits};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
@@ -11,7 +13,7 @@ use roadstead_core::tenant::{Desired, TenantSpec};
 use roadstead_core::time::Millis;
 
 fn desire(fleet: &mut Fleet, desired: Desired) {
-    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { desired, ..fleet.tenant("a").spec }), expected: None });
+    fleet.must(update(TenantSpec { desired, ..fleet.tenant("a").spec }));
 }
 
 /// The tenant is stopped in the stage Activate, is started again, and waits for a pod.
@@ -27,6 +29,15 @@ fn restarted(by_deletion: bool) -> Fleet {
         desire(&mut fleet, Desired::Running);
     }
     report_waiting(&mut fleet);
+    fleet
+}
+
+fn hibernated_in_trouble() -> Fleet {
+    let mut fleet = at_stage(Stage::Activate);
+    report_waiting(&mut fleet);
+    desire(&mut fleet, Desired::Hibernated);
+    observe(&mut fleet, Side::Target, Stopped);
+    fleet.settle();
     fleet
 }
 
@@ -102,4 +113,51 @@ fn a_requested_return_is_reversed_once_if_the_tenant_does_not_start() {
     assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
     advance_to(&mut fleet, Stage::Activate);
     assert_eq!((pass(&mut fleet, 601), moving(&fleet).serving().cluster), (Stage::Soak, served));
+}
+
+#[test]
+fn a_tenant_that_is_hibernated_while_its_start_fails_keeps_its_old_volumes_until_it_was_ready() {
+    let mut fleet = hibernated_in_trouble();
+    assert_eq!(pass(&mut fleet, 3600), Stage::Soak);
+    assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::FailedStart)));
+    assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+    desire(&mut fleet, Desired::Running);
+    observe(&mut fleet, Side::Target, Running);
+    desire(&mut fleet, Desired::Hibernated);
+    observe(&mut fleet, Side::Target, Stopped);
+    assert_eq!(pass(&mut fleet, 1), Stage::Cleanup);
+}
+
+#[test]
+fn an_operator_gives_up_the_old_volumes_of_a_failed_start() {
+    let mut fleet = hibernated_in_trouble();
+    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::EndSoak });
+    assert_eq!(pass(&mut fleet, 1), Stage::Cleanup);
+}
+
+#[test]
+fn a_tenant_that_is_deleted_while_its_start_fails_keeps_its_old_volumes_for_its_retention() {
+    let mut fleet = at_stage(Stage::Activate);
+    fleet.must(Ask::PutClass { class: Box::new(ClassVersion { retain: Millis::from_secs(3600), ..class("2", 100) }) });
+    fleet.must(update(TenantSpec { version: "2".to_owned(), ..fleet.tenant("a").spec }));
+    report_waiting(&mut fleet);
+    fleet.must(Ask::ReleaseTenant { name: name("a"), purge: false, expected: None });
+    assert_eq!(pass(&mut fleet, 3000), Stage::Soak);
+    assert_eq!(pass(&mut fleet, 600), Stage::Cleanup);
+}
+
+#[test]
+fn the_old_copy_of_a_failed_start_stays_when_the_tenant_moves_on() {
+    let mut fleet = hibernated_in_trouble();
+    fleet.add_cluster(cluster("c2", 10), 1000);
+    fleet.support_moves();
+    fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name("c2")), options: OPTIONS });
+    advance_to(&mut fleet, Stage::PreCopy);
+    let is_deleted = |fleet: &Fleet| fleet.tenant("a").old_copies[0].is_being_deleted();
+    pass(&mut fleet, 600);
+    assert!(!is_deleted(&fleet));
+    desire(&mut fleet, Desired::Running);
+    observe(&mut fleet, Side::Source, Running);
+    pass(&mut fleet, 1);
+    assert!(is_deleted(&fleet));
 }

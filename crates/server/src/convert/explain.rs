@@ -4,6 +4,7 @@ use roadstead_api::v1;
 use roadstead_core::history::{EventKind, TenantEvent};
 use roadstead_core::id::ClusterId;
 use roadstead_core::ledger::Refusal;
+use roadstead_core::migration::AbortCause;
 use roadstead_core::observed::{Trouble, TroubleKind};
 use roadstead_core::schedule::{self, Cause, Explanation, Verdict};
 use roadstead_core::spec_change::SpecChange;
@@ -195,6 +196,9 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         }
         EventKind::CopyDiffers { from, to, differences } => {
             ("copy-differs", format!("the copy in {} differs from the original in {}: {}", name(*to), name(*from), differences.join("; ")))
+        }
+        EventKind::RolledBack { from, to, cause } if *cause == AbortCause::not_ready() => {
+            ("rolled-back", format!("it did not become ready in {}, and begins to return to {}", name(*to), name(*from)))
         }
         EventKind::RolledBack { from, to, cause } => {
             ("rolled-back", format!("its migration to {} was aborted, and it stays in {}: {cause}", name(*to), name(*from)))

@@ -256,7 +256,7 @@ fn first_trouble(state: &State, rollout: &Rollout) -> Option<String> {
         let why = match delay(state, &tenant) {
             _ if is_stopped_by_move(&tenant) => "its move has stopped it".to_owned(),
             Some(Delay::Silent(cluster)) => format!("the agent of cluster {} is silent", cluster_names(state)(cluster)),
-            Some(Delay::Moves) | None => state.facts_of(id)?.trouble.as_ref()?.why.clone(),
+            Some(Delay::Moves) | None => state.trouble_of(id)?.why.clone(),
         };
         Some(format!("tenant {}: {why}", tenant.spec.name))
     })

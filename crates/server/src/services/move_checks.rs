@@ -101,7 +101,7 @@ pub(super) async fn forecast(
     let volumes = shared_storage::wire_choices(&choices);
     let forecast = v1::MoveForecast { bytes, price_micros, lacks: [lacks, obstacles].concat(), waits_for, restart, unchecked, volumes };
     let mut warnings = egress_warnings(&state, target.map(|target| (tenant.id, target)), now);
-    let trouble = state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref());
+    let trouble = state.trouble_of(tenant.id);
     warnings.extend(trouble.map(|trouble| format!("the move waits before the stop if this trouble may prevent a start: {}", trouble.why)));
     Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast), warnings, companions: Vec::new() })
 }

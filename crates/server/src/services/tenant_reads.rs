@@ -130,7 +130,7 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     let matches = |tenant: &Tenant| {
         filter.matches(tenant, filter.cluster.as_deref().and_then(|name| state.cluster(name)).map(|cluster| cluster.id))
             && access.sees_tenant(state, tenant)
-            && filter.matches_trouble(state.facts_of(tenant.id).and_then(|facts| facts.trouble.as_ref()).map(|trouble| trouble.kind))
+            && filter.matches_trouble(state.trouble_of(tenant.id).map(|trouble| trouble.kind))
     };
     let later = |tenant: &Tenant| after.is_none_or(|after| tenant.spec.name.as_str() > after);
     let indexed: Vec<Tenant> = match (&owners, cluster_name) {

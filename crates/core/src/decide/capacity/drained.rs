@@ -151,5 +151,9 @@ fn needs_only_room(state: &State, tenant: &Tenant, way: Option<Way>) -> bool {
             Some(EventKind::RolledBack { cause: AbortCause::Obstacle { side: Side::Source, .. }, .. })
         )
     };
-    takes_part && !has_target && way.unwrap_or_else(|| way_of_next_move(state, tenant)) != Way::Reattach && !is_obstructed()
+    takes_part
+        && !has_target
+        && !state.has_lost_volume(tenant.id)
+        && way.unwrap_or_else(|| way_of_next_move(state, tenant)) != Way::Reattach
+        && !is_obstructed()
 }
