@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::volumes::MovingVolume;
 use crate::kube::disks::Disk;
+use crate::kube::object::Extra;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -104,6 +105,8 @@ pub(super) fn split_exclusive(mut groups: Vec<Group>) -> Vec<Group> {
 pub(super) enum Access {
     /// Through a holder on this node. Without a node, the scheduler chooses the node.
     Holder(Option<String>),
+    /// Through a holder that the scheduler puts on this node. A claim of the group is unbound, and only the scheduler may be able to bind it.
+    ScheduledHolder(String),
     /// Through the tenant's own pod, because no second pod can mount the volume.
     TenantPod { uid: String, node: String },
     /// The volume cannot be reached now: the only pod that may mount the volume is starting or ending.
@@ -127,7 +130,10 @@ impl Follower {
         }
         let node = self.nodes.get(&key).filter(|node| cluster.nodes.get(*node) == Some(&true)).cloned();
         if !group.is_exclusive() {
-            return Access::Holder(node);
+            return match node {
+                Some(node) if !group.volumes.iter().all(|volume| is_bound(ns, &volume.name)) => Access::ScheduledHolder(node),
+                node => Access::Holder(node),
+            };
         }
         let gets_pod = group.workload.as_ref().and_then(|id| cluster.object(ns, id)).is_some_and(|live| !live.stopped);
         match (user, node) {
@@ -136,4 +142,9 @@ impl Follower {
             (Some(_) | None, _) => Access::Unavailable,
         }
     }
+}
+
+fn is_bound(ns: &NamespaceState, claim: &str) -> bool {
+    let mut named = ns.objects.values().filter_map(|objects| objects.get(claim));
+    named.any(|live| matches!(&live.extra, Extra::Claim { volume, .. } if !volume.is_empty()))
 }

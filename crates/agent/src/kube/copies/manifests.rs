@@ -136,6 +136,13 @@ fn pin(pod: &mut Value, node: &str) {
     pod["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
 }
 
+/// Makes the scheduler put a pinned pod on its node, and bind the pod's claims.
+pub(super) fn through_scheduler(mut pod: Value) -> Value {
+    let node = pod["spec"]["nodeName"].take();
+    scheduling::require_nodes(&[json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]})], &mut pod);
+    pod
+}
+
 /// A pod that keeps the working files of a node's mover while the mover is replaced. Without these files, the next mover reads all data again.
 pub(super) fn scratch_holder(settings: &MoveSettings, tenant: TenantId, node: &str) -> Value {
     let name = format!("roadstead-scratch-{tenant}-{}", suffix(&node.into()));

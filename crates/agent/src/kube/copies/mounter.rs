@@ -101,10 +101,12 @@ impl Mounter {
 
     /// Returns the places of the volumes, and all pods that must keep running.
     async fn mount(&self, access: &[Access]) -> Result<(Places, Vec<Pod>), Failed> {
+        let holder = |group: &Group, node: Option<&str>| {
+            manifests::holder(&self.settings, self.pods.tenant, group, &self.groups, self.is_source, node)
+        };
         let manifest = |(group, access): (&Group, &Access)| match access {
-            Access::Holder(node) => {
-                Some(manifests::holder(&self.settings, self.pods.tenant, group, &self.groups, self.is_source, node.as_deref()))
-            }
+            Access::Holder(node) => Some(holder(group, node.as_deref())),
+            Access::ScheduledHolder(node) => Some(manifests::through_scheduler(holder(group, Some(node)))),
             Access::TenantPod { .. } | Access::Unavailable => None,
         };
         let wanted: Vec<Option<Value>> = self.groups.iter().zip(access).map(manifest).collect();
@@ -114,8 +116,10 @@ impl Mounter {
             let holder = manifest.as_ref().and_then(|manifest| pods.iter().find(|pod| pod.name_any() == name_of(manifest)));
             let (uid, node) = match (access, holder) {
                 (Access::TenantPod { uid, node }, _) => (uid.clone(), node.clone()),
-                (Access::Holder(_), Some(holder)) => (uid_of(holder).to_owned(), self.pods.until_running(holder).await?),
-                (Access::Holder(_) | Access::Unavailable, _) => {
+                (Access::Holder(_) | Access::ScheduledHolder(_), Some(holder)) => {
+                    (uid_of(holder).to_owned(), self.pods.until_running(holder).await?)
+                }
+                (Access::Holder(_) | Access::ScheduledHolder(_) | Access::Unavailable, _) => {
                     let name = &group.volumes[0].name;
                     return Err(errors::retry(format!(
                         "the tenant's own pod needs volume {name} first; waiting until this pod runs or has ended"

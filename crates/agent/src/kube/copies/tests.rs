@@ -56,9 +56,16 @@ fn pods_that_share_a_disk_share_a_holder() {
 
 /// Returns how a volume is reached after each step. Each step sets the number of replicas and the pod of the workload that uses the volume.
 fn accesses(mode: &str, steps: &[(u32, Option<SlimPod>)]) -> Vec<Access> {
+    accesses_of_claim("disk", mode, steps)
+}
+
+/// Like [`accesses`], for a claim that is bound to the PersistentVolume `bound`, unless that is empty.
+fn accesses_of_claim(bound: &str, mode: &str, steps: &[(u32, Option<SlimPod>)]) -> Vec<Access> {
     let (store, mut follower) = (Store::new("templates"), Follower::default());
     let add = |api_version: &str, kind: &str| store.add(Kind { api_version: api_version.to_owned(), kind: kind.to_owned() }).unwrap();
     let (_, deployments) = (add("v1", "Namespace"), add("apps/v1", "Deployment"));
+    let claim = json!({"metadata": {"name": "data", "namespace": "acme", "resourceVersion": "1"}, "spec": {"volumeName": bound}});
+    store.put(add("v1", "PersistentVolumeClaim"), from_value(claim).unwrap(), false);
     store.change_shared(|cluster| cluster.nodes.extend([("n1".to_owned(), true), ("n2".to_owned(), true), ("off".to_owned(), false)]));
     let groups = groups(&[workload("Deployment", "db", &["data"])], &[volume("data", mode)]);
     let step = |((replicas, pod), version): (&(u32, Option<SlimPod>), u32)| {
@@ -74,6 +81,13 @@ fn accesses(mode: &str, steps: &[(u32, Option<SlimPod>)]) -> Vec<Access> {
 
 fn pod(node: &str, started: bool, deleting: bool) -> Option<SlimPod> {
     Some(SlimPod { uid: "u".into(), node: Some(node.into()), started, deleting, claims: ["data".into()].into(), ..SlimPod::default() })
+}
+
+#[test]
+fn the_scheduler_places_the_holder_of_an_unbound_claim() {
+    assert_eq!(accesses_of_claim("", "Once", &[(1, pod("n1", true, false))]), [Access::ScheduledHolder("n1".to_owned())]);
+    let spec = &manifests::through_scheduler(json!({"spec": {"nodeName": "n1"}}))["spec"];
+    assert!(spec["nodeName"].is_null() && spec["affinity"].to_string().contains(r#""values":["n1"]"#), "{spec}");
 }
 
 #[test]
