@@ -113,7 +113,6 @@ pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -
         Some(latest) if latest.state == RolloutState::Aborted && latest.options == start.options => {
             refused(format!("an operator has aborted this roll-out of version {version}; {retry} begins it again"))
         }
-        Some(latest) if latest.state == RolloutState::Done => Ok(()),
         _ if state.level() < FeatureLevel::FAILED_VERSIONS || start.members.is_empty() => Ok(()),
         Some(_) | None => troubled_canary(state, class, version).map_or(Ok(()), |Tenant { spec, .. }| {
             let name = spec.name;

@@ -77,7 +77,8 @@ fn failing_after_abort(state: &State, rollout: &Rollout) -> u32 {
 
 /// A tenant that a roll-out has changed to a version and that has a trouble, if no tenant runs well with the version. This holds whatever has
 /// become of the tenant's roll-out.
-pub(crate) fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Tenant> {
+#[must_use]
+pub fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Tenant> {
     let has_version = |tenant: &Tenant| tenant.spec.class == *class && tenant.spec.version == version && !tenant.phase.is_deleted();
     let troubled = state.all_rolled_out().filter(|(id, rolled)| !rolled.is_undo && has_trouble(state, *id));
     let canary = troubled.filter_map(|(id, _)| state.tenant_by_id(id)).find(has_version)?;

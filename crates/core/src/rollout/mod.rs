@@ -25,7 +25,7 @@ pub use command::{
     Chosen, IdleReport, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start,
 };
 pub use evidence::{Evidence, evidence};
-pub use failed::{FailedVersion, has_failed, left_by_undo};
+pub use failed::{FailedVersion, has_failed, left_by_undo, troubled_canary};
 pub use member::{Member, MemberStatus, Relapse};
 pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};
@@ -34,7 +34,7 @@ pub use record::{RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, lat
 pub use restored::{Diverged, diverged_from, left_by_restore};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
 
-pub(crate) use failed::{is_broken, troubled_canary};
+pub(crate) use failed::is_broken;
 pub(crate) use next::{Silences, holds_repair_back, holds_rollout_back, next_steps};
 pub(crate) use progress::soaking_members;
 pub(crate) use record::{UntriedVersion, fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};

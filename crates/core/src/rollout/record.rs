@@ -121,21 +121,14 @@ impl RolledOut {
         }
         Self { by: rollout.id, is_undo: rollout.is_undo, replaced }
     }
-
-    /// The version that an undo returns the tenant to; `None` if the tenant has returned already.
-    #[must_use]
-    pub fn previous(&self) -> Option<&str> {
-        self.replaced.last().filter(|_| !self.is_undo).map(String::as_str)
-    }
 }
 
 /// The version to which an undo returns a tenant: the last version that a roll-out has replaced, except for failed versions with which the
-/// tenant was not ready. `None` if no roll-out has changed the tenant, or if the tenant has returned already.
+/// tenant was not ready. `None` if there is no such version, or if the tenant has returned already.
 pub(super) fn return_version<'a>(state: &'a State, tenant: &Tenant) -> Option<&'a str> {
-    let rolled = state.rolled_out(tenant.id)?;
-    let previous = rolled.previous()?;
+    let rolled = state.rolled_out(tenant.id).filter(|rolled| !rolled.is_undo)?;
     let has_worked = |version: &&str| state.failed_version(&tenant.spec.class, version).is_none_or(|failed| !failed.is_unready(tenant.id));
-    Some(rolled.replaced.iter().rev().map(String::as_str).find(has_worked).unwrap_or(previous))
+    rolled.replaced.iter().rev().map(String::as_str).find(has_worked)
 }
 
 /// The present versions of the tenants that had `version` until a roll-out replaced it. A roll-out of `version` takes these tenants back.

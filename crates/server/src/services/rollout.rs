@@ -13,7 +13,7 @@ use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
     MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, diverged_from, has_failed,
-    later_versions, left_by_restore, left_by_undo, select, select_undo,
+    later_versions, left_by_restore, left_by_undo, select, select_undo, troubled_canary,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
@@ -79,6 +79,7 @@ impl Rollouts {
             let need = need_for(&chosen_in, &start, may_have_failed);
             if matches!(need, Need::Nothing) {
                 check_records_hold(&chosen_in, &start)?;
+                check_version_runs(&chosen_in, &start)?;
             }
             Ok((need, Box::new(start)))
         };
@@ -153,6 +154,18 @@ fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
     let (version, names) = (&start.version, names.join(", "));
     let problem = format!("no roll-out can give version {version} to {names}{more}; tenant {}: {}", first.tenant.spec.name, first.why());
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: start.class.to_string(), problem }))
+}
+
+/// Rejects a roll-out that has no tenant left to change, if its version runs well nowhere. A pipeline must not take that for a success.
+fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
+    let Start { class, version, .. } = start;
+    let Some(tenant) = troubled_canary(state, class, version).filter(|_| !start.is_undo) else { return Ok(()) };
+    let name = tenant.spec.name;
+    let problem = format!(
+        "no tenant is left to change, but tenant {name} has a trouble with version {version}, and no tenant runs well with it; see \
+         `roadstead events {name}`"
+    );
+    Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
 }
 
 /// What a caller should know about a roll-out of a version, as one message; empty if there is nothing.

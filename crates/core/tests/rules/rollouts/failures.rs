@@ -226,3 +226,25 @@ fn an_abort_and_a_new_start_do_not_skip_the_soak_time_of_the_canary() {
     pass(&mut fleet, 10);
     assert_eq!(having(&fleet, "2").len(), 4);
 }
+
+#[test]
+fn a_canary_that_breaks_after_its_rollout_is_done_keeps_the_version_from_further_tenants() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("25%"));
+    all_ready(&mut fleet, "2");
+    let canary = having(&fleet, "2").remove(0);
+    block(&mut fleet, &canary);
+    assert_eq!(state(&fleet), RolloutState::Done);
+    assert!(fleet.refused(start_request(&fleet, "2", cohorts("100%"))).to_string().contains("no tenant runs well"));
+    fleet.must(retry_request(&fleet, "2", cohorts("100%")));
+}
+
+#[test]
+fn an_undo_of_the_way_back_does_not_return_to_the_failed_version() {
+    let (mut fleet, canary) = stopped();
+    start(&mut fleet, "1", cohorts("100%"));
+    fleet.report_facts(&canary, &[], None);
+    all_ready(&mut fleet, "1");
+    let undo = select_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"), |_| None);
+    assert!(undo.members.is_empty(), "{:?}", undo.members);
+}
