@@ -17,6 +17,7 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
     let old = world.place("acme")?;
     std::fs::write(old.join("before"), "written before the move")?;
     world.run(&["move", "acme", "--max-stop", "1h", "--wait"])?;
+    let target = world.get("tenant", "acme")?["status"]["cluster"].as_str().context("the tenant has no cluster")?.to_owned();
     let new = world.volume("acme")?.context("the tenant has no volume after the move")?;
     ensure!(old != new, "the tenant is still in {}", old.display());
     assert_eq!(content(&new, "before").as_deref(), Some("written before the move"));
@@ -26,6 +27,8 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
     std::fs::write(new.join("since"), "written since the move")?;
     world.run(&["migration", "back", "acme", "--wait"])?;
     assert!(world.run(&["migration", "back", "acme", "--wait"])?.contains("was sent back already"));
+    let repeated = world.run(&["move", "acme", "--to", &target, "--wait"]).expect_err("a repeated move does not reverse the return");
+    assert!(format!("{repeated:#}").contains("has returned from"), "{repeated:#}");
     assert_eq!(world.volume("acme")?.as_ref(), Some(&old));
     assert_eq!(content(&old, "since").as_deref(), Some("written since the move"));
     Ok(())

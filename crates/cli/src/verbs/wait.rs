@@ -164,7 +164,10 @@ pub async fn until_released(client: &Client, names: &[String], timeout: Duration
             | v1::Phase::Placed
             | v1::Phase::Running
             | v1::Phase::Releasing
-            | v1::Phase::Purging => Err(format!("{} is {}", tenant.name, status::phase(phase))),
+            | v1::Phase::Purging => {
+                let why = status.trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
+                Err(format!("{} is {}{why}", tenant.name, status::phase(phase)))
+            }
         }
     })
     .await

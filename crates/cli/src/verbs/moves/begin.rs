@@ -58,7 +58,7 @@ pub struct Move {
     /// Copy, then wait for `roadstead migration switch`.
     #[arg(long)]
     hold: bool,
-    /// Move a tenant even if it may not start again, or one of its volumes is being deleted. Data of this volume that was not copied yet is lost.
+    /// Move a tenant even if it may not start again, has just returned from the target, or one of its volumes is being deleted. Data of this volume that was not copied yet is lost.
     #[arg(long)]
     i_know: bool,
     /// Show where the tenants would go, how much would be copied, and what is missing. Changes nothing.
@@ -112,6 +112,7 @@ impl Move {
 
     /// Moves a tenant. If it cannot move alone, offers the other tenants, so that those that must stay together with it come along.
     async fn begin_alone_or_along(&self, client: &Client, name: &str, all: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
+        self.check_no_return_is_reversed(client, name).await?;
         let alone = self.begin(client, name, &[]).await;
         let is_refused = match &alone {
             Ok(answer) => answer.forecast.as_ref().is_some_and(|found| !found.lacks.is_empty()),
@@ -121,6 +122,18 @@ impl Move {
             return Ok(v1::MoveTenantResponse { migration: Some(migration), ..Default::default() });
         }
         if is_refused && all.len() > 1 { self.begin(client, name, all).await } else { alone }
+    }
+
+    /// Refuses to send a tenant to the cluster from which it has just returned, as a repeated command would.
+    async fn check_no_return_is_reversed(&self, client: &Client, name: &str) -> Result<(), Failure> {
+        let Some(to) = self.to.as_ref().filter(|_| !self.i_know) else { return Ok(()) };
+        match read(client, name).await {
+            Ok(found) if found.reverse && found.source == *to && found.stage() == v1::MigrationStage::Soak => {
+                let hint = format!("`roadstead events {name}` shows why; to move it there again in the soak time, add --i-know");
+                Err(Failure::failed(format!("tenant/{name} has returned from {to}, and stays in {}", found.target)).hint(hint))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// The migration that a repeated `move --to CLUSTER --wait` follows.

@@ -173,7 +173,9 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
             return Err(Failure::failed(format!("tenants still run in cluster/{name}")).hint(hint));
         }
         if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-            let hint = format!("the drain goes on; follow it with `roadstead drain {name} --watch`");
+            let stops =
+                if drain.stopping > 0 { "; `roadstead get tenants --phase releasing -o wide` shows what deletions wait for" } else { "" };
+            let hint = format!("the drain goes on; follow it with `roadstead drain {name} --watch`{stops}");
             return Err(Failure::new(Exit::Unavailable, format!("the time is up; {}", summary(&drain).trim_end())).hint(hint));
         }
         shown = drain;
