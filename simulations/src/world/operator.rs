@@ -108,7 +108,7 @@ impl World {
                 Err(Waits::StalledCopy) if abort_time(&state, &tenant).is_some() => Control::Abort,
                 Err(Waits::ReturnToCordoned) => Control::Back,
                 Err(Waits::FailedStart) => Control::EndSoak,
-                Err(Waits::OnlyCopy | Waits::CannotStart(_)) => Control::Abort,
+                Err(Waits::OnlyCopy | Waits::CannotStart(_) | Waits::NotStopped(_)) => Control::Abort,
                 // A real agent also reports the orphan as an obstacle, which aborts the migration.
                 Err(Waits::Evidence(Missing::Movers))
                     if migration.other_facts.trouble.as_ref().is_some_and(|it| it.why == ORPHAN_IN_TARGET) =>

@@ -9,7 +9,7 @@ use crate::migration::{
     needs_old_volumes, next, next_old_copy_step, partly_copied, source_awaits_start, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
-use crate::rollout::{holds_repair_back, holds_rollout_back};
+use crate::rollout::{has_trouble, holds_repair_back, holds_rollout_back};
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
 use crate::state::State;
@@ -71,6 +71,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             desired: tenant.spec.desired,
             silent,
             loses_volume,
+            trouble: state.trouble_of(tenant.id).filter(|_| has_trouble(state, tenant.id)),
             has_quiesce_failed,
             needs_old_volumes,
             troubles: &troubles(state, tenant.id, &moving),

@@ -10,20 +10,21 @@ use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::Timestamp;
 
-/// The migration of a tenant that is switched, is not ready, and has a source to return to.
+/// The migration of a tenant that is switched, and has a source to return to.
 fn with_way_back<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
     let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
-    let is_unready = matches!(moving.stage, Stage::Activate | Stage::Soak) && !moving.is_running();
+    let has_source = matches!(moving.stage, Stage::Activate | Stage::Soak);
     let has_way_back = record.is_planned_return(&moving) || (!moving.is_return && !record.is_stop_confirmed);
     let can_return = has_way_back && record.soak_end != SoakEnd::Early && !record.has_lost_copy();
-    (is_unready && can_return && state.level() >= FeatureLevel::LATE_STARTS).then_some((moving, record))
+    (has_source && can_return && state.level() >= FeatureLevel::LATE_STARTS).then_some((moving, record))
 }
 
-/// Like [`with_way_back`], for a tenant that should run.
+/// Like [`with_way_back`], for a tenant that should run and is not ready yet.
 fn starting<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
     let should_run = !tenant.phase.is_deleted() && tenant.spec.desired == Desired::Running;
     // After a restore, a tenant may serve although its agent reports a trouble instead of a phase.
-    with_way_back(state, tenant).filter(|(_, record)| should_run && record.id.incarnation == state.incarnation())
+    with_way_back(state, tenant)
+        .filter(|(moving, record)| should_run && !moving.is_running() && record.id.incarnation == state.incarnation())
 }
 
 /// Whether a tenant was stopped in its soak time, should run again, and is not ready yet.
@@ -37,17 +38,18 @@ pub(crate) fn has_failed_start(state: &State, tenant: &Tenant) -> bool {
     is_troubled && starting(state, tenant).is_some()
 }
 
-/// Whether old volumes stay beyond their soak time, because of [`SoakEnd::AfterStart`].
-pub(super) fn awaits_start(state: &State, tenant: &Tenant, soak_end: SoakEnd, now: Timestamp) -> bool {
-    // The retention of a deleted tenant begins only when its migration has ended, so this wait needs its own limit.
+/// Whether old volumes no longer wait for a start of their tenant. The retention of a deleted tenant begins only when its migration has
+/// ended, so the wait needs this limit.
+pub(super) fn is_given_up(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
     let deletion = if let Phase::Moving(moving) = tenant.phase { moving.deletion } else { None };
-    let is_given_up = deletion.is_some_and(|deletion| deletion.purge || now >= deletion.since.after(state.retention(tenant)));
-    soak_end == SoakEnd::AfterStart && !is_given_up
+    deletion.is_some_and(|deletion| deletion.purge || now >= deletion.since.after(state.retention(tenant)))
 }
 
-/// [`awaits_start`] for the source of a tenant's migration.
+/// Whether the source keeps its volumes beyond the soak time: the tenant is blocked in its target, or its last start there has failed.
 pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    with_way_back(state, tenant).is_some_and(|(_, record)| awaits_start(state, tenant, record.soak_end, now))
+    let is_blocked = state.trouble_of(tenant.id).is_some_and(|trouble| trouble.kind == TroubleKind::Blocked);
+    with_way_back(state, tenant).is_some_and(|(_, record)| is_blocked || record.soak_end == SoakEnd::AfterStart)
+        && !is_given_up(state, tenant, now)
 }
 
 /// The next step of a tenant that [`starts_late`].

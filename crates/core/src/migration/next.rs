@@ -5,6 +5,7 @@ use super::check::is_as_desired;
 use super::{Migration, Missing, MoveTrouble, Moving, Side, Stage, Step, check};
 use crate::id::Name;
 use crate::maintenance::Closed;
+use crate::observed::Trouble;
 use crate::policy::{IfTooLong, MovePolicy};
 use crate::shared_storage::VolumePlan;
 use crate::tenant::Desired;
@@ -38,6 +39,8 @@ pub struct Situation<'a> {
     pub silent: Option<Side>,
     /// Whether the tenant would lose a volume if it was stopped now, because the volume is being deleted.
     pub loses_volume: bool,
+    /// The tenant's trouble where it should run, unless that is only a warning.
+    pub trouble: Option<&'a Trouble>,
     /// Whether a step of the class has failed while the tenant was being stopped for this migration.
     pub has_quiesce_failed: bool,
     /// Whether the tenant has lost data that only the source's old volumes still have.
@@ -80,11 +83,14 @@ pub enum Waits {
         "the tenant does not become ready in the target, and its source is cordoned; `roadstead migration back` returns it anyway, and `roadstead migration finish` deletes the old volumes"
     )]
     ReturnToCordoned,
-    /// See [`super::SoakEnd::AfterStart`].
+    /// The tenant is blocked in its target, or was stopped after a start that failed ([`super::SoakEnd::AfterStart`]).
     #[error(
-        "the tenant was stopped while it failed to start, so the source keeps its volumes; start the tenant, or delete them with `roadstead migration finish` or a purge"
+        "the tenant has failed in the target and has not been ready since, so the source keeps its volumes; `roadstead migration back` returns it, and `roadstead migration finish` or a purge deletes them"
     )]
     FailedStart,
+    /// The stop of a returning tenant does not end. The text is the tenant's trouble.
+    #[error("the tenant is down, and returns as soon as its stop ends: {0}")]
+    NotStopped(String),
     /// One side has lost a detached volume. The text names the next steps.
     #[error("{0}")]
     DetachedVolume(String),
@@ -149,6 +155,7 @@ impl Waits {
             | Self::LostData
             | Self::ReturnToCordoned
             | Self::FailedStart
+            | Self::NotStopped(_)
             | Self::DetachedVolume(_)
             | Self::OnlyCopy
             | Self::CannotStart(_)
@@ -194,8 +201,19 @@ impl Waits {
 /// # Errors
 /// What the migration waits for.
 pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) -> Result<Step, Waits> {
-    let Situation { now, wall_clock, desired, silent, loses_volume, has_quiesce_failed, needs_old_volumes, troubles, volumes, policy } =
-        situation;
+    let Situation {
+        now,
+        wall_clock,
+        desired,
+        silent,
+        loses_volume,
+        trouble,
+        has_quiesce_failed,
+        needs_old_volumes,
+        troubles,
+        volumes,
+        policy,
+    } = situation;
     let has_evidence = |step| check(moving, migration, desired, now, step).map(|()| step).map_err(Waits::from);
     // A silent source may have the only copy of the data, so the migration neither continues nor rolls back. After an operator's confirmation,
     // the migration does not wait for the source.
@@ -203,6 +221,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
     let lasts_longer_than = |limit: Millis| now.since(migration.stage_since) > limit;
     let is_stuck = migration.trouble().is_some() && !migration.has_begun_to_copy() && lasts_longer_than(FIRST_BYTE_LIMIT);
     let is_given_up = troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now));
+    let is_rescue = migration.is_rescue(moving);
     match moving.stage {
         Stage::PreCopy if migration.is_paused => Err(Waits::Paused),
         Stage::Reserve | Stage::PreCopy | Stage::Soak | Stage::Cleanup | Stage::RollBack if let Some(side) = silent => {
@@ -229,18 +248,29 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             if !troubles.is_empty() && migration.verified_round().is_none() {
                 return Err(Waits::StalledCopy);
             }
-            has_evidence(Step::Quiesce)?;
+            // Windows and the longest stop protect a tenant that serves. They must not prolong the outage that a return should end.
+            let is_urgent = migration.is_switch_requested || (moving.is_return && trouble.is_some());
+            let timing = if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(migration, volumes, wall_clock, policy) };
+            has_evidence(Step::Quiesce).map_err(|in_round| match &timing {
+                Err(longer @ (Waits::Switch | Waits::Window { .. })) if migration.has_complete_copy() => longer.clone(),
+                Ok(_) | Err(_) => in_round,
+            })?;
             if loses_volume && !migration.is_loss_accepted {
                 return Err(Waits::Confirmation);
             }
             if !troubles.is_empty() || is_round_overdue(migration, now) {
                 return Err(Waits::StalledCopy);
             }
-            stop_or_abort(migration, volumes, wall_clock, policy)
+            timing
         }
+        // An abort would start a tenant that never became ready where it fails, and use its return up. So its stop has no time limit.
+        Stage::Quiesce if is_rescue => has_evidence(Step::CopyFinally).map_err(|waits| match trouble {
+            Some(trouble) if has_quiesce_failed || lasts_longer_than(MIN_STOP_LIMIT) => Waits::NotStopped(trouble.why.clone()),
+            Some(_) | None => waits,
+        }),
         // A tenant that never became ready returns without earlier rounds, so the last copy reads all data. This copy has no time limit: a
         // timeout would leave a large tenant in the cluster where it fails to run.
-        Stage::FinalCopy if moving.is_return && migration.stop_began.is_none() && !is_stuck => has_evidence(Step::Activate),
+        Stage::FinalCopy if is_rescue && !is_stuck => has_evidence(Step::Activate),
         Stage::Quiesce | Stage::FinalCopy => {
             let step = if moving.stage == Stage::Quiesce { Step::CopyFinally } else { Step::Activate };
             let limit = stop_limit(moving.stage, migration, policy);
@@ -279,9 +309,6 @@ fn stop_limit(stage: Stage, migration: &Migration, policy: &MovePolicy) -> Milli
 
 /// Decides whether to stop the tenant now, abort the migration, or keep waiting. `now` is the time of a wall clock.
 fn stop_or_abort(migration: &Migration, volumes: VolumePlan, wall_clock: Timestamp, policy: &MovePolicy) -> Result<Step, Waits> {
-    if migration.is_switch_requested {
-        return Ok(Step::Quiesce);
-    }
     if migration.options.hold {
         return Err(Waits::Switch);
     }

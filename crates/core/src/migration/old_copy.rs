@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::late_start::awaits_start;
+use super::late_start::is_given_up;
 use super::{Migration, SoakEnd, Stage, Step, has_lost_data, rescued_by};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
@@ -242,7 +242,7 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
         if now < copy.until {
             return Some(OldCopyWait::SoakEnd);
         }
-        if awaits_start(state, tenant, copy.soak_end, now) && copy.is_usable() {
+        if copy.soak_end == SoakEnd::AfterStart && copy.is_usable() && !is_given_up(state, tenant, now) {
             return Some(OldCopyWait::FailedStart);
         }
     }

@@ -281,6 +281,11 @@ impl Migration {
         self.target.check.ready_within.unwrap_or(READY_LIMIT)
     }
 
+    /// Whether a return began with the stop, because the tenant never became ready in the cluster that it leaves.
+    pub(super) fn is_rescue(&self, moving: &Moving) -> bool {
+        moving.is_return && self.stop_began.is_none()
+    }
+
     /// Whether a return began with rounds of copying, because an operator requested it for a tenant that may have been serving.
     pub(super) fn is_planned_return(&self, moving: &Moving) -> bool {
         moving.is_return && self.stop_began.is_some() && !self.is_stop_confirmed

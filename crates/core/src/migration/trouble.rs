@@ -114,8 +114,8 @@ fn blocked(side: Side, trouble: Option<&Trouble>) -> Option<MoveTrouble> {
 pub(crate) fn is_overdue(moving: &Moving, record: &Migration, now: Timestamp) -> bool {
     match moving.stage {
         Stage::Activate => record.is_start_overdue(now),
-        Stage::Reserve | Stage::Cleanup | Stage::RollBack => now.since(record.stage_since) > TIME_TO_REPAIR,
-        Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy | Stage::Soak => false,
+        Stage::Reserve | Stage::Quiesce | Stage::Cleanup | Stage::RollBack => now.since(record.stage_since) > TIME_TO_REPAIR,
+        Stage::PreCopy | Stage::FinalCopy | Stage::Soak => false,
     }
 }
 
@@ -134,7 +134,7 @@ impl MoveTrouble {
             Stage::PreCopy if record.is_paused => None,
             Stage::Reserve | Stage::PreCopy => Some(patiently),
             // The tenant returns because it never became ready, so an abort would not end its outage.
-            Stage::Quiesce | Stage::FinalCopy if moving.is_return && record.stop_began.is_none() => Some(patiently),
+            Stage::Quiesce | Stage::FinalCopy if record.is_rescue(moving) => Some(patiently),
             Stage::Quiesce | Stage::FinalCopy => Some(self.since).filter(|_| !sabotage::has(Fault::WaitOutLastingError)),
             Stage::Activate | Stage::Soak | Stage::Cleanup | Stage::RollBack => None,
         }

@@ -161,3 +161,24 @@ fn the_old_copy_of_a_failed_start_stays_when_the_tenant_moves_on() {
     pass(&mut fleet, 1);
     assert!(is_deleted(&fleet));
 }
+
+#[test]
+fn the_source_keeps_its_volumes_while_the_tenant_is_blocked_in_its_target() {
+    let mut fleet = at_stage(Stage::Soak);
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, "a pod crashes")));
+    assert_eq!(pass(&mut fleet, 3600), Stage::Soak);
+    assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
+    fleet.report_facts("a", &[], None);
+    assert_eq!(pass(&mut fleet, 1), Stage::Cleanup);
+}
+
+#[test]
+fn the_return_of_a_tenant_that_was_never_ready_names_what_holds_its_stop_and_outlasts_it() {
+    let mut fleet = at_stage(Stage::Activate);
+    assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "pod debug still runs")));
+    assert_eq!(pass(&mut fleet, 3600), Stage::Quiesce);
+    assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::NotStopped("pod debug still runs".to_owned()))));
+    observe(&mut fleet, Side::Source, Stopped);
+    assert_eq!(pass(&mut fleet, 1), Stage::FinalCopy);
+}

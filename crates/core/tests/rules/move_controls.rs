@@ -2,12 +2,14 @@
 
 use roadstead_core::command::Command;
 use roadstead_core::constraint::Constraints;
+use roadstead_core::decide::next_step;
 use roadstead_core::intent::Role;
-use roadstead_core::migration::{Control, MoveOptions, MoverState, ObservedMover, Side, Stage};
+use roadstead_core::migration::{Control, MoveOptions, MoverState, ObservedMover, Side, Stage, Waits};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{Running, Stopped};
 use roadstead_core::request::{Ask, Observation};
 use roadstead_core::tenant::TenantSpec;
+use roadstead_core::window::Window;
 
 use super::common::*;
 use super::moving_fleet::*;
@@ -214,4 +216,33 @@ fn a_tenant_is_misplaced_in_its_soak_time_and_after_a_return() {
     advance_to(&mut fleet, Stage::Activate);
     assert!(fleet.tenant("a").misplaced);
     fleet.check();
+}
+
+/// A window that is closed at the time of a new fleet.
+fn closed_window() -> MoveOptions {
+    MoveOptions { window: Some(Window { from: 720, until: 780, zone: "UTC".to_owned(), offsets: Vec::new() }), ..OPTIONS }
+}
+
+#[test]
+fn a_return_waits_for_its_window_only_while_the_tenant_has_no_trouble() {
+    let mut fleet = moving_fleet(closed_window());
+    fleet.must(control(Control::Switch));
+    advance_to(&mut fleet, Stage::Soak);
+    fleet.must(control(Control::Back));
+    for side in [Side::Source, Side::Target] {
+        report_mover(&mut fleet, side, round(1, false, 7, 5000));
+    }
+    assert_eq!(stage_after(&mut fleet, 1), Stage::PreCopy);
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, "a pod crashes")));
+    assert_eq!(stage_after(&mut fleet, 1), Stage::Quiesce);
+}
+
+#[test]
+fn a_move_names_its_window_also_during_a_further_round() {
+    let mut fleet = moving_fleet(closed_window());
+    advance_to(&mut fleet, Stage::PreCopy);
+    for (side, number) in [(Side::Source, 1), (Side::Target, 1), (Side::Target, 2)] {
+        report_mover(&mut fleet, side, round(number, false, 7, 500));
+    }
+    assert!(matches!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::Window { .. }))));
 }
