@@ -429,7 +429,7 @@ pub fn orphans(state: &State, clusters: &[Cluster]) -> (u64, u64) {
 }
 
 fn has_undone_class_change(state: &State, tenant: &Tenant, clusters: &[Cluster]) -> bool {
-    let is_blocked = state.trouble_of(tenant.id).is_some_and(|it| it.kind == TroubleKind::Blocked);
+    let is_blocked = state.is_blocked(tenant.id);
     let Some(home) = tenant.phase.binding().filter(|_| is_blocked).and_then(|at| state.cluster_by_id(at.cluster)) else { return false };
     let namespace = clusters.iter().find(|cluster| cluster.name == home.spec.name).and_then(|cluster| cluster.namespaces.get(&tenant.id));
     let seen = TenantSeen { class_mark: namespace.and_then(|namespace| namespace.class_mark.clone()), ..TenantSeen::default() };

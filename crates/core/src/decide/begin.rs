@@ -11,7 +11,7 @@ use super::holds::Counted;
 use super::move_counts::{LimitReached, MoveCounts, Route};
 use super::request::{Decided, find_cluster};
 use super::shared_storage::{excluded_targets, with_way};
-use super::{Decision, WorkingCopy};
+use super::{Decision, WorkingCopy, next_step};
 use crate::apply;
 use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
@@ -99,13 +99,24 @@ impl WorkingCopy {
         };
         let target = target.map_err(|why| self.name_group(state, &tenant, &[], to, way, why))?;
         let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
-        if is_open && !self.moves.has_queue() && self.moves.counts(state).check(target.1).is_ok() {
+        if is_open && self.has_turn(state, &tenant, target.1, now) {
             return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
         }
         let requested = RequestedMove { id: tenant.id, to, options: options.clone() };
         let Some(way) = way else { return self.queue_moves(&tenant, vec![requested]) };
         self.check_queue_room(&tenant, 1)?;
         Ok(Decision::Propose(Command::Storage(StorageCommand::QueueMove { requested: Box::new(requested), way })))
+    }
+
+    /// Whether the limits let a requested move begin at once. A blocked tenant may be down, so it passes the queue, and the migrations that
+    /// may wait for hours.
+    fn has_turn(&self, state: &State, tenant: &Tenant, route: Route, now: Timestamp) -> bool {
+        if !state.is_blocked(tenant.id) {
+            return !self.moves.has_queue() && self.moves.counts(state).check(route).is_ok();
+        }
+        let is_parked =
+            |id| state.tenant_by_id(id).and_then(|other| next_step(state, &other, now)?.err()).is_some_and(|waits| waits.is_chosen());
+        MoveCounts::new(state, self.moves.counted().filter(|(id, _)| !is_parked(*id)).map(|(_, route)| route)).check(route).is_ok()
     }
 
     /// Adds tenants to the queue.

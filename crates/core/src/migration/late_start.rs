@@ -47,7 +47,7 @@ pub(super) fn is_given_up(state: &State, tenant: &Tenant, now: Timestamp) -> boo
 
 /// Whether the source keeps its volumes beyond the soak time: the tenant is blocked in its target, or its last start there has failed.
 pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    let is_blocked = state.trouble_of(tenant.id).is_some_and(|trouble| trouble.kind == TroubleKind::Blocked);
+    let is_blocked = state.is_blocked(tenant.id);
     with_way_back(state, tenant).is_some_and(|(_, record)| is_blocked || record.soak_end == SoakEnd::AfterStart)
         && !is_given_up(state, tenant, now)
 }

@@ -173,6 +173,11 @@ impl Waits {
         }
     }
 
+    /// Whether an operator has chosen this wait, with a pause, a hold or a window.
+    pub(crate) fn is_chosen(&self) -> bool {
+        matches!(self, Self::Paused | Self::PausedPlan(_) | Self::Switch | Self::Window { .. } | Self::Maintenance(_))
+    }
+
     /// The message for a migration whose volumes take these ways. If all volumes are reattached, no data is copied or deleted.
     #[must_use]
     pub fn message(&self, volumes: VolumePlan, desired: Desired) -> String {

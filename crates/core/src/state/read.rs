@@ -179,6 +179,12 @@ impl State {
         self.trouble_of(id).is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost)
     }
 
+    /// Whether a tenant's agent cannot bring it into its desired state, or has waited for that for too long.
+    #[must_use]
+    pub fn is_blocked(&self, id: TenantId) -> bool {
+        self.trouble_of(id).is_some_and(|trouble| trouble.kind == TroubleKind::Blocked)
+    }
+
     /// How long a tenant's volumes are kept after its deletion.
     pub(crate) fn retention(&self, tenant: &Tenant) -> crate::time::Millis {
         self.class(tenant.spec.class.as_str(), &tenant.spec.version).map_or_else(Default::default, |class| class.retain)

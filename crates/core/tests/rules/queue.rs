@@ -4,7 +4,8 @@ use super::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Rejection;
 use roadstead_core::decide::{LimitReached, QueueReport, QueuedBecause, WorkingCopy};
-use roadstead_core::migration::{Control, MoveOptions};
+use roadstead_core::migration::{Control, MoveOptions, Stage};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::policy::{MoveBandwidth, MovePolicy, MovesAtOnce};
 use roadstead_core::request::Ask;
 use roadstead_core::time::Millis;
@@ -47,6 +48,23 @@ fn moves_above_the_limit_wait_and_begin_in_their_order() {
     assert_eq!(fleet.moving(), ["t0", "t1", "t2", "t3"]);
     assert_eq!(fleet.state.queued_moves().count(), 2);
     fleet.check();
+}
+
+#[test]
+fn a_blocked_tenant_passes_the_queue_if_only_paused_moves_use_the_limits_up() {
+    let mut fleet = fleet(MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    let request = |tenant: &str| Ask::MoveTenant { name: name(tenant), to: None, options: MoveOptions::default() };
+    for tenant in ["t2", "t3"] {
+        fleet.report_facts(tenant, &[], Some((TroubleKind::Blocked, "a pod crashes")));
+    }
+    fleet.must(request("t0"));
+    carry(&mut fleet, "t0", Stage::PreCopy);
+    fleet.must(Ask::ControlMigration { name: name("t0"), control: Control::Pause });
+    for tenant in ["t1", "t2", "t3"] {
+        fleet.must(request(tenant));
+    }
+    fleet.act_later();
+    assert_eq!(fleet.moving(), ["t0", "t2"]);
 }
 
 #[test]
