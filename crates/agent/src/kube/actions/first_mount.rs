@@ -4,6 +4,8 @@
 
 use std::time::{Duration, Instant};
 
+use k8s_openapi::api::core::v1::PersistentVolume;
+use kube::Api;
 use roadstead_class::Manifest;
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
@@ -11,6 +13,7 @@ use serde_json::Value;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
+use crate::kube::requests::call_opt;
 
 /// How long a change waits for the holders to end.
 const WAIT_FOR_HOLDERS: Duration = Duration::from_secs(20);
@@ -18,27 +21,52 @@ const WAIT_FOR_HOLDERS: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl TenantWork<'_> {
-    /// Makes the source of a copy end its holders if the rendered workloads need a volume with a new group.
+    /// Waits for the holders to end if the rendered workloads may need a volume with a new group. A copy in progress pauses for that.
     pub(super) async fn clear_way_for_first_mount(&self) -> Result<(), Failed> {
         let is_copied = self.desired.intent.is_at(Side::Source, Stage::PreCopy);
         let needs_group =
             |manifest: &Manifest| needs_new_group(&manifest.body, self.live(&manifest.id).map(|live| live.managed.to_value()));
-        if !is_copied || !self.rendered()?.part(Part::Workloads).any(needs_group) {
+        // The agent does not know with which group, if any, the volumes of a stopped workload were mounted last.
+        let starts = |manifest: &Manifest| group(&manifest.body).is_some() && self.live(&manifest.id).is_none_or(|live| live.held_stopped);
+        let rendered = self.rendered()?;
+        let is_changed = is_copied && rendered.part(Part::Workloads).any(needs_group);
+        if !(is_changed || rendered.part(Part::Workloads).any(starts) && self.holds_local_volume().await?) {
             return Ok(());
         }
         let began = Instant::now();
-        self.writer.store.change_namespace(&self.namespace, |ns| ns.first_mount = Some(began));
+        if is_copied {
+            self.writer.store.change_namespace(&self.namespace, |ns| ns.first_mount = Some(began));
+        }
         let has_holders = || self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| ns.holders().next().is_some()));
         while has_holders() && began.elapsed() < WAIT_FOR_HOLDERS {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
+
+    /// Whether a holder mounts a `local` volume. Other volumes should stay attached, so their holders are not awaited.
+    async fn holds_local_volume(&self) -> Result<bool, Failed> {
+        let held: Vec<String> = self.read(|cluster| {
+            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Vec::new() };
+            ns.holders().flat_map(|holder| &holder.claims).filter_map(|claim| ns.bound_volume(claim)).map(str::to_owned).collect()
+        });
+        let volumes = Api::<PersistentVolume>::all(self.writer.client.clone());
+        for name in held {
+            let found = call_opt(&format!("PersistentVolume/{name}"), volumes.get(&name)).await?;
+            if found.and_then(|volume| volume.spec?.local).is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn group(workload: &Value) -> Option<u64> {
+    workload.pointer("/spec/template/spec/securityContext/fsGroup").and_then(Value::as_u64)
 }
 
 /// Whether a workload gets another `fsGroup`, or a replica whose volumes may never have been mounted.
 fn needs_new_group(wanted: &Value, existing: Option<Value>) -> bool {
-    let group = |body: &Value| body.pointer("/spec/template/spec/securityContext/fsGroup").and_then(Value::as_u64);
     let replicas = |body: &Value| body["spec"]["replicas"].as_u64().unwrap_or(1);
     let grows = |existing: &Value| wanted["spec"]["volumeClaimTemplates"].is_array() && replicas(wanted) > replicas(existing);
     group(wanted).is_some() && existing.is_none_or(|existing| group(&existing) != group(wanted) || grows(&existing))

@@ -13,7 +13,6 @@ use serde_json::Value;
 
 use super::volumes::MovingVolume;
 use crate::kube::disks::Disk;
-use crate::kube::object::Extra;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -131,7 +130,7 @@ impl Follower {
         let node = self.nodes.get(&key).filter(|node| cluster.nodes.get(*node) == Some(&true)).cloned();
         if !group.is_exclusive() {
             return match node {
-                Some(node) if !group.volumes.iter().all(|volume| is_bound(ns, &volume.name)) => Access::ScheduledHolder(node),
+                Some(node) if !group.volumes.iter().all(|volume| ns.bound_volume(&volume.name).is_some()) => Access::ScheduledHolder(node),
                 node => Access::Holder(node),
             };
         }
@@ -142,9 +141,4 @@ impl Follower {
             (Some(_) | None, _) => Access::Unavailable,
         }
     }
-}
-
-fn is_bound(ns: &NamespaceState, claim: &str) -> bool {
-    let mut named = ns.objects.values().filter_map(|objects| objects.get(claim));
-    named.any(|live| matches!(&live.extra, Extra::Claim { volume, .. } if !volume.is_empty()))
 }

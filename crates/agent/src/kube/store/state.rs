@@ -128,6 +128,14 @@ impl NamespaceState {
     pub(crate) fn holders(&self) -> impl Iterator<Item = &SlimPod> {
         self.pods.values().filter(|pod| self.is_holder(&pod.uid))
     }
+
+    /// Name of the PersistentVolume to which a claim is bound.
+    pub(crate) fn bound_volume(&self, claim: &str) -> Option<&str> {
+        self.objects.values().find_map(|objects| match &objects.get(claim)?.extra {
+            Extra::Claim { volume, .. } => Some(&**volume).filter(|volume| !volume.is_empty()),
+            Extra::Nothing | Extra::Secret(_) => None,
+        })
+    }
 }
 
 /// Inputs of a comparison: the rendering's digest, whether the tenant should run, its known volumes, the namespace's `changes`, and the
