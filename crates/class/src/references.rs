@@ -10,7 +10,7 @@ use crate::kinds;
 use crate::manifests::at;
 use crate::nearest::closest_name;
 use crate::render::certificates::secret_of;
-use crate::rendered::{Rendered, SecretSource};
+use crate::rendered::{Manifest, Rendered, SecretSource};
 
 /// Objects that clusters create in every namespace.
 pub const PROVIDED: [(&str, &str); 4] = [
@@ -37,6 +37,15 @@ pub(crate) struct Reference<'v> {
     pub(crate) keys: Vec<&'v str>,
     pub(crate) usage: Usage,
     pub(crate) is_optional: bool,
+}
+
+/// Whether the pods of a Deployment or StatefulSet read a key of a ConfigMap into their environment, which they do only when they start.
+#[must_use]
+pub fn reads_at_start(workload: &Manifest, map: &str, key: &str) -> bool {
+    let reads = |used: &Reference<'_>| {
+        (used.kind, used.name, used.usage) == ("ConfigMap", map, Usage::Environment) && (used.keys.is_empty() || used.keys.contains(&key))
+    };
+    kinds::scales(&workload.id.kind) && of_pod(&workload.body["spec"]["template"]["spec"]).iter().any(reads)
 }
 
 /// All references of a pod.

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kube::api::DynamicObject;
-use roadstead_class::{EPOCH_LABEL, Manifest, SecretPlan, SecretSource, TENANT_LABEL};
+use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, TENANT_LABEL};
 use roadstead_core::intent::TenantIntent;
+use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
 use super::feed::cluster_objects::keep_if_vanished;
@@ -15,6 +16,7 @@ use super::object::managed_fields::MANAGER;
 use super::object::pods::SlimPod;
 use super::observe::differences::has_secret;
 use super::observe::stop_blockers::{StopBlocker, foreign_pod, is_vanished_recorded, stop_blocker, vanished};
+use super::observe::unread;
 use super::record::{Record, VanishedPod, core_object};
 use super::store::{Attachment, ClusterState, Confirmed, KindId, NAMESPACE, NO_NAMESPACE_VALID, NamespaceState, RESULT_VALID, Served};
 use super::*;
@@ -287,4 +289,47 @@ fn a_vanished_pod_blocks_the_stop_until_its_node_is_back_or_deleted_and_the_reco
     ns.record = record(&[]);
     assert_eq!((stop_blocker(&cluster, &ns), is_vanished_recorded(&cluster, &ns)), (None, true));
     assert!(!serde_json::to_string(&ns.record).unwrap().contains("vanished"));
+}
+
+#[test]
+fn a_changed_config_map_is_unread_until_a_pod_starts_or_the_change_is_undone() {
+    let store = store();
+    let maps = store.add(Kind { api_version: "v1".to_owned(), kind: "ConfigMap".to_owned() }).unwrap();
+    let map =
+        |mode: &str, page: &str| Manifest { id: core_object("ConfigMap", "settings"), body: json!({"data": {"MODE": mode, "page": page}}) };
+    let variable = json!({"name": "MODE", "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "MODE"}}});
+    let web = Manifest {
+        id: ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: "web".to_owned() },
+        body: json!({"spec": {"template": {"spec": {"containers": [{"env": [variable]}]}}}}),
+    };
+    let rendered = |map: &Manifest| Rendered { parts: [(Part::Workloads, vec![map.clone(), web.clone()])].into(), ..Rendered::default() };
+    let store_map = |version: &str, map: &Manifest, note: Option<String>| {
+        let managed = json!([{"manager": MANAGER, "operation": "Apply", "fieldsV1": {"f:data": {"f:MODE": {}, "f:page": {}}}}]);
+        let mut metadata = json!({"name": "settings", "namespace": NAME, "resourceVersion": version, "managedFields": managed});
+        metadata["annotations"] = json!(note.map(|note| json!({object::READ_BY_ANNOTATION: note})));
+        put(&store, maps, json!({"metadata": metadata, "data": map.body["data"]}));
+    };
+    let note = |map: &Manifest| {
+        let cluster = store.read();
+        let ns = &cluster.namespaces[NAME];
+        unread::note_before_change(ns, &rendered(map), map, cluster.object(ns, &map.id).unwrap())
+    };
+    let is_unread = |map: &Manifest| {
+        let cluster = store.read();
+        unread::warning(&cluster, &cluster.namespaces[NAME], &rendered(map)).is_some()
+    };
+    let start = |uid: &str| {
+        let running = SlimPod { uid: uid.into(), started: true, ..pod("Deployment/web", "node", false) };
+        store.change_namespace(NAME, |ns| drop(ns.pods.insert(uid.into(), running)));
+    };
+
+    let (good, bad) = (map("good", "1"), map("bad", "1"));
+    store_map("1", &good, None);
+    start("first");
+    assert_eq!(note(&map("good", "2")), None, "no pod reads this key at its start");
+    store_map("2", &bad, note(&bad));
+    assert!(is_unread(&bad));
+    assert_eq!((note(&good), is_unread(&good)), (None, false), "the pod has the data of the undo");
+    start("second");
+    assert!(!is_unread(&bad));
 }

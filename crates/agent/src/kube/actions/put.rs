@@ -1,18 +1,19 @@
 //! Applies a part's objects as rendered.
 
 use kube::api::{Patch, PatchParams};
-use roadstead_class::{Manifest, Rendered};
+use roadstead_class::{Manifest, ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::managed_fields::{MANAGER, STOP_MANAGER, has_stop_fields};
 use crate::kube::object::strategy::ended_rolling_update;
-use crate::kube::object::version;
+use crate::kube::object::{READ_BY_ANNOTATION, version};
 use crate::kube::observe::differences::{body_to_apply, check_object, part_hash, pod_to_replace};
 use crate::kube::observe::namespace::{namespace_body, namespace_differs};
 use crate::kube::observe::repairs::is_repair;
+use crate::kube::observe::unread::note_before_change;
 use crate::kube::requests::call_opt;
 use crate::kube::{Drift, errors};
 
@@ -64,6 +65,25 @@ impl TenantWork<'_> {
         Ok(())
     }
 
+    /// Notes which pods have started with the data of a ConfigMap that is about to change.
+    async fn note_readers(&self, rendered: &Rendered, manifest: &Manifest) -> Result<(), Failed> {
+        let note = self.read(|cluster| {
+            let ns = cluster.namespaces.get(&self.namespace)?;
+            note_before_change(ns, rendered, manifest, cluster.object(ns, &manifest.id)?)
+        });
+        match note {
+            Some(note) => self.merge(&manifest.id, json!({"metadata": {"annotations": {READ_BY_ANNOTATION: note}}})).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Changes fields of an object, if the object exists. A later apply leaves fields alone that it does not name.
+    async fn merge(&self, id: &ObjectId, patch: Value) -> Result<(), Failed> {
+        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        let (_, api) = self.writer.api(id, &self.namespace)?;
+        call_opt(&id.to_string(), api.patch(&id.name, &params, &Patch::Merge(patch))).await.map(drop)
+    }
+
     /// Applies an object if it differs from its rendering. Returns whether the object was applied.
     pub(super) async fn put_object(&self, rendered: &Rendered, manifest: &Manifest) -> Result<bool, Failed> {
         // Check this before the write. Afterwards, a comparison may find that the tenant matches its new objects, and a change would look
@@ -86,9 +106,10 @@ impl TenantWork<'_> {
         };
         if let Some(field) = self.live(&manifest.id).and_then(|live| ended_rolling_update(manifest, &live)) {
             let patch = json!({"spec": {field: {"type": body["spec"][field]["type"], "rollingUpdate": null}}});
-            let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-            let (_, api) = self.writer.api(&manifest.id, &self.namespace)?;
-            call_opt(&manifest.id.to_string(), api.patch(&manifest.id.name, &params, &Patch::Merge(patch))).await?;
+            self.merge(&manifest.id, patch).await?;
+        }
+        if !has_matched {
+            self.note_readers(rendered, manifest).await?;
         }
         let mut object = self.writer.apply(&manifest.id, &self.namespace, &body, MANAGER).await?;
         if is_held && has_stop_fields(object.metadata.managed_fields.as_deref().unwrap_or_default()) {

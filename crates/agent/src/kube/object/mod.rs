@@ -29,6 +29,9 @@ use self::secrets::SlimSecret;
 use super::Kind;
 use super::disks::DISK_ANNOTATION;
 
+/// Annotation of a changed ConfigMap: a hash of its earlier data, and the pods that had started with that data, separated by spaces.
+pub(crate) const READ_BY_ANNOTATION: &str = "roadstead.dev/read-by";
+
 /// Returns an object's `resourceVersion` as a number (it is a revision of etcd), or zero if the object has none.
 pub(crate) fn version(text: Option<&str>) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -61,6 +64,8 @@ pub(crate) struct LiveObject {
     pub(crate) may_start_old_pods: bool,
     /// See [`ready::is_replacing_pods`].
     pub(crate) is_replacing_pods: bool,
+    /// The value of [`READ_BY_ANNOTATION`].
+    pub(crate) read_by: Option<Box<str>>,
     /// Facts that only some kinds have.
     pub(crate) extra: Extra,
 }
@@ -134,6 +139,7 @@ impl LiveObject {
                 _ => false,
             },
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
+            read_by: live["metadata"]["annotations"][READ_BY_ANNOTATION].as_str().map(Box::from),
             extra,
         }
     }

@@ -4,8 +4,7 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `desired` (the desired objects),
-//! `unescaped`,
-//! `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `parts`, this module (the whole tenant).
+//! `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `parts`, this module (the whole tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
@@ -16,6 +15,7 @@ pub(crate) mod given;
 pub(crate) mod stop_blockers;
 pub(crate) mod repairs;
 mod unescaped;
+pub(crate) mod unread;
 mod routes;
 pub(crate) mod old_pods;
 mod parts;
@@ -100,7 +100,8 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         }
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
-    seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered));
+    let unread = rendered.and_then(|rendered| unread::warning(cluster, ns, rendered));
+    seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered)).or_else(|| unread.clone());
     let workloads = || rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|manifest| &manifest.id);
     let is_active = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.stopped);
     let scaled = || workloads().filter(|id| scales(&id.kind));
@@ -109,7 +110,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.time_to_prove_version = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.time_to_prove_cluster = seen.time_to_prove_version;
     seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
-    seen.stop_obstacle = seen.stop_obstacle.take().or_else(|| old_pods::on_cordoned_node(cluster, ns));
+    seen.stop_obstacle = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::on_cordoned_node(cluster, ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
