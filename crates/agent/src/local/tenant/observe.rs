@@ -1,6 +1,7 @@
 //! Compares a tenant's folder and processes with the desired state.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use roadstead_class::{Rendered, SecretPlan, SecretSource};
 use roadstead_core::id::{Name, VolumeUid};
@@ -62,6 +63,7 @@ impl Tenant {
             class_mark,
             warning,
             restarts,
+            rendering: rendered.map(|rendered| BuildHasherDefault::<DefaultHasher>::default().hash_one(&rendered.digest)),
             time_to_prove_version: time_to_prove(rendered),
             // The wait counts as a part of the stop, so it would hide how short the stops of simple stand-in processes are.
             time_to_prove_cluster: time_to_prove(rendered.filter(|rendered| rendered.ready_within.is_some())),
