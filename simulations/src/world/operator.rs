@@ -2,7 +2,7 @@
 
 use roadstead_core::decide::{abort_time, next_step};
 use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::{Control, Migration, Missing, OldCopy, SoakEnd, Stage, Waits, abort_loses_data};
+use roadstead_core::migration::{Control, Migration, Missing, OldCopy, OldCopyWait, Stage, Waits, abort_loses_data, old_copy_wait};
 use roadstead_core::reconcile::ORPHAN_IN_TARGET;
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
@@ -129,8 +129,11 @@ impl World {
 
     /// Ends the long soak time of an old copy. The old copies of a damaged tenant may be all that is left of its data.
     fn finish_old_copies(&self, state: &State) -> Option<Ask> {
-        let is_long = |copy: &OldCopy| copy.until > state.time().after(LONGEST_SOAK) || copy.soak_end == SoakEnd::AfterStart;
-        let waits = |tenant: &Tenant| tenant.old_copies.iter().any(is_long);
+        let is_long = |tenant: &Tenant, copy: &OldCopy| {
+            copy.until > state.time().after(LONGEST_SOAK)
+                || old_copy_wait(state, tenant, copy, state.time()) == Some(OldCopyWait::FailedStart)
+        };
+        let waits = |tenant: &Tenant| tenant.old_copies.iter().any(|copy| is_long(tenant, copy));
         let tenant = state.tenants_with_old_copies().find(|tenant| waits(tenant) && !self.cluster_checks.is_damaged(tenant.id))?;
         Some(Ask::ControlMigration { name: tenant.spec.name, control: Control::EndSoak })
     }

@@ -49,3 +49,25 @@ async fn the_old_volumes_are_deleted_after_the_soak_time() -> Result<()> {
     ensure!(world.volume("acme")?.is_some_and(|volume| volume.exists()), "the new volume is gone");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_repeated_move_fails_while_its_tenant_is_down() -> Result<()> {
+    let world = World::start().await?;
+    world.apply(
+        "apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {name: frail}\nspec:\n  version: 1.0.0\n  \
+         requests: {cpu: 10m, memory: 1Mi, pods: 1, largestPod: {cpu: 10m, memory: 1Mi}}\n  volumes: [{name: data, size: 1Mi}]\n  \
+         local: {app: {run: [sh, -c, 'while test ! -e \"$0/crash\"; do sleep 1; done; exit 1', '{{ volumes.data }}']}}\n",
+    )?;
+    world.run(&["place", "acme", "--owner", "acme", "--class", "frail@1.0.0", "--wait"])?;
+    world.run(&["move", "acme", "--max-stop", "1h", "--wait"])?;
+    let target = world.get("tenant", "acme")?["status"]["cluster"].as_str().context("the tenant has no cluster")?.to_owned();
+    let repeat = || world.watch(&["move", "acme", "--to", &target, "--watch"]);
+    until("the repeated move succeeds", async || repeat()).await?;
+    std::fs::write(world.volume("acme")?.context("the tenant has no volume")?.join("crash"), "")?;
+    until("the repeated move fails", async || {
+        let answer = repeat().map_err(|error| format!("{error:#}"));
+        ensure!(answer.as_ref().is_err_and(|error| error.contains("not in their desired state")), "{answer:?}");
+        Ok(())
+    })
+    .await
+}

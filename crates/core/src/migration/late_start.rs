@@ -34,22 +34,28 @@ pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
 
 /// Whether a tenant should run in its target, and has a trouble instead of being ready.
 pub(crate) fn has_failed_start(state: &State, tenant: &Tenant) -> bool {
-    let is_troubled = state.trouble_of(tenant.id).is_some_and(|trouble| matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Blocked));
-    is_troubled && starting(state, tenant).is_some()
+    is_unready(state, tenant) && starting(state, tenant).is_some()
 }
 
-/// Whether old volumes no longer wait for a start of their tenant. The retention of a deleted tenant begins only when its migration has
-/// ended, so the wait needs this limit.
-pub(super) fn is_given_up(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
+fn is_unready(state: &State, tenant: &Tenant) -> bool {
+    state.trouble_of(tenant.id).is_some_and(|trouble| matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Blocked))
+}
+
+/// Whether old volumes stay beyond their soak time: the tenant is not ready now, or its last start has failed.
+pub(super) fn awaits_start(state: &State, tenant: &Tenant, soak_end: SoakEnd, now: Timestamp) -> bool {
+    // The retention of a deleted tenant begins only when its migration has ended, so this wait needs its own limit.
     let deletion = if let Phase::Moving(moving) = tenant.phase { moving.deletion } else { None };
-    deletion.is_some_and(|deletion| deletion.purge || now >= deletion.since.after(state.retention(tenant)))
+    let is_given_up = deletion.is_some_and(|deletion| deletion.purge || now >= deletion.since.after(state.retention(tenant)));
+    match soak_end {
+        SoakEnd::OnTime => is_unready(state, tenant) && !is_given_up,
+        SoakEnd::AfterStart => !is_given_up,
+        SoakEnd::Early => false,
+    }
 }
 
-/// Whether the source keeps its volumes beyond the soak time: the tenant is blocked in its target, or its last start there has failed.
+/// [`awaits_start`] for the source of a tenant's migration.
 pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    let is_blocked = state.is_blocked(tenant.id);
-    with_way_back(state, tenant).is_some_and(|(_, record)| is_blocked || record.soak_end == SoakEnd::AfterStart)
-        && !is_given_up(state, tenant, now)
+    with_way_back(state, tenant).is_some_and(|(_, record)| awaits_start(state, tenant, record.soak_end, now))
 }
 
 /// The next step of a tenant that [`starts_late`].

@@ -83,7 +83,7 @@ pub enum Waits {
         "the tenant does not become ready in the target, and its source is cordoned; `roadstead migration back` returns it anyway, and `roadstead migration finish` deletes the old volumes"
     )]
     ReturnToCordoned,
-    /// The tenant is blocked in its target, or was stopped after a start that failed ([`super::SoakEnd::AfterStart`]).
+    /// The tenant is not ready in its target, or was stopped after a start that failed ([`super::SoakEnd::AfterStart`]).
     #[error(
         "the tenant has failed in the target and has not been ready since, so the source keeps its volumes; `roadstead migration back` returns it, and `roadstead migration finish` or a purge deletes them"
     )]

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::late_start::is_given_up;
+use super::late_start::awaits_start;
 use super::{Migration, SoakEnd, Stage, Step, has_lost_data, rescued_by};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, Revision};
@@ -82,8 +82,8 @@ pub enum OldCopyWait {
     /// The soak time must pass.
     #[error("its soak time has not passed")]
     SoakEnd,
-    /// See [`SoakEnd::AfterStart`].
-    #[error("the tenant has not been ready since a start that failed; `roadstead migration finish` deletes the copy anyway")]
+    /// The tenant is not ready, or was stopped after a start that failed ([`SoakEnd::AfterStart`]).
+    #[error("the tenant has not been ready since its last trouble; `roadstead migration finish` deletes the copy anyway")]
     FailedStart,
     /// A migration updates the copy.
     #[error("the tenant moves back into it")]
@@ -242,7 +242,7 @@ pub fn old_copy_wait(state: &State, tenant: &Tenant, copy: &OldCopy, now: Timest
         if now < copy.until {
             return Some(OldCopyWait::SoakEnd);
         }
-        if copy.soak_end == SoakEnd::AfterStart && copy.is_usable() && !is_given_up(state, tenant, now) {
+        if copy.is_usable() && awaits_start(state, tenant, copy.soak_end, now) {
             return Some(OldCopyWait::FailedStart);
         }
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Moving;
+use super::{Moving, Stage};
 use crate::command::FeatureLevel;
 use crate::id::{Epoch, Name, Revision, TenantId};
 use crate::join::Digest;
@@ -284,6 +284,12 @@ impl Migration {
     /// Whether a return began with the stop, because the tenant never became ready in the cluster that it leaves.
     pub(super) fn is_rescue(&self, moving: &Moving) -> bool {
         moving.is_return && self.stop_began.is_none()
+    }
+
+    /// Whether the tenant did not become ready after a requested return, and this migration has taken it back by itself.
+    #[must_use]
+    pub fn reverses_return(&self, moving: &Moving) -> bool {
+        self.is_rescue(moving) && moving.stage >= Stage::Quiesce && self.returns > 1
     }
 
     /// Whether a return began with rounds of copying, because an operator requested it for a tenant that may have been serving.

@@ -52,6 +52,11 @@ fn report_waiting(fleet: &mut Fleet) {
     fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
 }
 
+fn report_ready(fleet: &mut Fleet, side: Side) {
+    observe(fleet, side, Running);
+    fleet.report_facts("a", &[], None);
+}
+
 fn pass(fleet: &mut Fleet, seconds: u64) -> Stage {
     fleet.time = fleet.time.after(Millis::from_secs(seconds));
     fleet.settle();
@@ -75,7 +80,7 @@ fn a_tenant_that_does_not_start_returns_once_and_keeps_its_old_volumes_until_the
 #[test]
 fn the_soak_time_ends_when_the_tenant_is_ready_or_an_operator_ends_it() {
     let mut fleet = restarted(false);
-    observe(&mut fleet, Side::Target, Running);
+    report_ready(&mut fleet, Side::Target);
     assert_eq!(pass(&mut fleet, 601), Stage::Cleanup);
 
     let mut fleet = restarted(false);
@@ -113,6 +118,7 @@ fn a_requested_return_is_reversed_once_if_the_tenant_does_not_start() {
     assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
     advance_to(&mut fleet, Stage::Activate);
     assert_eq!((pass(&mut fleet, 601), moving(&fleet).serving().cluster), (Stage::Soak, served));
+    assert!(fleet.state.migration_of(fleet.tenant("a").id).is_some_and(|record| record.reverses_return(&moving(&fleet))));
 }
 
 #[test]
@@ -122,7 +128,7 @@ fn a_tenant_that_is_hibernated_while_its_start_fails_keeps_its_old_volumes_until
     assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::FailedStart)));
     assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
     desire(&mut fleet, Desired::Running);
-    observe(&mut fleet, Side::Target, Running);
+    report_ready(&mut fleet, Side::Target);
     desire(&mut fleet, Desired::Hibernated);
     observe(&mut fleet, Side::Target, Stopped);
     assert_eq!(pass(&mut fleet, 1), Stage::Cleanup);
@@ -157,15 +163,15 @@ fn the_old_copy_of_a_failed_start_stays_when_the_tenant_moves_on() {
     pass(&mut fleet, 600);
     assert!(!is_deleted(&fleet));
     desire(&mut fleet, Desired::Running);
-    observe(&mut fleet, Side::Source, Running);
+    report_ready(&mut fleet, Side::Source);
     pass(&mut fleet, 1);
     assert!(is_deleted(&fleet));
 }
 
 #[test]
-fn the_source_keeps_its_volumes_while_the_tenant_is_blocked_in_its_target() {
+fn the_source_keeps_its_volumes_while_the_tenant_is_not_ready_in_its_target() {
     let mut fleet = at_stage(Stage::Soak);
-    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, "a pod crashes")));
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod crashes")));
     assert_eq!(pass(&mut fleet, 3600), Stage::Soak);
     assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
     fleet.report_facts("a", &[], None);

@@ -214,6 +214,7 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         old_copies: super::old_copy::wire_all(state, tenant),
         paused: record.is_paused,
         reverse: moving.is_return,
+        reverses_return: record.reverses_return(&moving),
         verified_round: record.verified_round().map(|round| wire_round(&round)),
         predicted_stop: stop.map(wire_duration),
         measured_stop: record.measured_stop(&moving).map(wire_duration),

@@ -170,6 +170,12 @@ impl Back {
         let (client, deadline) = (target.connection.connect()?, Instant::now() + target.connection.timeout);
         // A second return would send the tenant to the cluster that it has just left. So a repeated command only reports the first return.
         let begun = match read::read(&client, &name).await {
+            Ok(found) if found.reverses_return && !i_know => {
+                let hint = format!("`roadstead events {name}` shows why; to try the return again, add --i-know");
+                return Err(
+                    Failure::failed(format!("tenant/{name} did not become ready in {}, and {}", found.source, sentence(&found))).hint(hint)
+                );
+            }
             Ok(found) if found.reverse && !i_know => {
                 out(&format!("tenant/{name} was sent back already, and {}; --i-know reverses this return\n", sentence(&found)));
                 if found.in_trouble && found.stage() == Stage::Soak {

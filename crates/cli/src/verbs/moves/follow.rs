@@ -100,6 +100,8 @@ pub(super) async fn until_moved(
 ) -> (Vec<v1::Migration>, Result<(), Failure>) {
     let (mut latest, mut failures) = (BTreeMap::new(), Vec::new());
     let mut open: Vec<String> = begun.iter().map(|migration| migration.tenant.clone()).collect();
+    // A repeated command finds these moves done. Their tenants may have broken since, or their clusters become silent.
+    let done: Vec<String> = begun.iter().filter(|migration| is_done(migration)).map(|migration| migration.tenant.clone()).collect();
     latest.extend(begun.into_iter().map(|migration| (migration.tenant.clone(), migration)));
     while !open.is_empty() {
         let found = match read_all(client, &open).await {
@@ -117,16 +119,18 @@ pub(super) async fn until_moved(
                 // A return in either direction swaps the two clusters, so the tenant ends where it came from.
                 Some(now) if now.target == known.source => {
                     display.print(&format!("tenant/{name} returns to {}, and {}\n", now.target, sentence(&now)));
-                    let hint = format!(
-                        "`roadstead migration back {name} --wait` waits for the return, and `roadstead events {name}` shows its cause"
-                    );
+                    let follow = match now.reverses_return {
+                        true => format!("move {name} --to {} --wait", now.target),
+                        false => format!("migration back {name} --wait"),
+                    };
+                    let hint = format!("`roadstead {follow}` waits for the return, and `roadstead events {name}` shows its cause");
                     failures.push(
                         Failure::failed(format!("tenant/{name} did not move; it returns to {}, and may be down until then", now.target))
                             .hint(hint),
                     );
                 }
                 Some(now) => {
-                    if !matches!(now.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) {
+                    if !is_done(&now) {
                         still_open.push(name.clone());
                     }
                     latest.insert(name, now);
@@ -159,17 +163,22 @@ pub(super) async fn until_moved(
     }
     display.finish();
     // A return ends even if the tenant never becomes ready, and a tenant may break after its move.
-    let unready: Vec<String> = latest.values().filter(|last| last.unready).map(|last| last.tenant.clone()).collect();
+    let doubtful = || latest.values().filter(|last| last.unready || done.contains(&last.tenant));
+    let unready: Vec<String> = doubtful().map(|last| last.tenant.clone()).collect();
     if failures.is_empty() && !unready.is_empty() {
         let left = deadline.map_or(Duration::ZERO, |deadline| deadline.saturating_duration_since(Instant::now()));
         failures.extend(until_running(client, &unready, left).await.err());
-        for last in latest.values().filter(|last| last.unready) {
+        for last in doubtful() {
             if is_in(client, &last.tenant, &last.source).await {
                 failures.push(stayed(client, last).await);
             }
         }
     }
     (latest.into_values().collect(), failures.into_iter().reduce(joined).map_or(Ok(()), Err))
+}
+
+fn is_done(migration: &v1::Migration) -> bool {
+    matches!(migration.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup)
 }
 
 async fn stayed(client: &Client, migration: &v1::Migration) -> Failure {
