@@ -13,7 +13,7 @@ use crate::interpreter::Failed;
 use crate::kube::observe::stop_blockers::foreign_pod;
 use crate::kube::requests::call;
 
-/// The note of `roadstead diff` about an agent without the permission for `pods/exec`.
+/// The note of `roadstead diff`, and the obstacle of a move, for an agent without the permission for `pods/exec`.
 const NOT_PERMITTED: &str = "the agent may not run the commands of `quiesce`, so the tenant would stop without them and could not move; run \
                              `roadstead join` again with all classes";
 
@@ -83,7 +83,15 @@ impl TenantWork<'_> {
 
     /// Returns a message if the class has commands that the agent may not run.
     pub(crate) async fn check_exec_permission(&self) -> Option<String> {
-        self.steps().iter().find(|step| matches!(step, StopStep::Exec(_)))?;
+        let refusal = self.exec_refusal().await;
+        refusal.unwrap_or_else(|failed| Some(format!("cannot check whether the agent may run the commands of `quiesce`: {failed}")))
+    }
+
+    /// Like [`Self::check_exec_permission`], but a check that fails is an error.
+    pub(crate) async fn exec_refusal(&self) -> Result<Option<String>, Failed> {
+        if !self.steps().iter().any(|step| matches!(step, StopStep::Exec(_))) {
+            return Ok(None);
+        }
         let reviews: Api<SelfSubjectAccessReview> = Api::all(self.writer.client.clone());
         // Check both verbs: a WebSocket begins with a GET request, and newer API servers also require the permission `create`.
         for verb in ["get", "create"] {
@@ -94,12 +102,11 @@ impl TenantWork<'_> {
                 spec: SelfSubjectAccessReviewSpec { resource_attributes, ..Default::default() },
                 ..Default::default()
             };
-            match call("SelfSubjectAccessReview", reviews.create(&PostParams::default(), &review)).await {
-                Ok(review) if review.status.as_ref().is_some_and(|status| status.allowed) => {}
-                Ok(_) => return Some(NOT_PERMITTED.to_owned()),
-                Err(failed) => return Some(format!("cannot check whether the agent may run the commands of `quiesce`: {failed}")),
+            let answer = call("SelfSubjectAccessReview", reviews.create(&PostParams::default(), &review)).await?;
+            if !answer.status.is_some_and(|status| status.allowed) {
+                return Ok(Some(NOT_PERMITTED.to_owned()));
             }
         }
-        None
+        Ok(None)
     }
 }

@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::actions::Writer;
+use super::actions::{TenantWork, Writer};
 use super::copies::manifests::{self, MOVER_NAMESPACE};
 use super::copies::{MoveSettings, choose_relay, volumes};
 use super::errors;
@@ -81,6 +81,9 @@ async fn before_copy(
             checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);
             let pod = writer.store.read().namespaces.get(&namespace_of(desired)).and_then(foreign_pod).map(|pod| pod.to_string());
             checks.push(Ok(Vec::from_iter(pod)));
+            if desired.intent.role == Role::Run {
+                checks.push(TenantWork::new(writer, desired).exec_refusal().await.map(Vec::from_iter));
+            }
         }
         Side::Target => {
             let namespaces: Api<Namespace> = Api::all(writer.client.clone());
