@@ -1,7 +1,7 @@
 //! Finds the Secrets, ConfigMaps and accounts that pods name, and checks that a tenant has them. Kubernetes accepts a workload with a wrong name,
 //! but never starts its pods.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::class::Class;
 use crate::fields::{containers, list, text};
@@ -10,7 +10,7 @@ use crate::kinds;
 use crate::manifests::at;
 use crate::nearest::closest_name;
 use crate::render::certificates::secret_of;
-use crate::rendered::{Manifest, Rendered, SecretSource};
+use crate::rendered::{Manifest, ObjectId, Rendered, SecretSource};
 
 /// Objects that clusters create in every namespace.
 pub const PROVIDED: [(&str, &str); 4] = [
@@ -39,13 +39,20 @@ pub(crate) struct Reference<'v> {
     pub(crate) is_optional: bool,
 }
 
-/// Whether the pods of a Deployment or StatefulSet read a key of a ConfigMap into their environment, which they do only when they start.
+/// Whether the pods of a Deployment or StatefulSet get a key of a ConfigMap or Secret only when they start: in their environment, or as a
+/// file that is mounted with `subPath`.
 #[must_use]
-pub fn reads_at_start(workload: &Manifest, map: &str, key: &str) -> bool {
-    let reads = |used: &Reference<'_>| {
-        (used.kind, used.name, used.usage) == ("ConfigMap", map, Usage::Environment) && (used.keys.is_empty() || used.keys.contains(&key))
+pub fn reads_at_start(workload: &Manifest, object: &ObjectId, key: &str) -> bool {
+    let pod = &workload.body["spec"]["template"]["spec"];
+    let is_fixed = |volume: &&Value| {
+        let mut mounts = containers(pod).flat_map(|(_, container)| list(container, "volumeMounts"));
+        mounts.any(|mount| mount["name"] == volume["name"] && (mount["subPath"].is_string() || mount["subPathExpr"].is_string()))
     };
-    kinds::scales(&workload.id.kind) && of_pod(&workload.body["spec"]["template"]["spec"]).iter().any(reads)
+    let fixed = json!({"volumes": list(pod, "volumes").filter(is_fixed).collect::<Vec<_>>()});
+    let mut used = of_pod(pod).into_iter().filter(|used| used.usage == Usage::Environment).chain(of_pod(&fixed));
+    let reads =
+        |used: Reference<'_>| used.kind == object.kind && used.name == object.name && (used.keys.is_empty() || used.keys.contains(&key));
+    kinds::scales(&workload.id.kind) && used.any(reads)
 }
 
 /// All references of a pod.

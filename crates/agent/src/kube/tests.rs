@@ -312,7 +312,7 @@ fn a_changed_config_map_is_unread_until_a_pod_starts_or_the_change_is_undone() {
     let note = |map: &Manifest| {
         let cluster = store.read();
         let ns = &cluster.namespaces[NAME];
-        unread::note_before_change(ns, &rendered(map), map, cluster.object(ns, &map.id).unwrap())
+        unread::note_before_change(ns, &rendered(map), &map.id, cluster.object(ns, &map.id).unwrap())
     };
     let is_unread = |map: &Manifest| {
         let cluster = store.read();
@@ -326,10 +326,28 @@ fn a_changed_config_map_is_unread_until_a_pod_starts_or_the_change_is_undone() {
     let (good, bad) = (map("good", "1"), map("bad", "1"));
     store_map("1", &good, None);
     start("first");
-    assert_eq!(note(&map("good", "2")), None, "no pod reads this key at its start");
-    store_map("2", &bad, note(&bad));
-    assert!(is_unread(&bad));
-    assert_eq!((note(&good), is_unread(&good)), (None, false), "the pod has the data of the undo");
+    let first = note(&good);
+    store_map("2", &map("good", "2"), first.clone());
+    assert!(!is_unread(&good), "no pod reads this key at its start");
+    store_map("3", &bad, first.clone());
+    assert_eq!((is_unread(&bad), note(&bad)), (true, None));
+    store_map("4", &good, first.clone());
+    assert!(!is_unread(&good), "the pod has the data of the undo");
+    store_map("5", &bad, first);
     start("second");
     assert!(!is_unread(&bad));
+}
+
+#[test]
+fn of_mounted_files_only_those_with_a_sub_path_are_read_at_the_start_alone() {
+    let reads = |mount: Value| {
+        let pod = json!({"containers": [{"volumeMounts": [mount]}], "volumes": [{"name": "files", "secret": {"secretName": "db"}}]});
+        let id = ObjectId { api_version: "apps/v1".to_owned(), kind: "StatefulSet".to_owned(), name: "db".to_owned() };
+        roadstead_class::reads_at_start(
+            &Manifest { id, body: json!({"spec": {"template": {"spec": pod}}}) },
+            &core_object("Secret", "db"),
+            "url",
+        )
+    };
+    assert!(reads(json!({"name": "files", "subPath": "url"})) && !reads(json!({"name": "files"})));
 }

@@ -65,14 +65,14 @@ impl TenantWork<'_> {
         Ok(())
     }
 
-    /// Notes which pods have started with the data of a ConfigMap that is about to change.
-    async fn note_readers(&self, rendered: &Rendered, manifest: &Manifest) -> Result<(), Failed> {
+    /// Notes which pods have started with the data of an object that is about to change. A repair restores the data that they have.
+    pub(super) async fn note_readers(&self, rendered: &Rendered, id: &ObjectId) -> Result<(), Failed> {
         let note = self.read(|cluster| {
             let ns = cluster.namespaces.get(&self.namespace)?;
-            note_before_change(ns, rendered, manifest, cluster.object(ns, &manifest.id)?)
+            note_before_change(ns, rendered, id, cluster.object(ns, id)?).filter(|_| !is_repair(cluster, &self.namespace, self.desired))
         });
         match note {
-            Some(note) => self.merge(&manifest.id, json!({"metadata": {"annotations": {READ_BY_ANNOTATION: note}}})).await,
+            Some(note) => self.merge(id, json!({"metadata": {"annotations": {READ_BY_ANNOTATION: note}}})).await,
             None => Ok(()),
         }
     }
@@ -108,9 +108,7 @@ impl TenantWork<'_> {
             let patch = json!({"spec": {field: {"type": body["spec"][field]["type"], "rollingUpdate": null}}});
             self.merge(&manifest.id, patch).await?;
         }
-        if !has_matched {
-            self.note_readers(rendered, manifest).await?;
-        }
+        self.note_readers(rendered, &manifest.id).await?;
         let mut object = self.writer.apply(&manifest.id, &self.namespace, &body, MANAGER).await?;
         if is_held && has_stop_fields(object.metadata.managed_fields.as_deref().unwrap_or_default()) {
             // An empty apply releases the fields that kept the object scaled down.

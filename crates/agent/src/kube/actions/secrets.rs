@@ -43,6 +43,7 @@ impl TenantWork<'_> {
                 }
                 SecretSource::Generate { .. } | SecretSource::Texts => {
                     self.add_generated(plan, &mut generated).await?;
+                    self.note_readers(rendered, &plan.manifest.id).await?;
                     completed_body(plan, &generated).map_err(Failed::Refused)?
                 }
             };
