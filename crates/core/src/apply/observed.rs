@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use super::restored::has_waiver;
 use super::{Applier, Change, CommandResult, check_uid, invalid, not_found};
 use crate::cluster::{Cluster, ClusterEntry, GrowthRoom, MAX_NODE_SIZES};
 use crate::command::{Done, FeatureLevel, Kind, Rejection};
@@ -140,8 +139,8 @@ pub(crate) fn check_entry(entry: &ClusterEntry) -> Result<(), Rejection> {
 pub(crate) fn facts_after(state: &State, cluster: ClusterId, seen: &ObservedFacts) -> Option<(Tenant, TenantFacts)> {
     let tenant = state.tenant_by_id(seen.id)?;
     let place = place_in(&tenant, cluster)?;
-    // After a waiver, a newer epoch may stay in the way. Its trouble must show, but its volumes are not those of this place.
-    let is_ahead = seen.epoch > place.binding.epoch && has_waiver(state) && state.fenced_count() == 0;
+    // After a restore, a newer epoch may stay in the way. Its trouble must show, but its volumes are not those of this place.
+    let is_ahead = seen.epoch > place.binding.epoch && state.fenced_count() == 0;
     let is_ahead = is_ahead && state.level() >= FeatureLevel::RESTORED_DELETIONS;
     if place.binding.epoch != seen.epoch && !is_ahead {
         return None;
