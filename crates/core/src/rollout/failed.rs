@@ -75,14 +75,22 @@ fn failing_after_abort(state: &State, rollout: &Rollout) -> u32 {
     u32::try_from(failing.count()).unwrap_or(u32::MAX)
 }
 
+/// The tenants that a roll-out has changed to a version, and that have a trouble.
+pub fn troubled_with(state: &State, class: &Name, version: &str) -> impl Iterator<Item = Tenant> {
+    let troubled = state.all_rolled_out().filter(|(id, rolled)| !rolled.is_undo && has_trouble(state, *id));
+    troubled.filter_map(|(id, _)| state.tenant_by_id(id)).filter(move |tenant| has_version(tenant, class, version))
+}
+
+fn has_version(tenant: &Tenant, class: &Name, version: &str) -> bool {
+    tenant.spec.class == *class && tenant.spec.version == version && !tenant.phase.is_deleted()
+}
+
 /// A tenant that a roll-out has changed to a version and that has a trouble, if no tenant runs well with the version. This holds whatever has
 /// become of the tenant's roll-out.
 #[must_use]
 pub fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Tenant> {
-    let has_version = |tenant: &Tenant| tenant.spec.class == *class && tenant.spec.version == version && !tenant.phase.is_deleted();
-    let troubled = state.all_rolled_out().filter(|(id, rolled)| !rolled.is_undo && has_trouble(state, *id));
-    let canary = troubled.filter_map(|(id, _)| state.tenant_by_id(id)).find(has_version)?;
-    (!state.tenants_after(None).any(|tenant| has_version(&tenant) && runs_well(state, &tenant))).then_some(canary)
+    let canary = troubled_with(state, class, version).next()?;
+    (!state.tenants_after(None).any(|tenant| has_version(&tenant, class, version) && runs_well(state, &tenant))).then_some(canary)
 }
 
 /// The versions of a class that have failed.
@@ -108,7 +116,10 @@ pub fn left_by_undo(state: &State, undo: &Rollout) -> Vec<Tenant> {
         return Vec::new();
     }
     let has_failed_version = |tenant: &Tenant| tenant.spec.class == undo.class && failed.contains(tenant.spec.version.as_str());
-    let is_accounted_for = |tenant: &Tenant| match state.member_of(&undo.class, tenant.id).map(|member| &member.status) {
+    // Before the undo has begun, the stored members are those of the roll-out that it ends.
+    let has_begun = state.rollout_of(undo.class.as_str()).is_some_and(|latest| latest.is_undo);
+    let member = |tenant: &Tenant| state.member_of(&undo.class, tenant.id).filter(|_| has_begun);
+    let is_accounted_for = |tenant: &Tenant| match member(tenant).map(|member| &member.status) {
         Some(MemberStatus::Waiting) => !undo.state.has_ended(),
         // The roll-out lists these members with their causes.
         Some(MemberStatus::Skipped(_) | MemberStatus::Failed { .. }) => true,

@@ -13,7 +13,7 @@ use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
     MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, diverged_from, has_failed,
-    later_versions, left_by_restore, left_by_undo, select, select_undo, troubled_canary,
+    later_versions, left_by_restore, left_by_undo, select, select_undo, troubled_canary, troubled_with,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
@@ -170,8 +170,17 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
 
 /// What a caller should know about a roll-out of a version, as one message; empty if there is nothing.
 fn warnings(state: &State, class: &Name, version: &str) -> String {
-    let all = [way_back_warning(state, class, version), detach_warning(state, class, version)];
+    let all = [way_back_warning(state, class, version), detach_warning(state, class, version), trouble_warning(state, class, version)];
     all.into_iter().filter(|warning| !warning.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
+/// The warning for a version that tenants have already, and with which they are not ready; empty for other versions.
+fn trouble_warning(state: &State, class: &Name, version: &str) -> String {
+    let troubled = troubled_with(state, class, version).count();
+    if troubled == 0 {
+        return String::new();
+    }
+    format!("tenants that have {class}@{version} already and are in trouble: {troubled}; `roadstead get tenants --in-trouble` lists them")
 }
 
 /// The warning for a version that lacks volumes of the versions that tenants have; empty for other versions.

@@ -248,3 +248,13 @@ fn an_undo_of_the_way_back_does_not_return_to_the_failed_version() {
     let undo = select_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"), |_| None);
     assert!(undo.members.is_empty(), "{:?}", undo.members);
 }
+
+#[test]
+fn an_undo_that_has_not_begun_names_the_deleted_canary() {
+    let (mut fleet, canary) = stopped();
+    fleet.release(&canary);
+    pass(&mut fleet, 1);
+    fleet.must(control(RolloutControl::Abort));
+    let undo = roadstead_core::rollout::Rollout { is_undo: true, ..fleet.state.rollout_of("shop").expect("a roll-out").clone() };
+    assert_eq!(left_by_undo(&fleet.state, &undo), [fleet.tenant(&canary)]);
+}
