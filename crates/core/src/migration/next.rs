@@ -5,7 +5,7 @@ use super::check::is_as_desired;
 use super::{Migration, Missing, MoveTrouble, Moving, Side, Stage, Step, check};
 use crate::id::Name;
 use crate::maintenance::Closed;
-use crate::observed::Trouble;
+use crate::observed::{Trouble, TroubleKind};
 use crate::policy::{IfTooLong, MovePolicy};
 use crate::shared_storage::VolumePlan;
 use crate::tenant::Desired;
@@ -226,6 +226,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
     let lasts_longer_than = |limit: Millis| now.since(migration.stage_since) > limit;
     let is_stuck = migration.trouble().is_some() && !migration.has_begun_to_copy() && lasts_longer_than(FIRST_BYTE_LIMIT);
     let is_given_up = troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now));
+    let has_lost_volume = trouble.is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost);
     let is_rescue = migration.is_rescue(moving);
     match moving.stage {
         Stage::PreCopy if migration.is_paused => Err(Waits::Paused),
@@ -281,6 +282,8 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             let limit = stop_limit(moving.stage, migration, policy);
             has_evidence(step).or_else(|waits| if lasts_longer_than(limit) { Ok(Step::RollBack) } else { Err(waits) })
         }
+        // A return could copy nothing from a lost volume, and would stand in the way of `migration revert`.
+        Stage::Activate if has_lost_volume && !migration.has_lost_copy() => has_evidence(Step::Soak).or(Err(Waits::LostData)),
         Stage::Activate => {
             let has_way_back = migration.may_return_by_itself() || migration.is_planned_return(moving);
             let may_return = has_way_back && !migration.has_lost_copy() && silent.is_none() && !loses_volume;

@@ -188,3 +188,11 @@ fn the_return_of_a_tenant_that_was_never_ready_names_what_holds_its_stop_and_out
     observe(&mut fleet, Side::Source, Stopped);
     assert_eq!(pass(&mut fleet, 1), Stage::FinalCopy);
 }
+
+#[test]
+fn a_tenant_that_has_lost_a_volume_in_its_target_waits_for_a_revert_instead_of_returning() {
+    let mut fleet = at_stage(Stage::Activate);
+    fleet.report_facts("a", &[], Some((TroubleKind::VolumeLost, "volume data is gone")));
+    assert_eq!(pass(&mut fleet, 601), Stage::Activate);
+    assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::LostData)));
+}
