@@ -35,7 +35,10 @@ pub struct MoveChecks {
 impl MoveChecks {
     /// Records a round that is complete in the target, with what the target's volumes contain.
     pub fn copied(&mut self, id: TenantId, data: &Data) {
-        self.copied.insert(id, data.clone());
+        // After a confirmed stop, the accepted copy counts until the start. The target of a return may still have later writes.
+        if !self.confirmed.contains(&id) {
+            self.copied.insert(id, data.clone());
+        }
     }
 
     /// Records what a tenant has written in all clusters.
