@@ -211,7 +211,7 @@ async fn an_unready_tenant_returns_with_its_writes(world: &World, name: &str) ->
 
     // The same holds if the tenant moves in hibernation, and first starts in its soak time.
     world.run(&["hibernate", name, "--wait"])?;
-    world.run(&["move", name, "--to", FIRST, "--wait"])?;
+    world.run(&["move", name, "--to", FIRST, "--wait", "--i-know"])?;
     world.run(&["wake", name])?;
     let failure = world.run(&["move", name, "--to", FIRST, "--wait"]).err().context("a tenant that has returned counts as moved")?;
     says(&failure.to_string(), &["did not move"])?;

@@ -130,7 +130,8 @@ impl Move {
         match read(client, name).await {
             Ok(found) if found.reverse && found.source == *to && found.stage() == v1::MigrationStage::Soak => {
                 let hint = format!("`roadstead events {name}` shows why; to move it there again in the soak time, add --i-know");
-                Err(Failure::failed(format!("tenant/{name} has returned from {to}, and stays in {}", found.target)).hint(hint))
+                Err(Failure::failed(format!("tenant/{name} did not move; it has returned from {to}, and stays in {}", found.target))
+                    .hint(hint))
             }
             Ok(_) | Err(_) => Ok(()),
         }
