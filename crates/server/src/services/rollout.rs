@@ -170,11 +170,11 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
 
 /// What a caller should know about a roll-out of a version, as one message; empty if there is nothing.
 fn warnings(state: &State, class: &Name, version: &str) -> String {
-    let all = [way_back_warning(state, class, version), detach_warning(state, class, version), trouble_warning(state, class, version)];
+    let all = [way_back_warning(state, class, version), detach_warning(state, class, version)];
     all.into_iter().filter(|warning| !warning.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
-/// The warning for a version that tenants have already, and with which they are not ready; empty for other versions.
+/// The warning for a roll-out with nothing to do, if tenants are not ready with its version; otherwise empty.
 fn trouble_warning(state: &State, class: &Name, version: &str) -> String {
     let troubled = troubled_with(state, class, version).count();
     if troubled == 0 {
@@ -283,7 +283,8 @@ impl RolloutService for Rollouts {
         })?;
         let (by, state) = (&call.access.caller().principal, self.context.state(true).await?);
         let asked = (Arc::clone(&state), class.clone(), version.clone());
-        let warning = self.context.heavy(move || Ok(warnings(&asked.0, &asked.1, &asked.2))).await?;
+        let (warning, troubled) =
+            self.context.heavy(move || Ok((warnings(&asked.0, &asked.1, &asked.2), trouble_warning(&asked.0, &asked.1, &asked.2)))).await?;
         if let Some(rollout) = self.repeat(&state, by, &retry, &class).await? {
             return Ok(Response::new(v1::StartRolloutResponse { rollout: Some(rollout), warning }));
         }
@@ -301,7 +302,7 @@ impl RolloutService for Rollouts {
             start.map_err(|rejection| refused(state, &rejection))
         };
         let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), may_have_failed, choose).await?;
-        let warning = if rollout.is_some() { warning } else { String::new() };
+        let warning = if rollout.is_some() { warning } else { troubled };
         Ok(Response::new(v1::StartRolloutResponse { rollout, warning }))
     }
 
