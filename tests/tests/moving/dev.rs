@@ -28,7 +28,7 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
     world.run(&["migration", "back", "acme", "--wait"])?;
     assert!(world.run(&["migration", "back", "acme", "--wait"])?.contains("was sent back already"));
     let repeated = world.run(&["move", "acme", "--to", &target, "--wait"]).expect_err("a repeated move does not reverse the return");
-    assert!(format!("{repeated:#}").contains("has returned from"), "{repeated:#}");
+    assert!(format!("{repeated:#}").contains("was sent back from"), "{repeated:#}");
     assert_eq!(world.volume("acme")?.as_ref(), Some(&old));
     assert_eq!(content(&old, "since").as_deref(), Some("written since the move"));
     Ok(())

@@ -121,17 +121,20 @@ impl Move {
         if is_refused && let Some(migration) = self.begun_earlier(client, name).await {
             return Ok(v1::MoveTenantResponse { migration: Some(migration), ..Default::default() });
         }
+        if is_refused {
+            // A return may have begun since the first check.
+            self.check_no_return_is_reversed(client, name).await?;
+        }
         if is_refused && all.len() > 1 { self.begin(client, name, all).await } else { alone }
     }
 
-    /// Refuses to send a tenant to the cluster from which it has just returned, as a repeated command would.
+    /// Refuses to send a tenant to the cluster from which it returns or has just returned, as a repeated command would.
     async fn check_no_return_is_reversed(&self, client: &Client, name: &str) -> Result<(), Failure> {
         let Some(to) = self.to.as_ref().filter(|_| !self.i_know) else { return Ok(()) };
         match read(client, name).await {
-            Ok(found) if found.reverse && found.source == *to && found.stage() == v1::MigrationStage::Soak => {
+            Ok(found) if found.reverse && found.source == *to && found.stage() != v1::MigrationStage::Cleanup => {
                 let hint = format!("`roadstead events {name}` shows why; to move it there again in the soak time, add --i-know");
-                Err(Failure::failed(format!("tenant/{name} did not move; it has returned from {to}, and stays in {}", found.target))
-                    .hint(hint))
+                Err(Failure::failed(format!("tenant/{name} did not move; it was sent back from {to}, and {}", sentence(&found))).hint(hint))
             }
             Ok(_) | Err(_) => Ok(()),
         }
