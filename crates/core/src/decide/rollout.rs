@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use super::request::{Decided, find_cluster};
 use super::{Decision, WorkingCopy};
 use crate::apply;
-use crate::command::{Command, Done, FeatureLevel, Outcome};
+use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Rejection};
 use crate::id::{ClusterId, Name};
-use crate::rollout::{IdleReport, Progress, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutRetry, Silences, next_steps};
+use crate::rollout::{
+    IdleReport, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutCommand, RolloutRetry, RolloutState, Silences, next_steps,
+};
 use crate::state::State;
 use crate::time::{Millis, Timestamp};
 
@@ -41,7 +43,10 @@ impl WorkingCopy {
                 }
             }
             RolloutAsk::Control { class, control } => {
-                apply::check_rollout_control(state, class, *control)?;
+                let (rollout, next) = apply::check_rollout_control(state, class, *control)?;
+                if next == RolloutState::Running && matches!(rollout.state, RolloutState::Paused | RolloutState::Restored) {
+                    check_pause_may_end(state, rollout)?;
+                }
                 RolloutCommand::Control { class: class.clone(), control: *control }
             }
             RolloutAsk::Ready(report) => {
@@ -99,4 +104,18 @@ fn propose_news(
         return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
     }
     Ok(Decision::Propose(Command::Rollout(command(Box::new(report)))))
+}
+
+/// Rejects the end of a pause in which too many tenants have failed. The roll-out would stop, and a repeated `resume` would pass that stop.
+fn check_pause_may_end(state: &State, rollout: &Rollout) -> Result<(), Rejection> {
+    let (progress, Rollout { class, version, .. }) = (Progress::of(state, rollout), rollout);
+    if !progress.has_too_many_failures() {
+        return Ok(());
+    }
+    let problem = format!(
+        "its roll-out stays paused, because too many tenants have failed: {} (at most {} may); resume when they are ready, or run `roadstead \
+         rollout undo {class}`. To go on despite them: `roadstead rollout abort {class}`, then `roadstead rollout {class}@{version} --retry`",
+        progress.failing, progress.max_failing
+    );
+    Err(Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem })
 }

@@ -153,18 +153,22 @@ fn an_undo_names_the_tenants_that_keep_a_failed_version() {
 }
 
 #[test]
-fn failures_during_a_pause_stop_the_rollout_when_it_is_resumed() {
+fn no_repeated_resume_passes_the_failures_of_a_pause() {
     let mut fleet = fleet_of(4);
     start(&mut fleet, "2", cohorts("50%,100%"));
     let canaries = having(&fleet, "2");
     fleet.must(control(RolloutControl::Pause));
     report_ready(&mut fleet, &canaries[0], "2");
     block(&mut fleet, &canaries[1]);
-    for expected in [(2, RolloutState::Stopped), (4, RolloutState::Running)] {
-        fleet.must(control(RolloutControl::Resume));
+    for _ in 0..2 {
+        assert!(fleet.refused(control(RolloutControl::Resume)).to_string().contains("too many tenants have failed: 1 (at most 0 may)"));
         pass(&mut fleet, 1);
-        assert_eq!((having(&fleet, "2").len(), state(&fleet)), expected);
+        assert_eq!((having(&fleet, "2").len(), state(&fleet)), (2, RolloutState::Paused));
     }
+    report_ready(&mut fleet, &canaries[1], "2");
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
+    assert_eq!(having(&fleet, "2").len(), 4);
 }
 
 #[test]
