@@ -32,8 +32,8 @@ pub(super) fn add_hashes(objects: &mut [RenderedObject]) {
     }
 }
 
-/// Warns of ConfigMaps that pods read into their environment, and whose changes restart no pod. Such a change takes effect at some later
-/// start, for example in a move.
+/// Warns of ConfigMaps that pods read into their environment, and whose changes restart no pod. Such a change takes effect only at some
+/// later start.
 pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findings) {
     let is_unmarked =
         |name: &str| class.objects.iter().any(|map| map.kind == "ConfigMap" && map.body["metadata"]["name"] == name && !map.restarts_pods);
@@ -41,7 +41,7 @@ pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findin
     for workload in rendered.manifests().filter(|manifest| kinds::scales(&manifest.id.kind)) {
         let used = of_pod(&workload.body["spec"]["template"]["spec"]).into_iter();
         for map in used.filter(|used| used.kind == "ConfigMap" && used.usage == Usage::Environment && is_unmarked(used.name)) {
-            let risk = "so a roll-out does not try a change of it, and a later move may find that the pods cannot start";
+            let risk = "so a change of it holds roll-outs and moves back until a pod is replaced";
             let problem = format!("{}: reads ConfigMap/{} only when it starts, {risk}", workload.id, map.name);
             findings.add("spec.manifests", format!("{problem}: add the annotation {annotation}: {restart} to the ConfigMap"));
         }
