@@ -16,7 +16,7 @@ use roadstead_core::rollout::{
     later_versions, left_by_restore, left_by_undo, select, select_undo, troubled_canary, troubled_with,
 };
 use roadstead_core::state::State;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::tenant::{Tenant, TenantSpec};
 use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
@@ -156,14 +156,22 @@ fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: start.class.to_string(), problem }))
 }
 
-/// Rejects a roll-out that has no tenant left to change, if its version runs well nowhere. A pipeline must not take that for a success.
+/// Rejects a roll-out that has no tenant left to change, if too many tenants have troubles with its version, or none runs well with it. A
+/// pipeline must not take that for a success.
 fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
-    let Start { class, version, .. } = start;
-    let Some(tenant) = troubled_canary(state, class, version).filter(|_| !start.is_undo) else { return Ok(()) };
-    let name = tenant.spec.name;
+    let Start { class, version, options, .. } = start;
+    let troubled: Vec<Tenant> = troubled_with(state, class, version).collect();
+    let Some(name) = troubled.first().filter(|_| !start.is_undo).map(|tenant| &tenant.spec.name) else { return Ok(()) };
+    let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
+    let extent = if troubled_canary(state, class, version).is_some() {
+        "no tenant runs well with it".to_owned()
+    } else if troubled.len() > allowed as usize {
+        format!("too many tenants have one: {} (--max-failing allows {allowed})", troubled.len())
+    } else {
+        return Ok(());
+    };
     let problem = format!(
-        "no tenant is left to change, but tenant {name} has a trouble with version {version}, and no tenant runs well with it; see \
-         `roadstead events {name}`"
+        "no tenant is left to change, but tenant {name} has a trouble with version {version}, and {extent}; see `roadstead events {name}`"
     );
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
 }

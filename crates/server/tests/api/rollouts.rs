@@ -155,3 +155,25 @@ async fn only_an_undo_or_an_explicit_update_brings_the_old_version_back() {
     trial.rollouts.undo_rollout(undo(false)).await.unwrap();
     assert_eq!(trial.read().await.unwrap().state(), State::Running, "a second undo lets the first one go on");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_rollout_fails_while_more_tenants_have_troubles_than_it_allows() {
+    let mut trial = Trial::begin().await;
+    let release = v1::ReleaseTenantRequest { request_id: new_id(), name: "legacy".into(), ..Default::default() };
+    trial.world.placement.release_tenant(release).await.unwrap();
+    trial.rollouts.start_rollout(start()).await.unwrap();
+    for name in ["anvils", "bolts"] {
+        trial.until_version(name, "2.0.0").await;
+        trial.report_running(name, "2.0.0").await;
+    }
+    until("the roll-out ends", || async { trial.read().await.ok().filter(|rollout| rollout.state() == State::Done) }).await;
+    let trouble = Some(v1::Trouble { kind: v1::trouble::Kind::Waits.into(), why: "a pod crashes".into(), ..Default::default() });
+    trial.report("bolts", "2.0.0", v1::SeenTenant { trouble, ..Default::default() }).await;
+    let refusal = trial.rollouts.start_rollout(start()).await.unwrap_err();
+    assert!(refusal.message().contains("too many tenants have one: 1 (--max-failing allows 0)"), "{refusal}");
+
+    let mut tolerant = start();
+    tolerant.options.as_mut().unwrap().max_failing = Some(v1::FailureLimit { limit: Some(v1::failure_limit::Limit::Tenants(1)) });
+    let answer = trial.rollouts.start_rollout(tolerant).await.unwrap().into_inner();
+    assert!(answer.rollout.is_none() && answer.warning.contains("are in trouble: 1"), "{answer:?}");
+}
