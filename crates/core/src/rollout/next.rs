@@ -91,6 +91,7 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     if usize::from(rollout.cohort) + 1 < rollout.options.cohorts.len() {
         let is_unverified = |id| state.member_of(&rollout.class, id).is_some_and(|member| member.status == MemberStatus::Unverified);
         return match evidence(state, rollout) {
+            Evidence::Sufficient if now < progress.canaries_soaked_at => Vec::new(),
             Evidence::Sufficient => vec![RolloutStep::BeginCohort(rollout.cohort + 1)],
             Evidence::Awaited(id) if is_unverified(id) => vec![RolloutStep::Await(id)],
             Evidence::Awaited(_) => Vec::new(),

@@ -59,6 +59,8 @@ pub struct Progress {
     pub max_failing: u32,
     /// When the soak time of the member that became ready last is over.
     pub soaked_at: Timestamp,
+    /// When the soak time ends for canaries that had the version before the roll-out began. Only the leader waits for it.
+    pub canaries_soaked_at: Timestamp,
     /// A ready member whose soak time cannot end, because its cluster is silent.
     pub silent: Option<TenantId>,
 }
@@ -84,6 +86,9 @@ impl Progress {
         if state.clusters().any(|cluster| cluster.silent) {
             let mut tenants = soaking_members(state, rollout).map(|(tenant, _)| tenant);
             progress.silent = tenants.find(|tenant| silent_cluster(state, tenant).is_some()).map(|tenant| tenant.id);
+        }
+        if progress.begun.total() == 0 {
+            progress.canaries_soaked_at = rollout.started_at.after(rollout.options.soak);
         }
         progress.max_failing = rollout.options.max_failing.among(progress.begun.total() - progress.begun.skipped);
         progress

@@ -200,7 +200,11 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
             let trouble = first_trouble(state, rollout).map(|trouble| format!("; {trouble}")).unwrap_or_default();
             format!("waits for {} to become ready{trouble}", tenants(progress.all.changing))
         }
-        RolloutState::Running if progress.soaked_at > now && progress.begun.waiting == 0 && rollout.options.soak > Millis(0) => {
+        RolloutState::Running
+            if progress.soaked_at.max(progress.canaries_soaked_at) > now
+                && progress.begun.waiting == 0
+                && rollout.options.soak > Millis(0) =>
+        {
             format!("the tenants must stay ready for {}{}", rollout.options.soak, first_relapse(state, rollout, now))
         }
         RolloutState::Running => {

@@ -223,3 +223,14 @@ fn a_canary_that_is_stopped_in_trouble_fails_although_another_is_ready() {
         assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
     }
 }
+
+#[test]
+fn a_canary_that_had_the_version_before_soaks_from_the_start_of_the_rollout() {
+    let mut fleet = fleet_of(4);
+    add(&mut fleet, TenantSpec { version: "2".to_owned(), ..staff(Desired::Running) }, "c0");
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("owner:staff,100%") });
+    pass(&mut fleet, 50);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Running));
+    pass(&mut fleet, 10);
+    assert_eq!(having(&fleet, "1").len(), 0);
+}
