@@ -1,5 +1,5 @@
-//! Finds changes that a cluster could never apply, because Kubernetes does not allow them. Compares two versions of a class, or one version
-//! with different values.
+//! Finds changes that a cluster could never apply, because Kubernetes does not allow them, or that no pod would try. Compares two
+//! versions of a class, or one version with different values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +80,7 @@ pub fn check_change(old: &Class, new: &Class) -> Vec<Finding> {
         }
         if let (Ok(before), Ok(after)) = (rendered(old, &pair.0), rendered(new, &pair.1)) {
             objects(&before, &after, &mut findings);
+            crate::render::restarts::check_change(new, &before, &after, &mut findings);
         }
         tried.push(pair);
     }

@@ -106,7 +106,6 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     pods::warnings(&rendered, &mut findings);
     restarts::warnings(class, &rendered, &mut findings);
     reachability::warnings(class, &rendered, &mut findings);
-    reachability::services_without_pods(&rendered, &mut findings);
     reachability::blocked_solvers(class, &rendered, &mut findings);
     findings.0
 }

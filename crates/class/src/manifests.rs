@@ -30,6 +30,14 @@ pub(crate) const VERBATIM: &str = "roadstead.dev/verbatim";
 /// Annotation of a ConfigMap, with its only value: a change of the data restarts the pods that use the ConfigMap. Rendered objects do not have
 /// the annotation.
 pub(crate) const ON_CHANGE: (&str, &str) = ("roadstead.dev/on-change", "restart");
+
+/// What happens to the pods that use a ConfigMap or secret when its data changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OnChange {
+    Restart,
+    Ignore,
+}
 /// Maximum number of problems that are reported for one Role.
 const MAX_PROBLEMS: usize = 64;
 /// Metadata fields that a class may set. All other metadata fields are set by the API server or by Roadstead.
@@ -49,8 +57,8 @@ pub(crate) struct Object {
     pub(crate) body: Value,
     /// Whether the object has the annotation [`VERBATIM`].
     pub(crate) is_verbatim: bool,
-    /// Whether the object has the annotation [`ON_CHANGE`].
-    pub(crate) restarts_pods: bool,
+    /// The value of the annotation [`ON_CHANGE`].
+    pub(crate) on_change: Option<OnChange>,
     /// Fields of the file that are not in `body`, because they have no meaning in a class.
     pub(crate) dropped: Vec<&'static str>,
 }
@@ -169,14 +177,17 @@ fn object(file: &File, mut body: Value) -> Result<Object, String> {
         Some(value) => return Err(format!("{kind}: annotation {VERBATIM} is {value}: write \"true\", or remove the annotation")),
     };
     let (on_change, restart) = ON_CHANGE;
-    let restarts_pods = match take_annotation(&mut body, on_change) {
-        None => false,
+    let on_change = match take_annotation(&mut body, on_change) {
+        None => None,
         Some(_) if kind != "ConfigMap" => return Err(format!("{kind}: annotation {on_change} is only for ConfigMaps: remove it")),
-        Some(value) if value == restart => true,
-        Some(value) => return Err(format!("{kind}: annotation {on_change} is {value}: write `{restart}`, or remove the annotation")),
+        Some(value) if value == restart => Some(OnChange::Restart),
+        Some(value) if value == "ignore" => Some(OnChange::Ignore),
+        Some(value) => {
+            return Err(format!("{kind}: annotation {on_change} is {value}: write `{restart}` or `ignore`, or remove the annotation"));
+        }
     };
     let dropped = drop_meaningless(&mut body);
-    Ok(Object { file: file.file.clone(), api_version, kind, order, body, is_verbatim, restarts_pods, dropped })
+    Ok(Object { file: file.file.clone(), api_version, kind, order, body, is_verbatim, on_change, dropped })
 }
 
 /// Removes an annotation and returns its value. If it was the only annotation, also removes the empty map.

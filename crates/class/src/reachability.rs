@@ -37,8 +37,9 @@ fn has_operator(objects: &[&Value]) -> bool {
     objects.iter().any(|object| object["apiVersion"].as_str().is_some_and(kinds::is_custom_resource))
 }
 
-/// Refuses blocked ports of load balancers and node ports, and Services without a possible client.
+/// Refuses blocked ports of load balancers and node ports, Services without a possible client, and exposed or open Services without pods.
 pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings) {
+    services_without_pods(rendered, |name| has_outside_clients(class, name), findings);
     let objects: Vec<&Value> = rendered.manifests().map(|manifest| &manifest.body).collect();
     for (name, service) in services_of(rendered) {
         if exposed_port(class, name).is_some_and(|exposed| !has_tcp_port(service, exposed)) {
@@ -95,6 +96,7 @@ pub(crate) fn has_no_client(name: &str, service: &Value, objects: &[&Value]) -> 
 /// Warns if no Service can be reached from outside of the tenant. Also warns if `cidrs` cannot match, because nodes replace the addresses
 /// of clients.
 pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findings) {
+    services_without_pods(rendered, |name| !has_outside_clients(class, name), findings);
     let template = &class.template;
     if template.expose.is_none() && template.open.is_empty() && services_of(rendered).count() > 0 {
         findings.add(FIELD, "has neither `expose` nor `open`, so only the tenant's own pods can reach its Services");
@@ -121,15 +123,20 @@ pub(crate) fn blocked_solvers(class: &Class, rendered: &Rendered, findings: &mut
     }
 }
 
-/// Warns of Services that lead to no pod, because of their selector or the name of a port. The tenant would be ready, but would not answer.
+/// Whether clients outside of the tenant use a Service.
+fn has_outside_clients(class: &Class, service: &str) -> bool {
+    exposed_port(class, service).is_some() || class.template.open.iter().any(|open| open.is_of(service))
+}
+
+/// Finds Services that lead to no pod, because of their selector or the name of a port. The tenant would be ready, but would not answer.
 /// Skips classes whose pods are unknown.
-pub(crate) fn services_without_pods(rendered: &Rendered, findings: &mut Findings) {
+fn services_without_pods(rendered: &Rendered, is_checked: impl Fn(&str) -> bool, findings: &mut Findings) {
     let objects: Vec<&Value> = rendered.manifests().map(|manifest| &manifest.body).collect();
     let templates = pod_templates(&objects);
     if templates.is_empty() || has_operator(&objects) {
         return;
     }
-    for (name, service) in services_of(rendered) {
+    for (name, service) in services_of(rendered).filter(|(name, _)| is_checked(name)) {
         let Some(mut labels) = service["spec"]["selector"].as_object().cloned() else { continue };
         // Kubernetes adds such labels to the pods of a StatefulSet or Job.
         labels.retain(|label, _| !ADDED_LABELS.iter().any(|prefix| label.starts_with(prefix)));

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::expression::{self, ExpressionError, Piece};
 use crate::finding::Findings;
 use crate::given_secret::{GivenContent, GivenSecret};
+use crate::manifests::OnChange;
 use crate::render::is_object_name;
 use crate::rendered::SecretSource;
 use crate::secret_text::{GeneratedValue, SecretText, TextPart};
@@ -50,7 +51,7 @@ pub(crate) struct Secret {
     pub(crate) of_type: String,
     /// Texts by key. A fixed part may be an expression.
     pub(crate) texts: BTreeMap<String, SecretText>,
-    pub(crate) restart_on_change: bool,
+    pub(crate) on_change: Option<OnChange>,
 }
 
 impl Secret {
@@ -88,13 +89,6 @@ struct SecretDoc {
     created_by: Option<String>,
     moves: Option<bool>,
     on_change: Option<OnChange>,
-}
-
-#[derive(PartialEq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum OnChange {
-    Restart,
-    Ignore,
 }
 
 /// Parses the secrets. Adds a finding for each malformed entry.
@@ -182,7 +176,7 @@ fn secret(field: &str, doc: SecretDoc, findings: &mut Findings) -> Option<Secret
     };
     let texts = doc.data.map(|data| texts(&format!("{field}.data"), &data, findings)).unwrap_or_default();
     let of_type = doc.of_type.unwrap_or_else(|| OPAQUE.to_owned());
-    let secret = Secret { name, source, of_type, texts, restart_on_change: doc.on_change == Some(OnChange::Restart) };
+    let secret = Secret { name, source, of_type, texts, on_change: doc.on_change };
     for key in secret.texts.keys().filter(|key| secret.generates(key)) {
         findings.add(format!("{field}.data.{key}"), "is also generated: remove the key from `data` or from `generate`");
     }

@@ -264,7 +264,7 @@ fn values_of(class: &Class, tenant: &TenantIntent) -> Result<Value, RenderError>
 struct RenderedObject {
     id: ObjectId,
     body: Value,
-    /// See [`Object::restarts_pods`].
+    /// Whether a change of the object's data restarts the pods that use it.
     restarts_pods: bool,
     /// Only for fields that may contain `$`.
     insertions: Insertions,
@@ -326,7 +326,12 @@ impl Renderer<'_> {
             if !seen.insert(id.clone()) {
                 return Err(wrong(&id.name, "exists twice"));
             }
-            made.push(RenderedObject { id, body, restarts_pods: object.restarts_pods, insertions });
+            made.push(RenderedObject {
+                id,
+                body,
+                restarts_pods: object.on_change == Some(crate::manifests::OnChange::Restart),
+                insertions,
+            });
         }
         restarts::add_hashes(&mut made);
         Ok(made)

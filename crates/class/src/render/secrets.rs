@@ -8,6 +8,7 @@ use super::certificates::secret_of;
 use super::{RenderError, RenderedObject, Renderer, setting};
 use crate::expression::Engine;
 use crate::fields::list;
+use crate::manifests::OnChange;
 use crate::rendered::{SecretPlan, SecretSource};
 use crate::secret_text::{SecretText, TextPart};
 use crate::secrets::Secret;
@@ -27,7 +28,7 @@ impl Renderer<'_> {
                 manifest: self.own("v1", "Secret", secret.name.as_str(), fields),
                 source: secret.source.clone(),
                 texts: texts.collect::<Result<_, _>>()?,
-                restart_on_change: secret.restart_on_change,
+                restart_on_change: secret.on_change == Some(OnChange::Restart),
             })
         };
         self.class.template.secrets.written.iter().map(plan).collect()

@@ -178,6 +178,13 @@ fn a_service_that_leads_to_no_pod_gives_a_warning() {
 }
 
 #[test]
+fn an_exposed_service_that_leads_to_no_pod_is_refused() {
+    let manifests = format!("{}---\n{}", workload("Deployment", ""), service("{selector: {app: wep}, ports: [{port: 80}]}"));
+    let exposed = with("network", json!({"expose": {"service": "web", "port": 80}}));
+    assert!(problems(exposed, &manifests).concat().contains("Service/web: its selector matches no pod"));
+}
+
+#[test]
 fn a_job_that_deletes_itself_is_refused() {
     let job = workload("Job", "ttlSecondsAfterFinished: 0") + "      restartPolicy: Never\n";
     refused_if_new(&job, "spec.ttlSecondsAfterFinished deletes the finished Job");

@@ -1,6 +1,6 @@
 //! Tests of ConfigMaps whose changes restart pods.
 
-use roadstead_class::{render, warnings};
+use roadstead_class::{check_change, render, warnings};
 use serde_json::{Value, json};
 
 use crate::fixtures::{class_of, site, tenant, workload};
@@ -45,6 +45,22 @@ fn a_config_map_in_the_environment_without_the_annotation_gets_a_warning() {
         warnings(&class).iter().any(|finding| finding.problem.contains("reads ConfigMap/settings only when it starts"))
     };
     assert!(is_named("{}") && !is_named(RESTART));
+}
+
+#[test]
+fn a_version_that_changes_only_mounted_files_must_say_whether_pods_restart() {
+    let mounting = |volume: &str| workload("Deployment", "") + &format!("      volumes: [{{name: files, {volume}}}]\n");
+    let of_map = |annotations: &str, theme: &str| mounting("configMap: {name: settings}") + &config_map("settings", annotations, theme);
+    let found = |new: &str| check_change(&class_of(roomy(), &of_map("{}", "plain")).unwrap(), &class_of(roomy(), new).unwrap());
+    assert!(found(&of_map("{}", "dark"))[0].problem.starts_with("ConfigMap/settings would change, but no pod of Deployment/web"));
+    let ignored = of_map("{roadstead.dev/on-change: ignore}", "dark");
+    for accepted in [of_map("{}", "plain"), of_map(RESTART, "dark"), ignored, of_map("{}", "dark").replace("web:1", "web:2")] {
+        assert_eq!(found(&accepted), []);
+    }
+    let of_secret = |secret: Value| class_of(with("secrets", json!([secret])), &mounting("secret: {secretName: app}")).unwrap();
+    let found = |new: Value| check_change(&of_secret(json!({"name": "app", "data": {"url": "a"}})), &of_secret(new));
+    assert!(found(json!({"name": "app", "data": {"url": "b"}}))[0].problem.starts_with("Secret/app would change"));
+    assert_eq!(found(json!({"name": "app", "data": {"url": "b"}, "onChange": "ignore"})), []);
 }
 
 #[test]
