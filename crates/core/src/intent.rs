@@ -78,6 +78,12 @@ pub struct RestoreGuard {
 }
 
 impl TenantIntent {
+    /// The class with its version, as in `shop@2.0.0`.
+    #[must_use]
+    pub fn class_version(&self) -> String {
+        format!("{}@{}", self.class, self.version)
+    }
+
     /// Whether a volume is detached: the tenant's class version does not have it.
     #[must_use]
     pub fn is_detached(&self, volume: &str) -> bool {

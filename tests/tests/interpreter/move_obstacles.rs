@@ -1,7 +1,7 @@
 //! Tests of the checks before a move: each obstacle is found, and is gone when an operator has done what the message says.
 
 use anyhow::{Result, ensure};
-use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolumeClaim, ServiceAccount};
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use roadstead_agent::copier::{Copier, CopyPart};
@@ -18,7 +18,7 @@ use roadstead_tests::testbed::Options;
 use serde_json::{from_value, json};
 
 use crate::rendered::{Shop, namespace};
-use crate::world::{AgentOptions, World, manifest, name};
+use crate::world::{AgentOptions, World, deployment, manifest, name};
 
 pub(crate) fn on_side(mut tenant: DesiredTenant, side: Side, relay: &str, leave: &[&str]) -> DesiredTenant {
     let (migration, peer_address, leave) = (Revision::default(), relay.to_owned(), leave.iter().map(ToString::to_string).collect());
@@ -77,6 +77,7 @@ async fn obstacles_are_found_before_anything_is_created() -> Result<()> {
     let namespaces: Api<Namespace> = Api::all(world.client());
     namespaces.patch(MOVER_NAMESPACE, &PatchParams::default(), &Patch::Merge(level("privileged"))).await?;
     check_storage(&world, &relay).await?;
+    check_pods(&world, &relay).await?;
     ensure!(namespaces.get_opt(&namespace(1)).await?.is_none(), "a check has created the tenant's namespace");
     check_own_claims(&world, &relay).await?;
     check_foreign_claims(&world, &relay).await
@@ -99,6 +100,22 @@ async fn check_storage(world: &World, relay: &str) -> Result<()> {
         claim.body["spec"] = json!({"storageClassName": "disks", "accessModes": ["ReadWriteMany"]});
     });
     finds(world, &tenant, &["do not support ReadWriteMany"]).await
+}
+
+async fn check_pods(world: &World, relay: &str) -> Result<()> {
+    let mut tenant = on_side(Shop::default().tenant(1)?, Side::Target, relay, &[]);
+    let mut web = deployment(&namespace(1), 1);
+    let pod = &mut web.body["spec"]["template"]["spec"];
+    (pod["priorityClassName"], pod["nodeSelector"]) = ("gold".into(), json!({"pool": "web"}));
+    world.change(&mut tenant, |rendered| drop(rendered.parts.insert(Part::Workloads, vec![web])));
+    finds(world, &tenant, &["no PriorityClass with name gold"]).await?;
+    world.create("scheduling.k8s.io", "v1", "PriorityClass", &json!({"metadata": {"name": "gold"}, "value": 10})).await?;
+    world.create("", "v1", "Node", &json!({"metadata": {"name": "other", "labels": {"pool": "batch"}}})).await?;
+    finds(world, &tenant, &["no node would take the pods of Deployment/web"]).await?;
+    // An autoscaler may add a node that matches.
+    let maps: Api<ConfigMap> = Api::namespaced(world.client(), "kube-system");
+    maps.create(&PostParams::default(), &from_value(json!({"metadata": {"name": "cluster-autoscaler-status"}}))?).await?;
+    finds(world, &tenant, &[]).await
 }
 
 /// Checks volumes that the class has dropped. `check_storage` has created the hostPath volume `small`.

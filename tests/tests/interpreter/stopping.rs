@@ -396,6 +396,33 @@ async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_le
 }
 
 #[tokio::test]
+async fn a_completed_job_runs_again_in_a_later_version_but_not_after_an_undo() -> Result<()> {
+    const HOME: &str = "undone";
+    let world = World::start(without_controllers()).await?;
+    let jobs = Api::<Job>::namespaced(world.client(), HOME);
+    let version = |version: &str, workloads| {
+        let mut tenant = of(&world, 17, HOME, workloads);
+        version.clone_into(&mut tenant.intent.version);
+        world.change(&mut tenant, |rendered| rendered.digest.push_str(version));
+        tenant
+    };
+    let without = version("2", vec![config(HOME, 17, "settings")]);
+    for (number, completions) in [("1", 1), ("1", 0), ("3", 1)] {
+        let with = version(number, vec![config(HOME, 17, "settings"), crate::world::job(HOME, 17, "seed")]);
+        world.until_condition(&with, &Condition::Running).await?;
+        assert_eq!(jobs.get("seed").await?.spec.and_then(|spec| spec.completions), Some(completions), "version {number}");
+        let conditions = ["SuccessCriteriaMet", "Complete"].map(|kind| json!({"type": kind, "status": "True"}));
+        let time = "2026-01-01T00:00:00Z";
+        let status = json!({"status": {"conditions": conditions, "startTime": time, "completionTime": time}});
+        jobs.patch_status("seed", &PatchParams::default(), &Patch::Merge(status)).await?;
+        world.step_until("the Job has completed", &with, || async { Ok(!world.kube.observe(&with)?.is_version_unproven) }).await?;
+        world.step_until("the Job is pruned", &without, || async { Ok(jobs.get_opt("seed").await?.is_none()) }).await?;
+        world.until_condition(&without, &Condition::Running).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_cancelled_stop_does_not_shorten_the_time_of_the_next_stop() -> Result<()> {
     for seconds in [20, 80] {
         if let Some(replicas) = stop_after_a_cancelled_stop(Duration::from_secs(seconds)).await? {

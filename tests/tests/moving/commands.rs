@@ -22,6 +22,7 @@ const PINNED: &str = "pinned";
 async fn commands_move_tenants_and_show_their_migrations() -> Result<()> {
     let world = World::start().await?;
     fs::write(world.path("empty.yaml"), "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: empty}\n")?;
+    fs::write(world.path("probed.yaml"), include_str!("probed.yaml"))?;
     world.apply(include_str!("commands.yaml"))?;
     world.run(&["cordon", SECOND])?;
     for name in MOVABLE {

@@ -12,7 +12,7 @@ spec:
   requests: {cpu: 10m, memory: 16Mi, pods: 1, largestPod: {cpu: 10m, memory: 16Mi}}
   volumes: [{name: data, size: 1Gi}]
   secrets: [{name: db, generate: {password: 32}}]
-  manifests: [empty.yaml]
+  manifests: [probed.yaml]
   local:
     main: {run: [sleep, "3600"]}
 ---

@@ -36,7 +36,7 @@ impl Fleet {
     pub(crate) async fn start(replicas: usize) -> Result<Self> {
         let mut fleet = Self { parts: BTreeMap::new(), group: Group::start(replicas).await?, replica: 1, relay: free_address()? };
         fs::write(fleet.path("writer.sh"), include_str!("writer.sh"))?;
-        fs::write(fleet.path("writer.yaml"), "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: writer}\n")?;
+        fs::write(fleet.path("probed.yaml"), include_str!("probed.yaml"))?;
         fleet.apply(&include_str!("fleet.yaml").replace("FOLDER", &fleet.group.folder().display().to_string()))?;
         [SOURCE, TARGET].into_iter().try_for_each(|cluster| fleet.group.pki(&["issue", "agent", cluster]))?;
         fleet.restart(RELAY)?;

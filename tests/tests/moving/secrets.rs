@@ -15,7 +15,7 @@ const SECOND: &str = "second-password-of-anvils";
 #[tokio::test]
 async fn a_given_secret_moves_and_returns_with_its_tenant_and_is_stored_only_in_clusters() -> Result<()> {
     let world = World::start().await?;
-    fs::write(world.path("empty.yaml"), "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: empty}\n")?;
+    fs::write(world.path("probed.yaml"), include_str!("probed.yaml"))?;
     world.apply(include_str!("secrets.yaml"))?;
     world.run(&["place", "anvils", "--owner", "acme", "--class", "mailer@1.0.0"])?;
     until_lacking(&world).await?;

@@ -15,6 +15,6 @@ spec:
   - {name: smtp, given: [password], onChange: restart}
   - {name: licence, given: [key], optional: true}
   - {name: db, generate: {password: 32}, data: {user: mailer}}
-  manifests: [empty.yaml]
+  manifests: [probed.yaml]
   local:
     main: {run: [sh, -c, "echo $(cat $ROADSTEAD_SECRETS/smtp/password) >> {{ volumes.data }}/starts; exec sleep 3600"]}

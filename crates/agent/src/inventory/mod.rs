@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 pub use growth::{Group, Growth};
 pub use reporting::{MAX_DELAY, MIN_INTERVAL};
 pub use tally::{Census, ClassStorage, Options, UNLIMITED_ATTACHMENTS, UNLIMITED_STORAGE};
+pub(crate) use watches::AUTOSCALER_STATUS;
 pub use watches::Inventory;
 
 use crate::interpreter::ClusterFacts;

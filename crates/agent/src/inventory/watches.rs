@@ -46,7 +46,7 @@ const VERSION_EVERY: Duration = Duration::from_secs(300);
 /// The pause after a failed request for the version.
 const VERSION_SOON: Duration = Duration::from_secs(2);
 /// Namespace and name of cluster-autoscaler's status.
-const AUTOSCALER_STATUS: (&str, &str) = ("kube-system", "cluster-autoscaler-status");
+pub(crate) const AUTOSCALER_STATUS: (&str, &str) = ("kube-system", "cluster-autoscaler-status");
 
 /// Ids of tenants, or names of volumes.
 type Names = BTreeSet<Box<str>>;

@@ -10,6 +10,7 @@
 //! | `store` | the state of the cluster as the watches last reported it |
 //! | `feed` | the watches and direct reads that fill the store |
 //! | `observe` | compares a tenant in the store with its rendering; pure |
+//! | `preflight` | finds out whether the cluster could start a pod, before a serving pod is ended |
 //! | `fence` | stops this agent if another agent has acted on a newer intent |
 //! | `secret_key` | stores the key for the secrets that callers give to tenants |
 //! | `actions` | creates, changes, stops and deletes a tenant's objects |
@@ -25,6 +26,7 @@ mod disks;
 mod store;
 mod feed;
 mod observe;
+mod preflight;
 mod fence;
 mod secret_key;
 mod actions;

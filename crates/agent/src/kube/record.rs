@@ -26,6 +26,8 @@ pub(crate) const PLAN: &str = "roadstead.dev/record";
 /// The longest record that becomes an annotation. A longer record is written to the ConfigMap at once. Kubernetes allows 256 KiB for all
 /// annotations together.
 const MAX_PLAN_BYTES: usize = 128 << 10;
+/// How many earlier class versions a record keeps. Undos go back a few versions at most.
+const MAX_EARLIER: usize = 32;
 
 /// Everything that the agent has created for one tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,10 +55,24 @@ pub(crate) struct Record {
     /// Vanished pods by UID. While the record contains such pods, the tenant does not count as stopped.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) vanished: BTreeMap<String, VanishedPod>,
-    /// Jobs that have completed in another cluster. They are created with zero completions, so that they complete without a pod. Each entry
+    /// Jobs that have completed in another cluster, or before an undo. They are created with zero completions, so that they complete without a pod. Each entry
     /// is a [`job_key`], or a name that stands for every template.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) skipped_jobs: BTreeSet<String>,
+    /// The class version that the record was last written for, as in `shop@2.0.0`. Empty for a tenant that has never had a Job.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) class: String,
+    /// The tenant's earlier class versions, oldest first. A return to a version removes it and all later ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier: Vec<EarlierVersion>,
+}
+
+/// A class version that a tenant has left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EarlierVersion {
+    pub(crate) class: String,
+    /// The names of the Jobs that had completed.
+    pub(crate) jobs: BTreeSet<String>,
 }
 
 /// A pod that was removed from the API while its node was not ready. Its containers may still run.
@@ -157,6 +173,18 @@ pub(crate) fn job_key(job: &Manifest) -> String {
     format!("{}/{}", job.id.name, &blake3::hash(job.body["spec"]["template"].to_string().as_bytes()).to_hex()[..16])
 }
 
+/// The rendered Jobs that need not run again after they have completed. A Job whose account has a role may create objects, which do not move.
+pub(crate) fn skippable_jobs(rendered: &Rendered) -> Vec<&Manifest> {
+    let all: Vec<&Manifest> = rendered.manifests().collect();
+    all.iter().copied().filter(|manifest| manifest.id.kind == "Job" && !has_rights(&manifest.body, &all)).collect()
+}
+
+fn has_rights(job: &Value, all: &[&Manifest]) -> bool {
+    let account = &job["spec"]["template"]["spec"]["serviceAccountName"];
+    let bindings = all.iter().filter(|manifest| manifest.id.kind == "RoleBinding");
+    bindings.filter_map(|binding| binding.body["subjects"].as_array()).flatten().any(|subject| subject["name"] == *account)
+}
+
 /// Whether a rendering contains a secret of this name.
 pub(crate) fn renders_secret(rendered: &Rendered, name: &str) -> bool {
     rendered.secrets.iter().any(|plan| plan.manifest.id.name == *name)
@@ -215,7 +243,24 @@ impl Record {
         record
     }
 
-    /// Whether a Job has completed in another cluster.
+    /// Whether the record must be told of a class version with [`Self::change_version`].
+    pub(crate) fn lacks_version(&self, class: &str, rendered: &Rendered) -> bool {
+        self.class != class && (!self.class.is_empty() || rendered.manifests().any(|manifest| manifest.id.kind == "Job"))
+    }
+
+    /// Records a change of the class version. `completed` names the Jobs that have completed with the version before. If the tenant returns to
+    /// an earlier version, returns the Jobs that had completed then.
+    pub(crate) fn change_version(&mut self, class: String, completed: BTreeSet<String>) -> BTreeSet<String> {
+        let left = std::mem::replace(&mut self.class, class);
+        if let Some(index) = self.earlier.iter().position(|earlier| earlier.class == self.class) {
+            return self.earlier.drain(index..).next().map(|earlier| earlier.jobs).unwrap_or_default();
+        }
+        self.earlier.extend((!left.is_empty()).then_some(EarlierVersion { class: left, jobs: completed }));
+        self.earlier.drain(..self.earlier.len().saturating_sub(MAX_EARLIER));
+        BTreeSet::new()
+    }
+
+    /// Whether a Job has completed in another cluster, or before an undo.
     pub(crate) fn skips(&self, job: &Manifest) -> bool {
         !self.skipped_jobs.is_empty() && (self.skipped_jobs.contains(&job.id.name) || self.skipped_jobs.contains(&job_key(job)))
     }
@@ -269,6 +314,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_job_whose_account_has_a_role_may_create_objects() {
+        let id =
+            ObjectId { api_version: "rbac.authorization.k8s.io/v1".to_owned(), kind: "RoleBinding".to_owned(), name: "keys".to_owned() };
+        let binding = Manifest { id, body: json!({"subjects": [{"kind": "ServiceAccount", "name": "keys"}]}) };
+        let job = |account: &str| json!({"spec": {"template": {"spec": {"serviceAccountName": account}}}});
+        assert!(has_rights(&job("keys"), &[&binding]));
+        assert!(!has_rights(&job("tenant"), &[&binding]));
+    }
+
+    #[test]
     fn a_record_keeps_its_stored_form() {
         let stored = json!({
             "tenant": "0000000000000007", "namespaceUid": "u", "whole": true,
@@ -279,6 +334,7 @@ mod tests {
             "stopping": [{"workload": "Deployment/web", "pod": "web-0", "uid": "p", "run": ["a"], "undo": ["b"], "done": true}],
             "vanished": {"q": {"pod": "web-1", "node": "far"}},
             "skippedJobs": ["seed"],
+            "class": "shop@2", "earlier": [{"class": "shop@1", "jobs": ["init"]}],
         });
         let record: Record = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!((record.objects.len(), record.stopping.len(), record.vanished.len()), (1, 1, 1));

@@ -22,7 +22,7 @@ impl ClassMark {
     pub fn after_claim(wanted: &TenantIntent, known: Option<&Self>) -> Option<Self> {
         let set_at = wanted.restore.class_set_at;
         let is_newer = set_at > known.map_or_else(Revision::default, |known| known.set_at);
-        if is_newer { Some(Self { set_at, class: class_of(wanted) }) } else { known.cloned() }
+        if is_newer { Some(Self { set_at, class: wanted.class_version() }) } else { known.cloned() }
     }
 
     /// Reads a mark as `Display` writes it: `shop@2.0.0 since 0.17`.
@@ -41,17 +41,13 @@ impl std::fmt::Display for ClassMark {
     }
 }
 
-fn class_of(wanted: &TenantIntent) -> String {
-    format!("{}@{}", wanted.class, wanted.version)
-}
-
 /// A message for people if a restore has undone a change of the tenant's class version. The next change of the version ends this state.
 ///
 /// The placement service reads this message from agents of all versions with `read_undone_class_change`, so its wording must stay.
 #[must_use]
 pub fn undone_class_change(wanted: &TenantIntent, seen: &TenantSeen) -> Option<String> {
     let mark = seen.class_mark.as_ref().filter(|mark| mark.set_at > wanted.restore.class_set_at)?;
-    let (has, restored) = (&mark.class, class_of(wanted));
+    let (has, restored) = (&mark.class, wanted.class_version());
     (*has != restored)
         .then(|| format!("it got {has} after the restored backup, which has {restored}: it stays as it is until you give it {has} again"))
 }

@@ -110,10 +110,8 @@ pub struct TenantSeen {
     pub is_version_unproven: bool,
     /// Whether the tenant has workloads, and all of them are scaled to zero.
     pub is_scaled_to_zero: bool,
-    /// How long the tenant must be ready to prove that a new version works. Zero if probes decide when its containers are ready.
-    pub time_to_prove_version: Millis,
-    /// The same for a new cluster.
-    pub time_to_prove_cluster: Millis,
+    /// How long the tenant must be ready to prove that a new version or cluster works. Zero if probes decide when its containers are ready.
+    pub time_to_prove: Millis,
     /// Why a move should not stop the tenant, as a message for people: a pod would not end, or pods of an earlier configuration serve the
     /// tenant while the present one has not proved to work.
     pub stop_obstacle: Option<String>,

@@ -16,6 +16,7 @@ use roadstead_core::reconcile::{self, Condition, NamespaceSeen, Part, PartSeen, 
 use roadstead_core::request::ObservedPhase;
 use roadstead_core::time::{Millis, Timestamp};
 
+use super::crash_loops::CrashLoops;
 use super::trouble_log::Trouble;
 use crate::engine::status::TenantStatus;
 use crate::wire::{self, truncate_why};
@@ -55,11 +56,11 @@ impl TenantReport {
         let trouble = trouble.map(|(kind, why)| (kind, truncate_why(&why)));
         let ready_for = waits.ready.get(&intent.id).map(|ready| now.since(ready.since)).unwrap_or_default();
         // The placement service counts a running tenant as ready with its version only if the report names that version.
-        let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove_version;
+        let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove;
         // The first `Running` in a target rules the automatic return out. A tenant that was stopped first starts in its soak time.
         let starts_late = intent.is_at(Side::Target, Stage::Soak) && accepted.is_some_and(|it| it.observed != Some(ObservedPhase::Running));
         let is_starting = starts_late || intent.is_at(Side::Target, Stage::Activate);
-        let is_on_trial = is_starting && *condition == Condition::Running && ready_for < seen.time_to_prove_cluster;
+        let is_on_trial = is_starting && *condition == Condition::Running && ready_for < seen.time_to_prove;
         let observed = observed.filter(|_| !is_on_trial);
         // The age of the trouble times a late start, so the short runs between crashes must not end the trouble.
         let earlier = accepted.and_then(Self::trouble).filter(|(kind, _)| matches!(kind, TroubleKind::Waits | TroubleKind::Blocked));
@@ -116,6 +117,7 @@ pub(super) struct Waits {
     waiting: BTreeMap<TenantId, Wait>,
     /// The tenants that were ready at the last report.
     ready: BTreeMap<TenantId, Ready>,
+    crash_loops: CrashLoops,
 }
 
 #[derive(Debug)]
@@ -143,6 +145,7 @@ impl Waits {
     pub(super) fn retain(&mut self, is_named: impl Fn(TenantId) -> bool) {
         self.waiting.retain(|id, _| is_named(*id));
         self.ready.retain(|id, _| is_named(*id));
+        self.crash_loops.retain(is_named);
     }
 
     /// Notices workloads that cease to be ready by themselves, for example because a process or container restarts.
@@ -204,7 +207,8 @@ fn configuration(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> u64 {
 
 fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>, waits: &mut Waits, now: Timestamp) -> Option<Trouble> {
     let id = status.intent.id;
-    let restart = waits.follow_readiness(status, accepted, now);
+    let crash_loop = waits.crash_loops.follow(status, configuration(status), now).map(|why| (TroubleKind::Waits, why));
+    let restart = crash_loop.or(waits.follow_readiness(status, accepted, now));
     let trouble = match &status.condition {
         Condition::Running => restart.or_else(|| status.seen.warning.clone().map(|why| (TroubleKind::Warning, why))),
         Condition::Stopped | Condition::Absent => None,

@@ -16,16 +16,17 @@ use crate::kube::object::secret_texts::{Generated, completed_body};
 use crate::kube::object::secrets;
 use crate::kube::observe::namespace::HANDED_OVER;
 use crate::kube::observe::stop_blockers::stop_blocker;
-use crate::kube::record::core_object;
+use crate::kube::record::{Record, core_object};
 use crate::kube::requests::call;
 use crate::mover_pod::protocol::SecretData;
 
 /// The entry of [`SecretData`] with everything that is not a generated secret. No Secret can have this name.
 const OTHERS: &str = "_others";
-/// The keys of [`OTHERS`] for the ceded fields, and for the names of completed Jobs. Every other key names a Secret that a controller has
-/// created. The values are JSON texts.
+/// The keys of [`OTHERS`] for the ceded fields, the names of completed Jobs, and the earlier versions. Every other key names a Secret that
+/// a controller has created. The values are JSON texts.
 const CEDED: &str = "ceded";
 const COMPLETED_JOBS: &str = "completed-jobs";
+const EARLIER_VERSIONS: &str = "earlier-versions";
 
 impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
@@ -44,6 +45,7 @@ impl TenantWork<'_> {
         let mut others = self.created_secrets_to_send().await?;
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
         others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());
+        others.insert(EARLIER_VERSIONS.to_owned(), json!(self.read_record().await?.earlier).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
     }
@@ -81,6 +83,13 @@ impl TenantWork<'_> {
         if let Some(names) = others.get(COMPLETED_JOBS) {
             let unreadable = |error| Failed::Refused(format!("the names of the completed Jobs have arrived unreadable: {error}"));
             self.skip_jobs(&serde_json::from_str(names).map_err(unreadable)?).await?;
+        }
+        if let Some(earlier) = others.get(EARLIER_VERSIONS) {
+            let unreadable = |error| Failed::Refused(format!("the tenant's earlier versions have arrived unreadable: {error}"));
+            let (known, earlier) = (self.read_record().await?, serde_json::from_str(earlier).map_err(unreadable)?);
+            if known.earlier != earlier {
+                self.write_record(&Record { earlier, class: self.desired.intent.class_version(), ..known }).await?;
+            }
         }
         self.update_record(true).await
     }

@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use kube::api::DeleteParams;
 use roadstead_class::{Manifest, ObjectId};
 use roadstead_core::reconcile::Part;
-use serde_json::Value;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::LiveObject;
-use crate::kube::record::job_key;
+use crate::kube::record::{job_key, skippable_jobs};
 use crate::kube::requests::call_opt;
 
 impl TenantWork<'_> {
@@ -27,7 +26,7 @@ impl TenantWork<'_> {
 
     /// A completed Job of an earlier version may have the same name, and does not count.
     async fn has_completed_here(&self, job: &Manifest) -> Result<bool, Failed> {
-        let is_complete = self.live(&job.id).is_some_and(|live| live.conditions.iter().any(|condition| &**condition == "Complete"));
+        let is_complete = self.live(&job.id).is_some_and(|live| live.is_complete());
         Ok(is_complete && !self.is_unchangeable(job).await?)
     }
 
@@ -35,9 +34,7 @@ impl TenantWork<'_> {
     pub(super) async fn skip_jobs(&self, completed: &BTreeSet<String>) -> Result<(), Failed> {
         let known = self.read_record().await?;
         let mut record = known.clone();
-        let all: Vec<&Manifest> = self.rendered()?.manifests().collect();
-        let jobs = all.iter().filter(|manifest| manifest.id.kind == "Job" && !has_rights(&manifest.body, &all));
-        for job in jobs.filter(|job| completed.contains(&job.id.name) && !known.skips(job)) {
+        for job in skippable_jobs(self.rendered()?).into_iter().filter(|job| completed.contains(&job.id.name) && !known.skips(job)) {
             // A tenant that moves back still has its Jobs here, and their number of completions cannot change.
             if self.has_completed_here(job).await? {
                 continue;
@@ -75,28 +72,4 @@ impl TenantWork<'_> {
 /// Whether an object is a CronJob that may have an active Job.
 pub(super) fn may_have_runs(id: &ObjectId, live: &LiveObject) -> bool {
     id.kind == "CronJob" && !live.stopped
-}
-
-/// Whether the class gives a Job's account a role. Such a Job may create objects, which do not move, so it must run in each cluster.
-fn has_rights(job: &Value, all: &[&Manifest]) -> bool {
-    let account = &job["spec"]["template"]["spec"]["serviceAccountName"];
-    let bindings = all.iter().filter(|manifest| manifest.id.kind == "RoleBinding");
-    bindings.filter_map(|binding| binding.body["subjects"].as_array()).flatten().any(|subject| subject["name"] == *account)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_a_job_whose_account_has_a_role_may_create_objects() {
-        let id =
-            ObjectId { api_version: "rbac.authorization.k8s.io/v1".to_owned(), kind: "RoleBinding".to_owned(), name: "keys".to_owned() };
-        let binding = Manifest { id, body: json!({"subjects": [{"kind": "ServiceAccount", "name": "keys"}]}) };
-        let job = |account: &str| json!({"spec": {"template": {"spec": {"serviceAccountName": account}}}});
-        assert!(has_rights(&job("keys"), &[&binding]));
-        assert!(!has_rights(&job("tenant"), &[&binding]));
-    }
 }

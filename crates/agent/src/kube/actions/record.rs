@@ -52,6 +52,7 @@ impl TenantWork<'_> {
         let uid = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.object.as_ref()?.live.uid.to_string()));
         let mut record = known.with(self.desired.intent.id, &uid.unwrap_or_default(), rendered);
         record.vanished = self.vanished();
+        self.note_version(&mut record)?;
         let (is_written, is_new) = self.read(|cluster| {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return (false, false) };
             (ns.record.is_some(), ns.is_new)
@@ -100,6 +101,21 @@ impl TenantWork<'_> {
                 (ns.record, ns.is_new) = (Some(record.clone()), false);
             }
         });
+        Ok(())
+    }
+
+    /// Keeps a return to an earlier class version, as in an undo, from running its completed Jobs again over the tenant's data.
+    fn note_version(&self, record: &mut Record) -> Result<(), Failed> {
+        let (rendered, class) = (self.rendered()?, self.desired.intent.class_version());
+        if !record.lacks_version(&class, rendered) {
+            return Ok(());
+        }
+        let jobs = record.objects.iter().filter(|object| object.kind == "Job");
+        let completed =
+            jobs.filter(|job| self.live(&job.id()).is_some_and(|live| live.is_complete())).map(|job| job.name.clone()).collect();
+        let done = record.change_version(class, completed);
+        let pruned = record::skippable_jobs(rendered).into_iter().filter(|job| done.contains(&job.id.name) && self.live(&job.id).is_none());
+        record.skipped_jobs.extend(pruned.map(record::job_key));
         Ok(())
     }
 

@@ -56,6 +56,8 @@ pub(crate) struct LiveObject {
     pub(crate) conditions: Box<[Box<str>]>,
     /// Whether the object starts no pods of the tenant: see [`ready::is_stopped`].
     pub(crate) stopped: bool,
+    /// False if the object asks for zero replicas. Its last pods may still run.
+    pub(crate) wants_pods: bool,
     /// The revisions of a StatefulSet.
     pub(crate) rolling_update: Option<Box<RollingUpdate>>,
     /// See [`rolling_update::keeps_old_pods`].
@@ -95,6 +97,11 @@ pub(crate) enum Extra {
 }
 
 impl LiveObject {
+    /// Whether a Job has completed.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.conditions.iter().any(|condition| &**condition == "Complete")
+    }
+
     /// Extracts the facts from an object.
     pub(crate) fn of(kind: &Kind, mut object: DynamicObject, names: &FieldNames) -> Self {
         let entries = object.metadata.managed_fields.take().unwrap_or_default();
@@ -130,6 +137,7 @@ impl LiveObject {
             deleting: object.metadata.deletion_timestamp.is_some(),
             not_ready: ready::not_ready(&kind.kind, &live).map(Box::from),
             conditions: ready::true_conditions(&live),
+            wants_pods: live["spec"]["replicas"] != 0 && !forwarder::is_deployment(&kind.kind, &live),
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),

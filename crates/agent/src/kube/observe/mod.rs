@@ -106,9 +106,8 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     let is_active = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.stopped);
     let scaled = || workloads().filter(|id| scales(&id.kind));
     seen.is_version_unproven = seen.warning.is_some() || workloads().any(|id| id.kind == "Job" && is_active(id));
-    seen.is_scaled_to_zero = scaled().next().is_some() && !scaled().any(is_active);
-    seen.time_to_prove_version = rendered.map(Rendered::time_to_prove).unwrap_or_default();
-    seen.time_to_prove_cluster = seen.time_to_prove_version;
+    seen.is_scaled_to_zero = scaled().next().is_some() && !scaled().any(|id| cluster.object(ns, id).is_some_and(|live| live.wants_pods));
+    seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     seen.stop_obstacle = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::on_cordoned_node(cluster, ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));

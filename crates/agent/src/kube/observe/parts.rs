@@ -89,7 +89,8 @@ impl Comparison<'_> {
         }
         // Commands that were run to stop the tenant must be undone, even if no workload was scaled down yet.
         let must_undo = desired.intent.role == Role::Run && self.ns.record.as_ref().is_some_and(|record| !record.stopping.is_empty());
-        if found.differs || found.existing < wanted || part == Part::Workloads && (self.is_record_outdated(rendered) || must_undo) {
+        if found.differs || found.existing < wanted || part == Part::Workloads && (self.is_record_outdated(desired, rendered) || must_undo)
+        {
             return PartSeen::Differs;
         }
         let existing = |plan: &SecretPlan| given::existing(self.cluster, self.ns, plan);
@@ -134,10 +135,10 @@ impl Comparison<'_> {
         stale.any(|id| self.cluster.object(self.ns, &id).is_some_and(|live| may_delete(&id, live)))
     }
 
-    /// Whether the record must be written, because a rendered object, an existing volume or secret, or a vanished pod is missing in it.
-    fn is_record_outdated(&self, rendered: &Rendered) -> bool {
+    /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod or the version is missing in it.
+    fn is_record_outdated(&self, desired: &DesiredTenant, rendered: &Rendered) -> bool {
         let Some(record) = &self.ns.record else { return true };
-        if !is_vanished_recorded(self.cluster, self.ns) {
+        if !is_vanished_recorded(self.cluster, self.ns) || record.lacks_version(&desired.intent.class_version(), rendered) {
             return true;
         }
         let objects = rendered.parts.values().flatten().all(|manifest| record.objects.iter().any(|object| object.is(&manifest.id)));

@@ -52,7 +52,6 @@ impl Tenant {
         let restarted = self.processes.iter().filter(|(_, process)| process.restarts > 0);
         let restarts = restarted.map(|(name, process)| (format!("process {name}"), process.restarts)).collect();
         let rendered = desired.and_then(|desired| desired.rendered.as_deref().ok());
-        let time_to_prove = |rendered: Option<&Rendered>| rendered.map(Rendered::time_to_prove).unwrap_or_default();
         TenantSeen {
             namespace,
             parts,
@@ -64,9 +63,7 @@ impl Tenant {
             warning,
             restarts,
             rendering: rendered.map(|rendered| BuildHasherDefault::<DefaultHasher>::default().hash_one(&rendered.digest)),
-            time_to_prove_version: time_to_prove(rendered),
-            // The wait counts as a part of the stop, so it would hide how short the stops of simple stand-in processes are.
-            time_to_prove_cluster: time_to_prove(rendered.filter(|rendered| rendered.ready_within.is_some())),
+            time_to_prove: rendered.map(Rendered::time_to_prove).unwrap_or_default(),
             ..TenantSeen::default()
         }
     }

@@ -354,7 +354,7 @@ fn a_container_without_a_probe_proves_a_new_version_only_after_it_has_run_for_so
     let mut builder = ReportBuilder::default();
     for (seconds, restarts, digest) in [(0, 0, ""), (7, 1, ""), (14, 1, ""), (15, 1, "c1a55")] {
         let restarts = [("pod web".to_owned(), restarts)].into();
-        let seen = TenantSeen { time_to_prove_version: Millis::from_secs(8), class_mark: class_mark.clone(), restarts, ..seen.clone() };
+        let seen = TenantSeen { time_to_prove: Millis::from_secs(8), class_mark: class_mark.clone(), restarts, ..seen.clone() };
         let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
         let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
         assert_eq!(report.tenants[0].class_digest, digest, "after {seconds} s");
@@ -375,7 +375,7 @@ fn a_container_without_a_probe_ends_the_start_in_a_target_only_after_it_has_run_
         forward_to: None,
         reattach: None,
     });
-    let (seen, mut builder) = (TenantSeen { time_to_prove_cluster: Millis::from_secs(8), ..seen }, ReportBuilder::default());
+    let (seen, mut builder) = (TenantSeen { time_to_prove: Millis::from_secs(8), ..seen }, ReportBuilder::default());
     for (seconds, runs) in [(0, false), (7, false), (8, true)] {
         let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
         let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
@@ -396,4 +396,29 @@ fn a_container_without_a_probe_ends_the_start_in_a_target_only_after_it_has_run_
     });
     assert_eq!(reported.map(|(runs, _)| runs), [false, false, false, false, false, false, true]);
     assert_eq!(reported[3..].iter().map(|(_, has_trouble)| *has_trouble).collect::<Vec<_>>(), [true, true, true, false]);
+}
+
+#[test]
+fn a_tenant_that_keeps_crashing_has_a_trouble_until_it_has_run_twice_as_long() {
+    let ((intent, seen), facts, mut builder) = (with_volumes(1, 1, &[]), ClusterFacts::default(), ReportBuilder::default());
+    let (up, down) = (Condition::Running, Condition::Progressing("exited".to_owned()));
+    let mut known = v1::SeenTenant::default();
+    let mut reason_at = |seconds: u64, restarts: u32, condition: &Condition| {
+        let seen = TenantSeen { restarts: [("pod web".to_owned(), restarts)].into(), ..seen.clone() };
+        let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, condition)]);
+        let mut report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, true).expect("a report is due");
+        accept(&mut builder);
+        known = report.tenants.pop().unwrap_or(known.clone());
+        known.trouble.clone().map(|trouble| trouble.why)
+    };
+    reason_at(0, 0, &up);
+    reason_at(12, 0, &down);
+    assert_eq!(reason_at(13, 1, &up), None, "one crash is no loop");
+    reason_at(25, 1, &down);
+    for seconds in [27, 50] {
+        assert_eq!(reason_at(seconds, 2, &up).as_deref(), Some("pod web keeps restarting"));
+    }
+    assert_eq!(reason_at(51, 2, &up), None);
+    reason_at(700, 2, &down);
+    assert_eq!(reason_at(701, 3, &up), None, "the earlier crashes are forgotten");
 }

@@ -1,4 +1,4 @@
-//! Checks whether the target can provide each volume: its StorageClass, its size and its access mode.
+//! Checks whether the cluster can provide each volume: its StorageClass, its size and its access mode.
 //!
 //! Kubernetes does not publish which access modes a driver supports. For static storage, the check reads the modes of the existing volumes.
 //! For other storage, the check uses a list of common disk drivers.
@@ -52,7 +52,7 @@ impl Wanted<'_> {
 }
 
 /// Returns a message for each volume that the cluster cannot provide.
-pub(super) async fn check(client: &Client, volumes: &[VolumeIntent], rendered: &Rendered) -> Result<Vec<String>, Failed> {
+pub(crate) async fn check(client: &Client, volumes: &[VolumeIntent], rendered: &Rendered) -> Result<Vec<String>, Failed> {
     let wanted = volumes.iter().filter_map(|volume| Some(Wanted { volume, claim: &rendered.volumes.get(&volume.name)?.body }));
     let wanted: Vec<Wanted<'_>> = wanted.collect();
     if wanted.is_empty() {

@@ -3,17 +3,16 @@
 //!
 //! A check that the cluster refuses is an obstacle. A check that fails for a transient reason is an error, and is repeated.
 
-mod storage;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
-use roadstead_class::{Rendered, SecretSource};
+use roadstead_class::{Manifest, Rendered, SecretSource, scales};
 use roadstead_core::intent::{CopyIntent, Role};
 use roadstead_core::migration::{Side, Stage};
+use roadstead_core::reconcile::Part;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -27,13 +26,14 @@ use super::observe::differences::has_secret;
 use super::observe::kinds::listed;
 use super::observe::namespace::{namespace_body, namespace_of};
 use super::observe::stop_blockers::foreign_pod;
+use super::preflight::admission::{self, ANY_UID, Admission};
+use super::preflight::nodes::Needs;
+use super::preflight::storage;
 use super::requests::{call, call_opt};
 use crate::interpreter::{DesiredTenant, Failed};
 
 /// How long the relay may take to accept a connection. A firewall that drops packets causes no error before this time.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(4);
-/// Stands for the UID of a holder in the dry run of a mover.
-const ANY_UID: &str = "00000000-0000-0000-0000-000000000000";
 
 /// The obstacles that one check has found.
 type Found = Result<Vec<String>, Failed>;
@@ -49,6 +49,11 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
     if copy.side == Side::Target {
         checks.push(missing_kinds(writer, rendered).await);
         checks.push(Ok(missing_templates(writer, desired, rendered)));
+        for workload in
+            rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && workload.body["spec"]["replicas"] != 0)
+        {
+            checks.push(start_problem(writer, settings, desired, workload).await);
+        }
     }
     if (copy.side, copy.stage) == (Side::Target, Stage::Reserve) {
         let copied: Vec<_> =
@@ -145,6 +150,41 @@ async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Re
         }
     }
     Ok(found)
+}
+
+/// Why the pods of a workload could not start in this cluster.
+async fn start_problem(writer: &Writer, settings: &MoveSettings, desired: &DesiredTenant, workload: &Manifest) -> Found {
+    let Manifest { id, body } = workload;
+    let admission = admission::of_workload(&writer.client, &namespace_of(desired), body).await;
+    let refusal = match &admission {
+        Admission::Accepted(_) => None,
+        Admission::Refused(why) => Some(why.clone()),
+        Admission::Unknown => missing_pod_class(writer, settings, desired, &body["spec"]["template"]["spec"]).await,
+    };
+    if let Some(why) = refusal {
+        return Ok(vec![format!("the cluster would refuse the pods of {id}: {why}")]);
+    }
+    let needs = Needs::of(body, &admission);
+    let has_open_node = {
+        let cluster = writer.store.read();
+        cluster.nodes.keys().any(|node| !cluster.taints.contains_key(node))
+    };
+    let lacks_node = (needs.selects() || !has_open_node) && needs.finds_no_node(&writer.client).await?;
+    Ok(Vec::from_iter(lacks_node.then(|| format!("no node would take the pods of {id}: check the nodes' cordons, taints and labels"))))
+}
+
+/// The refusal of a pod's PriorityClass or RuntimeClass. The agent may not read these objects, and the tenant's namespace may not exist yet, so
+/// a mover stands in for the pod.
+async fn missing_pod_class(writer: &Writer, settings: &MoveSettings, desired: &DesiredTenant, spec: &Value) -> Option<String> {
+    const FIELDS: [&str; 2] = ["priorityClassName", "runtimeClassName"];
+    FIELDS.iter().find(|field| spec[field].is_string())?;
+    let mut mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
+    for field in FIELDS {
+        mover["spec"][field] = spec[field].clone();
+    }
+    let Admission::Refused(why) = admission::of_pod(&writer.client, MOVER_NAMESPACE, mover).await else { return None };
+    let (_, cause) = why.split_once("is forbidden: ")?;
+    (cause.contains("no PriorityClass") || cause.contains("RuntimeClass") && cause.contains("not found")).then(|| cause.to_owned())
 }
 
 async fn missing_kinds(writer: &Writer, rendered: &Rendered) -> Found {

@@ -1,0 +1,64 @@
+//! Keeps a tenant in trouble while it crashes again and again. Such a tenant is ready between its crashes, and a roll-out or the end of a
+//! soak time must not take these moments for health.
+
+use std::collections::BTreeMap;
+
+use roadstead_core::id::TenantId;
+use roadstead_core::intent::Role;
+use roadstead_core::reconcile::Condition;
+use roadstead_core::time::{Millis, Timestamp};
+
+use crate::engine::status::TenantStatus;
+
+/// A restart within this time after the one before belongs to a loop. The kubelet forgets a crash after the same time.
+const LOOP_WITHIN: Millis = Millis::from_secs(600);
+
+/// The restarts of the tenants that should run.
+#[derive(Debug, Default)]
+pub(super) struct CrashLoops(BTreeMap<TenantId, Runs>);
+
+#[derive(Debug, Default)]
+struct Runs {
+    configuration: u64,
+    restarts: BTreeMap<String, u32>,
+    ready_since: Option<Timestamp>,
+    /// How long the tenant was ready before it last ceased to be.
+    last_run: Millis,
+    /// The recent restart of each pod or process.
+    restarted_at: BTreeMap<String, Timestamp>,
+    /// The pod or process that keeps restarting.
+    looping: Option<String>,
+}
+
+impl CrashLoops {
+    pub(super) fn retain(&mut self, is_named: impl Fn(TenantId) -> bool) {
+        self.0.retain(|id, _| is_named(*id));
+    }
+
+    /// Returns the trouble of a ready tenant whose pod has restarted twice with one configuration, until the tenant has been ready for twice
+    /// as long as before the last restart.
+    pub(super) fn follow(&mut self, status: &TenantStatus<'_>, configuration: u64, now: Timestamp) -> Option<String> {
+        let (id, restarts) = (status.intent.id, &status.seen.restarts);
+        let known = self.0.remove(&id).filter(|runs| runs.configuration == configuration);
+        if status.intent.role != Role::Run {
+            return None;
+        }
+        let fresh = || Runs { configuration, restarts: restarts.clone(), ..Runs::default() };
+        let runs = self.0.entry(id).or_insert(known.unwrap_or_else(fresh));
+        let risen = restarts.iter().find(|(name, count)| runs.restarts.get(*name).is_none_or(|known| known < *count));
+        let is_ready = status.condition == Condition::Running;
+        if let Some(since) = runs.ready_since.take_if(|_| risen.is_some() || !is_ready) {
+            runs.last_run = now.since(since);
+        }
+        if let Some((name, _)) = risen {
+            runs.restarted_at.retain(|_, before| now.since(*before) < LOOP_WITHIN);
+            if runs.restarted_at.insert(name.clone(), now).is_some() {
+                runs.looping = Some(name.clone());
+            }
+        }
+        runs.restarts.clone_from(restarts);
+        let ready_for = now.since(*is_ready.then(|| runs.ready_since.get_or_insert(now))?);
+        runs.looping.take_if(|_| ready_for >= Millis(runs.last_run.0.saturating_mul(2)).min(LOOP_WITHIN));
+        runs.looping.as_ref().map(|name| format!("{name} keeps restarting"))
+    }
+}

@@ -1,0 +1,120 @@
+//! Keeps serving pods while their successors could not start. A StatefulSet, and a Deployment with the strategy `Recreate`, end a pod before
+//! they create the next one, and so does the agent when a volume passes to another workload.
+
+use k8s_openapi::api::core::v1::PersistentVolume;
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use roadstead_class::{Manifest, ObjectId, scales, uses_claim};
+use roadstead_core::intent::VolumeIntent;
+use roadstead_core::reconcile::Part;
+use serde_json::{Value, json};
+
+use super::work::TenantWork;
+use crate::interpreter::Failed;
+use crate::kube::errors;
+use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::observe::differences::{body_to_apply, check_object};
+use crate::kube::observe::old_pods::holding_volumes;
+use crate::kube::preflight::admission::{self, Admission};
+use crate::kube::preflight::nodes::Needs;
+use crate::kube::preflight::storage;
+use crate::kube::requests::{call, call_opt};
+
+impl TenantWork<'_> {
+    /// Fails if applying the workloads would end a serving pod for one that cannot start.
+    pub(super) async fn check_successors(&self) -> Result<(), Failed> {
+        for (manifest, body) in self.replacing_workloads()? {
+            let (id, client) = (&manifest.id, &self.writer.client);
+            let admission = admission::of_workload(client, &self.namespace, &body).await;
+            let keeps = |why: String| format!("{id} keeps its old pods, because {why}");
+            let failed = if let Admission::Refused(why) = &admission {
+                Failed::Refused(keeps(format!("the cluster would refuse the new ones: {why}")))
+            } else if let Some(why) = self.unavailable_volume(manifest).await? {
+                Failed::Refused(keeps(format!("the new ones would lack {why}")))
+            } else if self.lacks_node(manifest, Needs::of(&body, &admission)).await? {
+                errors::retry(keeps("no node would take the new ones: check the nodes' cordons, taints and labels".to_owned()))
+            } else {
+                continue;
+            };
+            if self.is_caused_by_change(id, body, &admission).await? {
+                return Err(failed);
+            }
+        }
+        Ok(())
+    }
+
+    /// The workloads whose next apply may end serving pods first, with their bodies. Empty for a tenant whose stop has begun, because any
+    /// start is better than none.
+    fn replacing_workloads(&self) -> Result<Vec<(&Manifest, Value)>, Failed> {
+        let (rendered, cluster) = (self.rendered()?, self.writer.store.read());
+        let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Ok(Vec::new()) };
+        let workloads = || rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
+        if workloads().any(|manifest| cluster.object(ns, &manifest.id).is_some_and(|live| live.held_stopped))
+            || ns.recorded().is_some_and(|record| !record.stopping.is_empty())
+        {
+            return Ok(Vec::new());
+        }
+        let is_handing_over = holding_volumes(&cluster, ns, rendered).iter().any(|(_, live)| live.is_some_and(|live| !live.held_stopped));
+        let replaces = |manifest: &&Manifest| match cluster.object(ns, &manifest.id) {
+            Some(live) => {
+                let is_serving = live.not_ready.is_none() && live.wants_pods;
+                is_serving && ends_pods_first(manifest) && check_object(&cluster, ns, manifest, rendered, live).is_err()
+            }
+            None => is_handing_over,
+        };
+        Ok(workloads().filter(replaces).map(|manifest| (manifest, body_to_apply(&cluster, ns, rendered, manifest))).collect())
+    }
+
+    /// The tenant's volumes that a workload mounts, each with the name of its PersistentVolume if its claim is bound.
+    fn volumes_of(&self, workload: &Manifest) -> Result<Vec<(&VolumeIntent, Option<String>)>, Failed> {
+        let rendered = self.rendered()?;
+        let bound = |claim: &str| self.read(|cluster| cluster.namespaces.get(&self.namespace)?.bound_volume(claim).map(str::to_owned));
+        let claims = self.desired.intent.volumes.iter().filter_map(|volume| Some((volume, &rendered.volumes.get(&volume.name)?.id.name)));
+        Ok(claims.filter(|(_, claim)| uses_claim(workload, claim)).map(|(volume, claim)| (volume, bound(claim))).collect())
+    }
+
+    async fn unavailable_volume(&self, workload: &Manifest) -> Result<Option<String>, Failed> {
+        let unbound = self.volumes_of(workload)?.into_iter().filter(|(_, bound)| bound.is_none());
+        let unbound: Vec<VolumeIntent> = unbound.map(|(volume, _)| volume.clone()).collect();
+        Ok(storage::check(&self.writer.client, &unbound, self.rendered()?).await?.into_iter().next())
+    }
+
+    async fn lacks_node(&self, workload: &Manifest, mut needs: Needs<'_>) -> Result<bool, Failed> {
+        let has_tainted_node = self.read(|cluster| {
+            let mut pods = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| ns.pods.values());
+            pods.any(|pod| pod.node.as_deref().is_some_and(|node| cluster.taints.contains_key(node)))
+        });
+        // The node of the old pod takes the new pod, so the nodes need not be listed.
+        if !needs.selects() && !has_tainted_node {
+            return Ok(false);
+        }
+        let volumes = Api::<PersistentVolume>::all(self.writer.client.clone());
+        for name in self.volumes_of(workload)?.into_iter().filter_map(|(_, bound)| bound) {
+            needs.volumes.extend(call_opt(&format!("PersistentVolume/{name}"), volumes.get(&name)).await?.map(|volume| json!(volume.spec)));
+        }
+        needs.finds_no_node(&self.writer.client).await
+    }
+
+    /// Whether the apply would change the pod template. A refusal counts only if admission accepts the old pod: a policy may treat the agent
+    /// differently from the workload's controller.
+    async fn is_caused_by_change(&self, id: &ObjectId, body: Value, admission: &Admission) -> Result<bool, Failed> {
+        let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
+        let Some(old) = call_opt(&what, api.get(&id.name)).await?.map(|old| json!(old)) else { return Ok(true) };
+        let new = call(&what, api.patch(&id.name, &PatchParams::apply(MANAGER).force().dry_run(), &Patch::Apply(body))).await?;
+        if new.data["spec"]["template"] == old["spec"]["template"] {
+            return Ok(false);
+        }
+        let Admission::Refused(_) = admission else { return Ok(true) };
+        Ok(!matches!(admission::of_workload(&self.writer.client, &self.namespace, &old).await, Admission::Refused(_)))
+    }
+}
+
+fn ends_pods_first(workload: &Manifest) -> bool {
+    let spec = &workload.body["spec"];
+    let has_no_surge = [json!(0), json!("0%")].contains(&spec["strategy"]["rollingUpdate"]["maxSurge"]);
+    if workload.id.kind == "StatefulSet" {
+        spec["updateStrategy"]["type"] != "OnDelete"
+    } else {
+        spec["strategy"]["type"] == "Recreate" || has_no_surge
+    }
+}

@@ -1,0 +1,83 @@
+//! Tests that no serving pod is ended, by an update or by a move, for a pod that the cluster could not start.
+
+use anyhow::{Result, ensure};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{Node, ServiceAccount};
+use kube::Api;
+use kube::api::{Patch, PatchParams, PostParams};
+use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
+use roadstead_core::intent::{Role, VolumeIntent};
+use roadstead_core::reconcile::{Action, Condition, Part};
+use roadstead_tests::process::until;
+use roadstead_tests::testbed::Options;
+use serde_json::{Value, from_value, json};
+
+use crate::world::{World, deployment, name, ready, tenant};
+
+const HOME: &str = "serving";
+
+/// The tenant with a version whose pods have these further fields.
+fn with_pod(world: &World, base: &DesiredTenant, fields: &Value) -> DesiredTenant {
+    let mut changed = base.clone();
+    world.change(&mut changed, |rendered| {
+        rendered.digest.push_str(&fields.to_string());
+        let pod = &mut rendered.parts.get_mut(&Part::Workloads).expect("it has workloads")[0].body["spec"]["template"]["spec"];
+        pod.as_object_mut().expect("it is a spec").extend(fields.as_object().cloned().unwrap_or_default());
+    });
+    changed
+}
+
+/// Checks that the agent gives this reason for not applying the workloads, and that the Deployment is as it was created.
+async fn keeps_pods(world: &World, tenant: &DesiredTenant, reason: &str) -> Result<()> {
+    until("the agent keeps the old pods", || async {
+        let result = world.kube.execute(tenant, &Action::Put(Part::Workloads)).await;
+        ensure!(result.as_ref().is_err_and(|error| error.to_string().contains(reason)), "{result:?} does not say `{reason}`");
+        Ok(())
+    })
+    .await?;
+    ensure!(Api::<Deployment>::namespaced(world.client(), HOME).get("web").await?.metadata.generation == Some(1));
+    Ok(())
+}
+
+#[tokio::test]
+async fn serving_pods_stay_until_their_successors_could_start() -> Result<()> {
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    world.create("", "v1", "Node", &json!({"metadata": {"name": "only", "labels": {"pool": "web"}}})).await?;
+    let nodes: Api<Node> = Api::all(world.client());
+    let set_taints =
+        async |taints: Value| nodes.patch("only", &PatchParams::default(), &Patch::Merge(json!({"spec": {"taints": taints}}))).await;
+    let (mut base, mut web) = (tenant(1, HOME, Role::Run), deployment(HOME, 1));
+    web.body["spec"]["strategy"] = json!({"type": "Recreate"});
+    world.change(&mut base, |rendered| rendered.parts = [(Part::Workloads, vec![web])].into());
+    let deployments: Api<Deployment> = Api::namespaced(world.client(), HOME);
+    world.step_until("the Deployment exists", &base, || async { Ok(deployments.get_opt("web").await?.is_some()) }).await?;
+    let account = from_value(json!({"metadata": {"name": "default"}}))?;
+    Api::<ServiceAccount>::namespaced(world.client(), HOME).create(&PostParams::default(), &account).await?;
+    set_taints(json!([{"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}])).await?;
+    ready(&deployments, "web", 2).await?;
+    world.until_condition(&base, &Condition::Running).await?;
+    let selective = with_pod(&world, &base, &json!({"nodeSelector": {"pool": "web"}}));
+    keeps_pods(&world, &selective, "no node would take the new ones").await?;
+    keeps_pods(&world, &with_pod(&world, &base, &json!({"priorityClassName": "gold"})), "no PriorityClass with name gold").await?;
+
+    let mut larger = with_pod(&world, &base, &json!({"volumes": [{"name": "more", "persistentVolumeClaim": {"claimName": "more"}}]}));
+    larger.intent.volumes.push(VolumeIntent { name: name("more"), ..base.intent.volumes[0].clone() });
+    world.change(&mut larger, |rendered| {
+        let mut claim = rendered.volumes[&name("data")].clone();
+        (claim.id.name, claim.body["metadata"]["name"]) = ("more".to_owned(), "more".into());
+        rendered.volumes.insert(name("more"), claim);
+    });
+    keeps_pods(&world, &larger, "would lack volume more: StorageClass fast does not exist").await?;
+
+    set_taints(Value::Null).await?;
+    let is_applied = || async { Ok(deployments.get("web").await?.metadata.generation == Some(2)) };
+    world.step_until("the change is applied", &selective, is_applied).await?;
+
+    // The status still counts the ending pods as ready.
+    let mut idle = selective.clone();
+    world.change(&mut idle, |rendered| {
+        rendered.parts.get_mut(&Part::Workloads).expect("it has workloads")[0].body["spec"]["replicas"] = 0.into()
+    });
+    ensure!(!world.kube.observe(&selective)?.is_scaled_to_zero);
+    world.step_until("it counts as scaled to zero", &idle, || async { Ok(world.kube.observe(&idle)?.is_scaled_to_zero) }).await
+}
