@@ -70,7 +70,13 @@ pub fn binary() -> Result<PathBuf> {
         return Ok(PathBuf::from(path));
     }
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the tests are not in the workspace")?;
-    let built = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // Cargo sets these variables for the test. Build scripts watch them, and would run again.
+    let is_of_test = |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") || name == "OUT_DIR";
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(is_of_test) {
+        cargo.env_remove(name);
+    }
+    let built = cargo
         // Select the same packages as for the tests. With other packages, cargo would build all dependencies again with other features.
         .args(["build", "--quiet", "--workspace", "--exclude", "roadstead-simulations", "--bin", "roadstead"])
         .current_dir(workspace)
