@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Node, ServiceAccount};
+use k8s_openapi::api::core::v1::{Node, Service, ServiceAccount};
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
@@ -12,7 +12,7 @@ use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 use serde_json::{Value, from_value, json};
 
-use crate::world::{World, deployment, name, ready, tenant};
+use crate::world::{World, deployment, manifest, name, ready, tenant};
 
 const HOME: &str = "serving";
 
@@ -80,4 +80,31 @@ async fn serving_pods_stay_until_their_successors_could_start() -> Result<()> {
     });
     ensure!(!world.kube.observe(&selective)?.is_scaled_to_zero);
     world.step_until("it counts as scaled to zero", &idle, || async { Ok(world.kube.observe(&idle)?.is_scaled_to_zero) }).await
+}
+
+#[tokio::test]
+async fn a_service_leaves_a_renamed_workload_only_when_the_new_one_is_ready() -> Result<()> {
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    let version = |app: &str| {
+        let (mut tenant, mut workload, labels) = (tenant(2, HOME, Role::Run), deployment(HOME, 2), json!({"app": app}));
+        (workload.id.name, workload.body["metadata"]["name"]) = (app.to_owned(), app.into());
+        workload.body["spec"]["selector"]["matchLabels"] = labels.clone();
+        workload.body["spec"]["template"]["metadata"]["labels"] = labels.clone();
+        let service = manifest(HOME, 2, "v1", "Service", "web", json!({"spec": {"selector": labels, "ports": [{"port": 80}]}}));
+        world.change(&mut tenant, |rendered| {
+            rendered.digest.push_str(app);
+            rendered.parts = [(Part::Workloads, vec![service, workload])].into();
+        });
+        tenant
+    };
+    let (deployments, services) = (Api::<Deployment>::namespaced(world.client(), HOME), Api::<Service>::namespaced(world.client(), HOME));
+    let selected = async || anyhow::Ok(json!(services.get("web").await?)["spec"]["selector"]["app"].clone());
+    for app in ["web", "next"] {
+        world.step_until("the Deployment exists", &version(app), || async { Ok(deployments.get_opt(app).await?.is_some()) }).await?;
+        ensure!(selected().await? == "web");
+        ready(&deployments, app, 2).await?;
+        world.until_condition(&version(app), &Condition::Running).await?;
+        ensure!(selected().await? == app);
+    }
+    Ok(())
 }

@@ -62,13 +62,18 @@ impl Fleet {
         self.run(&format!("apply {}", self.document(kind, name, spec)?))
     }
 
-    /// Adds a class version with one StatefulSet.
-    fn add_version(&self, version: &str, nodes: &Value, memory: &str, step: &Value) -> Result<()> {
+    /// Adds a class version with one StatefulSet, whose pod needs the node `node`, or runs on any node.
+    fn add_version(&self, version: &str, node: Option<&str>, memory: &str, step: &Value) -> Result<()> {
+        // The agent does not check rules about a node's fields before it ends a pod.
+        let rule =
+            json!({"key": "metadata.name", "operator": if node.is_some() { "In" } else { "NotIn" }, "values": [node.unwrap_or("none")]});
+        let affinity =
+            json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchFields": [rule]}]}}});
         let container = json!({"name": "db", "image": "db:1", "volumeMounts": [{"name": "data", "mountPath": "/data"}],
             "resources": {"requests": {"cpu": "10m", "memory": memory}}});
         let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {
             "replicas": 1, "selector": {"matchLabels": {"app": "db"}},
-            "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"nodeSelector": nodes, "containers": [container]}}}});
+            "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"affinity": affinity, "containers": [container]}}}});
         let settings = "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {theme: plain, title: '{{ values.title }}'}}";
         std::fs::write(self.group.folder().join("db.yaml"), format!("{set:#}\n---\n{settings}\n"))?;
         let class = json!({"version": version, "manifests": ["db.yaml"], "podSecurity": "baseline", "retain": "1h",
@@ -157,10 +162,10 @@ async fn every_bad_state_is_reported_and_has_a_way_back() -> Result<()> {
     fleet.apply("Pool", "home", &json!({"kind": "home", "policy": "spread"}))?;
     fleet.apply("Cluster", "eu", &json!({"pool": "home", "provider": "own", "region": "eu"}))?;
     let scale = json!({"scale": "StatefulSet/db"});
-    fleet.add_version("1.0.0", &json!({}), "32Mi", &scale)?;
-    fleet.add_version("1.1.0", &json!({"disk": "typo"}), "32Mi", &scale)?;
+    fleet.add_version("1.0.0", None, "32Mi", &scale)?;
+    fleet.add_version("1.1.0", Some("typo"), "32Mi", &scale)?;
     let agent = fleet.join().await?;
-    fleet.add_version("1.2.0", &json!({}), "64Mi", &json!({"exec": {"in": "StatefulSet/db", "run": ["freeze"], "undo": ["thaw"]}}))?;
+    fleet.add_version("1.2.0", None, "64Mi", &json!({"exec": {"in": "StatefulSet/db", "run": ["freeze"], "undo": ["thaw"]}}))?;
     let checks = async {
         fleet.apply("Tenant", "acme", &tenant("1.0.0", "1Gi"))?;
         fleet.until_prints("get tenant acme", "Running ").await?;

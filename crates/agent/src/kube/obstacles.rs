@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
@@ -28,7 +29,9 @@ use super::observe::namespace::{namespace_body, namespace_of};
 use super::observe::stop_blockers::foreign_pod;
 use super::preflight::admission::{self, ANY_UID, Admission};
 use super::preflight::nodes::Needs;
+use super::preflight::rights::is_allowed;
 use super::preflight::storage;
+use super::record::api_group;
 use super::requests::{call, call_opt};
 use crate::interpreter::{DesiredTenant, Failed};
 
@@ -170,7 +173,9 @@ async fn start_problem(writer: &Writer, settings: &MoveSettings, desired: &Desir
         cluster.nodes.keys().any(|node| !cluster.taints.contains_key(node))
     };
     let lacks_node = (needs.selects() || !has_open_node) && needs.finds_no_node(&writer.client).await?;
-    Ok(Vec::from_iter(lacks_node.then(|| format!("no node would take the pods of {id}: check the nodes' cordons, taints and labels"))))
+    Ok(Vec::from_iter(
+        lacks_node.then(|| format!("no node would take the pods of {id}: check the nodes' cordons, taints, labels and devices")),
+    ))
 }
 
 /// The refusal of a pod's PriorityClass or RuntimeClass. The agent may not read these objects, and the tenant's namespace may not exist yet, so
@@ -187,6 +192,7 @@ async fn missing_pod_class(writer: &Writer, settings: &MoveSettings, desired: &D
     (cause.contains("no PriorityClass") || cause.contains("RuntimeClass") && cause.contains("not found")).then(|| cause.to_owned())
 }
 
+/// Kinds of the class that the cluster does not serve, or that the agent may not write.
 async fn missing_kinds(writer: &Writer, rendered: &Rendered) -> Found {
     let kinds: BTreeSet<(&str, &str)> = rendered.manifests().map(|manifest| (&*manifest.id.api_version, &*manifest.id.kind)).collect();
     // The core group is not checked, because every cluster serves it.
@@ -194,8 +200,17 @@ async fn missing_kinds(writer: &Writer, rendered: &Rendered) -> Found {
     let mut missing = Vec::new();
     for version in versions {
         let served = call_opt(version, writer.client.list_api_group_resources(version)).await?.unwrap_or_default().resources;
-        for (_, kind) in kinds.iter().filter(|(of, kind)| *of == version && served.iter().all(|resource| resource.kind != *kind)) {
-            missing.push(format!("the cluster serves no {kind} ({version}), which the class needs: install its CustomResourceDefinition"));
+        for (_, kind) in kinds.iter().filter(|(of, _)| *of == version) {
+            let Some(resource) = served.iter().find(|resource| resource.kind == *kind && !resource.name.contains('/')) else {
+                missing
+                    .push(format!("the cluster serves no {kind} ({version}), which the class needs: install its CustomResourceDefinition"));
+                continue;
+            };
+            let [namespace, verb, group, resource] =
+                [&rendered.namespace.id.name, "patch", api_group(version), &resource.name].map(|text| Some(text.to_owned()));
+            if !is_allowed(&writer.client, ResourceAttributes { namespace, verb, group, resource, ..Default::default() }).await? {
+                missing.push(format!("the agent may not write {kind} ({version}), which the class needs: run `roadstead join` again"));
+            }
         }
     }
     Ok(missing)

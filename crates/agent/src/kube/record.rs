@@ -173,7 +173,7 @@ pub(crate) fn job_key(job: &Manifest) -> String {
     format!("{}/{}", job.id.name, &blake3::hash(job.body["spec"]["template"].to_string().as_bytes()).to_hex()[..16])
 }
 
-/// The rendered Jobs that need not run again after they have completed. A Job whose account has a role may create objects, which do not move.
+/// The rendered Jobs that need not run again after they have completed. A Job whose role allows writes may create objects, which do not move.
 pub(crate) fn skippable_jobs(rendered: &Rendered) -> Vec<&Manifest> {
     let all: Vec<&Manifest> = rendered.manifests().collect();
     all.iter().copied().filter(|manifest| manifest.id.kind == "Job" && !has_rights(&manifest.body, &all)).collect()
@@ -182,7 +182,17 @@ pub(crate) fn skippable_jobs(rendered: &Rendered) -> Vec<&Manifest> {
 fn has_rights(job: &Value, all: &[&Manifest]) -> bool {
     let account = &job["spec"]["template"]["spec"]["serviceAccountName"];
     let bindings = all.iter().filter(|manifest| manifest.id.kind == "RoleBinding");
-    bindings.filter_map(|binding| binding.body["subjects"].as_array()).flatten().any(|subject| subject["name"] == *account)
+    let own = bindings.filter(|binding| items(&binding.body["subjects"]).any(|subject| subject["name"] == *account));
+    let roles = own.flat_map(|binding| all.iter().filter(|role| role.id.kind == "Role" && binding.body["roleRef"]["name"] == role.id.name));
+    let writes = |rule: &Value| {
+        items(&rule["verbs"]).any(|verb| verb != "get" && verb != "list" && verb != "watch")
+            && items(&rule["resources"]).any(|kind| kind != "leases")
+    };
+    roles.flat_map(|role| items(&role.body["rules"])).any(writes)
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 /// Whether a rendering contains a secret of this name.
@@ -314,13 +324,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_job_whose_account_has_a_role_may_create_objects() {
-        let id =
-            ObjectId { api_version: "rbac.authorization.k8s.io/v1".to_owned(), kind: "RoleBinding".to_owned(), name: "keys".to_owned() };
-        let binding = Manifest { id, body: json!({"subjects": [{"kind": "ServiceAccount", "name": "keys"}]}) };
-        let job = |account: &str| json!({"spec": {"template": {"spec": {"serviceAccountName": account}}}});
-        assert!(has_rights(&job("keys"), &[&binding]));
-        assert!(!has_rights(&job("tenant"), &[&binding]));
+    fn only_a_job_whose_role_allows_writes_may_create_objects() {
+        let object = |kind: &str, body| {
+            let id = ObjectId { api_version: "rbac.authorization.k8s.io/v1".to_owned(), kind: kind.to_owned(), name: "keys".to_owned() };
+            Manifest { id, body }
+        };
+        let binding = object("RoleBinding", json!({"roleRef": {"name": "keys"}, "subjects": [{"kind": "ServiceAccount", "name": "keys"}]}));
+        let creates = |account: &str, verb: &str, resource: &str| {
+            let role = object("Role", json!({"rules": [{"verbs": [verb], "resources": [resource]}]}));
+            has_rights(&json!({"spec": {"template": {"spec": {"serviceAccountName": account}}}}), &[&binding, &role])
+        };
+        assert!(creates("keys", "create", "secrets"));
+        assert!(!creates("tenant", "create", "secrets") && !creates("keys", "list", "pods") && !creates("keys", "update", "leases"));
     }
 
     #[test]

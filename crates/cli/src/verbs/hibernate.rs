@@ -13,7 +13,7 @@ use crate::client::{Client, Connection, Services, request_id};
 use crate::document::Kind;
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::objects::{Object, render};
-use crate::output::{Format, out, status};
+use crate::output::{Format, out, print_note, status};
 
 /// Maximum number of attempts to change a tenant. An attempt fails if the tenant has changed since it was read, for example because its
 /// agent has reported.
@@ -107,6 +107,10 @@ impl DesiredChange {
             done = all.add(answer.map(|(tenant, is_changed)| {
                 let word = if is_changed { format!("set to {}", word(desired)) } else { "unchanged".to_owned() };
                 self.print(&format!("tenant/{name} {word}{}\n", if self.dry_run { " (dry run)" } else { "" }));
+                let trouble = tenant.status.as_ref().and_then(|status| status.trouble.as_ref());
+                if let Some(trouble) = trouble.filter(|_| is_changed && is_stopped(desired)) {
+                    print_note!("warning: tenant/{name} has a trouble, and may not start again: {}", trouble.why);
+                }
                 answered.push(tenant);
                 changed.extend(is_changed.then_some(name));
             }));

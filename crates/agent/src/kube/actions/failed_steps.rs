@@ -1,9 +1,7 @@
 //! Reports steps of a class's `quiesce` that fail. The tenant stops without these steps, so only the notice shows the failure. Each stop
 //! causes at most one notice.
 
-use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec};
-use kube::Api;
-use kube::api::PostParams;
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use roadstead_class::{Exec, StopStep};
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
@@ -11,7 +9,7 @@ use roadstead_core::reconcile::Part;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::observe::stop_blockers::foreign_pod;
-use crate::kube::requests::call;
+use crate::kube::preflight::rights::is_allowed;
 
 /// The note of `roadstead diff`, and the obstacle of a move, for an agent without the permission for `pods/exec`.
 const NOT_PERMITTED: &str = "the agent may not run the commands of `quiesce`, so the tenant would stop without them and could not move; run \
@@ -92,18 +90,12 @@ impl TenantWork<'_> {
         if !self.steps().iter().any(|step| matches!(step, StopStep::Exec(_))) {
             return Ok(None);
         }
-        let reviews: Api<SelfSubjectAccessReview> = Api::all(self.writer.client.clone());
         // Check both verbs: a WebSocket begins with a GET request, and newer API servers also require the permission `create`.
         for verb in ["get", "create"] {
             let [namespace, verb, resource, subresource] =
                 [self.namespace.as_str(), verb, "pods", "exec"].map(|text: &str| Some(text.to_owned()));
-            let resource_attributes = Some(ResourceAttributes { namespace, verb, resource, subresource, ..Default::default() });
-            let review = SelfSubjectAccessReview {
-                spec: SelfSubjectAccessReviewSpec { resource_attributes, ..Default::default() },
-                ..Default::default()
-            };
-            let answer = call("SelfSubjectAccessReview", reviews.create(&PostParams::default(), &review)).await?;
-            if !answer.status.is_some_and(|status| status.allowed) {
+            if !is_allowed(&self.writer.client, ResourceAttributes { namespace, verb, resource, subresource, ..Default::default() }).await?
+            {
                 return Ok(Some(NOT_PERMITTED.to_owned()));
             }
         }

@@ -3,7 +3,7 @@
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
 //! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered) with `record` (what was created),
-//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `put` (a part's objects), `first_mount`, `successors`,
+//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `successors`, `put` (a part's objects), `first_mount`,
 //! `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move with a tenant), `unchangeable`,
 //! `jobs`, `stop`, `failed_steps`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
 //! module (which method carries out an action).
@@ -19,9 +19,9 @@ mod prune;
 mod record;
 mod exec;
 mod before_stop;
+mod successors;
 mod put;
 mod first_mount;
-mod successors;
 mod given_secrets;
 mod secrets;
 mod volumes;

@@ -32,9 +32,17 @@ impl TenantWork<'_> {
             self.report_if_repair(&rendered.namespace.id, Some("its labels or annotations"));
         }
         self.update_record(part == Part::Workloads).await?;
+        let mut held = None;
         for manifest in rendered.part(part) {
+            if let Some(why) = self.early_switch(rendered, manifest) {
+                held = Some(why);
+                continue;
+            }
             in_sync &= !self.put_object(rendered, &*self.as_before_stop(rendered, manifest).await?).await?;
             self.replace_blocking_pod(manifest).await?;
+        }
+        if let Some(why) = held {
+            return Err(errors::retry(why));
         }
         let is_waiting = |manifest: &Manifest| self.live(&manifest.id).is_none_or(|live| live.not_ready.is_some());
         if in_sync && !rendered.part(part).any(is_waiting) {

@@ -1,10 +1,11 @@
 //! Keeps serving pods while their successors could not start. A StatefulSet, and a Deployment with the strategy `Recreate`, end a pod before
-//! they create the next one, and so does the agent when a volume passes to another workload.
+//! they create the next one, and so does the agent when a volume passes to another workload. A Service stays with the pods of
+//! a renamed workload until the new pods are ready.
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use roadstead_class::{Manifest, ObjectId, scales, uses_claim};
+use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
 use roadstead_core::intent::VolumeIntent;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors;
+use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::old_pods::holding_volumes;
@@ -32,7 +34,7 @@ impl TenantWork<'_> {
             } else if let Some(why) = self.unavailable_volume(manifest).await? {
                 Failed::Refused(keeps(format!("the new ones would lack {why}")))
             } else if self.lacks_node(manifest, Needs::of(&body, &admission)).await? {
-                errors::retry(keeps("no node would take the new ones: check the nodes' cordons, taints and labels".to_owned()))
+                errors::retry(keeps("no node would take the new ones: check the nodes' cordons, taints, labels and devices".to_owned()))
             } else {
                 continue;
             };
@@ -41,6 +43,20 @@ impl TenantWork<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Why a Service must not be applied yet: it would leave the serving pods of a dropped workload for pods that are not ready. Pods may need a
+    /// headless Service to become ready, so such a Service never waits.
+    pub(super) fn early_switch(&self, rendered: &Rendered, service: &Manifest) -> Option<String> {
+        let Manifest { id, body } = service;
+        let old = self.live(id).filter(|_| id.kind == "Service" && body["spec"]["clusterIP"] != "None")?.managed.to_value();
+        let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
+        self.stale(Part::Workloads, rendered)
+            .iter()
+            .find(|(id, live)| scales(&id.kind) && is_serving(live) && loses(&live.managed.to_value()))?;
+        let mut selected = rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && selects(body, &workload.body));
+        let awaited = selected.find(|workload| self.live(&workload.id).is_none_or(|live| live.not_ready.is_some()))?;
+        Some(format!("{id} keeps its old pods, because {} is not ready", awaited.id))
     }
 
     /// The workloads whose next apply may end serving pods first, with their bodies. Empty for a tenant whose stop has begun, because any
@@ -54,12 +70,9 @@ impl TenantWork<'_> {
         {
             return Ok(Vec::new());
         }
-        let is_handing_over = holding_volumes(&cluster, ns, rendered).iter().any(|(_, live)| live.is_some_and(|live| !live.held_stopped));
+        let is_handing_over = holding_volumes(&cluster, ns, rendered).iter().any(|(_, live)| live.is_some_and(is_serving));
         let replaces = |manifest: &&Manifest| match cluster.object(ns, &manifest.id) {
-            Some(live) => {
-                let is_serving = live.not_ready.is_none() && live.wants_pods;
-                is_serving && ends_pods_first(manifest) && check_object(&cluster, ns, manifest, rendered, live).is_err()
-            }
+            Some(live) => is_serving(live) && ends_pods_first(manifest) && check_object(&cluster, ns, manifest, rendered, live).is_err(),
             None => is_handing_over,
         };
         Ok(workloads().filter(replaces).map(|manifest| (manifest, body_to_apply(&cluster, ns, rendered, manifest))).collect())
@@ -107,6 +120,16 @@ impl TenantWork<'_> {
         let Admission::Refused(_) = admission else { return Ok(true) };
         Ok(!matches!(admission::of_workload(&self.writer.client, &self.namespace, &old).await, Admission::Refused(_)))
     }
+}
+
+fn is_serving(live: &LiveObject) -> bool {
+    live.not_ready.is_none() && live.wants_pods && !live.held_stopped
+}
+
+/// Whether a Service selects the pods of a workload.
+fn selects(service: &Value, workload: &Value) -> bool {
+    let labels = &workload["spec"]["template"]["metadata"]["labels"];
+    service["spec"]["selector"].as_object().is_some_and(|selector| selector.iter().all(|(key, value)| labels[key] == *value))
 }
 
 fn ends_pods_first(workload: &Manifest) -> bool {

@@ -5,6 +5,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use crate::kube::errors::REQUEST_TIMEOUT;
+use crate::kube::object::compare::nano;
 
 /// Stands for the UID of an object that may not exist yet.
 pub(crate) const ANY_UID: &str = "00000000-0000-0000-0000-000000000000";
@@ -40,7 +41,19 @@ pub(crate) async fn of_pod(client: &Client, namespace: &str, pod: Value) -> Admi
 
 fn is_refusal(code: u16, message: &str) -> bool {
     // Policies refuse with 422. Without "denied", this code means that the pod differs from the one that the controller would create.
-    (matches!(code, 400 | 403) || code == 422 && message.contains("denied")) && !INCONCLUSIVE.iter().any(|text| message.contains(text))
+    let is_conclusive = never_fits_quota(message) || !INCONCLUSIVE.iter().any(|text| message.contains(text));
+    (matches!(code, 400 | 403) || code == 422 && message.contains("denied")) && is_conclusive
+}
+
+/// Whether a quota would refuse the pod even without any other pod. Roadstead's own quota does not count: it is raised with the version,
+/// and its status may lag behind.
+fn never_fits_quota(message: &str) -> bool {
+    let amounts = |label: &str| {
+        let list = message.split_once(label).and_then(|(_, rest)| rest.split(", ").next()).unwrap_or_default();
+        list.split(',').filter_map(|pair| pair.split_once('=')).filter_map(|(name, amount)| Some((name, nano(&amount.into())?)))
+    };
+    let is_too_large = amounts("requested: ").any(|(name, wanted)| amounts("limited: ").any(|(of, limit)| of == name && wanted > limit));
+    (is_too_large || message.contains("must specify")) && !message.contains("quota: tenant,")
 }
 
 /// The pod that a workload's controller would create. It names its owner, because policies may refuse pods without one.
@@ -55,4 +68,21 @@ fn pod_of(workload: &Value) -> Value {
     let claims = workload["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten().map(claimed);
     pod["spec"]["volumes"] = pod["spec"]["volumes"].as_array().into_iter().flatten().cloned().chain(claims).collect();
     pod
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_refuses_a_pod_only_if_ending_the_old_pod_would_not_help() {
+        let exceeded = |quota: &str, memory: &str| {
+            let amounts = format!(
+                "requested: pods=1,requests.memory={memory}, used: pods=1,requests.memory=64Mi, limited: pods=1,requests.memory=1Gi"
+            );
+            is_refusal(403, &format!("pods \"db-x\" is forbidden: exceeded quota: {quota}, {amounts}"))
+        };
+        assert_eq!([exceeded("team", "2Gi"), exceeded("team", "1024Mi"), exceeded("tenant", "2Gi")], [true, false, false]);
+        assert!(is_refusal(403, "pods \"db-x\" is forbidden: failed quota: team: must specify limits.cpu for: db"));
+    }
 }

@@ -4,4 +4,5 @@
 
 pub(crate) mod admission;
 pub(crate) mod nodes;
+pub(crate) mod rights;
 pub(crate) mod storage;

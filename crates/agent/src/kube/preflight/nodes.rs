@@ -1,4 +1,4 @@
-//! Checks whether any node matches a pod's selectors, tolerations and volumes.
+//! Checks whether any node matches a pod's selectors, tolerations, devices and volumes.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Taint};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
@@ -33,7 +33,18 @@ impl<'a> Needs<'a> {
 
     /// Whether the pod selects nodes itself.
     pub(crate) fn selects(&self) -> bool {
-        self.spec["nodeSelector"].as_object().is_some_and(|labels| !labels.is_empty()) || self.required().is_object()
+        self.spec["nodeSelector"].as_object().is_some_and(|labels| !labels.is_empty())
+            || self.required().is_object()
+            || self.devices().next().is_some()
+    }
+
+    /// The extended resources and huge pages that the containers ask for. Kubernetes requires a limit for them.
+    fn devices(&self) -> impl Iterator<Item = &String> {
+        let containers = items(&self.spec["containers"]).iter().chain(items(&self.spec["initContainers"]));
+        let limits = containers.filter_map(|container| container["resources"]["limits"].as_object()).flatten();
+        limits
+            .filter(|(name, amount)| (name.contains('/') || name.starts_with("hugepages-")) && **amount != 0 && **amount != "0")
+            .map(|(name, _)| name)
     }
 
     /// Whether the cluster has nodes, none of which takes the pod, and no autoscaler could add such a node.
@@ -54,6 +65,9 @@ impl<'a> Needs<'a> {
         let repels = |taint: &&Taint| taint.effect != "PreferNoSchedule" && (self.is_admitted || taint.key == CORDON_TAINT);
         let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).filter(repels);
         self.spec["nodeSelector"].as_object().into_iter().flatten().all(has_label)
+            && self.devices().all(|name| {
+                node.status.as_ref().and_then(|status| status.allocatable.as_ref()?.get(name)).is_some_and(|amount| amount.0 != "0")
+            })
             && is_selected(node, self.required())
             && self.volumes.iter().all(|volume| is_selected(node, &volume["nodeAffinity"]["required"]))
             && taints.all(|taint| items(&self.spec["tolerations"]).iter().any(|toleration| tolerates(toleration, taint)))
@@ -103,7 +117,9 @@ mod tests {
 
     fn fits(spec: &Value, volume: Value, is_admitted: bool) -> bool {
         let taints = json!([{"key": "gpu", "value": "a", "effect": "NoSchedule"}, {"key": "old", "effect": "PreferNoSchedule"}]);
-        let node = serde_json::from_value(json!({"metadata": {"labels": {"zone": "a"}}, "spec": {"taints": taints}})).unwrap();
+        let status = json!({"allocatable": {"example.com/fpga": "2"}});
+        let node =
+            serde_json::from_value(json!({"metadata": {"labels": {"zone": "a"}}, "spec": {"taints": taints}, "status": status})).unwrap();
         Needs { spec, is_admitted, volumes: vec![volume] }.fits(&node)
     }
 
@@ -117,6 +133,14 @@ mod tests {
             assert_eq!(fits(&spec, Value::Null, false), expected, "{operator} {zone}");
             assert_eq!(fits(&json!({}), json!({"nodeAffinity": {"required": terms}}), false), expected, "{operator} {zone}");
         }
+    }
+
+    #[test]
+    fn a_pod_needs_a_node_that_has_its_devices() {
+        let asking =
+            |name: &str, amount: u32| fits(&json!({"containers": [{"resources": {"limits": {name: amount}}}]}), Value::Null, false);
+        assert!(asking("example.com/fpga", 1) && asking("example.com/gpu", 0) && asking("cpu", 1));
+        assert!(!asking("example.com/gpu", 1));
     }
 
     #[test]
