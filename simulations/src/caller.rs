@@ -150,7 +150,7 @@ impl Caller {
         let id = RequestId(u128::from(unix_ms) << 80 | random);
         let retry = match &task {
             Task::Request(Ask::Rollout(RolloutAsk::Ready(_)) | Ask::Observe(_) | Ask::ReportGrowth(_) | Ask::ReportCopies(_)) => None,
-            Task::Request(Ask::Capacity(CapacityAsk::Report { .. }) | Ask::ReportFindings(_)) => None,
+            Task::Request(Ask::Capacity(CapacityAsk::Report { .. }) | Ask::ReportFindings(_) | Ask::ReportOrphans(_)) => None,
             Task::Request(Ask::Storage(StorageAsk::ReportDrivers { .. } | StorageAsk::ReportVolumes { .. })) => None,
             Task::Request(_) => Some(Retry { id, fingerprint: self.serial }),
             Task::Read(_) | Task::AddMember(..) | Task::RemoveMember(_) | Task::TransferLeadership | Task::Restore(_) => None,

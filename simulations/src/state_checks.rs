@@ -213,6 +213,7 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
         | Command::ReportVolumes(_)
         | Command::ReportNotices(_)
         | Command::ReportFindings(_)
+        | Command::ReportOrphans(_)
         | Command::ReportProgress(_)
         | Command::DrainCluster { .. }
         | Command::Drain(_)

@@ -229,9 +229,9 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// Waits until something has changed in the cluster.
     fn next_changes(&self) -> impl Future<Output = Changes> + Send;
 
-    /// Where an operator finds a tenant's objects: its namespace, or its folder.
-    fn location_of(&self, id: TenantId) -> String {
-        id.to_string()
+    /// The names of a tenant's namespaces or folders. A copy of a namespace has the same labels, so there may be several.
+    fn namespaces_of(&self, id: TenantId) -> Vec<String> {
+        vec![id.to_string()]
     }
 
     /// Receives all tenants that exist in the cluster but not in the intent. See [`Uncounted::Tenants`].

@@ -214,6 +214,7 @@ fn approximate_bytes(request: &Request) -> usize {
         Ask::Storage(ask) => ask.approximate_bytes(),
         Ask::ReportCopies(report) => 256 * report.movers.len(),
         Ask::ReportFindings(report) => report.approximate_bytes(),
+        Ask::ReportOrphans(report) => report.approximate_bytes(),
         Ask::ReportNotices(report) => {
             let notices = report.notices.iter().map(|(_, notice)| 64 + notice.message.len());
             notices.chain(report.short_volumes.iter().map(|(.., volumes)| 32 + 80 * volumes.0.len())).sum()

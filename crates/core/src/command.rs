@@ -14,6 +14,7 @@ use crate::id::{ClusterId, Epoch, Incarnation, Name, Revision, ShardId, TenantId
 use crate::join::{JoinToken, TokenExchange};
 use crate::migration::{Control, CopyReport, FindingsReport, MoveOptions, ProgressReport, RequestedMove, Step};
 use crate::notice::NoticeReport;
+use crate::orphans::OrphansReport;
 use crate::plan::PlanCommand;
 use crate::policy::{MovePolicy, PolicySpec};
 use crate::pool::{EgressPrice, PoolSpec};
@@ -312,6 +313,8 @@ pub enum Command {
     Drain(DrainOrder),
     /// Queue or begin the moves of tenants that must stay together. Requires [`FeatureLevel::GROUP_MOVES`].
     Group(GroupCommand),
+    /// Record the orphans of a cluster. Requires [`FeatureLevel::NAMED_ORPHANS`].
+    ReportOrphans(Box<OrphansReport>),
 }
 
 impl Command {

@@ -103,6 +103,8 @@ impl FeatureLevel {
     pub const RESTORED_ORDERS: Self = Self(12);
     /// A restore stops the drains of the backup, and cancels its queued moves.
     pub const RESTORED_DRAINS: Self = Self(12);
+    /// After a restore, a new tenant waits while an orphan has its name.
+    pub const NAMED_ORPHANS: Self = Self(12);
 }
 
 /// The level of the first release.

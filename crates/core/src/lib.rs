@@ -47,6 +47,7 @@ pub mod planner;
 pub mod observed;
 pub mod notice;
 pub mod static_volumes;
+pub mod orphans;
 pub mod join;
 pub mod approval;
 pub mod secret;

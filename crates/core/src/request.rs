@@ -16,6 +16,7 @@ use crate::join::{Digest, TokenExchange};
 use crate::migration::{Control, CopyReport, FindingsReport, MoveOptions, ProgressReport};
 use crate::notice::NoticeReport;
 use crate::observed::{ClusterDetails, ClusterInfo, MAX_WHY_BYTES, ObservedFacts, TroubleKind, without_middle};
+use crate::orphans::OrphansReport;
 use crate::plan::PlanRequest;
 use crate::policy::{MovePolicy, PolicySpec};
 use crate::pool::{EgressPrice, PoolSpec};
@@ -259,6 +260,8 @@ pub enum Ask {
     Drain(DrainOrder),
     /// Move a tenant with those of the named tenants that must stay together with it. Requires [`FeatureLevel::GROUP_MOVES`].
     MoveGroup(Box<GroupRequest>),
+    /// Report the orphans of a cluster. Requires [`FeatureLevel::NAMED_ORPHANS`].
+    ReportOrphans(Box<OrphansReport>),
 }
 
 /// The nodes that autoscaled groups may still add to a cluster.

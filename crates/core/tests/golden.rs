@@ -36,6 +36,7 @@ use roadstead_core::join::Digest;
 use roadstead_core::migration::{Control, Findings, MoveOptions, MoverState, MoverSupport, ObservedMover, Outlook};
 use roadstead_core::notice::NoticeKind;
 use roadstead_core::observed::{Enforced, TroubleKind};
+use roadstead_core::orphans::OrphansReport;
 use roadstead_core::policy::{MovePolicy, MovesAtOnce};
 use roadstead_core::pool::EgressPrice;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
@@ -100,6 +101,7 @@ fn number(command: &Command) -> usize {
         Command::ReportFindings(_) => 45,
         Command::Drain(_) => 46,
         Command::Group(_) => 47,
+        Command::ReportOrphans(_) => 48,
     }
 }
 
@@ -262,6 +264,9 @@ fn move_tenant(fleet: &mut Fleet) {
     if fleet.state.level() >= FeatureLevel::MOVER_FINDINGS {
         let findings = Findings { trouble: Some(("full".to_owned(), Outlook::NeedsOperator)), differences: vec!["times".to_owned()] };
         fleet.must(findings_report("c1", id, moving.target.epoch, findings));
+        let report =
+            OrphansReport::V1 { cluster: name("c1"), uid: "uid-c1".to_owned(), namespaces: vec!["lost-00000000000003e7".to_owned()] };
+        fleet.command(Command::ReportOrphans(Box::new(report)));
     }
     fleet.must(Ask::AdoptTenant { spec: Box::new(spec("waits")), cluster: name("c0"), shard: None });
     fleet.must(notice("c0", id, moving.source.epoch, NoticeKind::Repaired, 1));
@@ -286,7 +291,7 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 3)].into_iter().filter(|(since, _)| level >= *since);
+        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4)].into_iter().filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();
         assert_eq!(commands.len(), known, "level {level}: every command occurs");
         let (mut straight, mut copied) = (State::default(), State::default());

@@ -75,8 +75,8 @@ async fn a_copy_of_a_tenants_namespace_is_not_deleted_with_the_tenant() -> Resul
     let copy: Namespace = serde_json::from_value(json!({"metadata": {"name": "a-copy", "labels": labels}}))?;
     namespaces.create(&PostParams::default(), &copy).await?;
     until("the agent sees both namespaces", || async {
-        let homes = world.kube.location_of(job.intent.id);
-        ensure!(homes == format!("namespace a-copy and namespace {}", namespace(1)), "{homes}");
+        let homes = world.kube.namespaces_of(job.intent.id);
+        ensure!(homes == ["a-copy".to_owned(), namespace(1)], "{homes:?}");
         Ok(())
     })
     .await?;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use roadstead_core::id::{Name, TenantId};
 use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
+use roadstead_core::orphans::MAX_ORPHANS;
 use roadstead_core::reconcile::VolumeSeen;
 use tracing::{info, warn};
 
@@ -18,6 +19,7 @@ const MAX_LOGGED: usize = 50;
 #[derive(Debug, Default)]
 pub(super) struct Orphans {
     tenants: Vec<TenantId>,
+    namespaces: Vec<String>,
     are_known: bool,
 }
 
@@ -25,7 +27,8 @@ impl Orphans {
     /// Passes the orphans of a round on to the interpreter, and logs them if they have changed.
     pub(super) fn update<I: Interpreter>(&mut self, interpreter: &I, orphans: &[TenantId], detached_volumes: &BTreeSet<(TenantId, Name)>) {
         if self.tenants != orphans {
-            log(&orphans.iter().map(|id| interpreter.location_of(*id)).collect::<Vec<_>>());
+            self.namespaces = orphans.iter().flat_map(|id| interpreter.namespaces_of(*id)).collect();
+            log(&self.namespaces);
             interpreter.set_orphans(orphans);
             self.tenants = orphans.to_vec();
         }
@@ -36,6 +39,11 @@ impl Orphans {
     /// The orphaned tenants, as of the last completed round.
     pub(super) fn tenants(&self) -> &[TenantId] {
         &self.tenants
+    }
+
+    /// The namespaces of the orphans for a report; `None` until they are known.
+    pub(super) fn namespaces(&self) -> Option<&[String]> {
+        self.are_known.then(|| &self.namespaces[..self.namespaces.len().min(MAX_ORPHANS)])
     }
 
     /// Whether a round has already determined which tenants are orphans. Until then, the capacity that is left for tenants is unknown.

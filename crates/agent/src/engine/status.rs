@@ -46,6 +46,8 @@ pub(super) struct ClusterStatus<'a> {
     pub(super) tenants: Vec<TenantStatus<'a>>,
     /// Tenants in the cluster that the intent does not name.
     pub(super) orphans: Vec<(TenantId, &'a TenantSeen)>,
+    /// The namespaces of these tenants; `None` until they are known.
+    pub(super) orphan_namespaces: Option<&'a [String]>,
     /// UID of the cluster's namespace `kube-system`.
     pub(super) uid: &'a str,
     /// The cluster's name.
@@ -114,6 +116,7 @@ impl<'a> Sources<'a> {
                 held_back: count(planner.held_back()),
             }),
             orphans: orphans_seen,
+            orphan_namespaces: orphans.namespaces(),
             details: &facts.details,
             entry: &facts.entry,
             secrets: intent.secrets_report(),

@@ -309,11 +309,8 @@ impl Interpreter for KubeInterpreter {
         self.shared.fence.store_removals(removals).await
     }
 
-    fn location_of(&self, id: TenantId) -> String {
-        let cluster = self.writer.store.read();
-        let names =
-            cluster.by_tenant.get(&id).map(|names| names.iter().map(|name| format!("namespace {name}")).collect::<Vec<_>>().join(" and "));
-        names.unwrap_or_else(|| id.to_string())
+    fn namespaces_of(&self, id: TenantId) -> Vec<String> {
+        self.writer.store.read().by_tenant.get(&id).into_iter().flatten().map(ToString::to_string).collect()
     }
 
     fn set_orphans(&self, orphans: &[TenantId]) {

@@ -333,6 +333,11 @@ impl Interpreter for LocalInterpreter {
         Ok(lock(&self.tenant(desired)).observe(Some(desired)))
     }
 
+    fn namespaces_of(&self, id: TenantId) -> Vec<String> {
+        let tenant = lock(&self.tenants).get(&id).cloned();
+        tenant.map(|tenant| lock(&tenant).folder_name()).into_iter().collect()
+    }
+
     fn find_orphans(&self, is_named: impl Fn(TenantId) -> bool) -> Result<Vec<(TenantId, TenantSeen)>, Failed> {
         let tenants: Vec<_> =
             lock(&self.tenants).iter().filter(|(id, _)| !is_named(**id)).map(|(id, tenant)| (*id, Arc::clone(tenant))).collect();

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::id::{Name, TenantId};
 use roadstead_core::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::orphans::NAME_IN_NAMESPACE;
 use roadstead_core::reconcile::Part;
 use roadstead_core::time::Millis;
 use serde_json::{Map, Value, json};
@@ -35,9 +36,6 @@ use crate::site::Site;
 use crate::units::bytes_text;
 use crate::volumes::VolumeMode;
 
-/// Maximum number of characters of a tenant's name in the name of its namespace. With `-` and the 16 digits of the UID, the namespace's
-/// name has at most 63 characters, which is the limit of Kubernetes.
-const NAME_IN_NAMESPACE: usize = 46;
 /// Maximum length of an object's name (RFC 1123 subdomain).
 const MAX_OBJECT_NAME: usize = 253;
 /// Maximum length of a label's value.

@@ -1,7 +1,13 @@
-//! Records that a moved tenant fails to start, so that its old volumes stay until it has been ready: see [`SoakEnd::AfterStart`].
+//! Records that a moved tenant fails to start, so that its old volumes stay until it has been ready ([`SoakEnd::AfterStart`]), and so that
+//! other tenants avoid its target ([`failed_targets`]).
+
+use std::sync::Arc;
 
 use super::Applier;
-use crate::migration::{Migration, SoakEnd, has_failed_start};
+use super::migration::migration_of;
+use crate::command::FeatureLevel;
+use crate::id::{ClusterId, Name};
+use crate::migration::{AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start};
 use crate::tenant::{Phase, Tenant};
 
 impl Applier<'_> {
@@ -9,6 +15,42 @@ impl Applier<'_> {
     pub(super) fn record_failed_start(&mut self, tenant: &Tenant) {
         if let Some(record) = self.state.migration_of(tenant.id).filter(|_| has_failed_start(self.state, tenant)) {
             self.keep_migration(tenant.id, Migration { soak_end: SoakEnd::AfterStart, ..record.clone() });
+        }
+    }
+
+    /// Call this when a migration's tenant has become ready. If the tenant has returned because it did not start, the cluster that it has
+    /// left is the likely cause.
+    pub(super) fn record_start(&mut self, tenant: &Tenant, moving: &Moving, record: &Migration) {
+        let (class, now, left) = (&tenant.spec.class, self.time(), moving.source.cluster);
+        let is_needless = |(cluster, of): &(ClusterId, Name), failed: &FailedStarts| {
+            !failed.is_recent(now) || (*cluster, of) == (moving.target.cluster, class)
+        };
+        let needless = self.state.records.failed_starts.iter().filter(|(key, failed)| is_needless(key, failed));
+        for key in needless.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.state.records.failed_starts.remove(&key);
+        }
+        if record.is_rescue(moving) && self.state.level() >= FeatureLevel::LATE_STARTS {
+            let (records, key) = (&mut self.state.records.failed_starts, (left, class.clone()));
+            let failed = FailedStarts::after(records.get(&key).map(|known| &**known), &tenant.spec.name, now);
+            records.insert(key, Arc::new(failed));
+            self.end_moves_to_failed_target(left, class);
+        }
+    }
+
+    /// Ends the moves into a cluster that their class must avoid, unless their tenants are stopped already.
+    fn end_moves_to_failed_target(&mut self, cluster: ClusterId, class: &Name) {
+        let why = failed_targets(self.state, class).find(|(failed, _)| *failed == cluster);
+        // After a restore, a roll-back could delete the latest data.
+        let Some((_, what)) = why.filter(|_| self.state.fenced_count() == 0) else { return };
+        let queued = self.state.queued_moves().filter(|(_, queued)| queued.to == Some(cluster)).map(|(id, _)| id);
+        for id in queued.chain(self.state.tenants.of_cluster(cluster)).collect::<Vec<_>>() {
+            let Some(tenant) = self.state.tenant_by_id(id).filter(|tenant| tenant.spec.class == *class) else { continue };
+            let arrives = |moving: &Moving| moving.target.cluster == cluster && moving.stage <= Stage::PreCopy && !moving.is_return;
+            if let Some((moving, record)) = migration_of(self.state, &tenant).filter(|(moving, _)| arrives(moving)) {
+                self.abort_if_safe(tenant, moving, record, AbortCause::Obstacle { side: Side::Target, what: what.clone() });
+            } else if self.state.queued_move(id).is_some_and(|queued| queued.to == Some(cluster)) {
+                self.cancel_queued_move(id);
+            }
         }
     }
 

@@ -168,6 +168,9 @@ impl Applier<'_> {
         if step == Step::Finish {
             self.record_vacated(tenant.id, &moving);
         }
+        if step == Step::Soak && moving.is_running() {
+            self.record_start(&tenant, &moving, &record);
+        }
         if step == Step::Soak
             && moving.is_running()
             && let Some(restart) = record.measured_restart(self.time())

@@ -278,6 +278,7 @@ impl<'a> Applier<'a> {
             Command::ControlMigration { name, control, accepts_loss } => self.control_migration(name, *control, *accepts_loss),
             Command::ReportCopies(found) => self.report_copies(found),
             Command::ReportFindings(found) => self.report_findings(found),
+            Command::ReportOrphans(found) => self.report_orphans(found),
             Command::QueueMoves { moves } => self.queue_moves(moves),
             Command::Plan(command) => self.plan_command(command),
             Command::LimitCopies { rates } => self.limit_copies(rates),
@@ -398,6 +399,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::LimitCopies { .. }
         | Command::ReportNotices(_)
         | Command::ReportFindings(_)
+        | Command::ReportOrphans(_)
         | Command::ReportProgress(_)
         | Command::ReportEntry(_)
         | Command::ReportVolumes(_)

@@ -12,6 +12,7 @@ use crate::observed::{
     ObservedFacts, TenantFacts, Trouble,
 };
 use crate::occupancy::place_in;
+use crate::orphans::OrphansReport;
 use crate::request::{DetailsReport, EntryReport, GrowthReport, Observation};
 use crate::routes::{MAX_ENTRY_ADDRESSES, MAX_ENTRY_BYTES, route_of};
 use crate::state::State;
@@ -68,6 +69,17 @@ impl Applier<'_> {
 
     /// Records where traffic enters a cluster. The routes of the cluster's tenants change as a result, so these tenants are reported as
     /// changed, too.
+    pub(super) fn report_orphans(&mut self, report: &OrphansReport) -> CommandResult {
+        let OrphansReport::V1 { cluster, uid, .. } = report;
+        let cluster = self.state.cluster(cluster.as_str()).ok_or_else(|| not_found(Kind::Cluster, cluster.as_str()))?.clone();
+        check_uid(&cluster, uid)?;
+        match report.lost_by_restore(self.state) {
+            Some(orphans) => self.state.records.orphans.insert(cluster.id, Arc::new(orphans)),
+            None => self.state.records.orphans.remove(&cluster.id),
+        };
+        Ok(self.done())
+    }
+
     pub(super) fn report_entry(&mut self, found: &EntryReport) -> CommandResult {
         check_entry(&found.entry)?;
         let name = found.cluster.as_str();

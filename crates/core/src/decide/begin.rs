@@ -20,7 +20,8 @@ use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::{Closed, Schedule, closed_clusters, conflicting_clusters};
 use crate::migration::{
-    MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, blocked_targets, recent_obstacles, settled_place, why_source_is_needed,
+    MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, blocked_targets, failed_targets, recent_obstacles, settled_place,
+    why_source_is_needed,
 };
 use crate::occupancy::{Share, place_in, places};
 use crate::plan::{Run, for_restart};
@@ -307,11 +308,12 @@ impl WorkingCopy {
     }
 
     /// A copy of the ledger for choosing a target, in which the tenant does not count. These clusters take no tenants in the copy: the
-    /// tenant's present cluster, clusters that cannot take part in migrations, and clusters that recently had an obstacle for this tenant.
-    /// A recent obstacle is ignored for the cluster that `to` names.
+    /// tenant's present cluster, clusters that cannot take part in migrations, and clusters that recently had an obstacle for this tenant
+    /// or its class. A recent obstacle is ignored for the cluster that `to` names.
     pub(super) fn ledger_without(&self, state: &State, tenant: &Tenant, source: ClusterId, to: Option<ClusterId>) -> Ledger {
-        let failed = recent_obstacles(state, tenant.id).filter(|(side, cluster, _)| *side == Side::Target && Some(*cluster) != to);
-        let avoided: Vec<ClusterId> = failed.map(|(_, cluster, _)| cluster).chain([source]).collect();
+        let own = recent_obstacles(state, tenant.id).filter(|(side, _, _)| *side == Side::Target).map(|(_, cluster, _)| cluster);
+        let failed = own.chain(failed_targets(state, &tenant.spec.class).map(|(cluster, _)| cluster));
+        let avoided: Vec<ClusterId> = failed.filter(|cluster| Some(*cluster) != to).chain([source]).collect();
         let mut ledger = self.ledger.clone();
         ledger.remove_places(&tenant.spec, &places(tenant));
         for cluster in state.clusters().filter(|cluster| avoided.contains(&cluster.id) || state.move_obstacle(cluster.id).is_some()) {

@@ -119,6 +119,7 @@ impl WorkingCopy {
                 }
                 Command::UndeleteTenant { name } => self.release_hold_of(name.as_str()),
                 Command::Expire { .. } => self.expiring = false,
+                Command::ReportOrphans(_) => self.waiting.retry_all(),
                 Command::MarkSilent { cluster } => {
                     self.falling_silent.remove(cluster);
                 }

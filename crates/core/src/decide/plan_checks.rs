@@ -20,7 +20,7 @@ use crate::constraint::{AffinityKind, AffinityTarget};
 use crate::group::{groups_of, may_have_companions};
 use crate::id::{ClusterId, Epoch, Name, Owner, TenantId};
 use crate::maintenance::{Closed, Schedule};
-use crate::migration::{blocked_targets, fallback};
+use crate::migration::{blocked_targets, failed_targets, fallback};
 use crate::observed::one_line;
 use crate::occupancy::place_in;
 use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof};
@@ -141,6 +141,9 @@ impl<'a> Progress<'a> {
         self.check_limits(planned, counts)?;
         let tenant = self.check_tenant(planned)?;
         self.check_proof(planned, &tenant)?;
+        if let Some((_, why)) = failed_targets(self.state, &tenant.spec.class).find(|(cluster, _)| *cluster == planned.target) {
+            return never(why);
+        }
         self.check_cost(planned, &tenant)?;
         self.check_windows(planned, &tenant)?;
         self.check_egress(planned, &tenant)?;

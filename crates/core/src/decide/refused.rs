@@ -54,6 +54,7 @@ impl Changed {
             | Cause::OtherConstraint
             | Cause::SpendingLimit
             | Cause::Avoided
+            | Cause::Orphan
             | Cause::Cordoned
             | Cause::Draining => Self::Spec,
         }

@@ -9,6 +9,7 @@ use crate::id::Name;
 use crate::migration::{CopyReport, FindingsReport, ProgressReport};
 use crate::notice::NoticeReport;
 use crate::occupancy::{place_in, places};
+use crate::orphans::OrphansReport;
 use crate::request::{DetailsReport, EntryReport, GrowthReport, Observation, ObservedPhase, ObservedTenant, Report};
 use crate::state::State;
 use crate::static_volumes::VolumesReport;
@@ -86,6 +87,17 @@ pub(super) fn report_findings(state: &State, report: &FindingsReport) -> Decided
         return Ok(Decision::Propose(Command::ReportFindings(Box::new(report.clone()))));
     }
     Ok(unchanged(cluster))
+}
+
+/// Proposes a report of orphans only if it changes something, and if every replica understands it.
+pub(super) fn report_orphans(state: &State, report: &OrphansReport) -> Decided {
+    let OrphansReport::V1 { cluster, uid, .. } = report;
+    let cluster = reporting_cluster(state, cluster, uid)?;
+    let is_known = state.records.orphans.get(&cluster.id).map(|known| &**known) == report.lost_by_restore(state).as_ref();
+    if is_known || state.level() < FeatureLevel::NAMED_ORPHANS {
+        return Ok(unchanged(cluster));
+    }
+    Ok(Decision::Propose(Command::ReportOrphans(Box::new(report.clone()))))
 }
 
 /// While the feature level does not support cluster entries, the report is dropped. The agent repeats the report later.

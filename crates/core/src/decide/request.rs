@@ -103,6 +103,7 @@ impl WorkingCopy {
             }
             Ask::ReportCopies(report) => return reports::report_copies(state, report),
             Ask::ReportFindings(report) => return reports::report_findings(state, report),
+            Ask::ReportOrphans(report) => return reports::report_orphans(state, report),
             Ask::AcceptLoss(ask) => return self.decide_new(state, ask, now),
             Ask::QueueMoves { moves } => return self.queue_plan(state, moves),
             Ask::Plan(request) => {
@@ -296,6 +297,7 @@ fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
         | Ask::Drain(_)
         | Ask::ReportNotices(_)
         | Ask::ReportFindings(_)
+        | Ask::ReportOrphans(_)
         | Ask::ReportProgress(_)
         | Ask::ReportEntry(_)
         | Ask::ReportVolumes(_)
@@ -373,6 +375,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::ReportCopies(_)
         | Ask::ReportNotices(_)
         | Ask::ReportFindings(_)
+        | Ask::ReportOrphans(_)
         | Ask::ReportProgress(_)
         | Ask::ReportEntry(_)
         | Ask::ReportVolumes(_)

@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::time::Millis;
 
 /// How long the service avoids a cluster that had an obstacle, when it chooses a target automatically.
-const OBSTACLE_LASTS: Millis = Millis::from_secs(3600);
+pub(super) const OBSTACLE_LASTS: Millis = Millis::from_secs(3600);
 
 /// Why a migration was aborted. The texts are messages for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -282,7 +282,7 @@ impl Migration {
     }
 
     /// Whether a return began with the stop, because the tenant never became ready in the cluster that it leaves.
-    pub(super) fn is_rescue(&self, moving: &Moving) -> bool {
+    pub(crate) fn is_rescue(&self, moving: &Moving) -> bool {
         moving.is_return && self.stop_began.is_none()
     }
 

@@ -81,6 +81,8 @@ pub enum Cause {
     SpendingLimit,
     /// A moving tenant is in the cluster, or must avoid it. Requires [`crate::command::FeatureLevel::CONSTRAINTS_IN_MOVES`].
     Avoided,
+    /// An orphan has the tenant's name. Requires [`crate::command::FeatureLevel::NAMED_ORPHANS`].
+    Orphan,
 }
 
 impl Cause {
@@ -137,6 +139,7 @@ impl Cause {
             "volumes" => Self::Volumes,
             "headroom" => Self::Headroom,
             "spending limit" => Self::SpendingLimit,
+            "orphan" => Self::Orphan,
             _ => Self::OtherConstraint,
         }
     }
@@ -175,6 +178,7 @@ impl Cause {
             Self::Headroom => "keeping their room for a failure",
             Self::SpendingLimit => "in a pool that crosses its spending limit",
             Self::Avoided => "that the tenant leaves or must avoid",
+            Self::Orphan => "that would start an empty copy of an orphan with this name (see `roadstead explain`)",
         }
     }
 }

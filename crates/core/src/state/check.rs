@@ -136,7 +136,7 @@ impl State {
         let clusters = clusters.chain(records.cluster_details.iter().map(|(id, _)| id)).chain(records.join_tokens.iter().map(|(id, _)| id));
         let clusters = clusters.chain(records.secret_keys.iter().map(|(id, _)| id));
         let clusters = clusters.chain(records.mover_supports.iter().map(|(id, _)| id)).chain(records.drains.iter().map(|(id, _)| id));
-        let clusters = clusters.chain(records.static_volumes.iter().map(|(id, _)| id));
+        let clusters = clusters.chain(records.static_volumes.iter().map(|(id, _)| id)).chain(records.orphans.iter().map(|(id, _)| id));
         if clusters.into_iter().any(|id| self.clusters.get(id).is_none()) {
             problems.push("a record of a cluster that does not exist".to_owned());
         }

@@ -63,6 +63,7 @@ impl State {
         self.records.fills.remove(&id);
         self.records.cluster_entries.remove(&id);
         self.records.static_volumes.remove(&id);
+        self.records.orphans.remove(&id);
         let to_here: Vec<_> = self.queued_moves().filter(|(_, queued)| queued.to == Some(id)).map(|(tenant, _)| tenant).collect();
         for tenant in to_here {
             self.remove_queued_move(tenant);

@@ -498,6 +498,7 @@ impl State {
         cluster: ClusterId,
         arrivals: impl IntoIterator<Item = &'a TenantSpec>,
     ) -> Option<Refusal> {
-        overrun_refusal(self, spec, cluster).or_else(|| static_volumes::refusal(self, spec, cluster, arrivals))
+        let refusal = crate::orphans::refusal(self, spec).or_else(|| overrun_refusal(self, spec, cluster));
+        refusal.or_else(|| static_volumes::refusal(self, spec, cluster, arrivals))
     }
 }

@@ -16,9 +16,12 @@ use crate::group::MoveGroup;
 use crate::id::{ClusterId, Incarnation, Name, Revision, TenantId};
 use crate::join::JoinToken;
 use crate::maintenance::{ClockLag, MaintenanceWindow};
-use crate::migration::{ClaimedVolumes, CopyProgress, DataClaim, Migration, MoverSupport, QueuedMove, Restarts, Sighting, StoredFindings};
+use crate::migration::{
+    ClaimedVolumes, CopyProgress, DataClaim, FailedStarts, Migration, MoverSupport, QueuedMove, Restarts, Sighting, StoredFindings,
+};
 use crate::notice::ShortVolumes;
 use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
+use crate::orphans::Orphans;
 use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
 use crate::policy::MovePolicy;
 use crate::pool::EgressPrice;
@@ -188,6 +191,10 @@ records! {
     claimed_volumes: TenantId => ClaimedVolumes, tag 121, section 121;
     /// Tenants that have not been ready with their present version.
     untried_versions: TenantId => UntriedVersion, tag 122, section 122;
+    /// Moved tenants that did not start in a cluster, by cluster and class.
+    failed_starts: (ClusterId, Name) => FailedStarts, tag 123, section 123;
+    /// The orphans that a restore has removed from the state, as the agents of clusters reported them last.
+    orphans: ClusterId => Orphans, tag 124, section 124;
 }
 
 fn encode(entry: &impl serde::Serialize) -> Vec<u8> {

@@ -302,16 +302,27 @@ fn a_failover_leaves_tenants_with_data_unless_their_loss_is_accepted() {
 }
 
 #[test]
+fn a_failover_gives_scarce_room_to_tenants_without_data() {
+    let mut fleet = before_a_failover();
+    for closed in ["c2", "c3"] {
+        fleet.must(Ask::CordonCluster { name: name(closed), cordoned: true });
+    }
+    fleet.add_cluster(cluster("c1", 1), 1000);
+    let plan = made(&fleet, Purpose::Failover { cluster: name("c0") });
+    assert_eq!(plan.moves.iter().map(|planned| planned.tenant.as_str()).collect::<Vec<_>>(), ["plain"]);
+}
+
+#[test]
 fn a_failover_counts_tenants_that_cannot_start_in_their_new_cluster() {
     let mut fleet = before_a_failover();
     lose_c0(&mut fleet);
     fleet.must(fail_over(true));
     act(&mut fleet);
     let left = |fleet: &Fleet| left_by_failover(&fleet.state, &fleet.state.plan("p").expect("stored").plan, &run_of(fleet, "p"));
-    assert_eq!(left(&fleet), Some(LeftByFailover { down: 0, starting: 2 }));
+    assert_eq!(left(&fleet), Some(LeftByFailover { down: 0, failed: 0, starting: 2 }));
     fleet.observe("plain", ObservedPhase::Running);
     fleet.report_facts("data", &[], Some((TroubleKind::Blocked, "its volumes here are an unfinished copy")));
-    assert_eq!(left(&fleet), Some(LeftByFailover { down: 1, starting: 0 }));
+    assert_eq!(left(&fleet), Some(LeftByFailover { down: 1, failed: 1, starting: 0 }));
 }
 
 #[test]

@@ -127,6 +127,7 @@ fn cause_name(cause: Cause) -> &'static str {
         Cause::Headroom => "headroom",
         Cause::SpendingLimit => "spending_limit",
         Cause::Avoided => "avoided",
+        Cause::Orphan => "orphan",
     }
 }
 

@@ -102,7 +102,7 @@ fn wire_stored(state: &State, stored: &StoredPlan, run: &Run, left: Option<&[Rem
         stopping: emptied.map_or(0, |cluster| state.stopping_count(cluster.id, shard)),
         orphans: emptied.map_or(0, |cluster| state.orphan_count(cluster.id)),
         remaining: count(|it| !it.is_deleted).or(of_failover.map(|left| left.down)),
-        unforeseen: count(|it| !it.is_foreseen).unwrap_or(0),
+        unforeseen: count(|it| !it.is_foreseen).or(of_failover.map(|left| left.failed)).unwrap_or(0),
         ..wire_status(state, stored, run, staying)
     };
     v1::Plan {

@@ -11,6 +11,7 @@ use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::migration::FindingsReport;
 use roadstead_core::notice::short_volumes;
+use roadstead_core::orphans::{MAX_ORPHANS, OrphansReport};
 use roadstead_core::request::{Ask, DetailsReport, EntryReport, GrowthReport};
 use roadstead_core::secret::SecretCommand;
 use roadstead_core::shared_storage::{StorageAsk, permitted_drivers};
@@ -129,6 +130,13 @@ impl AgentService for Agents {
         if let Some(volumes) = volumes.filter(|_| state.level() >= FeatureLevel::MIGRATION) {
             let ask = Ask::ReportVolumes(Box::new(VolumesReport { cluster: name.clone(), uid: uid.clone(), volumes }));
             self.context.submit(by, None, ask).await?;
+        }
+        // Submit the orphans before the phases: a complete report may end the wait after a restore, and waiting tenants are then placed.
+        if let Some(orphans) = message.orphans.as_ref().filter(|_| state.level() >= FeatureLevel::NAMED_ORPHANS) {
+            let names = orphans.namespaces.iter().filter(|namespace| namespace.parse::<Name>().is_ok());
+            let report =
+                OrphansReport::V1 { cluster: name.clone(), uid: uid.clone(), namespaces: names.take(MAX_ORPHANS).cloned().collect() };
+            self.context.submit(by, None, Ask::ReportOrphans(Box::new(report))).await?;
         }
         // Below this feature level, replicas cannot apply growth. The agent repeats its reports, so no growth is lost.
         let growth = growth.filter(|_| state.level() >= FeatureLevel::NODE_GROWTH);

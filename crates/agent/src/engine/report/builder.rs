@@ -53,6 +53,7 @@ struct Contents {
     copies: BTreeMap<TenantId, ObservedProgress>,
     entry: Option<ClusterEntry>,
     static_volumes: Option<StaticVolumes>,
+    orphans: Option<Vec<String>>,
 }
 
 #[derive(Debug)]
@@ -74,7 +75,7 @@ impl ReportBuilder {
     pub(super) fn repeat(&mut self) {
         // Send these values again, too: at an older feature level, the placement service accepts them without storing them.
         (self.accepted.details, self.accepted.growth, self.accepted.mover_support) = (None, None, None);
-        (self.accepted.entry, self.accepted.static_volumes) = (None, None);
+        (self.accepted.entry, self.accepted.static_volumes, self.accepted.orphans) = (None, None, None);
         self.accepted.movers.clear();
         self.accepted.copies.clear();
         self.accepted.tenants.clear();
@@ -99,7 +100,7 @@ impl ReportBuilder {
 
     pub(super) fn accepted(&mut self, answer: &v1::ObserveResponse) {
         let Some(Sent { contents, is_complete, .. }) = self.sent.take() else { return };
-        let Contents { tenants, capacity, growth, info, details, mover_support, movers, copies, entry, static_volumes } = contents;
+        let Contents { tenants, capacity, growth, info, details, mover_support, movers, copies, entry, static_volumes, orphans } = contents;
         let known = &mut self.accepted;
         known.tenants.extend(tenants);
         known.capacity = capacity.or(known.capacity.take());
@@ -109,6 +110,7 @@ impl ReportBuilder {
         known.mover_support = mover_support.or(known.mover_support.take());
         known.entry = entry.or(known.entry.take());
         known.static_volumes = static_volumes.or(known.static_volumes.take());
+        known.orphans = orphans.or(known.orphans.take());
         known.movers.extend(movers);
         known.copies.extend(copies);
         if is_complete {
@@ -139,6 +141,10 @@ impl ReportBuilder {
             copies: self.copies(status),
             entry: changed(self.accepted.entry.as_ref(), Some(status.entry)),
             static_volumes: changed(self.accepted.static_volumes.as_ref(), Some(status.static_volumes)),
+            orphans: status
+                .orphan_namespaces
+                .filter(|now| complete_at.is_some() || self.accepted.orphans.as_deref() != Some(now))
+                .map(Vec::from),
         };
         let notices = self.notices.take();
         let has_secrets = self.secrets.as_ref() != status.secrets;
@@ -169,6 +175,7 @@ impl ReportBuilder {
             copies: contents.copies.values().map(wire::wire_progress).collect(),
             entry: contents.entry.as_ref().map(|entry| v1::ClusterEntry { addresses: entry.addresses.clone() }),
             static_volumes: contents.static_volumes.as_ref().map(wire::wire_static_volumes),
+            orphans: contents.orphans.clone().map(|namespaces| v1::Orphans { namespaces }),
         };
         self.sent = Some(Sent { contents, is_complete: complete_at.is_some(), notices });
         Some(report)
@@ -218,10 +225,10 @@ impl ReportBuilder {
 
 impl Contents {
     fn is_empty(&self) -> bool {
-        let Self { tenants, capacity, growth, info, details, mover_support, movers, copies, entry, static_volumes } = self;
+        let Self { tenants, capacity, growth, info, details, mover_support, movers, copies, entry, static_volumes, orphans } = self;
         let has_facts =
             entry.is_some() || capacity.is_some() || growth.is_some() || info.is_some() || details.is_some() || mover_support.is_some();
-        tenants.is_empty() && movers.is_empty() && copies.is_empty() && static_volumes.is_none() && !has_facts
+        tenants.is_empty() && movers.is_empty() && copies.is_empty() && static_volumes.is_none() && orphans.is_none() && !has_facts
     }
 }
 

@@ -55,6 +55,10 @@ pub(super) struct Findings {
 }
 
 impl Tenant {
+    pub(super) fn folder_name(&self) -> String {
+        self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// Creates a tenant without a folder and processes.
     pub(super) fn new(folder: PathBuf, templates: PathBuf) -> Self {
         Self { folder, templates, record: Record::default(), processes: BTreeMap::new(), originals: BTreeSet::new() }

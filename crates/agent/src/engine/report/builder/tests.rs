@@ -51,6 +51,7 @@ fn cluster<'a>(facts: &'a ClusterFacts, intent: &'a [TenantIntent], tenants: Vec
         intent,
         tenants,
         orphans: Vec::new(),
+        orphan_namespaces: None,
         uid: "uid",
         cluster: "eu-1",
         capacity: Some(&facts.capacity),

@@ -1,0 +1,46 @@
+//! Clusters in which moved tenants of a class did not start, although they run in their sources. Every further attempt would be another
+//! outage, so drains and plans send no tenant of that class there. Requires [`crate::command::FeatureLevel::LATE_STARTS`].
+
+use serde::{Deserialize, Serialize};
+
+use super::abort::OBSTACLE_LASTS;
+use crate::id::{ClusterId, Name};
+use crate::state::State;
+use crate::time::Timestamp;
+
+/// The last tenants of one class that have returned from one cluster, since a move of that class into the cluster last succeeded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FailedStarts {
+    V1 { earlier: Option<Name>, last: Name, time: Timestamp },
+}
+
+impl FailedStarts {
+    /// The record after another tenant has returned.
+    pub(crate) fn after(known: Option<&Self>, tenant: &Name, now: Timestamp) -> Self {
+        let earlier = known.filter(|known| known.is_recent(now)).and_then(|Self::V1 { earlier, last, .. }| match last == tenant {
+            true => earlier.clone(),
+            false => Some(last.clone()),
+        });
+        Self::V1 { earlier, last: tenant.clone(), time: now }
+    }
+
+    pub(crate) fn is_recent(&self, now: Timestamp) -> bool {
+        let Self::V1 { time, .. } = self;
+        now.since(*time) < OBSTACLE_LASTS
+    }
+}
+
+/// The clusters that tenants of a class avoid, each with a message for people. One failure closes no cluster, because the tenant may
+/// have caused it.
+pub(crate) fn failed_targets<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = (ClusterId, String)> + 'a {
+    let recent = state.records.failed_starts.iter().filter(move |((_, of), failed)| of == class && failed.is_recent(state.time()));
+    recent.filter_map(|((cluster, _), failed)| {
+        let (FailedStarts::V1 { earlier, last, .. }, name) = (&**failed, &state.cluster_by_id(*cluster)?.spec.name);
+        let why = format!(
+            "tenants {} and {last} did not start in {name}, so their class avoids it for an hour, or until a `roadstead move --to {name}` \
+             succeeds",
+            earlier.as_ref()?
+        );
+        Some((*cluster, why))
+    })
+}

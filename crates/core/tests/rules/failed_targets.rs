@@ -1,0 +1,80 @@
+//! Tests of targets in which several tenants of a class did not start.
+
+use super::common::*;
+use super::plan_fleet::*;
+use roadstead_core::decide::forecast_drain;
+use roadstead_core::migration::{MoveOptions, Stage};
+use roadstead_core::plan::Purpose;
+use roadstead_core::request::Ask;
+use roadstead_core::time::Millis;
+
+fn move_to_c1(fleet: &mut Fleet, tenant: &str) {
+    fleet.must(Ask::MoveTenant { name: name(tenant), to: Some(name("c1")), options: MoveOptions::default() });
+}
+
+fn pass(fleet: &mut Fleet, seconds: u64) {
+    fleet.time = fleet.time.after(Millis::from_secs(seconds));
+    act(fleet);
+}
+
+/// The tenant does not start in `c1`, and runs in `c0` again.
+fn fail_in_c1(fleet: &mut Fleet, tenant: &str) {
+    move_to_c1(fleet, tenant);
+    carry(fleet, tenant, Stage::Activate);
+    pass(fleet, 601);
+    carry(fleet, tenant, Stage::Soak);
+    assert_eq!((home_of(fleet, tenant).as_str(), stage_of(fleet, tenant)), ("c0", Some(Stage::Soak)));
+}
+
+/// Tenants `a` to `d` run in `c0`, and only `c1` could take them. Tenant `a` has failed there.
+fn after_one_failure() -> Fleet {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0"), ("d", "c0")]);
+    for closed in ["c2", "c3"] {
+        fleet.must(Ask::CordonCluster { name: name(closed), cordoned: true });
+    }
+    fail_in_c1(&mut fleet, "a");
+    fleet
+}
+
+fn why_d_stays(fleet: &Fleet) -> Option<String> {
+    let stuck = forecast_drain(&fleet.state, id_of(fleet, "c0"), |_| None).stuck;
+    stuck.iter().find(|stuck| stuck.tenant.spec.name == name("d")).map(|stuck| stuck.why.to_string())
+}
+
+#[test]
+fn drains_and_plans_avoid_a_target_for_an_hour_after_two_tenants_have_failed_there() {
+    let mut fleet = after_one_failure();
+    assert_eq!(why_d_stays(&fleet), None);
+    let earlier = plan_of(&fleet, "p", &[("d", "c1")]);
+    fail_in_c1(&mut fleet, "b");
+    assert!(why_d_stays(&fleet).is_some_and(|why| why.contains("tenants a and b did not start in c1")), "{:?}", why_d_stays(&fleet));
+    assert_eq!(made(&fleet, Purpose::Drain { cluster: name("c0") }).moves, []);
+    apply(&mut fleet, earlier);
+    act(&mut fleet);
+    fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
+    pass(&mut fleet, 3000);
+    assert_eq!(stage_of(&fleet, "d"), None);
+    pass(&mut fleet, 700);
+    // Replicated time advances only with a log entry.
+    fleet.must(Ask::PutPool { spec: pool("other"), expected: None });
+    pass(&mut fleet, 60);
+    assert_eq!(stage_of(&fleet, "d"), Some(Stage::Reserve));
+}
+
+#[test]
+fn the_second_failure_aborts_the_copies_into_the_target() {
+    let mut fleet = after_one_failure();
+    move_to_c1(&mut fleet, "d");
+    fail_in_c1(&mut fleet, "b");
+    assert_eq!(stage_of(&fleet, "d"), Some(Stage::RollBack));
+    fleet.check();
+}
+
+#[test]
+fn a_move_that_succeeds_opens_the_target_again() {
+    let mut fleet = after_one_failure();
+    fail_in_c1(&mut fleet, "b");
+    move_to_c1(&mut fleet, "c");
+    carry(&mut fleet, "c", Stage::Soak);
+    assert_eq!(why_d_stays(&fleet), None);
+}

@@ -1,0 +1,42 @@
+//! Tests of new tenants that have the name of an orphan.
+
+use super::common::*;
+use super::restore_fleet::{report_rest, restore};
+use roadstead_core::id::TenantId;
+use roadstead_core::orphans::OrphansReport;
+use roadstead_core::request::Ask;
+use roadstead_core::schedule::describe_reason;
+
+fn report_orphans(fleet: &mut Fleet, orphans: &[(&str, TenantId)]) {
+    let namespaces = orphans.iter().map(|(tenant, id)| format!("{tenant:.46}-{id}")).collect();
+    fleet.must(Ask::ReportOrphans(Box::new(OrphansReport::V1 { cluster: name("c0"), uid: "uid-c0".to_owned(), namespaces })));
+    fleet.settle();
+}
+
+fn is_placed(fleet: &Fleet, tenant: &str) -> bool {
+    fleet.check();
+    fleet.tenant(tenant).phase.binding().is_some()
+}
+
+#[test]
+fn a_tenant_that_a_restore_has_lost_is_not_created_again_until_its_orphan_is_deleted() {
+    let (mut fleet, long) = (restore(&Fleet::at_newest_level()), "x".repeat(60));
+    report_orphans(&mut fleet, &[("shop", TenantId(1)), (&long, TenantId(2))]);
+    report_rest(&mut fleet);
+    fleet.place("shop");
+    fleet.place(&long);
+    fleet.place("shop-2");
+    fleet.settle();
+    assert_eq!(["shop", &long, "shop-2"].map(|tenant| is_placed(&fleet, tenant)), [false, false, true]);
+    assert!(describe_reason(&fleet.tenant("shop").reason, &|_| String::new()).contains("orphan"));
+    report_orphans(&mut fleet, &[(&long, TenantId(2))]);
+    assert_eq!(["shop", &long].map(|tenant| is_placed(&fleet, tenant)), [true, false]);
+}
+
+#[test]
+fn an_orphan_that_no_restore_has_caused_holds_no_tenant_back() {
+    let mut fleet = Fleet::at_newest_level();
+    report_orphans(&mut fleet, &[("a", TenantId(7))]);
+    fleet.place("a");
+    assert!(is_placed(&fleet, "a"));
+}
