@@ -327,7 +327,7 @@ impl Joining {
         };
         let labelled = Some(("roadstead.dev/tenant".to_owned(), ORPHAN.trim_start_matches("lost-").to_owned()));
         namespaces.create(&params, &namespace(ORPHAN, labelled)).await?;
-        self.until_logged(&format!("namespace {ORPHAN}")).await?;
+        self.until_logged(ORPHAN).await?;
         namespaces.create(&params, &namespace("roadstead-templates", None)).await?;
         let metadata = ObjectMeta { name: Some("shared-mail".to_owned()), ..ObjectMeta::default() };
         let shared = Secret { metadata, ..Secret::default() };
