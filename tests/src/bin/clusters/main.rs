@@ -3,8 +3,9 @@
 //! The program prints how to reach the clusters, and runs until Ctrl-C, SIGTERM or SIGHUP. Then it removes all processes, containers,
 //! network interfaces and files.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -14,7 +15,7 @@ use kube::config::Kubeconfig;
 use roadstead_tests::cli;
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::joined;
-use roadstead_tests::process::until;
+use roadstead_tests::process::{Process, free_address, until};
 use roadstead_tests::testbed::{STORAGE_CLASS, WholeCluster, programs};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,9 +36,10 @@ struct Arguments {
     count: u8,
 }
 
-/// A placement service and the clusters that have joined it. Dropping this value removes all of them.
+/// A placement service, the clusters that have joined it, and their relay. Dropping this value removes all of them.
 struct Fleet {
     clusters: Vec<WholeCluster>,
+    _relay: Process,
     group: Group,
 }
 
@@ -110,10 +112,15 @@ async fn start(count: u8) -> Result<Fleet> {
     cli::run(&group, 1, &["apply", "-f", &fleet.display().to_string(), "-f", &example("classes.yaml")])?;
     progress.print("the placement service is ready and knows the classes of examples/classes.yaml");
 
+    let relay_address = &SocketAddr::new(address, free_address()?.port()).to_string();
+    let relay =
+        Process::start("relay", Command::new(binary()?).args(["relay", "--listen", relay_address]), &group.folder().join("relay.log"))?;
+
     let replicas = &group;
     try_join_all(clusters.iter().zip(&names).map(|(cluster, name)| async move {
         let kubelet = cluster.kubelet_folder().display().to_string();
-        joined::join(cluster, replicas, name, &["--other-storage", STORAGE_CLASS, "--kubelet-folder", &kubelet]).await?;
+        let flags = ["--other-storage", STORAGE_CLASS, "--kubelet-folder", &kubelet, "--copy-relay", relay_address];
+        joined::join(cluster, replicas, name, &flags).await?;
         until(&format!("the agent of {name} reports"), || async {
             let shown = cli::run(replicas, 1, &["get", "cluster", name, "-o", "json"])?;
             let status = serde_json::from_str::<Value>(&shown).context("a cluster's document is not JSON")?["status"].take();
@@ -128,7 +135,7 @@ async fn start(count: u8) -> Result<Fleet> {
         anyhow::Ok(())
     }))
     .await?;
-    Ok(Fleet { clusters, group })
+    Ok(Fleet { clusters, _relay: relay, group })
 }
 
 /// A file of `examples/`.
