@@ -65,10 +65,10 @@ impl Fleet {
     /// Adds a class version with one StatefulSet, whose pod needs the node `node`, or runs on any node.
     fn add_version(&self, version: &str, node: Option<&str>, memory: &str, step: &Value) -> Result<()> {
         // The agent does not check rules about a node's fields before it ends a pod.
-        let rule =
-            json!({"key": "metadata.name", "operator": if node.is_some() { "In" } else { "NotIn" }, "values": [node.unwrap_or("none")]});
-        let affinity =
-            json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchFields": [rule]}]}}});
+        let terms = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]);
+        let required = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}});
+        // The API server drops a map that an apply empties. `--wait` must end nevertheless.
+        let affinity = if node.is_some() { required } else { json!({}) };
         let container = json!({"name": "db", "image": "db:1", "volumeMounts": [{"name": "data", "mountPath": "/data"}],
             "resources": {"requests": {"cpu": "10m", "memory": memory}}});
         let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {

@@ -99,7 +99,8 @@ impl TenantWork<'_> {
             Err(Failed::Refused(why)) => return Ok(Some(refused(id, String::new(), why))),
             Err(later) => return Err(later),
         };
-        let before = existing.as_ref().map(|existing| value(existing, id)).transpose()?.map(|value| yaml(&value)).unwrap_or_default();
+        let before = existing.as_ref().map(|existing| value(existing, id)).transpose()?;
+        let (old, before) = (before.clone(), before.as_ref().map(yaml).unwrap_or_default());
         let (_, api) = self.writer.api(id, &self.namespace)?;
         let mut params = PatchParams::apply(MANAGER).validation_strict();
         params.dry_run = true;
@@ -119,12 +120,13 @@ impl TenantWork<'_> {
             tried = Ok(call(&what, api.patch(&id.name, &params, &Patch::Apply(body))).await?);
         }
         let after = match tried.map_err(|error| errors::api_error(error, &what)) {
-            Ok(after) => yaml(&value(&after, id)?),
+            Ok(after) => value(&after, id)?,
             Err(Failed::Refused(why)) => return Ok(Some(refused(id, before, why))),
             Err(later) => return Err(later),
         };
         let change = if existing.is_some() { Change::Changed } else { Change::Created };
-        Ok((before != after).then(|| ObjectDiff { object: what, change: change.into(), before, after, note: String::new() }))
+        let is_same = old.is_some_and(|old| without_empty_settings(old) == without_empty_settings(after.clone()));
+        Ok((!is_same).then(|| ObjectDiff { object: what, change: change.into(), before, after: yaml(&after), note: String::new() }))
     }
 
     /// Compares a claim. Only the size of an existing claim can change.
@@ -156,6 +158,23 @@ fn refused(id: &ObjectId, before: String, note: String) -> ObjectDiff {
 fn value(object: &DynamicObject, id: &ObjectId) -> Result<Value, Failed> {
     let value = serde_json::to_value(object).map_err(|error| Failed::Refused(format!("{id}: {error}")))?;
     Ok(shown(value, id))
+}
+
+/// Removes empty maps from the pod template, except selectors, where an empty map selects everything. When an apply empties a map, such as
+/// `affinity`, the API server drops the map, and the same apply would add it again. So the object would differ forever.
+fn without_empty_settings(mut object: Value) -> Value {
+    fn prune(value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(prune),
+            Value::Object(fields) => fields.retain(|name, field| {
+                prune(field);
+                *field != json!({}) || name.ends_with("Selector")
+            }),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+    ["/spec/template", "/spec/jobTemplate"].iter().for_each(|path| object.pointer_mut(path).into_iter().for_each(prune));
+    object
 }
 
 /// Removes fields that only the server sets, and masks secrets.
