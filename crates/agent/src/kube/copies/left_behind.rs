@@ -1,9 +1,13 @@
-//! Names the Secrets and ConfigMaps that others have created in a tenant's namespace. A move does not copy them, and deletes them with the
-//! source's namespace.
+//! Names the objects that others have created in a tenant's namespace. A move does not copy them, and deletes them with the source's
+//! namespace.
 
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use futures::future::try_join_all;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
+use k8s_openapi::api::networking::v1::Ingress;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::ListParams;
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client};
 use roadstead_class::{PROVIDED, Rendered, TENANT_LABEL};
 
@@ -16,10 +20,22 @@ const MAX_NAMED: usize = 5;
 /// A note for the differences of a round; `None` if nothing is left behind.
 pub(super) async fn find(client: &Client, namespace: &str, rendered: &Rendered) -> Result<Option<String>, Failed> {
     let foreign = ListParams::default().labels(&format!("!{TENANT_LABEL}"));
-    let secrets = call("the tenant's secrets", Api::<Secret>::namespaced(client.clone(), namespace).list_metadata(&foreign)).await?;
-    let maps = call("the tenant's ConfigMaps", Api::<ConfigMap>::namespaced(client.clone(), namespace).list_metadata(&foreign)).await?;
-    let (secrets, maps) = (secrets.iter().map(|one| ("Secret", &one.metadata)), maps.iter().map(|one| ("ConfigMap", &one.metadata)));
-    Ok(note(secrets.chain(maps), rendered))
+    let kinds = [
+        ApiResource::erase::<Secret>(&()),
+        ApiResource::erase::<ConfigMap>(&()),
+        ApiResource::erase::<Service>(&()),
+        ApiResource::erase::<Ingress>(&()),
+        ApiResource::erase::<Deployment>(&()),
+        ApiResource::erase::<StatefulSet>(&()),
+        ApiResource::erase::<CronJob>(&()),
+    ];
+    let lists = try_join_all(kinds.iter().map(|kind| async {
+        let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, kind);
+        call(&format!("the tenant's {}", kind.plural), api.list_metadata(&foreign)).await
+    }))
+    .await?;
+    let objects = kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), &one.metadata)));
+    Ok(note(objects, rendered))
 }
 
 /// Leaves out objects that move, and those that their controller creates again in the target.
