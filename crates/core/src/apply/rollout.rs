@@ -8,7 +8,7 @@ use crate::id::{ClusterId, Name};
 use crate::observed::{Trouble, TroubleKind};
 use crate::rollout::{
     Evidence, IdleReport, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Relapse, Rollout, RolloutCommand, RolloutControl,
-    RolloutRetry, RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, soaking_members,
+    RolloutRetry, RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, silent_cluster, soaking_members,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -124,7 +124,7 @@ impl Applier<'_> {
 
     /// Takes back the readiness of a member that stops running before its soak time is over. The time begins again with its next report.
     /// A member that stops in trouble fails, because its stop must not hide a broken version.
-    pub(super) fn interrupt_soak(&mut self, tenant: &Tenant) {
+    pub(super) fn interrupt_soak(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
         let class = &tenant.spec.class;
         let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
         if self.state.level() < FeatureLevel::FAILED_VERSIONS || (!tenant.phase.is_deleted() && reports_readiness(self.state, tenant)) {
@@ -132,7 +132,7 @@ impl Applier<'_> {
         }
         let trouble = self.state.trouble_of(tenant.id).filter(|it| is_troubled(Some(it)));
         let status = match (&member.status, trouble) {
-            (MemberStatus::Ready { since }, _) if since.after(rollout.options.soak) > self.time() => MemberStatus::Unverified,
+            (MemberStatus::Ready { .. }, _) if self.is_soaking(rollout, member, before) => MemberStatus::Unverified,
             (MemberStatus::Changing { was_troubled: false, .. }, Some(trouble)) => {
                 MemberStatus::Failed { why: format!("stopped before it was ready: {}", trouble.why), counts: true }
             }
@@ -152,7 +152,7 @@ impl Applier<'_> {
         }
         let (place, was_troubled) = match member.status {
             // The roll-out does not change this member any more, so the member takes no turn from the tenants of a shard.
-            MemberStatus::Ready { since } if since.after(rollout.options.soak) > self.time() => (None, false),
+            MemberStatus::Ready { .. } if self.is_soaking(rollout, member, before) => (None, false),
             MemberStatus::Changing { was_troubled, .. } => (member.place, was_troubled),
             MemberStatus::Waiting
             | MemberStatus::Ready { .. }
@@ -162,6 +162,13 @@ impl Applier<'_> {
         };
         let member = Member { status: MemberStatus::Changing { since: self.time(), was_troubled }, place, relapse: None, ..member.clone() };
         self.state.put_member(class, tenant.id, member);
+    }
+
+    /// Whether a ready member has not finished its soak time. In the present cohort, the time does not end while the cluster in which the
+    /// tenant ran `before` this change is silent.
+    fn is_soaking(&self, rollout: &Rollout, member: &Member, before: Option<&Tenant>) -> bool {
+        let was_silent = member.cohort >= rollout.cohort && before.is_some_and(|before| silent_cluster(self.state, before).is_some());
+        matches!(member.status, MemberStatus::Ready { since } if was_silent || since.after(rollout.options.soak) > self.time())
     }
 
     /// Begins the soak time of a cluster's members again when its silence ends: nothing shows that they have run meanwhile.

@@ -146,6 +146,22 @@ fn the_soak_time_begins_again_after_a_silence_although_another_tenant_is_ready()
     assert_eq!(state(&fleet), RolloutState::Done);
 }
 
+#[test]
+fn a_canary_whose_silent_cluster_is_forgotten_soaks_again_in_its_new_cluster() {
+    let mut fleet = begun();
+    all_ready(&mut fleet, "2");
+    let cluster = fleet.state.cluster("c0").expect("declared").id;
+    fleet.command(Command::MarkSilent { cluster });
+    pass(&mut fleet, 3600);
+    fleet.command(Command::DeleteCluster { name: name("c0"), forget: true });
+    pass(&mut fleet, 100);
+    all_ready(&mut fleet, "2");
+    pass(&mut fleet, 50);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Running));
+    pass(&mut fleet, 10);
+    assert!(having(&fleet, "1").len() < 4);
+}
+
 /// The canary crashes, and is ready again for some seconds.
 fn crash(fleet: &mut Fleet, then_ready_seconds: u64) {
     fleet.report_facts("canary", &[], Some((TroubleKind::Waits, "process db has ended")));
