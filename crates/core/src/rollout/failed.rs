@@ -75,9 +75,9 @@ fn failing_after_abort(state: &State, rollout: &Rollout) -> u32 {
     u32::try_from(failing.count()).unwrap_or(u32::MAX)
 }
 
-/// The tenants that a roll-out has changed to a version, and that have a trouble.
+/// The tenants that a roll-out or an undo has changed to a version, and that have a trouble.
 pub fn troubled_with(state: &State, class: &Name, version: &str) -> impl Iterator<Item = Tenant> {
-    let troubled = state.all_rolled_out().filter(|(id, rolled)| !rolled.is_undo && has_trouble(state, *id));
+    let troubled = state.all_rolled_out().filter(|(id, _)| has_trouble(state, *id));
     troubled.filter_map(|(id, _)| state.tenant_by_id(id)).filter(move |tenant| has_version(tenant, class, version))
 }
 
@@ -89,7 +89,7 @@ fn has_version(tenant: &Tenant, class: &Name, version: &str) -> bool {
 /// become of the tenant's roll-out.
 #[must_use]
 pub fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Tenant> {
-    let canary = troubled_with(state, class, version).next()?;
+    let canary = troubled_with(state, class, version).find(|tenant| state.rolled_out(tenant.id).is_some_and(|rolled| !rolled.is_undo))?;
     (!state.tenants_after(None).any(|tenant| has_version(&tenant, class, version) && runs_well(state, &tenant))).then_some(canary)
 }
 
