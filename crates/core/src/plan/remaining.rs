@@ -59,7 +59,7 @@ pub fn remaining(state: &State, plan: &Plan, run: &Run) -> Option<Vec<Remaining>
 pub struct LeftByFailover {
     /// Tenants that are still in the lost cluster, wait for a place, or cannot start in their new cluster.
     pub down: u32,
-    /// The tenants in `down` that the plan has moved, and that cannot start.
+    /// The tenants in `down` that have a new cluster, and cannot start there.
     pub failed: u32,
     /// Tenants whose new agent has reported neither their start nor a failure.
     pub starting: u32,
@@ -69,8 +69,7 @@ pub struct LeftByFailover {
 #[must_use]
 pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByFailover> {
     let lost = plan.subject().filter(|_| plan.purpose.is_failover() && run.state == RunState::Done)?.id;
-    let moved: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).collect();
-    let ids: BTreeSet<_> = moved.iter().copied().chain(plan.staying.iter().map(|stays| stays.id)).collect();
+    let ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
     let mut left = LeftByFailover::default();
     for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {
         let cluster = tenant.phase.binding().filter(|at| at.cluster != lost).and_then(|at| state.cluster_by_id(at.cluster));
@@ -79,7 +78,7 @@ pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByF
         let has_failed = trouble.is_some_and(|trouble| !matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Warning));
         if cluster.is_none_or(|cluster| should_start && (has_failed || cluster.silent)) {
             left.down += 1;
-            left.failed += u32::from(cluster.is_some() && moved.contains(&tenant.id));
+            left.failed += u32::from(cluster.is_some());
         } else if should_start {
             left.starting += 1;
         }

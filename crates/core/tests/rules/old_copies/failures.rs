@@ -198,6 +198,18 @@ fn a_failover_prefers_an_old_copy_to_empty_volumes() {
 }
 
 #[test]
+fn a_failover_fails_if_a_tenant_cannot_start_with_its_old_copy() {
+    let mut fleet = placed_with_old_copy();
+    silence(&mut fleet, "c1");
+    fleet.must(plan_fleet::store(plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") })));
+    fleet.must(plan_fleet::control("p", PlanControl::FailOver { accepts_loss: true }));
+    plan_fleet::act(&mut fleet);
+    report_trouble(&mut fleet, "c0", Some(TroubleKind::Blocked));
+    let (plan, run) = (&fleet.state.plan("p").expect("stored").plan, plan_fleet::run_of(&fleet, "p"));
+    assert_eq!(roadstead_core::plan::left_by_failover(&fleet.state, plan, &run).map(|left| left.failed), Some(1));
+}
+
+#[test]
 fn a_failover_loses_no_more_than_its_plan_says_when_the_room_beside_an_old_copy_vanishes() {
     let mut fleet = placed_with_old_copy();
     silence(&mut fleet, "c1");
