@@ -32,6 +32,9 @@ impl Copier for FolderCopier {
     }
 
     async fn round(&mut self, tenant: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
+        if matches!(self.side, LocalCopier::Source(_)) {
+            lock(&self.cluster.tenant(tenant)).check_generated_secrets(tenant)?;
+        }
         Ok(match &mut self.side {
             LocalCopier::Source(source) => match source.round(round).await {
                 // The target now knows this side's volumes.

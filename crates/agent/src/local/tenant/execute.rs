@@ -246,6 +246,17 @@ impl Tenant {
         Ok(volumes.chain([secrets]).collect())
     }
 
+    /// Refuses to send the secrets while a generated secret is lost. The round would delete that secret in the target, which may have the last
+    /// copy.
+    pub(in crate::local) fn check_generated_secrets(&self, desired: &DesiredTenant) -> Result<(), Failed> {
+        let plans = desired.rendered.iter().flat_map(|rendered| &rendered.secrets);
+        let mut generated = plans.filter(|plan| matches!(plan.source, SecretSource::Generate { .. })).map(|plan| &plan.manifest.id.name);
+        match generated.find(|name| self.record.secrets.contains(name) && !self.secret(name).is_dir()) {
+            Some(name) => Err(Failed::Refused(format!("the generated secret {name} is lost; put it back"))),
+            None => Ok(()),
+        }
+    }
+
     pub(in crate::local) fn hand_over(&mut self, intent: &TenantIntent) -> Result<(), Failed> {
         self.check_owner(intent)?;
         if !self.processes.is_empty() {

@@ -1,5 +1,8 @@
 //! Tests of copies between two clusters.
 
+use std::collections::BTreeMap;
+
+use roadstead_class::{Manifest, ObjectId, Rendered, SecretPlan, SecretSource};
 use roadstead_core::id::Name;
 use roadstead_core::intent::TenantIntent;
 use roadstead_mover::{CopyKey, Identity, Round};
@@ -45,4 +48,24 @@ async fn a_copy_waits_for_the_volumes_of_the_class_and_includes_a_detached_volum
     assert_eq!(std::fs::read_to_string(file("to")).unwrap(), "precious");
     assert_eq!(to.observe(&receives).unwrap().volumes.len(), 3, "the volume is recorded, so the next move includes it too");
     assert!(file("to").parent().unwrap().with_file_name("lost").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_that_has_lost_a_generated_secret_sends_no_round() {
+    let folder = tempfile::tempdir().unwrap();
+    let from = LocalInterpreter::open(folder.path(), "from", Capacity::default()).unwrap();
+    let id = ObjectId { api_version: "v1".to_owned(), kind: "Secret".to_owned(), name: "db".to_owned() };
+    let (manifest, source) = (Manifest { id, body: serde_json::json!({}) }, SecretSource::Generate { keys: BTreeMap::new() });
+    let secrets = vec![SecretPlan { manifest, source, texts: BTreeMap::new(), restart_on_change: false }];
+    let sends = DesiredTenant { rendered: Ok(Arc::new(Rendered { secrets, ..Rendered::default() })), ..desired(Role::Run) };
+    create(&from, &sends, &["data"]).await;
+    from.execute(&sends, &Action::Put(Part::Secrets)).await.unwrap();
+
+    let key = CopyKey { tenant: uuid::Uuid::from_u128(7), migration: 1, epoch: 0 };
+    let (identity, peer) = (Identity::new(&key).unwrap(), Identity::new(&key).unwrap().fingerprint());
+    let part = CopyPart { side: Side::Source, key, identity, peer, peer_address: "127.0.0.1:0".to_owned() };
+    let mut source = from.start_copy(&sends, part).await.unwrap();
+    std::fs::remove_dir_all(folder.path().join("tenants/acme-0000000000000007/secrets/db")).unwrap();
+    let error = source.round(&sends, Round { number: 1, is_final: false }).await.unwrap_err();
+    assert!(format!("{error:?}").contains("the generated secret db is lost"), "{error:?}");
 }
