@@ -30,10 +30,15 @@ impl TenantWork<'_> {
         Ok(is_complete && !self.is_unchangeable(job).await?)
     }
 
-    /// Records that the Jobs that have completed in another cluster are created without pods.
+    /// Records that the Jobs that have completed in another cluster are created without pods. All other Jobs must run, even if they completed
+    /// during an earlier stay in this cluster: the copy replaces the data that they have worked on.
     pub(super) async fn skip_jobs(&self, completed: &BTreeSet<String>) -> Result<(), Failed> {
         let known = self.read_record().await?;
         let mut record = known.clone();
+        for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, _)| id.kind == "Job" && !completed.contains(&id.name)) {
+            self.writer.delete(id, &self.namespace, live).await?;
+        }
+        record.skipped_jobs.retain(|key| key.split('/').next().is_some_and(|name| completed.contains(name)));
         for job in skippable_jobs(self.rendered()?).into_iter().filter(|job| completed.contains(&job.id.name) && !known.skips(job)) {
             // A tenant that moves back still has its Jobs here, and their number of completions cannot change.
             if self.has_completed_here(job).await? {
