@@ -57,6 +57,8 @@ async fn a_given_secret_follows_its_caller_and_outlives_a_lost_key() -> Result<(
     assert_eq!(data().await?, json!({"password": "b25l", "more": ""}));
     let second = tenant(Role::Run, &values(6, &[("password", "two")]))?;
     world.until_condition(&second, &Condition::Running).await?;
+    let diffs = world.kube.diff(&second).await?;
+    ensure!(diffs.iter().all(|diff| diff.object != "Secret/licence"), "an optional secret without values differs: {diffs:?}");
     let written = json!({"password": "dHdv"});
     assert_eq!(data().await?, written);
 

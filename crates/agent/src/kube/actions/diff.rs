@@ -5,7 +5,7 @@
 use kube::api::{DynamicObject, Patch, PatchParams};
 use roadstead_api::v1::ObjectDiff;
 use roadstead_api::v1::object_diff::Change;
-use roadstead_class::{Manifest, ObjectId, Rendered};
+use roadstead_class::{GivenContent, GivenSecret, Manifest, ObjectId, Rendered};
 use roadstead_core::id::Name;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ impl TenantWork<'_> {
                 diffs.extend(if exists { self.changed(manifest, body).await? } else { Some(created(&manifest.id, &body)) });
             }
             if part == Part::Secrets {
-                for plan in &rendered.secrets {
+                for plan in rendered.secrets.iter().filter(|plan| !plan.given().is_some_and(stays_absent)) {
                     let is_known = exists && self.get(&plan.manifest.id).await?.is_some();
                     diffs.extend((!is_known).then(|| created(&plan.manifest.id, &plan.manifest.body)));
                 }
@@ -145,6 +145,11 @@ impl TenantWork<'_> {
         let (before, after) = (yaml(&before), yaml(&after));
         Ok(Some(ObjectDiff { object: claim.id.to_string(), change: Change::Changed.into(), before, after, note: String::new() }))
     }
+}
+
+/// Whether the tenant runs without a given secret, and has no values for it.
+fn stays_absent(given: &GivenSecret) -> bool {
+    given.is_optional && !matches!(given.content, GivenContent::Values(..))
 }
 
 fn created(id: &ObjectId, body: &Value) -> ObjectDiff {
