@@ -25,7 +25,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const ASKED_AT_A_TIME: usize = 4;
 /// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
 /// and the report arrives within 2 s.
-const SETTLE_TIME: Duration = Duration::from_secs(8);
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
 /// Why a tenant's status proves nothing after a restore.
 const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
 /// Describes the desired state in the message of a time-out.

@@ -10,7 +10,7 @@ use crate::history::EventKind;
 use crate::id::Name;
 use crate::migration::Stage;
 use crate::observed::{TroubleKind, one_line};
-use crate::rollout::reports_readiness;
+use crate::rollout::{is_troubled, reports_readiness};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Binding, Phase, Tenant};
@@ -61,7 +61,7 @@ pub struct LeftByFailover {
     pub down: u32,
     /// The tenants in `down` that have a new cluster, and cannot start there.
     pub failed: u32,
-    /// Tenants whose new agent has reported neither their start nor a failure.
+    /// Tenants that are not ready in their new cluster, and have not failed yet.
     pub starting: u32,
 }
 
@@ -73,8 +73,9 @@ pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByF
     let mut left = LeftByFailover::default();
     for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {
         let cluster = tenant.phase.binding().filter(|at| at.cluster != lost).and_then(|at| state.cluster_by_id(at.cluster));
-        let should_start = matches!(tenant.phase, Phase::Bound { running: false, .. }) && reports_readiness(state, &tenant);
         let trouble = state.trouble_of(tenant.id);
+        let is_unready = matches!(tenant.phase, Phase::Bound { running, .. } if !running || is_troubled(trouble));
+        let should_start = is_unready && reports_readiness(state, &tenant);
         let has_failed = trouble.is_some_and(|trouble| !matches!(trouble.kind, TroubleKind::Waits | TroubleKind::Warning));
         if cluster.is_none_or(|cluster| should_start && (has_failed || cluster.silent)) {
             left.down += 1;

@@ -323,6 +323,8 @@ fn a_failover_counts_tenants_that_cannot_start_in_their_new_cluster() {
     fleet.observe("plain", ObservedPhase::Running);
     fleet.report_facts("data", &[], Some((TroubleKind::Blocked, "its volumes here are an unfinished copy")));
     assert_eq!(left(&fleet), Some(LeftByFailover { down: 1, failed: 1, starting: 0 }));
+    fleet.report_facts("plain", &[], Some((TroubleKind::Waits, "process web has ended")));
+    assert_eq!(left(&fleet), Some(LeftByFailover { down: 1, failed: 1, starting: 1 }));
 }
 
 #[test]

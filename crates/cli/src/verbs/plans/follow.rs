@@ -12,6 +12,7 @@ use super::text::{kind_of, state_of, status_line, tenants};
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{bars, out, print_note};
+use crate::verbs::wait::SETTLE_TIME;
 
 /// How often the plan is read. The service checks all waiting moves each time.
 const READ_EVERY: Duration = Duration::from_secs(1);
@@ -81,28 +82,33 @@ pub(super) async fn until_stopped(client: &Client, mut plan: v1::Plan, deadline:
     Ok(plan)
 }
 
-/// Reads a failover that is done until each of its tenants runs, or cannot start. Fails at the `deadline` only with `require_empty`.
+/// Reads a failover that is done until each of its tenants cannot start, or has run for [`SETTLE_TIME`]: a tenant may crash just after its
+/// start. Fails at the `deadline` only with `require_empty`.
 pub(super) async fn until_started(
     client: &Client,
     mut plan: v1::Plan,
     deadline: Option<Instant>,
     require_empty: bool,
 ) -> Result<v1::Plan, Failure> {
-    let mut printed = 0;
-    while let Some(&v1::PlanStatus { starting: starting @ 1.., .. }) = plan.status.as_ref() {
-        let wait = format!("plan/{} is done; tenants that are not ready yet: {starting}", plan.name);
-        if std::mem::replace(&mut printed, starting) != starting {
-            print_note!("{wait}");
-        }
-        match deadline.filter(|deadline| Instant::now() > *deadline) {
-            Some(_) if require_empty => {
-                return Err(
-                    Failure::new(Exit::Unavailable, format!("the time is up; {wait}")).hint("run this command again to go on waiting")
-                );
+    let (mut printed, mut started_at) = (0, Instant::now());
+    while kind_of(&plan) == v1::PlanKind::Failover && state_of(&plan) == v1::PlanState::Done {
+        let v1::PlanStatus { starting, unforeseen, .. } = plan.status.clone().unwrap_or_default();
+        let is_late = deadline.is_some_and(|deadline| Instant::now() > deadline);
+        if starting > 0 {
+            started_at = Instant::now();
+            let wait = format!("plan/{} is done; tenants that are not ready yet: {starting}", plan.name);
+            if std::mem::replace(&mut printed, starting) != starting {
+                print_note!("{wait}");
             }
-            Some(_) => break,
-            None => tokio::time::sleep(READ_EVERY).await,
+            if is_late && require_empty {
+                let failure = Failure::new(Exit::Unavailable, format!("the time is up; {wait}"));
+                return Err(failure.hint("run this command again to go on waiting"));
+            }
         }
+        if is_late || (starting == 0 && (unforeseen > 0 || started_at.elapsed() >= SETTLE_TIME)) {
+            break;
+        }
+        tokio::time::sleep(READ_EVERY).await;
         plan = client.plan(&plan.name).await?;
     }
     Ok(plan)
