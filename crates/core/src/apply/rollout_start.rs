@@ -21,7 +21,8 @@ impl Applier<'_> {
         check_rollout_start(self.state, start)?;
         let unready = unready_members(self.state, start);
         if let Some(latest) = self.state.rollout_of(start.class.as_str()).cloned() {
-            self.record_failure(&latest, start.is_undo && latest.version == start.version);
+            let is_given_up = if latest.version == start.version { start.is_undo } else { has_only_unready(self.state, &latest) };
+            self.record_failure(&latest, is_given_up);
         }
         if is_retry {
             self.state.records.failed_versions.remove(&(start.class.clone(), start.version.clone()));
@@ -56,15 +57,23 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Records the version of a class's latest roll-out if it has failed, or is being undone.
-    pub(super) fn record_failure(&mut self, latest: &Rollout, is_undone: bool) {
+    /// Records the version of a class's latest roll-out if it has failed, or an operator has given it up.
+    pub(super) fn record_failure(&mut self, latest: &Rollout, is_given_up: bool) {
         let Rollout { class, version, .. } = latest;
         let can_record = self.state.level() >= FeatureLevel::FAILED_VERSIONS && self.state.class(class.as_str(), version).is_some();
-        if can_record && (is_undone || has_failed(self.state, class, version)) {
+        if can_record && (is_given_up || has_failed(self.state, class, version)) {
             let failed = Arc::new(FailedVersion::of(self.state, latest));
             self.state.records.failed_versions.insert((class.clone(), version.clone()), failed);
         }
     }
+}
+
+/// Whether a roll-out has changed healthy tenants, and none of its tenants is ready. Once the roll-out is replaced, troubles of these tenants
+/// no longer count against its version, so an undo could return tenants to a version that has never worked.
+fn has_only_unready(state: &State, rollout: &Rollout) -> bool {
+    let has = |holds: fn(&MemberStatus) -> bool| state.members_of(&rollout.class).any(|(_, member)| holds(&member.status));
+    has(|status| matches!(status, MemberStatus::Changing { was_troubled: false, .. }))
+        && !has(|status| matches!(status, MemberStatus::Ready { .. }))
 }
 
 /// The members that the latest roll-out has changed to the version of `start`, and that are not ready, or not for the soak time. They
@@ -107,7 +116,7 @@ pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -
         Some(latest) if !latest.state.has_ended() => Ok(()),
         _ if is_retry => Ok(()),
         _ if has_failed(state, class, version) => refused(format!(
-            "a roll-out of version {version} has stopped or was undone, or has left tenants with troubles; roll out a corrected version, or \
+            "a roll-out of version {version} has stopped or was undone, or has left tenants that were not ready; roll out a corrected version, or \
              try this version again with {retry}"
         )),
         Some(latest) if latest.state == RolloutState::Aborted && latest.options == start.options => {

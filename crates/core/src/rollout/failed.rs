@@ -1,4 +1,5 @@
-//! Versions that have failed: their roll-out has stopped and was not resumed, was undone, or was aborted and has too many tenants with troubles.
+//! Versions that have failed: their roll-out has stopped and was not resumed, was undone, was aborted and has too many tenants with troubles,
+//! or was replaced while none of its changed tenants was ready.
 //!
 //! The latest roll-out of a class shows by its state whether its version has failed. A record is stored when that state would be lost: when
 //! the roll-out is aborted or replaced. Records require [`FeatureLevel::FAILED_VERSIONS`].

@@ -254,6 +254,17 @@ fn an_undo_of_the_way_back_does_not_return_to_the_failed_version() {
 }
 
 #[test]
+fn an_undo_skips_a_version_that_was_replaced_before_any_tenant_was_ready_with_it() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("100%"));
+    fleet.must(control(RolloutControl::Abort));
+    start(&mut fleet, "3", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("25%,100%") });
+    all_ready(&mut fleet, "3");
+    undo(&mut fleet);
+    assert_eq!(having(&fleet, "1").len(), 4);
+}
+
+#[test]
 fn an_undo_that_has_not_begun_names_the_deleted_canary() {
     let (mut fleet, canary) = stopped();
     fleet.release(&canary);
