@@ -165,7 +165,7 @@ impl Undelete {
     pub async fn run(self) -> Result<(), Failure> {
         let names = of_kind(Kind::Tenant, &self.names)?;
         let (client, begun) = (self.connection.connect()?, Instant::now());
-        let (mut all, mut present) = (BatchResult::default(), Vec::new());
+        let (mut all, mut present, mut restored) = (BatchResult::default(), Vec::new(), BTreeSet::new());
         for name in names {
             if let Ok(tenant) = client.tenant(&name, false).await
                 && !is_deleted(&tenant)
@@ -180,6 +180,7 @@ impl Undelete {
             all.add(answer.map(|answer| {
                 let place = answer.tenant.and_then(|tenant| tenant.status).map(|status| place_of(&status)).unwrap_or_default();
                 out(&format!("tenant/{name} restored {place}\n"));
+                restored.insert(name.clone());
                 present.push(name);
             }))?;
         }
@@ -187,7 +188,8 @@ impl Undelete {
         if !self.wait {
             return undeleted;
         }
-        undeleted.and(super::wait::until_running(&client, &present, self.connection.timeout.saturating_sub(begun.elapsed())).await)
+        undeleted
+            .and(super::wait::until_settled(&client, &present, &restored, self.connection.timeout.saturating_sub(begun.elapsed())).await)
     }
 }
 

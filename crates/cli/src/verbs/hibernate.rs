@@ -125,12 +125,8 @@ impl DesiredChange {
             // The phase alone does not show that a tenant is awake: it stays `Running` if the tenant is woken before its agent has stopped
             // it. So also wait until the tenant's objects are up to date.
             let woken = if desired == v1::Desired::Running { changed } else { BTreeSet::new() };
-            let left = || self.connection.timeout.saturating_sub(begun.elapsed());
-            let waited = async {
-                super::wait::until_running(&client, &names, left()).await?;
-                super::wait::until_changed(&client, &woken, left()).await
-            };
-            done = done.and(waited.await);
+            let left = self.connection.timeout.saturating_sub(begun.elapsed());
+            done = done.and(super::wait::until_settled(&client, &names, &woken, left).await);
             answered.clear();
             for name in &names {
                 let tenant = client.tenant(name, false).await?;

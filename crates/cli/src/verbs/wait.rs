@@ -39,6 +39,16 @@ pub async fn until_running(client: &Client, names: &[String], timeout: Duration)
     until(client, names, timeout, DESIRED_STATE, check_state).await
 }
 
+/// Waits until all tenants have their desired state, and until the changes of the `changed` tenants among them are carried out.
+///
+/// # Errors
+/// As for [`until_running`]. Both waits share the time limit.
+pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
+    let begun = Instant::now();
+    until_running(client, names, timeout).await?;
+    until_changed(client, changed, timeout.saturating_sub(begun.elapsed())).await
+}
+
 /// Checks that a tenant has its desired state.
 ///
 /// # Errors
@@ -67,7 +77,7 @@ fn check_state(name: &str, found: Option<&v1::Tenant>) -> Result<(), String> {
 ///
 /// # Errors
 /// The time limit is over. The message lists tenants whose changes are not carried out, with the reasons.
-pub async fn until_changed(client: &Client, names: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
+async fn until_changed(client: &Client, names: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
     let begun = Instant::now();
     // For each tenant, the time when all its objects were up to date; `None` if some objects differ or the agent has not answered.
     let mut waiting: BTreeMap<String, Option<Instant>> = names.iter().map(|name| (name.clone(), None)).collect();
