@@ -277,8 +277,13 @@ impl Record {
 
     /// Lets a Job run again if a later version has it. Ignores other kinds. Returns whether the record has changed.
     pub(crate) fn forget_job(&mut self, id: &ObjectId) -> bool {
+        self.keep_skipping(|name| id.kind != "Job" || name != id.name)
+    }
+
+    /// Lets all Jobs run again whose names `is_kept` rejects. Returns whether the record has changed.
+    pub(crate) fn keep_skipping(&mut self, is_kept: impl Fn(&str) -> bool) -> bool {
         let before = self.skipped_jobs.len();
-        self.skipped_jobs.retain(|key| id.kind != "Job" || key.split('/').next() != Some(&id.name));
+        self.skipped_jobs.retain(|key| key.split('/').next().is_some_and(&is_kept));
         self.skipped_jobs.len() < before
     }
 

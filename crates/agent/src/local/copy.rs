@@ -32,15 +32,15 @@ impl Copier for FolderCopier {
     }
 
     async fn round(&mut self, tenant: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
-        if matches!(self.side, LocalCopier::Source(_)) {
-            lock(&self.cluster.tenant(tenant)).check_generated_secrets(tenant)?;
-        }
         Ok(match &mut self.side {
-            LocalCopier::Source(source) => match source.round(round).await {
-                // The target now knows this side's volumes.
-                Err(Error::OtherVolumes { .. }) => source.round(round).await?,
-                result => result?,
-            },
+            LocalCopier::Source(source) => {
+                lock(&self.cluster.tenant(tenant)).check_generated_secrets(tenant)?;
+                match source.round(round).await {
+                    // The target now knows this side's volumes.
+                    Err(Error::OtherVolumes { .. }) => source.round(round).await?,
+                    result => result?,
+                }
+            }
             LocalCopier::Target(target) => match target.next_round().await {
                 Err(Error::OtherVolumes { other, .. }) => {
                     target.set_volumes(self.cluster.folders_for(tenant, &other)?).await?;

@@ -99,8 +99,8 @@ impl TenantWork<'_> {
             Err(Failed::Refused(why)) => return Ok(Some(refused(id, String::new(), why))),
             Err(later) => return Err(later),
         };
-        let before = existing.as_ref().map(|existing| value(existing, id)).transpose()?;
-        let (old, before) = (before.clone(), before.as_ref().map(yaml).unwrap_or_default());
+        let old = existing.as_ref().map(|existing| value(existing, id)).transpose()?;
+        let before = old.as_ref().map(yaml).unwrap_or_default();
         let (_, api) = self.writer.api(id, &self.namespace)?;
         let mut params = PatchParams::apply(MANAGER).validation_strict();
         params.dry_run = true;

@@ -38,7 +38,7 @@ impl TenantWork<'_> {
         for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, _)| id.kind == "Job" && !completed.contains(&id.name)) {
             self.writer.delete(id, &self.namespace, live).await?;
         }
-        record.skipped_jobs.retain(|key| key.split('/').next().is_some_and(|name| completed.contains(name)));
+        record.keep_skipping(|name| completed.contains(name));
         for job in skippable_jobs(self.rendered()?).into_iter().filter(|job| completed.contains(&job.id.name) && !known.skips(job)) {
             // A tenant that moves back still has its Jobs here, and their number of completions cannot change.
             if self.has_completed_here(job).await? {
