@@ -106,6 +106,17 @@ fn an_undo_leaves_out_a_version_that_had_failed_before_the_tenant_was_deleted() 
 }
 
 #[test]
+fn a_tenant_that_an_undo_has_returned_counts_among_the_troubled_tenants_of_its_version() {
+    let mut fleet = fleet_of(2);
+    roll_out(&mut fleet, "2", "100%");
+    undo(&mut fleet);
+    all_ready(&mut fleet, "1");
+    block(&mut fleet, "t1");
+    let troubled = roadstead_core::rollout::troubled_with(&fleet.state, &name("shop"), "1").map(|it| it.spec.name).collect::<Vec<_>>();
+    assert_eq!(troubled, [name("t1")]);
+}
+
+#[test]
 fn an_undo_waits_for_the_tenants_of_an_aborted_undo() {
     let mut fleet = fleet_of(1);
     roll_out(&mut fleet, "2", "100%");
