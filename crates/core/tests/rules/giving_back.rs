@@ -16,7 +16,7 @@ use roadstead_core::observed::ClusterInfo;
 use roadstead_core::plan::Automatic;
 use roadstead_core::pool::{EgressPrice, PoolSpec};
 use roadstead_core::request::{Ask, Observation, ObservedPhase};
-use roadstead_core::resources::Resources;
+use roadstead_core::resources::{Millicores, Resources};
 use roadstead_core::time::Millis;
 
 fn report_orphans(fleet: &mut Fleet, orphans: u32) {
@@ -47,6 +47,36 @@ fn a_quota_of_zero_ends_an_order_that_is_not_ready() {
     fleet.must(put_cloud("aws", Some(Cloud { quota: roadstead_core::capacity::CloudQuota { clusters: 0, nodes: 0 }, ..cloud() })));
     pass(&mut fleet, 1);
     assert_eq!(orders(&fleet), [("aws-1", Released, 1)]);
+}
+
+/// Lets more than `shrinkAfter` pass. Returns the nodes of the only order.
+fn nodes_later(fleet: &mut Fleet) -> u32 {
+    pass(fleet, 1);
+    pass(fleet, HOUR_S);
+    orders(fleet)[0].2
+}
+
+#[test]
+fn a_cluster_has_a_node_for_each_pod_that_needs_more_than_half_of_one() {
+    let mut fleet = full_fleet(Cloud { node: Resources { cpu: Millicores(160), ..cloud().node }, ..cloud() });
+    arrive(&mut fleet, "t", 3);
+    assert_eq!(orders(&fleet), [("aws-1", Ordered, 2)]);
+    deliver(&mut fleet, "aws-1");
+    pass(&mut fleet, 1);
+    deliver(&mut fleet, "aws-1");
+    assert_eq!(nodes_later(&mut fleet), 3);
+    leave(&mut fleet, "t-0");
+    assert_eq!(nodes_later(&mut fleet), 2);
+}
+
+#[test]
+fn a_cluster_with_orphans_keeps_all_its_nodes() {
+    let mut fleet = spilled_fleet(cloud(), 4);
+    report_orphans(&mut fleet, 2);
+    ["t-0", "t-1"].into_iter().for_each(|tenant| leave(&mut fleet, tenant));
+    assert_eq!(nodes_later(&mut fleet), 2);
+    report_orphans(&mut fleet, 0);
+    assert_eq!(nodes_later(&mut fleet), 1);
 }
 
 #[test]

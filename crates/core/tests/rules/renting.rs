@@ -83,6 +83,17 @@ fn nothing_is_bought_for_a_tenant_that_the_pool_would_refuse() {
 }
 
 #[test]
+fn tenants_that_are_larger_than_any_rented_cluster_do_not_hide_the_tenants_behind_them() {
+    let mut fleet = full_fleet(cloud());
+    for number in 0..500 {
+        let volumes = vec![(name("data"), roadstead_core::resources::Bytes(10_001))];
+        fleet.must(place(TenantSpec { volumes, priority: 9, ..spec(&format!("huge-{number}")) }));
+    }
+    arrive(&mut fleet, "t", 1);
+    assert_eq!(orders(&fleet), [("aws-1", Ordered, 1)]);
+}
+
+#[test]
 fn the_next_pool_is_used_when_an_order_fails_is_out_of_quota_or_is_too_slow() {
     for (progress, seconds, cause) in
         [(Progress::Failed, 1, "failed"), (Progress::OutOfQuota, 1, "quota"), (Progress::Creating, HOUR_S + 1, "not ready within 1h")]

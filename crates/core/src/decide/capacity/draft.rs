@@ -3,6 +3,7 @@
 //! Tenants are tried in the draft with the checks of a real placement. So nothing is bought for a tenant that would be refused anyway, and
 //! nothing is bought again while the provider still works on an order.
 
+use super::packing::KnownPods;
 use crate::capacity::{CapacityCommand, Cloud, Obstacle, Order, OrderStage, Size, obstacle, obstacle_to_buying};
 use crate::cluster::{Capacity, Cluster, GrowthRoom, NodeSize};
 use crate::command::FeatureLevel;
@@ -60,22 +61,22 @@ impl<'a> Rented<'a> {
     }
 
     fn holds(&self, nodes: u32, used: Resources) -> bool {
-        !used.exceeds(Resources::from_array(Site::new(&self.with_nodes(nodes), None).limit))
+        !used.exceeds(limit_of(&self.with_nodes(nodes)))
     }
 
-    /// Like [`Self::holds`], if the nodes have their declared size. Nodes that are down for a while do not change the result.
-    fn holds_as_declared(&self, nodes: u32, used: Resources) -> bool {
+    /// The limit if the nodes have their declared size. Nodes that are down for a while do not change the result.
+    fn limit_as_declared(&self, nodes: u32) -> Resources {
         let mut cluster = self.with_nodes(nodes);
         cluster.capacity.allocatable = self.cloud.resources_of(nodes);
-        !used.exceeds(Resources::from_array(Site::new(&cluster, None).limit))
+        limit_of(&cluster)
     }
 
-    /// Like [`Self::holds`], if the ready nodes have their reported size. Otherwise a node could be cancelled that was ordered because the
-    /// others are smaller than declared.
-    fn holds_as_reported(&self, nodes: u32, used: Resources) -> bool {
+    /// The limit if the ready nodes have their reported size. With their declared size, a node could be cancelled that was ordered because
+    /// the others are smaller than declared.
+    fn limit_as_reported(&self, nodes: u32) -> Resources {
         let mut cluster = self.with_nodes(nodes);
         cluster.capacity.allocatable = cluster.capacity.allocatable.saturating_sub(self.shortfall);
-        !used.exceeds(Resources::from_array(Site::new(&cluster, None).limit))
+        limit_of(&cluster)
     }
 
     /// What the draft adds to the pool's committed capacity.
@@ -85,9 +86,13 @@ impl<'a> Rented<'a> {
     }
 }
 
-/// The facts of a new cluster of a pool.
+fn limit_of(cluster: &Cluster) -> Resources {
+    Resources::from_array(Site::new(cluster, None).limit)
+}
+
+/// The facts of the largest cluster that a pool could rent.
 pub(super) fn pattern(pool: &Name, cloud: &Cloud) -> Site {
-    Site::new(&Rented::new(pool, cloud, ClusterId(0)).with_nodes(1), None)
+    Site::new(&Rented::new(pool, cloud, ClusterId(0)).with_nodes(cloud.max_nodes), None)
 }
 
 /// Whether the constraints of a tenant and the size of its pods allow a cluster.
@@ -127,22 +132,28 @@ impl<'a> Draft<'a> {
         draft
     }
 
-    /// Grows each ready cluster whose tenants need more than its ordered nodes, if the pool may buy them. A restore causes this: the order
-    /// has the size from the backup, and the tenants that arrived later are adopted.
-    pub(super) fn grow_overfull_clusters(&mut self) {
+    /// Grows each ready cluster whose tenants need more than its ordered nodes, if the pool may buy them. Large pods cause this, and so does
+    /// a restore: the order has the size from the backup, and the tenants that arrived later are adopted.
+    pub(super) fn grow_overfull_clusters(&mut self, pods: &KnownPods) {
         for index in 0..self.rented.len() {
             let rented = &self.rented[index];
-            let (pool, cloud, before, used) = (rented.pool, rented.cloud, rented.nodes, self.ledger.used(rented.cluster.id));
+            let (pool, cloud, before) = (rented.pool, rented.cloud, rented.nodes);
+            let holds = |nodes| self.holds_tenants(rented, nodes, rented.limit_as_declared(nodes), pods);
             let is_ready = rented.order.is_some_and(|order| order.stage == OrderStage::Ready);
-            if !is_ready || rented.holds_as_declared(before, used) || !rented.holds_as_declared(cloud.max_nodes, used) {
+            if !is_ready || holds(before) || !holds(cloud.max_nodes) {
                 continue;
             }
-            let nodes = (before..=cloud.max_nodes).find(|nodes| rented.holds_as_declared(*nodes, used)).unwrap_or(before);
+            let nodes = (before..=cloud.max_nodes).find(|nodes| holds(*nodes)).unwrap_or(before);
             self.resize(index, nodes);
             if obstacle(self.state, pool, cloud, self.added(pool), self.now).is_some() {
                 self.resize(index, before);
             }
         }
+    }
+
+    /// Whether a cluster with this number of nodes and this limit holds its tenants: the sums of their requests, and each of their pods.
+    fn holds_tenants(&self, rented: &Rented<'_>, nodes: u32, limit: Resources, pods: &KnownPods) -> bool {
+        !self.ledger.used(rented.cluster.id).exceeds(limit) && pods.fit(rented.cluster.id, nodes, limit)
     }
 
     /// Lets a rented cluster take no tenants, as a drain does.
@@ -232,9 +243,10 @@ impl<'a> Draft<'a> {
     }
 
     /// The fewest nodes that hold the tenants of a cluster in the draft; 0 if the cluster could be given back. `None` if the draft grows the
-    /// cluster, its agent is silent, or it waits for capacity that cannot be cancelled.
-    pub(super) fn needed_nodes(&self, rented: &Rented<'_>) -> Option<u32> {
-        let order = rented.order.filter(|order| order.nodes == rented.nodes && !rented.cluster.silent)?;
+    /// cluster, its agent is silent, it has orphans, whose needs are unknown, or it waits for capacity that cannot be cancelled.
+    pub(super) fn needed_nodes(&self, rented: &Rented<'_>, pods: &KnownPods) -> Option<u32> {
+        let is_known = !rented.cluster.silent && self.state.orphan_count(rented.cluster.id) == 0;
+        let order = rented.order.filter(|order| order.nodes == rented.nodes && is_known)?;
         if (order.stage != OrderStage::Ready || order.waits_since.is_some()) && !self.can_cancel(order, &rented.cluster) {
             return None;
         }
@@ -242,8 +254,8 @@ impl<'a> Draft<'a> {
         if order.stage == OrderStage::Ready && self.ledger.tenants(rented.cluster.id) == 0 && self.state.is_vacant(order) {
             return Some(0);
         }
-        let used = self.ledger.used(rented.cluster.id);
-        let smaller = (rented.cloud.min_nodes..order.nodes).rev().take_while(|nodes| rented.holds_as_reported(*nodes, used));
+        let holds = |nodes: &u32| self.holds_tenants(rented, *nodes, rented.limit_as_reported(*nodes), pods);
+        let smaller = (rented.cloud.min_nodes..order.nodes).rev().take_while(holds);
         Some(smaller.last().unwrap_or(order.nodes))
     }
 

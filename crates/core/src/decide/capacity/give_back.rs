@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::draft::Draft;
 use super::expected::{Expected, average_tenant, room_for, tenants_in};
+use super::packing::KnownPods;
 use crate::capacity::{CapacityCommand, OrderStage, is_over_limit};
 use crate::cluster::Cluster;
 use crate::id::Name;
@@ -52,17 +53,18 @@ impl Surpluses {
         &mut self,
         draft: &Draft<'_>,
         without_forecast: &Draft<'_>,
+        pods: &KnownPods,
         keeps_one: bool,
         now: Timestamp,
     ) -> Vec<CapacityCommand> {
         let (state, mut known, mut commands) = (draft.state, std::mem::take(&mut self.nodes), Vec::new());
         for (index, rented) in draft.rented.iter().enumerate() {
-            let Some((order, needed)) = rented.order.zip(draft.needed_nodes(rented)) else { continue };
+            let Some((order, needed)) = rented.order.zip(draft.needed_nodes(rented, pods)) else { continue };
             let (name, cloud) = (order.name.clone(), rented.cloud);
             let is_open = state.cluster(name.as_str()).is_some_and(|cluster| !cluster.spec.is_closed());
             let mut needed = needed.max(u32::from(keeps_one && index == 0 && is_open));
             if is_over_limit(state, &order.pool, cloud, now)
-                && let Some(in_use) = without_forecast.rented.get(index).and_then(|rented| without_forecast.needed_nodes(rented))
+                && let Some(in_use) = without_forecast.rented.get(index).and_then(|rented| without_forecast.needed_nodes(rented, pods))
             {
                 // One node at a time, so that the pool stops at its limit and does not buy the nodes again.
                 let next_smaller = if order.nodes > cloud.min_nodes { order.nodes - 1 } else { 0 };

@@ -1,9 +1,11 @@
 //! Decides how much cloud capacity is rented. The leader makes one pass a second, and only if a pool has cloud settings.
 //!
 //! A pass first gives up orders that have failed. Otherwise it places waiting, drained and expected tenants in a draft of the rented clusters, buys
-//! what the draft needs, and gives back what the draft has left unused for long enough. Modules in reading order: `draft`, `expected`
-//! (tenants from the forecast), `drained` (tenants of draining clusters), `buy` (the choice of pools), `give_back` (shrinking, and the way home).
+//! what the draft needs, and gives back what the draft has left unused for long enough. Modules in reading order: `packing` (pods
+//! on nodes), `draft`, `expected` (tenants from the forecast), `drained` (tenants of draining clusters), `buy` (the choice of pools), `give_back`
+//! (shrinking, and the way home).
 
+mod packing;
 mod draft;
 mod expected;
 mod drained;
@@ -21,6 +23,7 @@ use crate::capacity::{CapacityAsk, CapacityCommand, Obstacle, OrderStage, overru
 use crate::command::{Command, Done, Outcome};
 use crate::headroom::WhenShort;
 use crate::id::Name;
+use crate::resources::Resources;
 use crate::state::State;
 use crate::tenant::{Tenant, TenantSpec};
 use crate::time::{Millis, Timestamp};
@@ -28,6 +31,7 @@ use crate::time::{Millis, Timestamp};
 use self::draft::{Draft, Limits};
 use self::expected::{Expected, Transient};
 use self::give_back::Surpluses;
+use self::packing::KnownPods;
 
 /// The time between two passes.
 const PASS_EVERY: Millis = Millis::from_secs(1);
@@ -45,6 +49,7 @@ pub(super) struct Renting {
     next_shortage_update: Timestamp,
     surpluses: Surpluses,
     transient: Transient,
+    pods: KnownPods,
 }
 
 /// Decides a request about rented capacity. A report that changes nothing is answered without a log entry.
@@ -81,7 +86,8 @@ impl WorkingCopy {
         let expected = Expected::new(state, &self.ledger, &mut self.renting.transient, now);
         let residents = self.proposed.combined_with(state);
         let mut draft = Draft::new(state, &self.ledger, &residents, now);
-        draft.grow_overfull_clusters();
+        self.renting.pods.update(state);
+        draft.grow_overfull_clusters(&self.renting.pods);
         let still_waiting = buy::serve(&mut draft, waiting, Limits::Apply);
         let still_drained = buy::serve(&mut draft, drained.iter().map(|demand| &demand.spec).collect(), Limits::Apply);
         let without_forecast = draft.clone();
@@ -92,7 +98,7 @@ impl WorkingCopy {
         draft.residents = &residents;
         let missing = buy::shortages(&draft, &[still_waiting, still_drained, still_expected].concat());
         let mut commands = draft.purchases();
-        commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, expected.needs_cluster(), now));
+        commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, &self.renting.pods, expected.needs_cluster(), now));
         commands.extend(self.renting.surpluses.open_way_home(state, &self.ledger, &expected, now));
         commands.extend(self.renting.record_shortages(state, &missing, now));
         commands
@@ -104,7 +110,9 @@ impl WorkingCopy {
         let residents = self.proposed.combined_with(state);
         let waiting = state.pending_tenants().take(MAX_EXAMINED).filter(|tenant| {
             !self.holds.contains_key(&tenant.id)
-                && patterns.iter().any(|site| draft::accepts(site, &tenant.spec))
+                && patterns.iter().any(|site| {
+                    draft::accepts(site, &tenant.spec) && !tenant.spec.requests.total.exceeds(Resources::from_array(site.limit))
+                })
                 && quota_reason(state, &self.ledger, tenant).is_none()
         });
         let fits_nowhere = |tenant: &&Arc<Tenant>| {

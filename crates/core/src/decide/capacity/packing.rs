@@ -1,0 +1,72 @@
+//! Whether the pods of a rented cluster fit on a number of nodes. The sums of the requests do not show this: four pods with 4.5 CPUs need
+//! four nodes with 8 CPUs.
+//!
+//! The service knows only a tenant's total and its largest pod. It assumes that the tenant has as many pods of that size as the total allows.
+
+use std::collections::BTreeMap;
+
+use crate::id::{ClusterId, Revision};
+use crate::occupancy::{Share, place_in};
+use crate::resources::{Bytes, Millicores, PodSize, Requests, Resources};
+use crate::state::State;
+
+/// The number of pods of each size in one cluster.
+#[derive(Clone, Debug, Default)]
+struct Pods(BTreeMap<PodSize, u64>);
+
+impl Pods {
+    fn of(state: &State, cluster: ClusterId) -> Self {
+        let mut pods = Self::default();
+        for tenant in state.tenants_of_cluster(cluster).filter(|it| place_in(it, cluster).is_some_and(|place| place.share == Share::Full)) {
+            let Requests { total, largest_pod } = tenant.spec.requests;
+            let count = copies(largest_pod, PodSize { cpu: total.cpu, memory: total.memory }).min(total.pods.into());
+            *pods.0.entry(largest_pod).or_default() += count;
+        }
+        pods
+    }
+
+    /// Packs the largest pods first, each on the first node with room. A pod that is larger than a node takes a whole node.
+    fn fit(&self, nodes: u32, all: Resources) -> bool {
+        let share = |amount: u64| amount / u64::from(nodes.max(1));
+        let node = PodSize { cpu: Millicores(share(all.cpu.0)), memory: Bytes(share(all.memory.0)) };
+        let at_most_node = |pod: &PodSize| PodSize { cpu: pod.cpu.min(node.cpu), memory: pod.memory.min(node.memory) };
+        let mut sizes: Vec<(PodSize, u64)> = self.0.iter().rev().map(|(pod, count)| (at_most_node(pod), *count)).collect();
+        sizes.sort_by_key(|(pod, _)| copies(*pod, node));
+        let mut free = vec![node; nodes as usize];
+        sizes.into_iter().all(|(pod, mut left)| {
+            for room in &mut free {
+                let taken = copies(pod, *room).min(left);
+                room.cpu.0 -= taken * pod.cpu.0;
+                room.memory.0 -= taken * pod.memory.0;
+                left -= taken;
+            }
+            left == 0
+        })
+    }
+}
+
+/// How many pods of one size fit into `room`.
+fn copies(pod: PodSize, room: PodSize) -> u64 {
+    let by = |room: u64, size: u64| room.checked_div(size).unwrap_or(u64::MAX);
+    by(room.cpu.0, pod.cpu.0).min(by(room.memory.0, pod.memory.0))
+}
+
+/// The pods of the rented clusters, each with the generation of its cluster. A pass reads only the tenants of clusters that have changed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KnownPods(BTreeMap<ClusterId, (Revision, Pods)>);
+
+impl KnownPods {
+    pub(super) fn update(&mut self, state: &State) {
+        let mut known = std::mem::take(&mut self.0);
+        for cluster in state.orders().filter_map(|order| state.cluster(order.name.as_str())) {
+            let generation = state.generation(cluster.id);
+            let unchanged = known.remove(&cluster.id).filter(|(known, _)| *known == generation);
+            self.0.insert(cluster.id, unchanged.unwrap_or_else(|| (generation, Pods::of(state, cluster.id))));
+        }
+    }
+
+    /// Whether a cluster's pods fit on `nodes` equal nodes that have the room `all` together.
+    pub(super) fn fit(&self, cluster: ClusterId, nodes: u32, all: Resources) -> bool {
+        self.0.get(&cluster).is_none_or(|(_, pods)| pods.fit(nodes, all))
+    }
+}
