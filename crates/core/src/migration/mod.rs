@@ -62,6 +62,6 @@ pub use stage::{After, Deletion, IllegalStep, Moving, Stage, Step};
 pub(crate) use stop_time::Restarts;
 pub use stop_time::{predicted_restart, predicted_stop};
 pub(crate) use trouble::is_overdue;
-pub use trouble::{MoveTrouble, troubles};
+pub use trouble::{MoveTrouble, shown_trouble, troubles};
 pub use update::{UpdateWait, update_wait, version_wait};
 pub(crate) use update::{changes_shape, cluster_without_room};

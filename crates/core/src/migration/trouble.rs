@@ -8,6 +8,7 @@ use crate::id::TenantId;
 use crate::observed::{Trouble, TroubleKind};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
+use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 
 /// How long an operator has to remove a lasting trouble while the tenant runs. Afterwards the migration is aborted, so that other moves get
@@ -58,6 +59,22 @@ pub fn troubles(state: &State, id: TenantId, moving: &Moving) -> Vec<MoveTrouble
     }
     found.sort_by_key(|trouble| std::cmp::Reverse(trouble.outlook));
     found
+}
+
+/// A tenant's trouble for people and programs. If a migration keeps the tenant stopped because of a lasting trouble, that trouble is the
+/// tenant's too, although the tenant's agent has done what it should.
+#[must_use]
+pub fn shown_trouble(state: &State, tenant: &Tenant) -> Option<Trouble> {
+    state.trouble_of(tenant.id).cloned().or_else(|| {
+        let Phase::Moving(moving) = &tenant.phase else { return None };
+        let is_down = moving.stage == Stage::FinalCopy && tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted();
+        let found = is_down.then(|| troubles(state, tenant.id, moving))?.into_iter().find(|found| found.outlook != Outlook::MayPass)?;
+        Some(Trouble {
+            kind: TroubleKind::Blocked,
+            why: format!("it is stopped for a move that is held up: {}", found.why),
+            since: found.since,
+        })
+    })
 }
 
 /// The troubles of both movers. A forwarded error counts for the side that sent it, unless that side reports a trouble itself.

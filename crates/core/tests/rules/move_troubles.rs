@@ -6,7 +6,7 @@ use roadstead_core::history::EventKind;
 use roadstead_core::intent::Role;
 use roadstead_core::migration::{
     AbortCause, Control, Findings, MAX_DIFFERENCES, MoveCheck, MoveOptions, ObservedMover, Outlook, Side, Stage, Step, bounded_differences,
-    differences, troubles,
+    differences, shown_trouble, troubles,
 };
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running};
@@ -369,6 +369,18 @@ fn a_return_that_does_not_make_the_tenant_ready_stays_in_trouble() {
     report_trouble(&mut fleet, Side::Target, TroubleKind::Blocked);
     assert_eq!(stage_after(&mut fleet, 601), Stage::Soak);
     assert_eq!(troubles(&fleet.state, fleet.tenant("a").id, &moving(&fleet))[0].why, WHY);
+}
+
+#[test]
+fn a_tenant_whose_return_is_held_up_while_it_is_stopped_is_shown_as_blocked() {
+    let mut fleet = at_stage(Stage::Activate);
+    fleet.must(control(Control::Back));
+    advance_to(&mut fleet, Stage::FinalCopy);
+    let shown = |fleet: &Fleet| shown_trouble(&fleet.state, &fleet.tenant("a")).map(|trouble| (trouble.kind, trouble.why.contains(WHY)));
+    fail(&mut fleet, Side::Source, Outlook::MayPass);
+    assert_eq!(shown(&fleet), None);
+    fail(&mut fleet, Side::Source, Outlook::NeedsOperator);
+    assert_eq!((stage_after(&mut fleet, 60), shown(&fleet)), (Stage::FinalCopy, Some((TroubleKind::Blocked, true))));
 }
 
 #[test]

@@ -164,9 +164,10 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     // Clients take any trouble of a tenant that should be stopped as a sign that it has not stopped yet.
     let should_run = tenant.spec.desired == Desired::Running && matches!(status.phase(), v1::Phase::Placed | v1::Phase::Running);
     if should_run && status.trouble.is_none() {
+        let stopped = roadstead_core::migration::shown_trouble(state, tenant).as_ref().map(wire_trouble);
         let warning = |why| v1::Trouble { kind: v1::trouble::Kind::Warning.into(), why, ..v1::Trouble::default() };
         let lost = roadstead_core::migration::detached_loss(state, tenant).map(warning);
-        status.trouble = lost.or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
+        status.trouble = stopped.or(lost).or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
     }
     wire
 }

@@ -1,11 +1,13 @@
 //! The calls of `PlacementService` that read tenants: get, list, explain, simulate and events.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep, quota_reason};
 use roadstead_core::id::{Name, Owner};
+use roadstead_core::migration::shown_trouble;
 use roadstead_core::occupancy;
 use roadstead_core::schedule;
 use roadstead_core::state::State;
@@ -130,7 +132,7 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     let matches = |tenant: &Tenant| {
         filter.matches(tenant, filter.cluster.as_deref().and_then(|name| state.cluster(name)).map(|cluster| cluster.id))
             && access.sees_tenant(state, tenant)
-            && filter.matches_trouble(state.trouble_of(tenant.id).map(|trouble| trouble.kind))
+            && (filter.troubles.is_none() || filter.matches_trouble(shown_trouble(state, tenant).map(|trouble| trouble.kind)))
     };
     let later = |tenant: &Tenant| after.is_none_or(|after| tenant.spec.name.as_str() > after);
     let indexed: Vec<Tenant> = match (&owners, cluster_name) {
@@ -138,7 +140,8 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
         (None, Some(_)) => cluster.into_iter().flat_map(|cluster| state.tenants_of_cluster(cluster)).collect(),
         (None, None) if !filter.matches_trouble(None) => {
             let troubled = state.troubled_tenants().filter(|(_, kind)| filter.matches_trouble(Some(*kind)));
-            troubled.filter_map(|(id, _)| state.tenant_by_id(id)).collect()
+            let ids: BTreeSet<_> = troubled.map(|(id, _)| id).chain(state.migrations().map(|(id, _)| id)).collect();
+            ids.into_iter().filter_map(|id| state.tenant_by_id(id)).collect()
         }
         (None, None) => {
             // Names are sorted, so all names with a prefix are adjacent. `tenants_after` leaves out the name that equals the prefix.
