@@ -533,6 +533,8 @@ fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
 fn may_retry(status: &Status, asked_to_wait: Option<Duration>) -> bool {
     match status.code() {
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled => true,
+        // The service has recorded the conflict as the answer to this request id.
+        _ if status.get_error_details().error_info().is_some_and(|info| info.reason == "REVISION_CONFLICT") => false,
         _ => asked_to_wait.is_some(),
     }
 }
@@ -562,6 +564,15 @@ mod tests {
         assert_eq!((failure.exit, &*failure.message), (Exit::Permission, "the certificate me.crt is not valid until 2200-01-01T00:00:00Z"));
         let alert = with_causes(&rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired));
         assert!(alert.contains("by the replica's clock") && alert.contains("not valid yet"), "{alert}");
+    }
+
+    #[test]
+    fn a_recorded_conflict_is_not_retried_with_the_same_request_id() {
+        let is_retried = |reason: &str| {
+            let details = tonic_types::ErrorDetails::with_error_info(reason, "roadstead.dev", std::collections::HashMap::new());
+            may_retry(&Status::with_error_details(Code::Aborted, "changed", details), Some(MIN_PAUSE))
+        };
+        assert_eq!(["OVERTAKEN", "REVISION_CONFLICT"].map(is_retried), [true, false]);
     }
 
     #[test]

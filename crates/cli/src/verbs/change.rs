@@ -59,7 +59,11 @@ impl Delete {
             // Read the tenant before the deletion, because a deleted pending tenant no longer exists.
             let before = if kind == Kind::Tenant { client.tenant(&name, false).await.ok() } else { None };
             let is_protected = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).is_some_and(|spec| spec.deletion_protection);
-            let deleted = self.one(&client, kind, &name).await;
+            let mut deleted = self.one(&client, kind, &name).await;
+            // The service deletes a limited client's tenant only in the revision whose owner it has checked.
+            if deleted.as_ref().is_err_and(|failure| failure.exit == Exit::Conflict) {
+                deleted = self.one(&client, kind, &name).await;
+            }
             let deleted = deleted.map_err(|failure| match failure.exit {
                 _ if is_protected => failure.hint(unprotects(&name)),
                 Exit::Failed => dependents(kind, &name).into_iter().fold(failure, Failure::hint),
