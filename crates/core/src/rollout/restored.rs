@@ -4,7 +4,9 @@
 //! roll-outs list these tenants instead.
 
 use super::{MemberStatus, Rollout, has_failed};
+use crate::command::{Kind, Rejection};
 use crate::id::Name;
+use crate::observed::Trouble;
 use crate::reconcile::read_undone_class_change;
 use crate::state::State;
 use crate::tenant::Tenant;
@@ -55,15 +57,31 @@ pub fn left_by_restore(state: &State, rollout: &Rollout) -> Vec<Diverged> {
     diverged(state, class).filter(|it| !is_accounted_for(it) && is_concerned(it)).collect()
 }
 
+/// Refuses a diverged tenant any version but the one that it has. The service knows neither which of the two is newer, nor to which version
+/// an undo would have to return.
+pub(super) fn check_not_diverged(state: &State, tenant: &Tenant, version: &str) -> Result<(), Rejection> {
+    let Some(has) = kept_class(state.trouble_of(tenant.id), tenant) else { return Ok(()) };
+    if has.split_once('@') == Some((tenant.spec.class.as_str(), version)) {
+        return Ok(());
+    }
+    let problem =
+        format!("it keeps {has}, which it got after the restored backup; first roll out {has}, or apply its document with that version");
+    Err(Rejection::InUse { kind: Kind::Tenant, name: tenant.spec.name.to_string(), problem })
+}
+
+/// The class and version that a tenant keeps against its record. If the record has got another version since the agent's report, the agent
+/// will apply that version.
+fn kept_class<'a>(trouble: Option<&'a Trouble>, tenant: &Tenant) -> Option<&'a str> {
+    let (has, restored) = read_undone_class_change(&trouble?.why)?;
+    (restored.split_once('@') == Some((tenant.spec.class.as_str(), &tenant.spec.version))).then_some(has)
+}
+
 /// After a restore, this reads the troubles of all tenants.
 fn diverged<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = Diverged> + 'a {
     let facts = (state.incarnation().0 > 0).then(|| state.records.tenant_facts.iter()).into_iter().flatten();
     facts.filter_map(move |(id, facts)| {
-        let (has, restored) = read_undone_class_change(&facts.trouble.as_ref()?.why)?;
-        // If the record has got another version since the report, the agent will apply that version.
-        let is_current =
-            |tenant: &Tenant| tenant.spec.class == *class && restored.split_once('@') == Some((class.as_str(), &tenant.spec.version));
-        let tenant = state.tenant_by_id(*id).filter(|tenant| is_current(tenant) && !tenant.phase.is_deleted())?;
-        Some(Diverged { tenant, has: has.to_owned() })
+        read_undone_class_change(&facts.trouble.as_ref()?.why)?;
+        let tenant = state.tenant_by_id(*id).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted())?;
+        Some(Diverged { has: kept_class(facts.trouble.as_ref(), &tenant)?.to_owned(), tenant })
     })
 }

@@ -5,6 +5,7 @@
 use super::candidates::{Candidates, Condition};
 use super::evidence::lacks_agent;
 use super::record::return_version;
+use super::restored::check_not_diverged;
 use super::{BasisPoints, Chosen, Cohort, FailureLimit, Rollout, RolloutOptions, Skip, Start, fingerprint, is_broken, reports_readiness};
 use crate::apply::check_update;
 use crate::command::{FeatureLevel, Kind, Rejection};
@@ -159,6 +160,7 @@ pub(super) fn matches(state: &State, cohort: &Cohort, tenant: &Tenant) -> bool {
 
 /// A tenant's spec with another version. While a move is in the way, it cannot be checked whether the tenant fits.
 pub(super) fn spec_with(state: &State, ledger: &Ledger, tenant: &Tenant, version: &str) -> Result<TenantSpec, Rejection> {
+    check_not_diverged(state, tenant, version)?;
     let mut spec = TenantSpec { version: version.to_owned(), ..tenant.spec.clone() };
     resolve(state, &mut spec)?;
     if update_wait(state, ledger, tenant, &spec).is_none() {

@@ -201,6 +201,32 @@ fn roll_outs_list_a_tenant_that_keeps_a_version_from_after_the_backup() {
 }
 
 #[test]
+fn a_roll_out_gives_a_tenant_no_other_version_than_the_one_from_after_the_backup() {
+    for (version, is_resumed, expected) in [("2", true, "1"), ("2", false, "1"), ("3", true, "3"), ("3", false, "3")] {
+        let (mut backup, mut upgraded, shop) = (with_versions(), with_versions(), name("shop"));
+        set_version(&mut upgraded, "3");
+        let start = |fleet: &mut Fleet| {
+            let options = RolloutOptions { cohorts: vec!["100%".parse().expect("a cohort")], ..RolloutOptions::default() };
+            let start = select(&fleet.state, &shop, version, options, |_| None).expect("a selection");
+            fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+        };
+        if is_resumed {
+            start(&mut backup);
+        }
+        let mut fleet = restored_and_reported(&backup);
+        let why = undone_class_change(&wanted_in(&fleet, "c0").expect("named"), &claimed(&upgraded, None)).expect("a message");
+        fleet.report_facts("a", &[], Some((TroubleKind::Blocked, &why)));
+        match is_resumed {
+            true => _ = fleet.must(Ask::Rollout(RolloutAsk::Control { class: shop.clone(), control: RolloutControl::Resume })),
+            false => start(&mut fleet),
+        }
+        fleet.time = fleet.time.after(roadstead_core::time::Millis::from_secs(1));
+        fleet.settle();
+        assert_eq!(fleet.tenant("a").spec.version, expected, "{version}, resumed: {is_resumed}");
+    }
+}
+
+#[test]
 fn a_change_that_the_backup_contains_or_that_was_undone_blocks_nothing() {
     let mut fleet = with_versions();
     set_version(&mut fleet, "2");

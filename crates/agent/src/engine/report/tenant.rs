@@ -211,6 +211,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let restart = crash_loop.or(waits.follow_readiness(status, accepted, now));
     let trouble = match &status.condition {
         Condition::Running => restart.or_else(|| status.seen.warning.clone().map(|why| (TroubleKind::Warning, why))),
+        // Without this warning, a roll-out could give a hibernated tenant an older version than its data has.
+        Condition::Stopped if status.intent.copy.is_none() => {
+            reconcile::undone_class_change(status.intent, status.seen).map(|why| (TroubleKind::Warning, why))
+        }
         Condition::Stopped | Condition::Absent => None,
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),

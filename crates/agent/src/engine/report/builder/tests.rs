@@ -324,6 +324,16 @@ fn a_lost_detached_volume_is_reported_without_a_trouble() {
 }
 
 #[test]
+fn a_stopped_tenant_with_a_version_from_after_the_backup_has_a_warning() {
+    let (facts, intent) = (ClusterFacts::default(), TenantIntent { role: Role::Stopped, ..tenant(1) });
+    let class_mark = ClassMark::parse("shop@9 since 0.17");
+    let seen = TenantSeen { namespace: NamespaceSeen::Ours(intent.epoch), stopped: true, class_mark, ..TenantSeen::default() };
+    let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Stopped)]);
+    let trouble = ReportBuilder::default().build(&now, false).expect("a report").tenants.remove(0).trouble.expect("a trouble");
+    assert_eq!((trouble.kind(), trouble.why.starts_with("it got shop@9")), (v1::trouble::Kind::Warning, true));
+}
+
+#[test]
 fn a_tenant_that_proves_nothing_about_its_version_is_reported_without_a_class_digest() {
     let ((intent, seen), facts) = (with_volumes(1, 1, &[]), ClusterFacts::default());
     for (is_version_unproven, digest) in [(false, "c1a55"), (true, "")] {
