@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Service, ServiceAccount};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
@@ -82,29 +83,61 @@ async fn serving_pods_stay_until_their_successors_could_start() -> Result<()> {
     world.step_until("it counts as scaled to zero", &idle, || async { Ok(world.kube.observe(&idle)?.is_scaled_to_zero) }).await
 }
 
+/// A tenant whose Deployment has this name, and whose Service and network policy lead to pods with these labels and this port.
+fn served_by(world: &World, workload: &str, labels: &Value, port: u16) -> DesiredTenant {
+    let (mut tenant, mut pods) = (tenant(2, HOME, Role::Run), deployment(HOME, 2));
+    (pods.id.name, pods.body["metadata"]["name"]) = (workload.to_owned(), workload.into());
+    pods.body["spec"]["selector"]["matchLabels"] = json!({"app": workload});
+    pods.body["spec"]["template"]["metadata"]["labels"] = labels.clone();
+    pods.body["spec"]["template"]["spec"]["containers"][0]["args"] = json!([port.to_string()]);
+    let service = json!({"spec": {"selector": labels, "ports": [{"port": 80, "targetPort": port}]}});
+    let ingress = json!([{"ports": [{"protocol": "TCP", "port": port}]}]);
+    let policy = json!({"spec": {"podSelector": {"matchLabels": labels}, "policyTypes": ["Ingress"], "ingress": ingress}});
+    world.change(&mut tenant, |rendered| {
+        rendered.digest.push_str(&service.to_string());
+        rendered.parts = [
+            (Part::Bounds, vec![manifest(HOME, 2, "networking.k8s.io/v1", "NetworkPolicy", "open-1", policy)]),
+            (Part::Workloads, vec![manifest(HOME, 2, "v1", "Service", "web", service), pods]),
+        ]
+        .into();
+    });
+    tenant
+}
+
 #[tokio::test]
-async fn a_service_leaves_a_renamed_workload_only_when_the_new_one_is_ready() -> Result<()> {
+async fn a_service_and_its_network_policy_leave_the_old_pods_only_when_the_new_ones_are_ready() -> Result<()> {
     let world = World::start(Options { controllers: false, ..Options::default() }).await?;
-    let version = |app: &str| {
-        let (mut tenant, mut workload, labels) = (tenant(2, HOME, Role::Run), deployment(HOME, 2), json!({"app": app}));
-        (workload.id.name, workload.body["metadata"]["name"]) = (app.to_owned(), app.into());
-        workload.body["spec"]["selector"]["matchLabels"] = labels.clone();
-        workload.body["spec"]["template"]["metadata"]["labels"] = labels.clone();
-        let service = manifest(HOME, 2, "v1", "Service", "web", json!({"spec": {"selector": labels, "ports": [{"port": 80}]}}));
-        world.change(&mut tenant, |rendered| {
-            rendered.digest.push_str(app);
-            rendered.parts = [(Part::Workloads, vec![service, workload])].into();
-        });
-        tenant
-    };
     let (deployments, services) = (Api::<Deployment>::namespaced(world.client(), HOME), Api::<Service>::namespaced(world.client(), HOME));
-    let selected = async || anyhow::Ok(json!(services.get("web").await?)["spec"]["selector"]["app"].clone());
-    for app in ["web", "next"] {
-        world.step_until("the Deployment exists", &version(app), || async { Ok(deployments.get_opt(app).await?.is_some()) }).await?;
-        ensure!(selected().await? == "web");
-        ready(&deployments, app, 2).await?;
-        world.until_condition(&version(app), &Condition::Running).await?;
-        ensure!(selected().await? == app);
+    let policies = Api::<NetworkPolicy>::namespaced(world.client(), HOME);
+    let leads_to = async |(labels, port): &(Value, u16)| {
+        let (service, policy) = (json!(services.get("web").await?.spec), json!(policies.get("open-1").await?.spec));
+        let found = json!([
+            [service["selector"], service["ports"][0]["targetPort"]],
+            [policy["podSelector"]["matchLabels"], policy["ingress"][0]["ports"][0]["port"]]
+        ]);
+        ensure!(found == json!([[labels, port], [labels, port]]), "{found} does not lead to {labels} and {port}");
+        Ok(())
+    };
+    // The first version, another name, a further label, another port, and one label fewer, which the old pods match too.
+    let (renamed, labelled) = (json!({"app": "next"}), json!({"app": "next", "release": "two"}));
+    let versions = [
+        ("web", 1, (json!({"app": "web"}), 8080), false),
+        ("next", 1, (renamed.clone(), 8080), true),
+        ("next", 2, (labelled.clone(), 8080), true),
+        ("next", 3, (labelled, 9090), true),
+        ("next", 4, (renamed, 9090), false),
+    ];
+    let mut old = versions[0].2.clone();
+    for (workload, generation, new, waits) in versions {
+        let version = served_by(&world, workload, &new.0, new.1);
+        let is_applied = || async { Ok(deployments.get_opt(workload).await?.is_some_and(|it| it.metadata.generation == Some(generation))) };
+        world.step_until("the Deployment is applied", &version, is_applied).await?;
+        world.step(&version).await.ok();
+        leads_to(if waits { &old } else { &new }).await?;
+        ready(&deployments, workload, 2).await?;
+        world.until_condition(&version, &Condition::Running).await?;
+        leads_to(&new).await?;
+        old = new;
     }
     Ok(())
 }

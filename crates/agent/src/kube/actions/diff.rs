@@ -64,10 +64,11 @@ impl TenantWork<'_> {
         Ok(diffs)
     }
 
-    /// The body that `put` would apply.
+    /// The body that `put` would apply. For a network policy, this is the body after its Service has switched.
     fn body(&self, rendered: &Rendered, manifest: &Manifest) -> Value {
         self.read(|cluster| {
-            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return manifest.body.clone() };
+            let ns = cluster.namespaces.get(&self.namespace).filter(|_| manifest.id.kind != "NetworkPolicy");
+            let Some(ns) = ns else { return manifest.body.clone() };
             body_to_apply(cluster, ns, rendered, manifest)
         })
     }

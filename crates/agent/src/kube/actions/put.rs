@@ -10,9 +10,10 @@ use crate::interpreter::Failed;
 use crate::kube::object::managed_fields::{MANAGER, STOP_MANAGER, has_stop_fields};
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::object::{READ_BY_ANNOTATION, version};
-use crate::kube::observe::differences::{body_to_apply, check_object, part_hash, pod_to_replace};
+use crate::kube::observe::differences::{apply_hash, body_to_apply, check_object, part_hash, pod_to_replace};
 use crate::kube::observe::namespace::{namespace_body, namespace_differs};
 use crate::kube::observe::repairs::is_repair;
+use crate::kube::observe::switching::opens;
 use crate::kube::observe::unread::note_before_change;
 use crate::kube::requests::call_opt;
 use crate::kube::{Drift, errors};
@@ -38,7 +39,10 @@ impl TenantWork<'_> {
                 held = Some(why);
                 continue;
             }
-            in_sync &= !self.put_object(rendered, &*self.as_before_stop(rendered, manifest).await?).await?;
+            if self.put_object(rendered, &*self.as_before_stop(rendered, manifest).await?).await? {
+                in_sync = false;
+                self.open_new_pods(rendered, manifest).await?;
+            }
             self.replace_blocking_pod(manifest).await?;
         }
         if let Some(why) = held {
@@ -55,6 +59,14 @@ impl TenantWork<'_> {
         }
         if part == Part::Workloads {
             self.writer.stop_timers.remove(self.desired.intent.id);
+        }
+        Ok(())
+    }
+
+    /// Applies the network policies that have waited for a Service. Its clients would be refused until the next comparison.
+    async fn open_new_pods(&self, rendered: &Rendered, service: &Manifest) -> Result<(), Failed> {
+        for policy in rendered.part(Part::Bounds).filter(|policy| service.id.kind == "Service" && opens(&policy.body, &service.body)) {
+            self.put_object(rendered, policy).await?;
         }
         Ok(())
     }
@@ -97,7 +109,7 @@ impl TenantWork<'_> {
         // Check this before the write. Afterwards, a comparison may find that the tenant matches its new objects, and a change would look
         // like a repair.
         let has_matched = self.read(|cluster| is_repair(cluster, &self.namespace, self.desired));
-        let (body, is_held, difference) = {
+        let (body, hash, is_held, difference) = {
             let cluster = self.writer.store.read();
             let Some(ns) = cluster.namespaces.get(&self.namespace) else {
                 return Err(errors::retry("the tenant's namespace no longer exists"));
@@ -110,7 +122,7 @@ impl TenantWork<'_> {
                 None => None,
             };
             let body = body_to_apply(&cluster, ns, rendered, manifest);
-            (body, live.is_some_and(|live| live.held_stopped), difference)
+            (body, apply_hash(&cluster, ns, rendered, manifest), live.is_some_and(|live| live.held_stopped), difference)
         };
         if let Some(field) = self.live(&manifest.id).and_then(|live| ended_rolling_update(manifest, &live)) {
             let patch = json!({"spec": {field: {"type": body["spec"][field]["type"], "rollingUpdate": null}}});
@@ -128,7 +140,7 @@ impl TenantWork<'_> {
         let version = version(object.metadata.resource_version.as_deref());
         self.writer.store.change_namespace(&self.namespace, |ns| {
             ns.unapplied.remove(&manifest.id);
-            ns.applied.insert(manifest.id.to_string(), (version, rendered.digest.clone()));
+            ns.applied.insert(manifest.id.to_string(), (version, hash));
         });
         if has_matched {
             self.report_if_repair(&manifest.id, difference.as_deref());

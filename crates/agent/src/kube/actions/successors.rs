@@ -1,6 +1,6 @@
 //! Keeps serving pods while their successors could not start. A StatefulSet, and a Deployment with the strategy `Recreate`, end a pod before
-//! they create the next one, and so does the agent when a volume passes to another workload. A Service stays with the pods of
-//! a renamed workload until the new pods are ready.
+//! they create the next one, and so does the agent when a volume passes to another workload. A Service whose selector or target
+//! ports change stays with the old pods until the new pods are ready.
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
@@ -17,6 +17,7 @@ use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::old_pods::holding_volumes;
+use crate::kube::observe::switching::{includes, may_leave_pods};
 use crate::kube::preflight::admission::{self, Admission};
 use crate::kube::preflight::nodes::Needs;
 use crate::kube::preflight::storage;
@@ -45,18 +46,30 @@ impl TenantWork<'_> {
         Ok(())
     }
 
-    /// Why a Service must not be applied yet: it would leave the serving pods of a dropped workload for pods that are not ready. Pods may need a
-    /// headless Service to become ready, so such a Service never waits.
+    /// Why a Service must not be applied yet: it would leave serving pods for pods that are not ready. Pods may need a headless Service to
+    /// become ready, so such a Service never waits.
     pub(super) fn early_switch(&self, rendered: &Rendered, service: &Manifest) -> Option<String> {
         let Manifest { id, body } = service;
         let old = self.live(id).filter(|_| id.kind == "Service" && body["spec"]["clusterIP"] != "None")?.managed.to_value();
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
-        self.stale(Part::Workloads, rendered)
-            .iter()
-            .find(|(id, live)| scales(&id.kind) && is_serving(live) && loses(&live.managed.to_value()))?;
+        let stale = self.stale(Part::Workloads, rendered);
+        let is_renamed = stale.iter().any(|(id, live)| scales(&id.kind) && is_serving(live) && loses(&live.managed.to_value()));
         let mut selected = rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && selects(body, &workload.body));
-        let awaited = selected.find(|workload| self.live(&workload.id).is_none_or(|live| live.not_ready.is_some()))?;
+        let awaited = selected.find(|workload| {
+            (is_renamed && self.live(&workload.id).is_none_or(|live| live.not_ready.is_some()))
+                || (may_leave_pods(&old, body) && self.has_old_pods_beside_new(rendered, workload))
+        })?;
         Some(format!("{id} keeps its old pods, because {} is not ready", awaited.id))
+    }
+
+    /// Whether a rolling update of a workload is due or under way, in which the old pods serve until new ones are ready.
+    fn has_old_pods_beside_new(&self, rendered: &Rendered, workload: &Manifest) -> bool {
+        let is_rolling = self.read(|cluster| {
+            let ns = cluster.namespaces.get(&self.namespace)?;
+            let live = cluster.object(ns, &workload.id)?;
+            Some(live.is_replacing_pods || (is_serving(live) && check_object(cluster, ns, workload, rendered, live).is_err()))
+        });
+        workload.id.kind == "Deployment" && !ends_pods_first(workload) && is_rolling == Some(true)
     }
 
     /// The workloads whose next apply may end serving pods first, with their bodies. Empty for a tenant whose stop has begun, because any
@@ -128,8 +141,7 @@ fn is_serving(live: &LiveObject) -> bool {
 
 /// Whether a Service selects the pods of a workload.
 fn selects(service: &Value, workload: &Value) -> bool {
-    let labels = &workload["spec"]["template"]["metadata"]["labels"];
-    service["spec"]["selector"].as_object().is_some_and(|selector| selector.iter().all(|(key, value)| labels[key] == *value))
+    includes(&workload["spec"]["template"]["metadata"]["labels"], &service["spec"]["selector"])
 }
 
 fn ends_pods_first(workload: &Manifest) -> bool {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::differences::check_object;
 use super::ownership::may_delete;
+use super::switching::keep_open_for_service;
 use super::unescaped::kept_body;
 use crate::kube::copies::room::Room;
 use crate::kube::object::Extra;
@@ -37,6 +38,9 @@ pub(crate) fn desired_body<'a>(
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
         keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
+    }
+    if manifest.id.kind == "NetworkPolicy" {
+        keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
     }
     if manifest.id.kind == "Job"
         && ns.recorded().is_some_and(|record| record.skips(manifest))

@@ -35,6 +35,11 @@ pub(crate) fn body_to_apply(cluster: &ClusterState, ns: &NamespaceState, rendere
     body
 }
 
+/// Identifies what an apply asks for. The desired body can change without a new rendering, for example when an update ends.
+pub(crate) fn apply_hash(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, manifest: &Manifest) -> blake3::Hash {
+    blake3::hash(format!("{}{}", rendered.digest, desired_body(cluster, ns, rendered, manifest)).as_bytes())
+}
+
 /// Checks that an object matches its rendering.
 ///
 /// # Errors

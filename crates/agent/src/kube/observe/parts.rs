@@ -5,7 +5,7 @@ use roadstead_core::id::Name;
 use roadstead_core::intent::Role;
 use roadstead_core::reconcile::{Part, PartSeen};
 
-use super::differences::{check_object, kept_copy, part_hash, pod_to_replace, secret_differs};
+use super::differences::{apply_hash, check_object, kept_copy, part_hash, pod_to_replace, secret_differs};
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, may_delete, was_generated};
 use super::stop_blockers::is_vanished_recorded;
@@ -255,7 +255,9 @@ impl Comparison<'_> {
         found.existing += 1;
         if let Err(difference) = check_object(self.cluster, self.ns, manifest, rendered, live) {
             let applied = self.ns.applied.get(&id.to_string());
-            if applied.is_some_and(|(version, digest)| *version == live.version && *digest == rendered.digest) {
+            if applied
+                .is_some_and(|(version, hash)| *version == live.version && *hash == apply_hash(self.cluster, self.ns, rendered, manifest))
+            {
                 return Some(PartSeen::Blocked(format!(
                     "{id}: the cluster changes {difference} back after each apply; add the field to `cede` in the class"
                 )));

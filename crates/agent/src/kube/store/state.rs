@@ -96,9 +96,9 @@ pub(crate) struct NamespaceState {
     pub(crate) is_new: bool,
     /// Errors of pod creation from each workload's events. The key names the workload, such as `StatefulSet/db`.
     pub(crate) pod_errors: BTreeMap<Box<str>, Box<str>>,
-    /// For each object, the version that the last apply returned, and the digest of the applied rendering. If this version already differs
+    /// For each object, the version that the last apply returned, and a hash of what was applied. If this version already differs
     /// from the rendering, something in the cluster changes the object at each apply.
-    pub(crate) applied: BTreeMap<String, (u64, String)>,
+    pub(crate) applied: BTreeMap<String, (u64, blake3::Hash)>,
     /// Identifies the desired objects that the tenant has matched. Cleared when the desired objects change.
     pub(crate) matched: Mutex<Option<DesiredKey>>,
     pub(crate) unapplied: Unapplied,
