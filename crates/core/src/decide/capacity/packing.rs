@@ -19,7 +19,7 @@ impl Pods {
         let mut pods = Self::default();
         for tenant in state.tenants_of_cluster(cluster).filter(|it| place_in(it, cluster).is_some_and(|place| place.share == Share::Full)) {
             let Requests { total, largest_pod } = tenant.spec.requests;
-            let count = copies(largest_pod, PodSize { cpu: total.cpu, memory: total.memory }).min(total.pods.into());
+            let count = copies(largest_pod, PodSize { cpu: total.cpu, memory: total.memory }).min(total.pods);
             *pods.0.entry(largest_pod).or_default() += count;
         }
         pods
