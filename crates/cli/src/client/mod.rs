@@ -433,8 +433,7 @@ impl Client {
 
     /// Informs the user once that a call waits for agents after a restore.
     fn report_fence(&self, status: &Status) {
-        let fenced = status.get_error_details().error_info().is_some_and(|info| info.reason == "FENCED");
-        if fenced && !self.inner.fence_reported.swap(true, Ordering::Relaxed) {
+        if has_reason(status, "FENCED") && !self.inner.fence_reported.swap(true, Ordering::Relaxed) {
             let most = self.inner.timeout.as_secs();
             print_note!("waiting up to {most} s for agents to report after a restore: {}", status.message());
             print_note!("next: `roadstead admin status` lists the missing reports; `roadstead admin waive-fence` continues without them");
@@ -529,12 +528,16 @@ fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     text.replace("alert: CertificateExpired", "alert: by the replica's clock, the client's certificate is not valid yet or has expired")
 }
 
+fn has_reason(status: &Status, reason: &str) -> bool {
+    status.get_error_details().error_info().is_some_and(|info| info.reason == reason)
+}
+
 /// Whether a retry with the same request id can succeed.
 fn may_retry(status: &Status, asked_to_wait: Option<Duration>) -> bool {
     match status.code() {
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled => true,
         // The service has recorded the conflict as the answer to this request id.
-        _ if status.get_error_details().error_info().is_some_and(|info| info.reason == "REVISION_CONFLICT") => false,
+        _ if has_reason(status, "REVISION_CONFLICT") => false,
         _ => asked_to_wait.is_some(),
     }
 }

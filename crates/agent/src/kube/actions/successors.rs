@@ -54,22 +54,25 @@ impl TenantWork<'_> {
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
         let stale = self.stale(Part::Workloads, rendered);
         let is_renamed = stale.iter().any(|(id, live)| scales(&id.kind) && is_serving(live) && loses(&live.managed.to_value()));
+        let may_leave = may_leave_pods(&old, body);
         let mut selected = rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && selects(body, &workload.body));
         let awaited = selected.find(|workload| {
             (is_renamed && self.live(&workload.id).is_none_or(|live| live.not_ready.is_some()))
-                || (may_leave_pods(&old, body) && self.has_old_pods_beside_new(rendered, workload))
+                || (may_leave && self.has_old_pods_beside_new(rendered, workload))
         })?;
         Some(format!("{id} keeps its old pods, because {} is not ready", awaited.id))
     }
 
     /// Whether a rolling update of a workload is due or under way, in which the old pods serve until new ones are ready.
     fn has_old_pods_beside_new(&self, rendered: &Rendered, workload: &Manifest) -> bool {
-        let is_rolling = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
-            let live = cluster.object(ns, &workload.id)?;
-            Some(live.is_replacing_pods || (is_serving(live) && check_object(cluster, ns, workload, rendered, live).is_err()))
-        });
-        workload.id.kind == "Deployment" && !ends_pods_first(workload) && is_rolling == Some(true)
+        if workload.id.kind != "Deployment" || ends_pods_first(workload) {
+            return false;
+        }
+        self.read(|cluster| {
+            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return false };
+            let Some(live) = cluster.object(ns, &workload.id) else { return false };
+            live.is_replacing_pods || (is_serving(live) && check_object(cluster, ns, workload, rendered, live).is_err())
+        })
     }
 
     /// The workloads whose next apply may end serving pods first, with their bodies. Empty for a tenant whose stop has begun, because any
