@@ -98,22 +98,18 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
             Evidence::Missing => vec![RolloutStep::Stop],
         };
     }
-    if progress.all.waiting > 0 {
-        return Vec::new();
-    }
-    // Members that are ready are not judged again, although someone may have given them another version since.
-    let is_edited = |id| state.tenant_by_id(id).is_some_and(|tenant| !tenant.phase.is_deleted() && !rollout.has_changed(state, &tenant));
-    let edited =
-        state.members_of(&rollout.class).filter(|(id, member)| matches!(member.status, MemberStatus::Ready { .. }) && is_edited(*id));
-    let skips: Vec<RolloutStep> = edited.map(|(id, _)| RolloutStep::Skip(id, Skip::Edited)).take(MAX_STEPS).collect();
-    if skips.is_empty() { vec![RolloutStep::Finish] } else { skips }
+    if progress.all.waiting > 0 { Vec::new() } else { vec![RolloutStep::Finish] }
 }
 
-/// The step for a changed member that is not ready; `None` while the roll-out keeps waiting for it.
+/// The step for a changed member; `None` if it is ready, or the roll-out keeps waiting for it.
 fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), silences: &Silences, now: Timestamp) -> Option<RolloutStep> {
     let since = match member.status {
         MemberStatus::Changing { since, .. } => Some(since),
         MemberStatus::Failed { .. } => None,
+        // Another version removes this record. Testing the record first saves reading most tenants.
+        MemberStatus::Ready { .. } if state.rolled_out(id).is_none_or(|rolled| rolled.by != rollout.id) => {
+            return state.tenant_by_id(id).filter(|tenant| !tenant.phase.is_deleted()).map(|_| RolloutStep::Skip(id, Skip::Edited));
+        }
         MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,
     };
     let Some(tenant) = state.tenant_by_id(id).filter(|tenant| !tenant.phase.is_deleted()) else {

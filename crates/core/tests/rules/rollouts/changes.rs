@@ -72,6 +72,21 @@ fn a_tenant_that_is_put_back_in_the_last_soak_time_does_not_count_as_ready() {
 }
 
 #[test]
+fn a_canary_that_is_put_back_in_a_pause_neither_counts_as_ready_nor_releases_a_cohort() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(30), ..cohorts("50%,100%") });
+    all_ready(&mut fleet, "2");
+    let canary = having(&fleet, "2").remove(0);
+    fleet.must(control(RolloutControl::Pause));
+    fleet.must(Ask::Rollout(RolloutAsk::Override(Box::new(edit(&fleet, &canary, |spec| spec.version = "1".to_owned())))));
+    pass(&mut fleet, 40);
+    assert_eq!((status(&fleet, &canary), counts(&fleet).ready), (MemberStatus::Skipped(Skip::Edited), 0));
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
+    assert_eq!((state(&fleet), having(&fleet, "2")), (RolloutState::Stopped, vec![]));
+}
+
+#[test]
 fn larger_requests_never_exceed_the_room_of_a_cluster() {
     let mut fleet = fleet_of(0);
     fleet.must(Ask::PutClass { class: Box::new(class("large", 4000)) });
