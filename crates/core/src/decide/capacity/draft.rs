@@ -100,6 +100,11 @@ pub(super) fn accepts(site: &Site, spec: &TenantSpec) -> bool {
     site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod)
 }
 
+/// Whether one of these [patterns](pattern) could take a tenant if the cluster were empty.
+pub(super) fn could_take(patterns: &[Site], spec: &TenantSpec) -> bool {
+    patterns.iter().any(|site| accepts(site, spec) && !spec.requests.total.exceeds(Resources::from_array(site.limit)))
+}
+
 /// Whether quotas, spending limits and pauses restrict what a draft rents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limits {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::draft::{Draft, Limits, REPORT_DELAY, accepts, pattern};
+use super::draft::{Draft, Limits, REPORT_DELAY, could_take, pattern};
 use super::{MAX_WAITING, buy};
 use crate::command::FeatureLevel;
 use crate::decide::WorkingCopy;
@@ -87,8 +87,7 @@ impl WorkingCopy {
         if state.level() < FeatureLevel::COMPLETE_DRAINS || patterns.is_empty() {
             return Vec::new();
         }
-        let may_use_rented =
-            |tenant: &Tenant| patterns.iter().any(|site| accepts(site, &tenant.spec)) && needs_only_room(state, tenant, way);
+        let may_use_rented = |tenant: &Tenant| could_take(&patterns, &tenant.spec) && needs_only_room(state, tenant, way);
         let tenants: Vec<Tenant> =
             tenants.filter(|tenant| !self.holds.contains_key(&tenant.id) && may_use_rented(tenant)).take(limit).collect();
         if tenants.is_empty() {

@@ -23,7 +23,6 @@ use crate::capacity::{CapacityAsk, CapacityCommand, Obstacle, OrderStage, overru
 use crate::command::{Command, Done, Outcome};
 use crate::headroom::WhenShort;
 use crate::id::Name;
-use crate::resources::Resources;
 use crate::state::State;
 use crate::tenant::{Tenant, TenantSpec};
 use crate::time::{Millis, Timestamp};
@@ -110,9 +109,7 @@ impl WorkingCopy {
         let residents = self.proposed.combined_with(state);
         let waiting = state.pending_tenants().take(MAX_EXAMINED).filter(|tenant| {
             !self.holds.contains_key(&tenant.id)
-                && patterns.iter().any(|site| {
-                    draft::accepts(site, &tenant.spec) && !tenant.spec.requests.total.exceeds(Resources::from_array(site.limit))
-                })
+                && draft::could_take(&patterns, &tenant.spec)
                 && quota_reason(state, &self.ledger, tenant).is_none()
         });
         let fits_nowhere = |tenant: &&Arc<Tenant>| {
