@@ -63,6 +63,7 @@ async fn a_repeated_move_fails_while_its_tenant_is_down() -> Result<()> {
     let target = world.get("tenant", "acme")?["status"]["cluster"].as_str().context("the tenant has no cluster")?.to_owned();
     let repeat = || world.watch(&["move", "acme", "--to", &target, "--watch"]);
     until("the repeated move succeeds", async || repeat()).await?;
+    world.watch(&["move", "acme", "--to", &target, "--hold", "--watch"]).expect_err("the earlier move was not held");
     std::fs::write(world.volume("acme")?.context("the tenant has no volume")?.join("crash"), "")?;
     until("the repeated move fails", async || {
         let answer = repeat().map_err(|error| format!("{error:#}"));

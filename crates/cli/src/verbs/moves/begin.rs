@@ -140,11 +140,12 @@ impl Move {
         }
     }
 
-    /// The migration that a repeated `move --to CLUSTER --wait` follows.
+    /// The migration that a repeated `move --to CLUSTER --wait` follows. With `--hold`, this is no migration that would switch by itself.
     async fn begun_earlier(&self, client: &Client, name: &str) -> Option<v1::Migration> {
         let to = self.to.as_ref().filter(|_| (self.wait || self.watch) && !self.dry_run)?;
         let found = read(client, name).await.ok()?;
-        (found.target == *to && found.stage() != v1::MigrationStage::RollBack).then_some(found)
+        let is_held = found.options.as_ref().is_some_and(|options| options.hold);
+        (found.target == *to && found.stage() != v1::MigrationStage::RollBack && (is_held || !self.hold)).then_some(found)
     }
 
     async fn begin(&self, client: &Client, name: &str, along: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
