@@ -6,6 +6,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use roadstead_core::decide::{QueueReport, is_migration_in_trouble};
+use roadstead_core::migration::shown_trouble;
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::conflicting_planned_moves;
 use roadstead_core::state::State;
@@ -36,7 +37,9 @@ impl TroubleMetrics {
     }
 
     pub(crate) fn scrape(&self, state: &State) {
-        let found: Vec<TroubleKind> = state.troubled_tenants().map(|(_, kind)| kind).collect();
+        let untroubled = state.migrations().filter(|(id, _)| state.trouble_of(*id).is_none());
+        let held_up = untroubled.filter_map(|(id, _)| shown_trouble(state, &state.tenant_by_id(id)?)).map(|trouble| trouble.kind);
+        let found: Vec<TroubleKind> = state.troubled_tenants().map(|(_, kind)| kind).chain(held_up).collect();
         for (label, kinds) in KINDS {
             self.tenants.get_or_create(&[("kind", label)]).set(found.iter().map(|kind| i64::from(kinds.contains(kind))).sum());
         }
