@@ -10,13 +10,21 @@ use crate::group::may_have_companions;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, Revision, TenantId};
 use crate::ledger::Ledger;
-use crate::migration::surviving_copies;
+use crate::migration::{is_half_written, surviving_copies};
 use crate::occupancy::places;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant, TenantSpec};
 
-/// How a failover lists a tenant that has an intact copy elsewhere. The name of that cluster follows. Stored plans contain this text.
-pub(super) const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss is accepted, it starts in ";
+/// How a failover lists a tenant that has a copy elsewhere. The name of that cluster follows. Stored plans contain this text.
+const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss is accepted, it starts in ";
+
+/// How a failover lists a tenant that starts with its copy in the cluster `other`. The text for an intact copy is a prefix of the text for
+/// a damaged one.
+pub(super) fn starts_with_copy(state: &State, tenant: &Tenant, other: ClusterId) -> String {
+    let name = state.cluster_by_id(other).map_or("", |cluster| cluster.spec.name.as_str());
+    let damage = if is_half_written(state, tenant, other) { " that a move may have half overwritten" } else { "" };
+    format!("{STARTS_WITH_COPY}{name} with an older copy{damage}")
+}
 
 /// Whether no agent contradicts the claim that a cluster is stopped.
 pub(crate) fn is_unreachable(cluster: &Cluster) -> bool {
@@ -57,13 +65,16 @@ pub(crate) fn unlisted_loss(state: &State, plan: &Plan) -> Option<Halt> {
     unlisted_tenant(state, plan).map(Halt::UnlistedData).or_else(|| tenant_without_copy(state, plan).map(Halt::CopyUnusable))
 }
 
-/// A tenant that the plan starts with an older copy, and that would get no such copy any more.
+/// A tenant that the plan starts with an older copy, and that would now get no copy, another one, or a damaged one.
 fn tenant_without_copy(state: &State, plan: &Plan) -> Option<Name> {
     let lost = plan.subject().filter(|_| state.level() >= FeatureLevel::OLD_COPIES)?.id;
     let (copies, _) = surviving_copies(state, lost);
-    let listed = plan.staying.iter().filter(|staying| staying.why.starts_with(STARTS_WITH_COPY) && !copies.contains_key(&staying.id));
     let needs_copy = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.phase.binding().is_some_and(|at| at.cluster == lost);
-    listed.filter_map(|staying| state.tenant_by_id(staying.id)).find(needs_copy).map(|tenant| tenant.spec.name)
+    plan.staying.iter().filter(|staying| staying.why.starts_with(STARTS_WITH_COPY)).find_map(|staying| {
+        let tenant = state.tenant_by_id(staying.id).filter(needs_copy)?;
+        let is_as_listed = copies.get(&tenant.id).is_some_and(|other| staying.why.starts_with(&starts_with_copy(state, &tenant, *other)));
+        (!is_as_listed).then_some(tenant.spec.name)
+    })
 }
 
 /// A tenant that has data in the cluster of a failover, although the plan does not list that data.

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::failover::STARTS_WITH_COPY;
+use super::failover::starts_with_copy;
 use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, is_unreachable, upgrade};
 use crate::apply::{check_plans_supported, place_without};
 use crate::capacity::egress_warnings;
@@ -270,10 +270,7 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 "it has lost data in its other cluster, and the only copy of that data may be there".to_owned()
             }
             (Phase::Moving(moving), _) if moving.serving().cluster != lost => RUNS_ELSEWHERE.to_owned(),
-            (_, Some(Data::OlderCopy(other))) if crate::migration::is_half_written(state, &tenant, other) => {
-                format!("{STARTS_WITH_COPY}{} with an older copy that a move may have half overwritten", cluster_name(state, other))
-            }
-            (_, Some(Data::OlderCopy(other))) => format!("{STARTS_WITH_COPY}{} with an older copy", cluster_name(state, other)),
+            (_, Some(Data::OlderCopy(other))) => starts_with_copy(state, &tenant, other),
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()
             }
@@ -306,6 +303,10 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
     }
     plan.staying_count = plan.staying.len() as u32;
     plan.notes.extend(note_on_split_groups(state, plan, lost));
+    let targets: BTreeSet<ClusterId> = casualties.iter().filter_map(|casualty| casualty.restart_in).collect();
+    if let Some(silent) = targets.into_iter().filter_map(|id| state.cluster_by_id(id)).find(|cluster| cluster.silent) {
+        plan.notes.push(format!("{} is silent too: tenants start there only when its agent reports again", silent.spec.name));
+    }
     if let Some(cluster) = state.cluster_by_id(lost).filter(|cluster| !is_unreachable(cluster)) {
         plan.notes.push(format!("the agent of {} reports, so this plan cannot be applied at present", cluster.spec.name));
     }

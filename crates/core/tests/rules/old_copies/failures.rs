@@ -390,3 +390,23 @@ fn a_failover_warns_of_old_volumes_that_an_aborted_return_has_written_to() {
     let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") });
     assert!(plan.staying[0].why.ends_with("in c0 with an older copy that a move may have half overwritten"), "{:?}", plan.staying);
 }
+
+#[test]
+fn a_failover_is_refused_if_a_return_has_written_to_the_copy_that_its_plan_lists() {
+    let mut fleet = soaking();
+    fleet.must(plan_fleet::store(plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") })));
+    fleet.must(control(Control::Back));
+    fleet.must(control(Control::Abort));
+    silence(&mut fleet, "c1");
+    let accept = plan_fleet::control("p", PlanControl::FailOver { accepts_loss: true });
+    assert!(refusal(&mut fleet, accept).contains("tenant a can no longer start with the older copy"));
+}
+
+#[test]
+fn a_failover_notes_that_the_cluster_with_an_older_copy_is_silent_too() {
+    let mut fleet = placed_with_old_copy();
+    silence(&mut fleet, "c1");
+    silence(&mut fleet, "c0");
+    let plan = plan_fleet::made(&fleet, Purpose::Failover { cluster: name("c1") });
+    assert!(plan.notes.iter().any(|note| note.starts_with("c0 is silent too")), "{:?}", plan.notes);
+}
