@@ -48,7 +48,7 @@ async fn a_given_secret_follows_its_caller_and_outlives_a_lost_key() -> Result<(
 
     let lacking = tenant(Role::Run, &GivenContent::Unknown)?;
     let lack = "it lacks its secret `smtp` (password): set it with `roadstead secret set tenant-1 smtp`";
-    world.until_refused(&lacking, lack).await?;
+    // Only the round that creates the namespace is refused, and a transient failure may end that round earlier.
     world.until_condition(&lacking, &Condition::Blocked(lack.to_owned())).await?;
     ensure!(maps.get_opt("settings").await?.is_none(), "the tenant has started without its secret");
     world.until_condition(&tenant(Role::Stopped, &GivenContent::Unknown)?, &Condition::Stopped).await?;

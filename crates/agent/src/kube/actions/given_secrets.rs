@@ -3,7 +3,7 @@
 use roadstead_class::SecretPlan;
 
 use super::work::TenantWork;
-use crate::given_secrets::{self, Change};
+use crate::given_secrets::{self, Change, Existing};
 use crate::interpreter::Failed;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::secrets;
@@ -30,7 +30,12 @@ impl TenantWork<'_> {
         let plans = &self.rendered()?.secrets;
         let lack = self.read(|cluster| {
             let ns = cluster.namespaces.get(&self.namespace)?;
-            given_secrets::lack(&self.desired.intent, plans, |plan| given::existing(cluster, ns, plan))
+            // The store may still have a secret that `put_given` has just deleted.
+            let existing = |plan: &SecretPlan| match given::change(cluster, ns, self.desired.intent.role, plan) {
+                Some(Change::Delete) => Existing::Nothing,
+                Some(Change::Write(_)) | None => given::existing(cluster, ns, plan),
+            };
+            given_secrets::lack(&self.desired.intent, plans, existing)
         });
         lack.map_or(Ok(()), |why| Err(Failed::Refused(why)))
     }
