@@ -8,8 +8,10 @@ mod faults;
 mod world;
 
 use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
+use kube::api::{Patch, PatchParams};
 use roadstead_agent::interpreter::{DesiredTenant, Failed, Interpreter};
 use roadstead_class::{Exec, Manifest, StopStep};
 use roadstead_core::intent::Role;
@@ -66,6 +68,59 @@ fn job(world: &World) -> DesiredTenant {
     });
     job.intent.volumes[0].size.0 = u64::from(MEBIBYTES) << 20;
     job
+}
+
+/// Gives a running tenant a command and a step that keeps the database running, and wants the tenant stopped.
+async fn use_command(world: &World, job: &mut DesiredTenant, run: Vec<String>, undo: Vec<String>) -> Result<()> {
+    let steps = vec![StopStep::Exec(Exec { target: "StatefulSet/db".to_owned(), run, undo }), StopStep::Scale("Deployment/web".to_owned())];
+    world.change(job, |rendered| rendered.stop_steps = steps);
+    world.until_condition(job, &Condition::Running).await?;
+    world.kube.take_notices();
+    job.intent.role = Role::Stopped;
+    Ok(())
+}
+
+fn has_notice(world: &World, text: &str) -> Result<()> {
+    let notices = world.kube.take_notices();
+    ensure!(notices.iter().any(|notice| notice.message.contains(text)), "{notices:?}");
+    Ok(())
+}
+
+async fn until_replaced(world: &World, job: &DesiredTenant, old: Option<String>) -> Result<()> {
+    let pods: Api<Pod> = Api::namespaced(world.client(), HOME);
+    let is_replaced = || async { Ok(pods.get_opt("db-0").await?.is_some_and(|pod| pod.metadata.uid != old && is_ready(&pod))) };
+    world.step_until("the pod is replaced", job, is_replaced).await?;
+    world.until_condition(job, &Condition::Running).await
+}
+
+fn is_ready(pod: &Pod) -> bool {
+    json!(pod.status)["containerStatuses"][0]["ready"] == true
+}
+
+async fn a_pod_in_an_unknown_state_is_replaced(world: &World, job: &mut DesiredTenant) -> Result<()> {
+    let pods: Api<Pod> = Api::namespaced(world.client(), HOME);
+    let (works, fails) = (append("/data/log", "x"), append("/nowhere/log", "x"));
+    for (run, undo, because) in [(&fails, &works, "may still have been running"), (&works, &fails, "could not be undone")] {
+        use_command(world, job, run.clone(), undo.clone()).await?;
+        let old = pods.get("db-0").await?.metadata.uid;
+        ensure!(world.kube.execute(job, &Action::Stop).await.is_ok() == (*run == works));
+        job.intent.role = Role::Run;
+        until_replaced(world, job, old).await?;
+        has_notice(world, because)?;
+    }
+    Ok(())
+}
+
+async fn a_command_fails_if_its_pod_ends_first(world: &World, job: &mut DesiredTenant) -> Result<()> {
+    use_command(world, job, append("/nowhere/log", "x"), Vec::new()).await?;
+    ensure!(world.kube.execute(job, &Action::Stop).await.is_err(), "the command has succeeded");
+    // Without a new pod, no command fails any more.
+    let sets: Api<StatefulSet> = Api::namespaced(world.client(), HOME);
+    sets.patch_scale("db", &PatchParams::default(), &Patch::Merge(json!({"spec": {"replicas": 0}}))).await?;
+    world.until_condition(job, &Condition::Stopped).await?;
+    has_notice(world, "pod db-0 has ended before the command `/guest append /nowhere/log x` succeeded")?;
+    job.intent.role = Role::Run;
+    world.until_condition(job, &Condition::Running).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,6 +180,9 @@ async fn stop_commands_run_once_in_order_and_are_undone_in_reverse_order() -> Re
     ensure!(matches!(&refused, Err(Failed::Refused(why)) if wanted(why)), "{refused:?}");
     of(Role::Run, &mut job);
     world.until_condition(&job, &Condition::Running).await?;
+
+    a_pod_in_an_unknown_state_is_replaced(&world, &mut job).await?;
+    a_command_fails_if_its_pod_ends_first(&world, &mut job).await?;
 
     // The reason contains the error of a failed command. When the time limit has passed, the tenant stops without the command.
     world.change(&mut job, |rendered| {

@@ -21,6 +21,9 @@ use roadstead_seal::ClusterKey;
 
 use crate::copier::{Copier, CopyPart, Reach};
 
+/// Time limit for all steps of a class together, if the class sets no limit.
+const STEPS_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The desired state of a tenant.
 #[derive(Clone, Debug)]
 pub struct DesiredTenant {
@@ -29,6 +32,14 @@ pub struct DesiredTenant {
     /// The tenant's rendered objects, or why its class cannot be rendered. Without rendered objects, nothing is created, but the tenant can
     /// still be stopped or removed.
     pub rendered: Result<Arc<Rendered>, String>,
+}
+
+impl DesiredTenant {
+    /// The time limit for all steps of the class's `quiesce` together.
+    pub(crate) fn steps_timeout(&self) -> Duration {
+        let within = self.rendered.as_ref().ok().and_then(|rendered| rendered.stop_within);
+        within.map_or(STEPS_TIMEOUT, |within| Duration::from_millis(within.0))
+    }
 }
 
 /// Why a request or an action failed. The texts are for operators.
@@ -107,6 +118,8 @@ pub struct Changes {
 pub trait Interpreter: Clone + Send + Sync + 'static {
     /// How long the result of an action may take to become visible. The engine starts no new action for the tenant during this time.
     const SETTLE_TIME: Duration = Duration::from_millis(300);
+    /// Whether the engine may drop the future of [`Action::Stop`] when the tenant should run again.
+    const CAN_INTERRUPT_STOP: bool = true;
 
     /// Reads the newest generation that any agent of this cluster has acted on. From then on, this agent ignores intents with an older
     /// generation.

@@ -239,7 +239,7 @@ impl<I: Interpreter> Engine<I> {
     fn tenants_changed(&mut self, changed: BTreeSet<TenantId>) {
         for id in changed {
             self.planner.intent_changed(id);
-            self.workers.intent_changed(id);
+            self.workers.intent_changed(id, self.intent.tenants().get(&id).map(|tenant| tenant.intent.role));
             self.observations.mark_outdated(id);
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use roadstead_core::id::ShardId;
+use tokio_util::sync::CancellationToken;
 
 /// The slot of a tenant. The tenant's worker has a copy.
 #[derive(Clone, Debug)]
@@ -13,6 +14,8 @@ pub(super) struct Slot {
     pub(super) shard: ShardId,
     is_change: bool,
     is_outdated: Arc<AtomicBool>,
+    /// Cancelled when a changed intent wants the tenant to run.
+    pub(super) stop: CancellationToken,
 }
 
 impl Slot {
@@ -80,7 +83,7 @@ impl Slots {
             return None;
         }
         of_shard.add(is_change);
-        Some(Slot { shard, is_change, is_outdated: Arc::default() })
+        Some(Slot { shard, is_change, is_outdated: Arc::default(), stop: CancellationToken::new() })
     }
 
     fn all_taken(&self) -> Taken {

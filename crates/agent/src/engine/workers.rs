@@ -2,8 +2,10 @@
 //! decide nothing.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use roadstead_core::id::{ShardId, TenantId};
+use roadstead_core::intent::Role;
 use roadstead_core::reconcile::{Action, Part, PartSeen, Step, TenantSeen};
 use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::Instant;
@@ -12,6 +14,9 @@ use tracing::{debug, error, info};
 use super::observations::Observations;
 use super::slots::{Slot, SlotLimits, Slots};
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
+
+/// How long a stop may go on when its tenant should run again. Quick commands of a class end in this time, so their pods need no restart.
+const STOP_GRACE: Duration = Duration::from_secs(2);
 
 /// How a worker ended when none of its actions failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,11 +124,15 @@ impl Workers {
         self.settling.extract_if(.., |_, until| *until <= now).map(|(id, _)| id).collect()
     }
 
-    /// Handles a changed intent: the tenant's worker starts no further action for the old intent.
-    pub(super) fn intent_changed(&mut self, id: TenantId) {
+    /// Handles a changed intent: the tenant's worker starts no further action for the old intent. If the tenant should run now, the worker
+    /// also gives up its stop, because a command of the class may take minutes.
+    pub(super) fn intent_changed(&mut self, id: TenantId, role: Option<Role>) {
         self.started.forget(id);
         if let Some(worker) = self.in_work.get(&id) {
             worker.slot.outdate();
+            if role == Some(Role::Run) {
+                worker.slot.stop.cancel();
+            }
         }
     }
 
@@ -158,8 +167,17 @@ async fn carry_out<I: Interpreter>(interpreter: I, tenant: DesiredTenant, action
         } else {
             debug!(tenant = %tenant.intent.name, %id, ?action, "repeating an action");
         }
-        if let Err(failed) = interpreter.execute(&tenant, &action).await {
-            return (id, Err(failed));
+        // A tenant that should run is stopped only because it has lost data.
+        let can_interrupt = I::CAN_INTERRUPT_STOP && action == Action::Stop && tenant.intent.role != Role::Run;
+        let interrupted = async {
+            slot.stop.cancelled().await;
+            tokio::time::sleep(STOP_GRACE).await;
+        };
+        tokio::select! {
+            result = interpreter.execute(&tenant, &action) => if let Err(failed) = result {
+                return (id, Err(failed));
+            },
+            () = interrupted, if can_interrupt => return (id, Ok(Ended::Outdated)),
         }
     }
     (id, Ok(Ended::Complete))

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use roadstead_api::v1::ObjectDiff;
+use roadstead_api::v1::{ObjectDiff, TenantNotice};
 use roadstead_class::namespace_of;
 use roadstead_core::cluster::{Capacity, ClusterEntry, GrowthRoom};
 use roadstead_core::id::{Incarnation, Revision, TenantId};
@@ -38,6 +38,7 @@ use tracing::warn;
 
 use crate::copier::{CopyPart, LocalCopier, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals};
+use crate::notices::Notices;
 use process::READY_AFTER;
 use record::write_whole;
 use secrets::KEY_FILE;
@@ -78,6 +79,7 @@ pub struct LocalInterpreter {
     cluster: Arc<Mutex<ClusterRecord>>,
     tenants: Arc<Mutex<BTreeMap<TenantId, Arc<Mutex<Tenant>>>>>,
     checks: Arc<Mutex<Checks>>,
+    notices: Arc<Notices>,
     relay: Option<String>,
 }
 
@@ -147,6 +149,7 @@ impl LocalInterpreter {
             cluster: Arc::new(Mutex::new(cluster)),
             tenants: Arc::new(Mutex::new(tenants)),
             checks: Arc::new(Mutex::new(Checks::new())),
+            notices: Arc::default(),
             relay: None,
         })
     }
@@ -256,7 +259,12 @@ impl LocalInterpreter {
             // Folders are never shared with other clusters.
             Action::SettleDisks => Ok(()),
             Action::Unroute => tenant.unroute(&desired.intent),
-            Action::Stop => tenant.stop(desired),
+            Action::Stop => {
+                if let Some(why) = tenant.stop(desired)? {
+                    self.notices.add_failed_step(&desired.intent, &why);
+                }
+                Ok(())
+            }
             Action::Delete => {
                 tenant.delete(&desired.intent)?;
                 let _never_copied = remove_folder(&self.scratch(desired.intent.id));
@@ -286,6 +294,8 @@ impl LocalInterpreter {
 
 impl Interpreter for LocalInterpreter {
     const SETTLE_TIME: Duration = Duration::ZERO;
+    // A thread carries the stop out, and holds the tenant's lock until the processes have ended.
+    const CAN_INTERRUPT_STOP: bool = false;
 
     async fn load_generation(&self) -> Result<Revision, Failed> {
         let (incarnation, index) = self.read()?.generation;
@@ -369,6 +379,10 @@ impl Interpreter for LocalInterpreter {
             }
         });
         done.await.unwrap_or_else(|error| Err(Failed::Transient { why: error.to_string(), retry_after: None }))
+    }
+
+    fn take_notices(&self) -> Vec<TenantNotice> {
+        self.notices.take()
     }
 
     type Copier = FolderCopier;

@@ -1,4 +1,5 @@
-//! An agent that loses its lease drops the future of [`crate::run`]. No action may continue after that.
+//! An agent that loses its lease drops the future of [`crate::run`]. No action may continue after that. A stop also ends when
+//! its tenant should run again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,5 +43,32 @@ async fn dropping_the_engine_cancels_actions_that_have_started() {
         cluster.permits.add_permits(1);
         until_idle().await;
         assert_eq!(cluster.log(|log| log.actions.is_empty()), is_dropped);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_that_hangs_is_given_up_only_if_its_tenant_should_run_again() {
+    use v1::tenant_intent::Role;
+    for (role, is_finished) in [(Role::Run, false), (Role::Absent, true)] {
+        let cluster = TestCluster::new(0, true);
+        let mut engine = Engine::new(cluster.clone(), Settings::default()).await.unwrap();
+        let ((events, received), (sent, _reports)) = (mpsc::channel(CHANNEL_CAPACITY), mpsc::channel(CHANNEL_CAPACITY));
+        let running = tokio::spawn(async move { engine.run(received, sent).await });
+        let intent = |generation, role: Role| {
+            let tenants = vec![v1::TenantIntent { role: role.into(), ..tenant() }];
+            ServiceEvent::Intent(Box::new(v1::WatchIntentResponse { tenants, generation: Some(at(generation)), ..Default::default() }))
+        };
+        events.send(ServiceEvent::StreamStarted).await.unwrap();
+        events.send(intent(7, Role::Stopped)).await.unwrap();
+        while cluster.log(|log| log.begun.last() != Some(&Action::Stop)) {
+            cluster.permits.add_permits(cluster.log(|log| log.begun.len() - log.actions.len()));
+            until_idle().await;
+        }
+        events.send(intent(8, role)).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        cluster.permits.add_permits(1);
+        until_idle().await;
+        assert_eq!(cluster.log(|log| log.actions.contains(&Action::Stop)), is_finished);
+        running.abort();
     }
 }

@@ -34,6 +34,7 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) next_action_panics: bool,
     pub(in crate::engine) generation: Revision,
     pub(in crate::engine) removals: RecentRemovals,
+    pub(in crate::engine) begun: Vec<Action>,
     /// Actions that have ended.
     pub(in crate::engine) actions: Vec<Action>,
     /// The arguments of all calls of `set_orphans`.
@@ -146,6 +147,7 @@ impl Interpreter for TestCluster {
     }
 
     async fn execute(&self, _tenant: &DesiredTenant, action: &Action) -> Result<(), Failed> {
+        self.log(|log| log.begun.push(action.clone()));
         self.permits.acquire().await.map_err(|_| failure())?.forget();
         let panics = self.log(|log| std::mem::take(&mut log.next_action_panics));
         assert!(!panics, "the test makes this action panic");

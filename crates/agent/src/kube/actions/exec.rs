@@ -20,8 +20,8 @@ use crate::kube::errors;
 use crate::kube::record::StopCommand;
 use crate::kube::requests::call_opt;
 
-/// Time limit for all steps of a class together, if the class sets no limit.
-const STEPS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for an undo. The tenant is down meanwhile, and a new pod is the alternative.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest part of a command's output in an error message, in bytes.
 const MAX_OUTPUT_BYTES: u64 = 300;
 
@@ -29,31 +29,37 @@ impl TenantWork<'_> {
     /// Runs a step's command in all running pods of the step's workload, one pod after the other. Skips pods in which the command has
     /// already succeeded. The command must end within the time that is left for all steps.
     pub(super) async fn exec(&self, step: &Exec) -> Result<(), Failed> {
+        let is_of_step = |command: &StopCommand| command.workload == step.target && command.run == step.run;
+        let mut record = self.read_record().await?;
         for (pod, uid) in self.running_pods(&step.target) {
-            let mut record = self.read_record().await?;
-            let is_this = |command: &&mut StopCommand| {
-                command.workload == step.target && command.run == step.run && command.pod == pod && command.uid == uid
-            };
-            match record.stopping.iter_mut().find(is_this) {
-                Some(command) if command.done => continue,
-                Some(_) => {}
-                None => {
-                    let (workload, run, undo) = (step.target.clone(), step.run.clone(), step.undo.clone());
-                    record.stopping.push(StopCommand { workload, pod: pod.clone(), uid: uid.clone(), run, undo, done: false });
-                    self.write_record(&record).await?;
-                }
+            let known = record.stopping.iter().position(|command| is_of_step(command) && command.uid == uid);
+            if known.is_some_and(|index| record.stopping[index].done) {
+                continue;
             }
-            self.run(&step.target, &pod, &uid, &step.run, self.time_left()).await?;
+            let Some(container) = self.first_container(&pod, &uid).await? else { continue };
+            let index = known.unwrap_or(record.stopping.len());
+            if known.is_none() {
+                let (workload, run, undo) = (step.target.clone(), step.run.clone(), step.undo.clone());
+                record.stopping.push(StopCommand { workload, pod: pod.clone(), uid, run, undo, done: false });
+                self.write_record(&record).await?;
+            }
+            self.run(&step.target, &pod, &container, &step.run, self.time_left()).await?;
             self.writer.stop_timers.set_failure(self.desired.intent.id, None);
-            if let Some(command) = record.stopping.iter_mut().find(is_this) {
-                command.done = true;
-            }
+            record.stopping[index].done = true;
             self.write_record(&record).await?;
+        }
+        if let Some(command) = record.stopping.iter().find(|command| is_of_step(command) && !command.done) {
+            self.report_once(&format!(
+                "{}: pod {} has ended before the command `{}` succeeded",
+                step.target,
+                command.pod,
+                step.run.join(" ")
+            ));
         }
         Ok(())
     }
 
-    /// Undoes the recorded commands in reverse order. Skips pods that no longer run.
+    /// Undoes the recorded commands in reverse order.
     pub(super) async fn undo_stop_commands(&self) -> Result<(), Failed> {
         let has_none = self.read(|cluster| {
             cluster.namespaces.get(&self.namespace).and_then(|ns| ns.record.as_ref()).is_none_or(|record| record.stopping.is_empty())
@@ -64,40 +70,42 @@ impl TenantWork<'_> {
         let mut record = self.read_record().await?;
         while let Some(command) = record.stopping.pop() {
             if !command.undo.is_empty() && self.running_pods(&command.workload).contains(&(command.pod.clone(), command.uid.clone())) {
-                match self.run(&command.workload, &command.pod, &command.uid, &command.undo, self.steps_timeout()).await {
-                    // The cluster permits no commands, so the original command was refused, too. Skip the undo, so that the tenant can run again.
-                    Err(Failed::Refused(why)) if !command.done => {
-                        info!(tenant = %self.desired.intent.name, why, "a quiesce command could not be undone")
-                    }
-                    // Replace the pod, because its state is unknown, and retrying the undo may keep the tenant down forever. A new pod
-                    // needs no undo.
-                    Err(Failed::Transient { why, .. }) if !command.done => {
-                        self.delete_pod(&command.pod, command.uid.clone()).await?;
-                        let what = format!("pod {} was replaced, because a failed command could not be undone: {why}", command.pod);
-                        self.writer.notices.add_repair(&self.desired.intent, &what);
-                    }
-                    result => result?,
-                }
+                self.undo(command).await?;
                 self.write_record(&record).await?;
             }
         }
         self.write_record(&record).await
     }
 
-    /// The time limit for all of the class's steps together.
-    pub(super) fn steps_timeout(&self) -> Duration {
-        let within = self.desired.rendered.as_ref().ok().and_then(|rendered| rendered.stop_within);
-        within.map_or(STEPS_TIMEOUT, |within| Duration::from_millis(within.0))
+    /// Undoes a command, or replaces its pod if the pod's state stays unknown: retrying could keep the tenant down forever, and a new pod
+    /// needs no undo.
+    async fn undo(&self, command: StopCommand) -> Result<(), Failed> {
+        let Some(container) = self.first_container(&command.pod, &command.uid).await? else { return Ok(()) };
+        let because = match self.run(&command.workload, &command.pod, &container, &command.undo, UNDO_TIMEOUT).await {
+            Ok(()) if command.done => return Ok(()),
+            // Closing the connection does not end a command, so it could take effect after its undo.
+            Ok(()) => format!("the command `{}` had not succeeded, and may still have been running", command.run.join(" ")),
+            // The cluster permits no commands, so the original command was refused, too.
+            Err(Failed::Refused(why)) if !command.done => {
+                info!(tenant = %self.desired.intent.name, why, "a quiesce command could not be undone");
+                return Ok(());
+            }
+            Err(Failed::Refused(why) | Failed::Transient { why, .. }) => format!("a command could not be undone: {why}"),
+            Err(throttled @ Failed::Throttled { .. }) => return Err(throttled),
+        };
+        self.delete_pod(&command.pod, command.uid).await?;
+        self.writer.notices.add_repair(&self.desired.intent, &format!("pod {} was replaced, because {because}", command.pod));
+        Ok(())
     }
 
-    /// The time that is left of [`Self::steps_timeout`]. The time limit starts with the first call of this method.
+    /// The time that is left for the class's steps. The time limit starts with the first call of this method.
     pub(super) fn time_left(&self) -> Duration {
-        self.writer.stop_timers.time_left(self.desired.intent.id, self.steps_timeout())
+        self.writer.stop_timers.time_left(self.desired.intent.id, self.desired.steps_timeout())
     }
 
-    /// Whether [`Self::steps_timeout`] has passed. False before the first step.
+    /// Whether the time for the class's steps has passed. False before the first step.
     pub(super) fn is_time_over(&self) -> bool {
-        self.writer.stop_timers.is_over(self.desired.intent.id, self.steps_timeout())
+        self.writer.stop_timers.is_over(self.desired.intent.id, self.desired.steps_timeout())
     }
 
     /// Names and UIDs of a workload's pods that have not ended and are not being deleted.
@@ -109,19 +117,21 @@ impl TenantWork<'_> {
         })
     }
 
-    /// Runs a command in the first container of a pod. Does nothing if the pod does not run.
-    async fn run(&self, workload: &str, name: &str, uid: &str, command: &[String], timeout: Duration) -> Result<(), Failed> {
+    /// The name of a pod's first container; `None` if the pod does not run.
+    async fn first_container(&self, name: &str, uid: &str) -> Result<Option<String>, Failed> {
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
-        let Some(pod) = call_opt(&format!("Pod/{name}"), pods.get(name)).await? else { return Ok(()) };
+        let Some(pod) = call_opt(&format!("Pod/{name}"), pods.get(name)).await? else { return Ok(None) };
         let is_running = pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
-        if pod.metadata.uid.as_deref() != Some(uid) || !is_running {
-            return Ok(());
-        }
-        let Some(container) = pod.spec.as_ref().and_then(|spec| spec.containers.first()) else { return Ok(()) };
+        let spec = pod.spec.filter(|_| is_running && pod.metadata.uid.as_deref() == Some(uid));
+        Ok(spec.and_then(|spec| spec.containers.into_iter().next()).map(|container| container.name))
+    }
+
+    async fn run(&self, workload: &str, name: &str, container: &str, command: &[String], timeout: Duration) -> Result<(), Failed> {
+        let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let shown = command.join(" ");
         info!(tenant = %self.desired.intent.name, pod = name, command = shown, "running a command of the class");
         let what = format!("{workload}: the command `{shown}` in pod {name}");
-        let params = AttachParams::default().container(&container.name);
+        let params = AttachParams::default().container(container);
         let ended = tokio::time::timeout(timeout, async {
             let mut process = pods.exec(name, command, &params).await?;
             let (errors, output, status) = (process.stderr(), process.stdout(), process.take_status());

@@ -35,7 +35,7 @@ impl TenantWork<'_> {
         if !self.is_time_over() {
             return;
         }
-        let (steps, seconds) = (self.steps(), self.steps_timeout().as_secs());
+        let (steps, seconds) = (self.steps(), self.desired.steps_timeout().as_secs());
         if let Some((number, why)) = (1..).zip(steps).find_map(|(number, step)| Some((number, self.why_unfinished(step)?))) {
             self.report_once(&format!("step {number} of {} did not succeed within {seconds} s: {why}", steps.len()));
         }
@@ -52,7 +52,7 @@ impl TenantWork<'_> {
         }
     }
 
-    fn report_once(&self, why: &str) {
+    pub(super) fn report_once(&self, why: &str) {
         if self.writer.stop_timers.mark_reported(self.desired.intent.id) {
             self.writer.notices.add_failed_step(&self.desired.intent, why);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::RngExt;
 use roadstead_class::{Rendered, SecretPlan, SecretSource, StopStep};
@@ -272,20 +272,26 @@ impl Tenant {
         self.save()
     }
 
-    /// Ends the processes in the order of the class's steps, then all others.
-    pub(in crate::local) fn stop(&mut self, desired: &DesiredTenant) -> Result<(), Failed> {
+    /// Ends the processes in the order of the class's steps, then all others. Returns a message if a step has exceeded the time limit.
+    pub(in crate::local) fn stop(&mut self, desired: &DesiredTenant) -> Result<Option<String>, Failed> {
         self.check_owner(&desired.intent)?;
-        let order = desired.rendered.iter().flat_map(|rendered| &rendered.stop_steps).filter_map(|step| match step {
-            StopStep::Scale(target) => target.split_once('/').map(|(_, name)| name.to_owned()),
-            StopStep::Exec(_) => None,
-        });
-        let mut names: Vec<String> = order.collect();
-        names.extend(self.processes.keys().cloned());
-        for name in names {
-            self.end_process(&name, desired.rendered.as_ref().map_or(GRACE_PERIOD, |rendered| grace_period(rendered, &name)))?;
+        let steps = desired.rendered.as_ref().map_or(&[][..], |rendered| &rendered.stop_steps);
+        let grace = |name: &str| desired.rendered.as_ref().map_or(GRACE_PERIOD, |rendered| grace_period(rendered, name));
+        let (began, limit, mut late) = (Instant::now(), desired.steps_timeout(), None);
+        for (number, step) in (1..).zip(steps) {
+            let StopStep::Scale(target) = step else { continue };
+            let Some((_, name)) = target.split_once('/').filter(|(_, name)| self.processes.contains_key(*name)) else { continue };
+            self.end_process(name, grace(name))?;
+            if late.is_none() && began.elapsed() >= limit {
+                let (count, seconds) = (steps.len(), limit.as_secs());
+                late = Some(format!("step {number} of {count} did not succeed within {seconds} s: the process of {target} had not ended"));
+            }
+        }
+        for name in self.processes.keys().cloned().collect::<Vec<_>>() {
+            self.end_process(&name, grace(&name))?;
         }
         self.record.workloads = None;
-        self.save()
+        self.save().map(|()| late)
     }
 
     /// Ends all processes but keeps them in the record, so that the next agent starts them again.

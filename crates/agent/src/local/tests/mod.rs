@@ -514,3 +514,28 @@ async fn a_question_shows_what_would_change_and_changes_nothing() {
     let wrong = ask(&world, v1::TenantIntent { values_json: r#"{"line": 7}"#.into(), ..tenant(Role::Run) }).await;
     assert!(!wrong.error.is_empty() && wrong.objects.is_empty(), "{wrong:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_process_that_outlasts_the_time_for_its_step_is_reported_no_later_than_the_stop() {
+    let mut world = World::new().await;
+    let run = "trap '' TERM; touch {{ volumes.data }}/deaf; while test -d {{ volumes.data }}; do sleep 0.05; done";
+    let template = serde_json::json!({"quiesce": {"within": "1s", "steps": [{"scale": "Deployment/web"}]}, "local": {"web": {"run": ["sh", "-c", run]}}});
+    let intent = |generation, role| {
+        let (classes, generation) = (vec![v1::Class { template_json: template.to_string(), ..class() }], Some(revision(generation)));
+        ServiceEvent::Intent(Box::new(v1::WatchIntentResponse { classes, tenants: vec![tenant(role)], generation, ..Default::default() }))
+    };
+    world.send(intent(5, Role::Run)).await;
+    world.until_observed(Observed::Running).await;
+    until("the process ignores SIGTERM", || world.tenant().join("volumes/data/deaf").exists()).await;
+    world.send(intent(6, Role::Stopped)).await;
+    let mut notices = Vec::new();
+    loop {
+        let report = tokio::time::timeout(PATIENCE, world.reports.recv()).await.unwrap().unwrap();
+        world.send(ServiceEvent::ReportAccepted(v1::ObserveResponse::default())).await;
+        notices.extend(report.notices.into_iter().map(|notice| notice.message));
+        if report.tenants.iter().any(|seen| seen.observed() == Observed::Stopped) {
+            break;
+        }
+    }
+    assert_eq!(notices, ["step 1 of 1 did not succeed within 1 s: the process of Deployment/web had not ended"]);
+}
