@@ -90,7 +90,8 @@ fn served_by(world: &World, workload: &str, labels: &Value, port: u16) -> Desire
     pods.body["spec"]["selector"]["matchLabels"] = json!({"app": workload});
     pods.body["spec"]["template"]["metadata"]["labels"] = labels.clone();
     pods.body["spec"]["template"]["spec"]["containers"][0]["args"] = json!([port.to_string()]);
-    let service = json!({"spec": {"selector": labels, "ports": [{"port": 80, "targetPort": port}]}});
+    let ports = if port == 80 { json!([{"port": 80}]) } else { json!([{"port": 80, "targetPort": port}]) };
+    let service = json!({"spec": {"selector": labels, "ports": ports}});
     let ingress = json!([{"ports": [{"protocol": "TCP", "port": port}]}]);
     let policy = json!({"spec": {"podSelector": {"matchLabels": labels}, "policyTypes": ["Ingress"], "ingress": ingress}});
     world.change(&mut tenant, |rendered| {
@@ -121,9 +122,9 @@ async fn a_service_and_its_network_policy_leave_the_old_pods_only_when_the_new_o
     // The first version, another name, a further label, another port, and one label fewer, which the old pods match too.
     let (renamed, labelled) = (json!({"app": "next"}), json!({"app": "next", "release": "two"}));
     let versions = [
-        ("web", 1, (json!({"app": "web"}), 8080), false),
-        ("next", 1, (renamed.clone(), 8080), true),
-        ("next", 2, (labelled.clone(), 8080), true),
+        ("web", 1, (json!({"app": "web"}), 80), false),
+        ("next", 1, (renamed.clone(), 80), true),
+        ("next", 2, (labelled.clone(), 80), true),
         ("next", 3, (labelled, 9090), true),
         ("next", 4, (renamed, 9090), false),
     ];
