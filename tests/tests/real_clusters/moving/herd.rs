@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
 use kube::Api;
-use kube::api::{DeleteParams, ListParams};
+use kube::api::{DeleteParams, ListParams, PostParams};
 use roadstead_class::RECORD_CONFIG_MAP;
 use roadstead_tests::cli;
 use roadstead_tests::group::Group;
@@ -24,13 +24,15 @@ const VOLUMES: [&str; 4] = ["old", "own-store-0", "own-store-1", "shared"];
 pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -> Result<()> {
     let stages = Stages::of(group, TENANT)?;
     change_spec(group, TENANT, "class", "herd@2.0.0")?;
-    until_job_has(home, 1).await?;
-    let (pods, of_job) = (Api::<Pod>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?), "job-name=once");
-    pods.delete_collection(&DeleteParams::default(), &ListParams::default().labels(of_job)).await?;
-    home.site.until_pods(TENANT, 2).await?;
+    until_job_has_run(home).await?;
 
+    let services = Api::<Service>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);
+    let foreign = json!({"metadata": {"name": "by-hand"}, "spec": {"ports": [{"port": 80}]}});
+    services.create(&PostParams::default(), &serde_json::from_value(foreign)?).await?;
     cli::run(group, 1, &["move", TENANT, "--to", away.site.name, "--hold", "--max-stop", "1h"])?;
     stages.until_new_round().await?;
+    stages.until("the foreign Service is named", |now| now.differences.iter().any(|note| note.contains("Service/by-hand"))).await?;
+    services.delete("by-hand", &DeleteParams::default()).await?;
     let held = nodes_by_claim(&home.holders(TENANT).await?);
     ensure!(held.keys().eq(["old", "shared"]), "the source holds other volumes than those that a second pod may mount: {held:?}");
     let held = nodes_by_claim(&away.holders(TENANT).await?);
@@ -64,7 +66,28 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
     cli::run(group, 1, &["migration", "back", TENANT])?;
     arrives(&stages, away, home).await?;
     ensure!(cron_jobs.get("leap-day").await?.metadata.uid != left, "the old CronJob would catch up on the other cluster's runs");
-    Ok(())
+    job_runs_again_in_an_old_copy(group, &stages, home, away).await
+}
+
+/// The old copy in `away` remembers the Job as completed, but receives data on which the Job must still run.
+async fn job_runs_again_in_an_old_copy(group: &Group, stages: &Stages, home: &Cloud, away: &Cloud) -> Result<()> {
+    cli::run(group, 1, &["hibernate", TENANT, "--wait", "--timeout", "300s"])?;
+    let jobs = Api::<Job>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);
+    jobs.delete("once", &DeleteParams::background()).await?;
+    cli::run(group, 1, &["move", TENANT, "--to", away.site.name, "--i-know"])?;
+    stages.until_arrival(away.site.name).await?;
+    cli::run(group, 1, &["wake", TENANT])?;
+    until_job_has_run(away).await?;
+    cli::run(group, 1, &["move", TENANT, "--to", home.site.name, "--i-know"])?;
+    arrives(stages, away, home).await
+}
+
+/// Waits until the tenant's Job has run, and deletes its pod.
+async fn until_job_has_run(cloud: &Cloud) -> Result<()> {
+    until_job_has(cloud, 1).await?;
+    let pods = Api::<Pod>::namespaced(cloud.site.client.clone(), &cloud.site.namespace_of(TENANT).await?);
+    pods.delete_collection(&DeleteParams::default(), &ListParams::default().labels("job-name=once")).await?;
+    cloud.site.until_pods(TENANT, 2).await.map(drop)
 }
 
 /// Waits until the tenant's Job is complete, and this number of its pods has succeeded.
