@@ -30,11 +30,9 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
                 devices.map(|(name, _)| format!("volume {name} is a block device, and only files can be copied")).collect();
             let is_source = tenant.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
-            let known = match is_source {
-                true if is_after_restore(tenant) => undone_class_change(tenant, &interpreter.observe(tenant)?),
-                true => None,
-                false => orphan(interpreter, tenant),
-            };
+            let is_restored = is_source && is_after_restore(tenant);
+            let undone = if is_restored { undone_class_change(tenant, &interpreter.observe(tenant)?) } else { None };
+            let known = undone.or_else(|| orphan(interpreter, tenant, is_source));
             [Vec::from_iter(known), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
         }
     };
@@ -79,10 +77,11 @@ fn undone_class_change(tenant: &DesiredTenant, seen: &TenantSeen) -> Option<Stri
     reconcile::undone_class_change(&tenant.intent, seen).filter(|_| is_after_restore(tenant))
 }
 
-/// Whether the target has an orphan of the tenant. If the tenant cannot be observed at present, the agent protects the orphan later.
-fn orphan(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Option<String> {
+/// Whether the target has an orphan of the tenant, or the source only an unfinished copy. If the tenant cannot be observed at present, the
+/// agent protects these volumes later.
+fn orphan(interpreter: &impl Interpreter, tenant: &DesiredTenant, is_source: bool) -> Option<String> {
     let is_found = interpreter.observe(tenant).is_ok_and(|seen| reconcile::finds_orphan(&tenant.intent, &seen));
-    is_found.then(|| reconcile::ORPHAN_IN_TARGET.to_owned())
+    is_found.then(|| if is_source { reconcile::UNFINISHED_COPY } else { reconcile::ORPHAN_IN_TARGET }.to_owned())
 }
 
 /// The tenant's volumes, if the placement service waits for them to choose their ways. `None` after a check that has found an obstacle.

@@ -25,6 +25,7 @@ use crate::migration::{
 };
 use crate::occupancy::{Share, place_in, places};
 use crate::plan::{Run, for_restart};
+use crate::reconcile::UNFINISHED_COPY;
 use crate::schedule::{self, Cause, PlacementCache, Reason};
 use crate::shared_storage::{StorageCommand, Way, way_of_next_move};
 use crate::state::State;
@@ -462,6 +463,9 @@ pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, R
         return refused("not every replica can move tenants yet; upgrade all replicas first");
     }
     match tenant.phase {
+        Phase::Bound { .. } if state.trouble_of(tenant.id).is_some_and(|trouble| trouble.why == UNFINISHED_COPY) => {
+            refused(UNFINISHED_COPY)
+        }
         Phase::Bound { binding, .. } => Ok(binding),
         Phase::Moving(_) if let Some(binding) = settled_place(state, tenant) => {
             why_source_is_needed(state, tenant).map_or(Ok(binding), |why| refused(&why))

@@ -112,7 +112,7 @@ pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
 /// volumes are all that is left.
 fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     // A move or a drain of this tenant must not start it either.
-    let is_at_home = wanted.copy.is_none() || begins_to_leave(wanted) || wanted.is_at(Side::Source, Stage::RollBack);
+    let is_at_home = wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Source && !copy.stage.is_switched());
     let is_new = is_at_home && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
     let has_volume = seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
     matches!(wanted.role, Role::Run | Role::Stopped) && is_new && has_volume && seen.receiving && seen.handed_over.is_none()
