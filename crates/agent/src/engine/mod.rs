@@ -224,11 +224,12 @@ impl<I: Interpreter> Engine<I> {
     }
 
     fn receive_intent(&mut self, message: &v1::WatchIntentResponse) {
-        let before = self.intent.generation();
+        let awaits_reports = |intent: &ReceivedIntent| intent.cluster().tenants.iter().any(|tenant| tenant.restore.awaits_reports);
+        let (before, was_restoring) = (self.intent.generation(), awaits_reports(&self.intent));
         let Some(changed) = self.intent.receive(message) else { return };
-        if changed.is_empty() && self.intent.generation() != before {
-            // The change does not affect the cluster. Reports are repeated, because their meaning for the placement service may have
-            // changed.
+        // Reports are repeated if their meaning for the placement service may have changed: after a change that does not affect the
+        // cluster, and after the wait of a restore, during which the service drops the troubles of newer epochs.
+        if changed.is_empty() && self.intent.generation() != before || was_restoring && !awaits_reports(&self.intent) {
             self.reporter.repeat();
         }
         self.movers.follow(&self.interpreter, self.intent.tenants());

@@ -104,6 +104,9 @@ impl Applier<'_> {
     /// stopped, because they may be running in a cluster that has not reported.
     fn take_back_handovers(&mut self) {
         let sightings = std::mem::take(&mut self.state.records.sightings);
+        for (id, sighting) in sightings.iter() {
+            self.note_handover(*id, sighting);
+        }
         if has_waiver(self.state) {
             return;
         }
@@ -114,6 +117,16 @@ impl Applier<'_> {
             // Skip a tenant that has run since the handover. Such a tenant got a newer epoch when its cluster reported it.
             let Some(tenant) = self.state.tenant_by_id(*id).filter(|tenant| is_newer_place(tenant, epoch)) else { continue };
             self.adopt_reported(cluster, tenant, ObservedPhase::HandedOver);
+        }
+    }
+
+    /// Records that a tenant does not run in its cluster, if this cluster has handed it over since the backup.
+    fn note_handover(&mut self, id: TenantId, sighting: &Sighting) {
+        let Some(tenant) = self.state.tenant_by_id(id).filter(|_| self.state.level() >= FeatureLevel::RESTORED_DELETIONS) else { return };
+        if let Phase::Bound { binding, running: true } = tenant.phase
+            && sighting.handover.is_some_and(|(epoch, cluster)| cluster == binding.cluster && epoch > binding.epoch)
+        {
+            self.keep_tenant(Tenant { phase: Phase::Bound { binding, running: false }, ..tenant }, None);
         }
     }
 

@@ -6,11 +6,12 @@ use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
 use roadstead_core::migration::{Control, Side, Stage};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::reconcile::{
-    Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, VolumeSeen, observed_phase, reconcile,
-    recorded_by_claim,
+    Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, UNFINISHED_COPY, VolumeSeen,
+    observed_phase, reconcile, recorded_by_claim,
 };
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
 use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant, Report};
+use roadstead_core::tenant::Phase;
 use roadstead_core::time::{Millis, Timestamp};
 
 use super::common::*;
@@ -322,6 +323,7 @@ fn after_a_waiver_of_the_source_a_tenant_that_has_returned_there_shows_its_troub
     let mut fleet = restored(&backup(Some(Stage::Soak)));
     report_after_restore(&mut fleet, "c1", Some((later(2), HandedOver)));
     fleet.must(Ask::WaiveFence { cluster: None });
+    assert!(matches!(fleet.tenant("a").phase, Phase::Bound { running: false, .. }), "its cluster has handed it over");
     fleet.refused(control(Control::Back));
     let (id, trouble) = (fleet.tenant("a").id, Some((TroubleKind::Blocked, "its namespace has a newer epoch".to_owned())));
     let seen = ObservedFacts { id, epoch: later(2), volumes: Vec::new(), trouble };
@@ -359,4 +361,23 @@ fn a_move_neither_overwrites_nor_deletes_an_orphan_in_its_target() {
     assert!(step(&fleet, &incomplete).actions.contains(&Action::Claim));
     fleet.must(control(Control::Abort));
     assert_eq!((step(&fleet, &orphan).actions, step(&fleet, &orphan).condition), (Vec::new(), Condition::Absent));
+}
+
+#[test]
+fn an_unfinished_copy_is_neither_moved_nor_reported_as_ready_for_the_last_round() {
+    let mut fleet = backup(None);
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, UNFINISHED_COPY)));
+    let refused = fleet.refused(Ask::MoveTenant { name: name("a"), to: Some(name("c1")), options: OPTIONS }).to_string();
+    assert!(refused.contains("unfinished copy"), "{refused}");
+
+    let volumes = [(name("data"), VolumeSeen::Present { uid: VolumeUid(9), bytes: 10 })].into();
+    let seen =
+        TenantSeen { namespace: NamespaceSeen::Ours(Epoch::default()), stopped: true, receiving: true, volumes, ..TenantSeen::default() };
+    for stage in [Stage::Reserve, Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy] {
+        let mut wanted = intent(&backup(Some(stage)), Side::Source);
+        wanted.volumes.iter_mut().for_each(|volume| volume.uid = None);
+        let step = super::restore_fleet::step_of(&wanted, &seen);
+        assert_eq!(observed_phase(&wanted, &seen, &step.condition), None, "{stage:?}");
+        assert_eq!((step.actions, step.condition), (Vec::new(), Condition::Blocked(UNFINISHED_COPY.to_owned())), "{stage:?}");
+    }
 }
