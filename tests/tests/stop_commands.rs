@@ -105,6 +105,8 @@ async fn a_pod_in_an_unknown_state_is_replaced(world: &World, job: &mut DesiredT
         let old = pods.get("db-0").await?.metadata.uid;
         ensure!(world.kube.execute(job, &Action::Stop).await.is_ok() == (*run == works));
         job.intent.role = Role::Run;
+        let diffs = world.kube.diff(job).await?;
+        ensure!(diffs.iter().any(|diff| diff.object == "StatefulSet/db" && diff.note.contains("must be undone")), "{diffs:?}");
         until_replaced(world, job, old).await?;
         has_notice(world, because)?;
     }

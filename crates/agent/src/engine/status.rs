@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use roadstead_api::v1;
 use roadstead_core::cluster::{Capacity, ClusterEntry, GrowthRoom};
 use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::migration::{MoverSupport, ObservedProgress};
 use roadstead_core::observed::{ClusterDetails, ClusterInfo};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
@@ -138,8 +138,10 @@ impl<'a> Sources<'a> {
         let status = |intent: &'a TenantIntent| {
             let (seen, condition) = (self.seen(intent.id)?, self.condition(intent.id, steps.get(&intent.id).copied())?);
             // The worker may have changed the tenant since the last observation, so the tenant is reported after the worker has finished.
-            // Only a loss is reported at once, because no worker can undo it.
-            if self.workers.has(intent.id) && (seen.stopped || !is_loss(&condition)) {
+            // Only a loss is reported at once, because no worker can undo it, and the wait for a slow worker, which proves no phase.
+            let waits =
+                matches!(condition, Condition::Progressing(_) | Condition::Late(_)) && matches!(intent.role, Role::Run | Role::Stopped);
+            if self.workers.has(intent.id) && (seen.stopped || !(is_loss(&condition) || waits && self.workers.is_slow(intent.id))) {
                 return None;
             }
             Some(TenantStatus { intent, seen, condition, class_digest: self.intent.class_digest(intent.id) })

@@ -17,6 +17,8 @@ use crate::interpreter::{DesiredTenant, Failed, Interpreter};
 
 /// How long a stop may go on when its tenant should run again. Quick commands of a class end in this time, so their pods need no restart.
 const STOP_GRACE: Duration = Duration::from_secs(2);
+/// Most workers end within this time, and their tenants are reported afterwards.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// How a worker ended when none of its actions failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +37,7 @@ pub(super) type Finished = (TenantId, Result<Ended, Failed>);
 struct Worker {
     slot: Slot,
     task: task::Id,
+    began: Instant,
 }
 
 /// All workers, and the tenants that must wait before they get another worker.
@@ -61,6 +64,11 @@ impl Workers {
 
     pub(super) fn has(&self, id: TenantId) -> bool {
         self.in_work.contains_key(&id)
+    }
+
+    /// Whether the tenant's worker has been busy for [`SLOW_AFTER`].
+    pub(super) fn is_slow(&self, id: TenantId) -> bool {
+        self.in_work.get(&id).is_some_and(|worker| worker.began.elapsed() >= SLOW_AFTER)
     }
 
     /// Starts workers for the steps, in this order, as long as slots are free.
@@ -91,7 +99,7 @@ impl Workers {
             let is_new = self.started.is_new(*id, &step.actions);
             let work = carry_out(interpreter.clone(), tenant.clone(), step.actions.clone(), slot.clone(), is_new);
             let task = self.tasks.spawn(work).id();
-            self.in_work.insert(*id, Worker { slot, task });
+            self.in_work.insert(*id, Worker { slot, task, began: now });
         }
     }
 

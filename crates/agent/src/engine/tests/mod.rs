@@ -87,6 +87,16 @@ async fn a_lost_volume_is_still_reported_when_the_cluster_can_no_longer_be_obser
     assert!(times.get() > 1 && seen.observed == 0, "the tenant's state should be unknown: {seen:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_tenant_whose_action_hangs_is_reported_as_waiting() {
+    let mut service = RestoredService::new(TestCluster::new(0, true)).await;
+    service.send_all(vec![v1::TenantIntent { role: v1::tenant_intent::Role::Stopped.into(), ..tenant() }], 7).await;
+    let reports = service.accept_reports(REPEAT_EVERY / 4).await;
+    let seen: Vec<_> = reports.iter().flat_map(|report| &report.tenants).collect();
+    assert!(seen.iter().all(|seen| seen.observed() == Observed::Unspecified), "{seen:?}");
+    assert!(seen.iter().any(|seen| seen.trouble.as_ref().is_some_and(|trouble| trouble.kind() == Kind::Waits)), "{seen:?}");
+}
+
 /// A placement service that was restored from a backup and therefore asks for complete reports, and the agent of one cluster.
 struct RestoredService {
     cluster: TestCluster,
@@ -129,6 +139,22 @@ impl RestoredService {
             accepted.push(report);
         }
         accepted
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_trouble_of_a_newer_epoch_is_reported_again_when_the_wait_of_a_restore_ends() {
+    let mut service = RestoredService::new(TestCluster::new(0, true)).await;
+    service.events.send(ServiceEvent::StreamStarted).await.unwrap();
+    for (generation, awaits_reports) in [(7, true), (8, false)] {
+        let tenants = vec![v1::TenantIntent { epoch: Some(at(2)), awaits_reports, ..tenant() }];
+        service.send(v1::WatchIntentResponse { tenants, ..Default::default() }, generation).await;
+        let (until, mut is_reported) = (Instant::now() + REPEAT_EVERY / 4, false);
+        while let Ok(report) = tokio::time::timeout_at(until, service.reports.recv()).await {
+            is_reported |= report.unwrap().tenants.iter().any(|seen| seen.trouble.is_some());
+            service.events.send(ServiceEvent::ReportAccepted(v1::ObserveResponse::default())).await.unwrap();
+        }
+        assert!(is_reported, "generation {generation}");
     }
 }
 

@@ -61,6 +61,10 @@ impl TenantWork<'_> {
                 diffs.push(ObjectDiff { object: id.to_string(), change: Change::Deleted.into(), before, ..ObjectDiff::default() });
             }
         }
+        if let Some(object) = self.workload_to_undo() {
+            let note = "the commands of an unfinished stop must be undone".to_owned();
+            diffs.push(ObjectDiff { object, change: Change::Changed.into(), note, ..ObjectDiff::default() });
+        }
         Ok(diffs)
     }
 

@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Api;
 use kube::api::AttachParams;
 use roadstead_class::Exec;
+use roadstead_core::intent::Role;
 use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tracing::info;
 
@@ -69,12 +70,23 @@ impl TenantWork<'_> {
         }
         let mut record = self.read_record().await?;
         while let Some(command) = record.stopping.pop() {
-            if !command.undo.is_empty() && self.running_pods(&command.workload).contains(&(command.pod.clone(), command.uid.clone())) {
+            if self.needs_undo(&command) {
                 self.undo(command).await?;
                 self.write_record(&record).await?;
             }
         }
         self.write_record(&record).await
+    }
+
+    fn needs_undo(&self, command: &StopCommand) -> bool {
+        !command.undo.is_empty() && self.running_pods(&command.workload).iter().any(|(_, uid)| *uid == command.uid)
+    }
+
+    /// A workload in which a command must be undone before the tenant runs again.
+    pub(super) fn workload_to_undo(&self) -> Option<String> {
+        let commands = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.record.as_ref()?.stopping.clone()))?;
+        let found = commands.into_iter().find(|command| self.desired.intent.role == Role::Run && self.needs_undo(command));
+        found.map(|command| command.workload)
     }
 
     /// Undoes a command, or replaces its pod if the pod's state stays unknown: retrying could keep the tenant down forever, and a new pod
