@@ -13,6 +13,10 @@ use super::process::{Identity, Process, Program};
 
 /// Name of the file.
 pub(super) const FILE: &str = "tenant.json";
+/// A file that holds space for the next record, so that a tenant can still be stopped and handed over when its disk is full.
+const SPARE_FILE: &str = "tenant.spare";
+/// Enough for a record with long command lines.
+const SPARE_BYTES: usize = 16 << 10;
 
 /// A volume that was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,8 +102,21 @@ impl Record {
     }
 
     pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
-        write_whole(&folder.join(FILE), &serde_json::to_vec_pretty(self).map_err(io::Error::other)?)
+        let (bytes, spare) = (serde_json::to_vec_pretty(self).map_err(io::Error::other)?, folder.join(SPARE_FILE));
+        match write_whole(&folder.join(FILE), &bytes) {
+            Err(error) if is_full(&error) && std::fs::remove_file(&spare).is_ok() => write_whole(&folder.join(FILE), &bytes)?,
+            result => result?,
+        }
+        if !spare.metadata().is_ok_and(|found| found.len() == SPARE_BYTES as u64) {
+            let _as_much_as_fits = std::fs::write(spare, vec![b' '; SPARE_BYTES]);
+        }
+        Ok(())
     }
+}
+
+/// Whether a write has failed for lack of space.
+pub(super) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// The temporary file of a tenant's record. It remains if an agent ends while it writes the record.

@@ -25,7 +25,10 @@ use crate::local::{remove_folder, secrets};
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 fn io_failed(what: &str, error: &io::Error) -> Failed {
-    Failed::Transient { why: format!("{what}: {error}"), retry_after: None }
+    let why = format!("{what}: {error}");
+    // These errors need an operator, so a move must not keep its tenant stopped while it waits for them to pass.
+    let lasts = record::is_full(error) || error.kind() == io::ErrorKind::ReadOnlyFilesystem;
+    if lasts { Failed::Refused(why) } else { Failed::Transient { why, retry_after: None } }
 }
 
 impl Tenant {

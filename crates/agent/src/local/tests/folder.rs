@@ -134,7 +134,7 @@ async fn a_deletion_that_was_interrupted_anywhere_is_completed() {
         }
         steps += 1;
     }
-    assert_eq!(steps, 6, "the two things that identify the volume, three folders, the record");
+    assert_eq!(steps, 7, "the two things that identify the volume, three folders, the spare space, the record");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
