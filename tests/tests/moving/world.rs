@@ -65,7 +65,7 @@ impl World {
         self.folder.path().join(name)
     }
 
-    fn command(&self, arguments: &[&str]) -> Result<Command> {
+    pub(crate) fn command(&self, arguments: &[&str]) -> Result<Command> {
         let mut command = Command::new(binary()?);
         command
             .args(arguments)

@@ -7,6 +7,7 @@ use roadstead_api::v1;
 use tokio::io::AsyncReadExt;
 
 use super::kinds::one_of_kind;
+use super::moves::stops::until_none_is_stopped;
 use crate::apply::put::send;
 use crate::client::leader::{LeaderLookup, no_leader};
 use crate::client::{Client, Connection, Services, request_id};
@@ -378,9 +379,10 @@ impl Backup {
 impl Restore {
     async fn run(self) -> Result<(), Failure> {
         let client = self.connection.connect()?;
-        let leader = client.leader().await?;
         let path = self.file.display().to_string();
         let mut file = tokio::fs::File::open(&self.file).await.map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
+        until_none_is_stopped(&client).await;
+        let leader = client.leader().await?;
         let (sender, receiver) = tokio::sync::mpsc::channel(CHUNKS_AHEAD);
         let reader = tokio::spawn(async move {
             let mut first = true;

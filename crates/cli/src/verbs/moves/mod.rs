@@ -2,7 +2,7 @@
 //!
 //! Modules in reading order: `begin` (`move`), `control` (`migration`), `drain`, `rebalance`, `follow` (`--wait` and `--watch`), `read`
 //! (`get` and `describe` of migrations), `document` (a migration as a document, a table row and text), `troubles` (what holds a
-//! migration up), `ways` (`--volumes`).
+//! migration up), `ways` (`--volumes`), `stops` (what `admin restore` waits for).
 
 mod begin;
 mod control;
@@ -13,6 +13,7 @@ pub mod read;
 mod document;
 mod troubles;
 mod ways;
+pub(super) mod stops;
 
 pub use begin::Move;
 pub use control::MigrationVerb;
