@@ -27,6 +27,13 @@ pub(crate) fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut cargo = command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(arguments);
+    // `cargo run` sets these variables for xtask. The build script of `ring` depends on them, so most crates would be built again whenever a
+    // developer switches between xtask and cargo.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            cargo.env_remove(name);
+        }
+    }
     if !has_incremental_data() {
         cargo.env("CARGO_INCREMENTAL", "0");
     }
