@@ -184,11 +184,13 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
     if is_uncertain && role == Role::Run && known.is_empty() && state.level() >= FeatureLevel::MIGRATION {
         return None;
     }
+    // A copy may fill a lost volume again. The cluster in which the tenant runs must not create it.
+    let is_binding = |uid: &VolumeUid| *uid != VolumeUid::LOST || is_serving(tenant, cluster);
     let volume = |volume: &crate::class::VolumeSpec| VolumeIntent {
         name: volume.name.clone(),
         size: spec.size_of(volume),
         storage: volume.storage.clone(),
-        uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid).filter(|uid| *uid != VolumeUid::LOST),
+        uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid).filter(is_binding),
     };
     let copy = old_copy.map(|copy| as_source(state, tenant, copy)).or_else(|| copy_of(state, tenant, cluster));
     let is_left_behind = copy.is_some() && !is_serving(tenant, cluster);

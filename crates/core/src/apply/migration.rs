@@ -293,9 +293,9 @@ impl Applier<'_> {
         if before.serving().cluster != after.serving().cluster {
             let other = self.state.facts_of(tenant.id).cloned().unwrap_or_default();
             let mut own = std::mem::replace(&mut record.other_facts, other);
-            // A lost detached volume does not move, but the old copies that have it must still be kept.
+            // A lost detached volume does not move. Its record does, so that old copies with it are kept, and it is never created empty.
             for name in lost_detached(self.state, tenant.id) {
-                if own.volume(name).is_none() && own.volumes.len() < MAX_VOLUMES && !tenant.old_copies.is_empty() {
+                if own.volume(name).is_none() && own.volumes.len() < MAX_VOLUMES {
                     own.volumes.push((name.clone(), VolumeUid::LOST));
                 }
             }

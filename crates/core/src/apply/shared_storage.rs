@@ -77,7 +77,7 @@ impl Applier<'_> {
         }
     }
 
-    /// Chooses a copy for the volumes that a tenant has got since the choice of ways. The other cluster has disks of its own for them.
+    /// Chooses a copy for the volumes that a tenant has got since the choice of ways. The other cluster gets disks of its own for them.
     pub(super) fn copy_added_volumes(&mut self, tenant: &Tenant) {
         let Some(mut record) = self.state.records.reattachments.get(&tenant.id).map(|record| Reattachment::clone(record)) else { return };
         let class = self.state.class(tenant.spec.class.as_str(), &tenant.spec.version);

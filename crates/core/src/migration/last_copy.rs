@@ -31,16 +31,18 @@ pub fn detached_loss(state: &State, tenant: &Tenant) -> Option<String> {
         let cluster = &state.cluster_by_id(copy.binding.cluster)?.spec.name;
         Some(format!(
             "its detached volume {volume} is gone, so {cluster} keeps its copy; `roadstead move {name} --to {cluster}` gets the volume \
-             back, and `roadstead migration finish {name} --i-know` gives it up"
+             back as it was there, and `roadstead migration finish {name} --i-know` gives it up"
         ))
     })
 }
 
-/// Why a new class version must not mount its volumes, as a message for people: the tenant would be stopped, or get an empty volume, although
-/// a copy still has the data.
+/// Why a new class version must not mount its volumes, as a message for people: the tenant would be stopped for the loss of one of them.
 pub(crate) fn mounts_lost_volume(state: &State, tenant: &Tenant, class: &ClassVersion) -> Option<String> {
-    let is_mounted = lost_detached(state, tenant.id).any(|lost| class.volumes.iter().any(|volume| volume.name == *lost));
-    detached_loss(state, tenant).filter(|_| is_mounted).map(|loss| format!("version {} mounts a lost volume: {loss}", class.version))
+    let lost = lost_detached(state, tenant.id).find(|lost| class.volumes.iter().any(|volume| volume.name == **lost))?;
+    let loss = detached_loss(state, tenant).unwrap_or_else(|| {
+        format!("its detached volume {lost} is gone, and no copy has it; for an empty volume, use a version that gives it another name")
+    });
+    Some(format!("version {} mounts a lost volume: {loss}", class.version))
 }
 
 /// Why a migration must not stop its tenant without a confirmation, as a message for people: the target may have only a part of a detached

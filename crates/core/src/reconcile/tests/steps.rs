@@ -190,3 +190,10 @@ fn a_tenant_that_should_start_with_empty_volumes_does_not_start_with_an_unfinish
     placed.volumes[0].uid = Some(VolumeUid(1));
     assert_eq!(step(&placed, &seen).actions[0], Action::Claim, "the placement service has chosen this copy");
 }
+
+#[test]
+fn a_cluster_that_the_tenant_has_left_creates_no_volume_of_a_later_version() {
+    let seen = TenantSeen { namespace: NamespaceSeen::Ours(epoch(1)), volumes: [(name("data"), present(20))].into(), ..nothing() };
+    let creates = |stage| step(&leaving(wanted(1, 1, Role::Stopped), stage), &seen).actions.contains(&Action::MakeVolume(name("logs")));
+    assert_eq!([Stage::Reserve, Stage::Activate, Stage::Soak].map(creates), [true, false, false]);
+}

@@ -57,16 +57,40 @@ fn a_detached_volume_that_is_back_or_is_lost_everywhere_keeps_nothing() {
     }
 }
 
-#[test]
-fn no_version_mounts_a_lost_volume_while_a_copy_has_it() {
-    let mut fleet = soaking();
-    lose_aux(&mut fleet);
+/// Publishes a version with the volume `aux`. Returns the request that gives the tenant this version.
+fn mount_aux(fleet: &mut Fleet) -> Ask {
     let mut with_aux = class("with-aux", 100);
     with_aux.volumes.push(with_aux.volumes[0].clone());
     with_aux.volumes[1].name = name("aux");
     fleet.must(Ask::PutClass { class: Box::new(with_aux) });
     let spec = Box::new(roadstead_core::tenant::TenantSpec { version: "with-aux".to_owned(), ..fleet.tenant("a").spec });
-    assert!(refusal(&mut fleet, Ask::UpdateTenant { spec, expected: None }).contains("mounts a lost volume"));
+    Ask::UpdateTenant { spec, expected: None }
+}
+
+#[test]
+fn no_version_mounts_a_lost_volume_while_a_copy_has_it() {
+    let mut fleet = soaking();
+    lose_aux(&mut fleet);
+    let update = mount_aux(&mut fleet);
+    assert!(refusal(&mut fleet, update).contains("mounts a lost volume"));
+}
+
+#[test]
+fn a_move_keeps_the_record_of_a_volume_that_no_copy_has() {
+    let mut fleet = soaking();
+    report_aux(&mut fleet, "c1", VolumeUid::LOST);
+    move_on(&mut fleet, "c0", 10, Stage::Soak);
+    let update = mount_aux(&mut fleet);
+    assert!(refusal(&mut fleet, update).contains("aux is gone, and no copy has it"));
+}
+
+#[test]
+fn a_volume_whose_loss_is_reported_after_its_version_is_not_created_again() {
+    let mut fleet = soaking();
+    let update = mount_aux(&mut fleet);
+    fleet.must(update);
+    report_aux(&mut fleet, "c1", VolumeUid::LOST);
+    assert_eq!(intent_in(&fleet, "c1").expect("the tenant is there").volumes[1].uid, Some(VolumeUid::LOST));
 }
 
 #[test]
