@@ -74,3 +74,26 @@ async fn until_started_with(world: &World, password: &str, left: Option<&PathBuf
     })
     .await
 }
+
+#[tokio::test]
+async fn a_dropped_secret_that_is_lost_after_a_move_is_neither_generated_again_nor_deleted_in_the_source() -> Result<()> {
+    let world = World::start().await?;
+    let document = |kind, name, spec| format!("apiVersion: roadstead.dev/v1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n");
+    let common = "requests: {cpu: 10m, memory: 1Mi, pods: 1, largestPod: {cpu: 10m, memory: 1Mi}}, volumes: [{name: data, size: 1Mi}]";
+    world.apply(&document("Class", "vault", format!("version: 1.0.0, {common}, secrets: [{{name: db, generate: {{key: 16}}}}]")))?;
+    world.apply(&document("Class", "vault", format!("version: 2.0.0, {common}")))?;
+    let set_version = |version| world.apply(&document("Tenant", "anvils", format!("owner: acme, class: vault@{version}")));
+    let secret = || anyhow::Ok(world.volume("anvils")?.context("the tenant has no volume")?.join("../../secrets/db"));
+    world.run(&["place", "anvils", "--owner", "acme", "--class", "vault@1.0.0", "--wait"])?;
+    let original = secret()?;
+    set_version("2.0.0")?;
+    until("both clusters can move the tenant", async || world.run(&["move", "anvils", "--wait"])).await?;
+    fs::remove_dir_all(secret()?)?;
+
+    world.run(&["migration", "back", "anvils"])?;
+    until("the return names the secret", async || says(&world.get("migration", "anvils")?.to_string(), &["secret db is lost"])).await?;
+    set_version("1.0.0")?;
+    until("the tenant reports the loss", async || says(&world.get("tenant", "anvils")?.to_string(), &["SecretLost"])).await?;
+    ensure!(original.join("key").exists() && !secret()?.exists());
+    Ok(())
+}

@@ -36,7 +36,7 @@ spec:
   - {name: own, size: 32Mi, storage: fast, accessMode: ReadWriteOncePod, perReplica: {of: StatefulSet/store, count: 2}}
   - {name: shared, size: 32Mi, storage: fast, accessMode: ReadWriteMany}
   - {name: old, size: 32Mi, storage: fast}
-  secrets: [{name: old-key, generate: {key: 32}}]
+  secrets: [{name: old-key, generate: {key: 32}}, {name: lost-key, generate: {key: 32}}]
   podSecurity: baseline
   manifests: [herd/*.yaml]
   retain: 1h

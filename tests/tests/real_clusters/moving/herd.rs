@@ -1,5 +1,5 @@
 //! A tenant moves from one node to two nodes and back. It has a `ReadWriteOncePod` volume for each of its two replicas, a `ReadWriteMany` volume,
-//! a volume and a secret that its class has dropped, and a Job that has completed.
+//! a volume and two secrets that its class has dropped, and a Job that has completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,8 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
     let services = Api::<Service>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);
     let foreign = json!({"metadata": {"name": "by-hand"}, "spec": {"ports": [{"port": 80}]}});
     services.create(&PostParams::default(), &serde_json::from_value(foreign)?).await?;
+    let secrets = Api::<Secret>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);
+    secrets.delete("lost-key", &DeleteParams::default()).await?;
     cli::run(group, 1, &["move", TENANT, "--to", away.site.name, "--hold", "--max-stop", "1h"])?;
     stages.until_new_round().await?;
     stages.until("the foreign Service is named", |now| now.differences.iter().any(|note| note.contains("Service/by-hand"))).await?;
@@ -59,6 +61,7 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
         keys.push(Api::<Secret>::namespaced(site.client.clone(), &site.namespace_of(TENANT).await?).get("old-key").await?.data);
     }
     ensure!(keys[0] == keys[1] && json!(record.data).to_string().contains("old-key"), "the dropped secret differs, or is not recorded");
+    ensure!(json!(record.data).to_string().contains("lost-key"), "an undo would generate the lost secret again");
 
     // Moving back must work, although the old volumes are smaller than the new volumes and cannot grow.
     let cron_jobs = Api::<CronJob>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);

@@ -1,10 +1,13 @@
 //! Hands a tenant over to another cluster. The source collects the tenant's secrets, certificates, ceded fields and completed Jobs, and
 //! the target creates them. The source also records that the tenant was handed over.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use roadstead_class::{EPOCH_LABEL, SecretSource, TENANT_LABEL};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::work::TenantWork;
@@ -22,11 +25,12 @@ use crate::mover_pod::protocol::SecretData;
 
 /// The entry of [`SecretData`] with everything that is not a generated secret. No Secret can have this name.
 const OTHERS: &str = "_others";
-/// The keys of [`OTHERS`] for the ceded fields, the names of completed Jobs, and the earlier versions. Every other key names a Secret that
-/// a controller has created. The values are JSON texts.
+/// The keys of [`OTHERS`] for the ceded fields, the names of completed Jobs, the earlier versions, and the lost secrets. Every other key
+/// names a Secret that a controller has created. The values are JSON texts.
 const CEDED: &str = "ceded";
 const COMPLETED_JOBS: &str = "completed-jobs";
 const EARLIER_VERSIONS: &str = "earlier-versions";
+const LOST_SECRETS: &str = "lost-secrets";
 
 impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
@@ -46,6 +50,7 @@ impl TenantWork<'_> {
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
         others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());
         others.insert(EARLIER_VERSIONS.to_owned(), json!(self.read_record().await?.earlier).to_string());
+        others.insert(LOST_SECRETS.to_owned(), json!(self.lost_secrets(&all).await?).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
     }
@@ -80,13 +85,14 @@ impl TenantWork<'_> {
             self.store_received_fields(fields).await?;
         }
         self.drop_old_cron_jobs().await?;
-        if let Some(names) = others.get(COMPLETED_JOBS) {
-            let unreadable = |error| Failed::Refused(format!("the names of the completed Jobs have arrived unreadable: {error}"));
-            self.skip_jobs(&serde_json::from_str(names).map_err(unreadable)?).await?;
+        if let Some(names) = parsed(&others, COMPLETED_JOBS)? {
+            self.skip_jobs(&names).await?;
         }
-        if let Some(earlier) = others.get(EARLIER_VERSIONS) {
-            let unreadable = |error| Failed::Refused(format!("the tenant's earlier versions have arrived unreadable: {error}"));
-            let (known, earlier) = (self.read_record().await?, serde_json::from_str(earlier).map_err(unreadable)?);
+        if let Some(lost) = parsed(&others, LOST_SECRETS)? {
+            self.record_lost_secrets(lost).await?;
+        }
+        if let Some(earlier) = parsed::<Vec<_>>(&others, EARLIER_VERSIONS)? {
+            let known = self.read_record().await?;
             if known.earlier != earlier {
                 self.write_record(&Record { earlier, class: self.desired.intent.class_version(), ..known }).await?;
             }
@@ -133,4 +139,10 @@ impl TenantWork<'_> {
         self.writer.store.put(kind, written, true);
         Ok(())
     }
+}
+
+/// The value of a key of [`OTHERS`]; `None` if the source's agent does not send this key.
+fn parsed<T: DeserializeOwned>(others: &BTreeMap<String, String>, key: &str) -> Result<Option<T>, Failed> {
+    let unreadable = |error| Failed::Refused(format!("the list `{key}` has arrived unreadable: {error}"));
+    others.get(key).map(|text| serde_json::from_str(text).map_err(unreadable)).transpose()
 }

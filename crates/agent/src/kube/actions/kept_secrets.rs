@@ -1,4 +1,7 @@
 //! Moves generated secrets that the class no longer generates. The tenant keeps them, because the data in a kept volume may need them.
+//! If such a secret is lost, its hash moves instead, so that an undo does not generate it again.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
@@ -15,7 +18,32 @@ use crate::kube::record::{RecordedSecret, core_object, renders_secret};
 use crate::kube::requests::call_opt;
 use crate::mover_pod::protocol::SecretData;
 
+/// The hashes of lost generated secrets, by name.
+pub(super) type LostSecrets = BTreeMap<String, String>;
+
 impl TenantWork<'_> {
+    /// The generated secrets that the class has dropped, and that are not among the `existing` ones.
+    pub(super) async fn lost_secrets(&self, existing: &SecretData) -> Result<LostSecrets, Failed> {
+        let (rendered, recorded) = (self.rendered()?, self.read_record().await?.secrets.into_iter());
+        let lost = recorded.filter(|(name, secret)| secret.generated && !renders_secret(rendered, name) && !existing.contains_key(name));
+        Ok(lost.filter_map(|(name, secret)| Some((name, secret.hash?))).collect())
+    }
+
+    /// Records the secrets that the source has lost. A tenant that moves back gets its old Secret again, unless this cluster has generated
+    /// another value in the soak time.
+    pub(super) async fn record_lost_secrets(&self, lost: LostSecrets) -> Result<(), Failed> {
+        let known = self.read_record().await?;
+        let mut record = known.clone();
+        for (name, hash) in lost {
+            let (id, own) = (core_object("Secret", &name), RecordedSecret { generated: true, hash: Some(hash) });
+            if let Some(live) = self.live(&id).filter(|_| known.secrets.get(&name).is_some_and(|other| *other != own)) {
+                self.writer.delete(&id, &self.namespace, &live).await?;
+            }
+            record.secrets.insert(name, own);
+        }
+        if record == known { Ok(()) } else { self.write_record(&record).await }
+    }
+
     /// The data of the kept secrets that still exist.
     pub(super) async fn kept_secrets(&self) -> Result<SecretData, Failed> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);

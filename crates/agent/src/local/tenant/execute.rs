@@ -63,6 +63,9 @@ impl Tenant {
         }
         self.record.epoch = (intent.epoch.incarnation.0, intent.epoch.index);
         let (receiving, handed_over) = recorded_by_claim(intent, (self.record.receiving, self.record.handed_over()));
+        if self.record.receiving && !receiving {
+            self.record_received_secrets();
+        }
         self.record.receiving = receiving;
         self.record.handed_over = handed_over.map(|epoch| (epoch.incarnation.0, epoch.index));
         self.record.class_mark = ClassMark::after_claim(intent, self.record.class_mark().as_ref()).map(|mark| mark.to_string());
@@ -249,17 +252,6 @@ impl Tenant {
         Ok(volumes.chain([secrets]).collect())
     }
 
-    /// Refuses to send the secrets while a generated secret is lost. The round would delete that secret in the target, which may have the last
-    /// copy.
-    pub(in crate::local) fn check_generated_secrets(&self, desired: &DesiredTenant) -> Result<(), Failed> {
-        let plans = desired.rendered.iter().flat_map(|rendered| &rendered.secrets);
-        let mut generated = plans.filter(|plan| matches!(plan.source, SecretSource::Generate { .. })).map(|plan| &plan.manifest.id.name);
-        match generated.find(|name| self.record.secrets.contains(name) && !self.secret(name).is_dir()) {
-            Some(name) => Err(Failed::Refused(format!("the generated secret {name} is lost; put it back"))),
-            None => Ok(()),
-        }
-    }
-
     pub(in crate::local) fn hand_over(&mut self, intent: &TenantIntent) -> Result<(), Failed> {
         self.check_owner(intent)?;
         if !self.processes.is_empty() {
@@ -353,7 +345,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Whether a secret has all keys that are generated for it.
-fn has_keys(folder: &Path, keys: &BTreeMap<String, u32>) -> bool {
+pub(super) fn has_keys(folder: &Path, keys: &BTreeMap<String, u32>) -> bool {
     secrets::read(folder).is_ok_and(|contents| keys.keys().all(|key| contents.contains_key(key)))
 }
 

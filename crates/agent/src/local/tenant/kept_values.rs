@@ -14,6 +14,7 @@ use roadstead_core::secret::SecretValues;
 
 use super::Tenant;
 use crate::given_secrets::{self, Change, Existing};
+use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::record::write_whole;
 use crate::local::secrets;
 
@@ -49,6 +50,28 @@ impl Tenant {
             Some(all) => write_whole(&self.generated_file(), &serde_json::to_vec(&all).map_err(io::Error::other)?),
             None => Ok(()),
         }
+    }
+
+    /// Adds the generated secrets that a copy has brought to the record, also those that the class has dropped. They are never generated again.
+    pub(super) fn record_received_secrets(&mut self) {
+        for name in self.generated_keys().into_keys() {
+            if self.secret(&name).is_dir() && !self.record.secrets.contains(&name) {
+                self.record.secrets.push(name);
+            }
+        }
+    }
+
+    /// Refuses to send the secrets while a generated secret is lost. The round would delete that secret in the target, which may have the last
+    /// copy.
+    pub(in crate::local) fn check_generated_secrets(&self, desired: &DesiredTenant) -> Result<(), Failed> {
+        let plans = desired.rendered.as_ref().map_or(&[][..], |rendered| &rendered.secrets);
+        let generated = self.with_new_generated_keys(plans).unwrap_or_else(|| self.generated_keys());
+        let Some(name) = generated.keys().find(|name| self.record.secrets.contains(name) && !self.secret(name).is_dir()) else {
+            return Ok(());
+        };
+        let is_dropped = plans.iter().all(|plan| plan.manifest.id.name != *name);
+        let or_give_up = if is_dropped { ", or give it up by creating its folder empty" } else { "" };
+        Err(Failed::Refused(format!("the generated secret {name} is lost; put it back{or_give_up}")))
     }
 
     /// A message if a text would overwrite a generated value.

@@ -8,7 +8,7 @@ use roadstead_core::id::{Name, VolumeUid};
 use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
-use super::execute::digest;
+use super::execute::{digest, has_keys};
 use super::{Findings, Tenant, original, routes};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
@@ -120,8 +120,9 @@ impl Tenant {
             let name = &plan.manifest.id.name;
             let exists = findings.secrets.get(name);
             match (exists, &plan.source) {
-                (Some(true), SecretSource::Generate { .. } | SecretSource::Texts) | (_, SecretSource::Given(_)) => {}
-                (Some(false), SecretSource::Generate { .. }) => {
+                (Some(true), SecretSource::Generate { keys }) if has_keys(&self.secret(name), keys) => {}
+                (Some(true), SecretSource::Texts) | (_, SecretSource::Given(_)) => {}
+                (Some(_), SecretSource::Generate { .. }) => {
                     return Name::new(name).map_or(PartSeen::Blocked(format!("secret {name} is gone")), PartSeen::Lost);
                 }
                 (None, SecretSource::Generate { .. }) | (None | Some(false), SecretSource::Texts) => all = PartSeen::Missing,
