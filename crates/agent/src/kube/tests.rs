@@ -292,17 +292,20 @@ fn a_vanished_pod_blocks_the_stop_until_its_node_is_back_or_deleted_and_the_reco
 }
 
 #[test]
-fn a_changed_config_map_is_unread_until_a_pod_starts_or_the_change_is_undone() {
+fn a_changed_config_map_is_unread_until_each_workload_starts_a_pod_or_the_change_is_undone() {
     let store = store();
     let maps = store.add(Kind { api_version: "v1".to_owned(), kind: "ConfigMap".to_owned() }).unwrap();
     let map =
         |mode: &str, page: &str| Manifest { id: core_object("ConfigMap", "settings"), body: json!({"data": {"MODE": mode, "page": page}}) };
     let variable = json!({"name": "MODE", "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "MODE"}}});
-    let web = Manifest {
-        id: ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: "web".to_owned() },
+    let reader = |name: &str| Manifest {
+        id: ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: name.to_owned() },
         body: json!({"spec": {"template": {"spec": {"containers": [{"env": [variable]}]}}}}),
     };
-    let rendered = |map: &Manifest| Rendered { parts: [(Part::Workloads, vec![map.clone(), web.clone()])].into(), ..Rendered::default() };
+    let rendered = |map: &Manifest| Rendered {
+        parts: [(Part::Workloads, vec![map.clone(), reader("web"), reader("worker")])].into(),
+        ..Rendered::default()
+    };
     let store_map = |version: &str, map: &Manifest, note: Option<String>| {
         let managed = json!([{"manager": MANAGER, "operation": "Apply", "fieldsV1": {"f:data": {"f:MODE": {}, "f:page": {}}}}]);
         let mut metadata = json!({"name": "settings", "namespace": NAME, "resourceVersion": version, "managedFields": managed});
@@ -318,14 +321,15 @@ fn a_changed_config_map_is_unread_until_a_pod_starts_or_the_change_is_undone() {
         let cluster = store.read();
         unread::warning(&cluster, &cluster.namespaces[NAME], &rendered(map)).is_some()
     };
-    let start = |uid: &str| {
-        let running = SlimPod { uid: uid.into(), started: true, ..pod("Deployment/web", "node", false) };
+    let start = |workload: &str, uid: &str| {
+        let running = SlimPod { uid: uid.into(), started: true, ..pod(workload, "node", false) };
         store.change_namespace(NAME, |ns| drop(ns.pods.insert(uid.into(), running)));
     };
 
     let (good, bad) = (map("good", "1"), map("bad", "1"));
     store_map("1", &good, None);
-    start("first");
+    start("Deployment/web", "web-1");
+    start("Deployment/worker", "worker-1");
     let first = note(&good);
     store_map("2", &map("good", "2"), first.clone());
     assert!(!is_unread(&good), "no pod reads this key at its start");
@@ -334,7 +338,11 @@ fn a_changed_config_map_is_unread_until_a_pod_starts_or_the_change_is_undone() {
     store_map("4", &good, first.clone());
     assert!(!is_unread(&good), "the pod has the data of the undo");
     store_map("5", &bad, first);
-    start("second");
+    start("Deployment/web", "web-2");
+    assert!(is_unread(&bad), "one workload proves nothing about another");
+    store_map("6", &bad, note(&bad));
+    assert!(is_unread(&bad), "a further change keeps what the worker has read");
+    start("Deployment/worker", "worker-2");
     assert!(!is_unread(&bad));
 }
 
