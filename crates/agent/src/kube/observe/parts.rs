@@ -14,7 +14,7 @@ use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::Drift;
 use crate::kube::object::{Extra, LiveObject, secrets};
-use crate::kube::store::{Confirmed, RESULT_VALID, Served};
+use crate::kube::store::{Confirmed, NamespaceState, RESULT_VALID, Served};
 
 /// What the comparison of a part has found so far.
 #[derive(Default)]
@@ -274,6 +274,9 @@ impl Comparison<'_> {
         if id.kind == "StatefulSet" && !live.stopped && found.waits.is_none() {
             found.waits = self.only_ending_pod(&id.to_string()).map(|pod| format!("{id}: pod {pod} is ending"));
         }
+        if id.kind == "Job" && !live.stopped && found.waits.is_none() {
+            found.waits = failing_job(self.ns, &id.to_string());
+        }
         None
     }
 
@@ -294,5 +297,29 @@ impl Comparison<'_> {
     fn why_no_pods(&self, workload: &str) -> Option<&str> {
         let pod = self.ns.pods.values().filter(|pod| *pod.owner == *workload).find_map(|pod| pod.trouble.as_deref());
         pod.or_else(|| self.ns.pod_errors.get(workload).map(|why| &**why))
+    }
+}
+
+/// Why an unfinished Job makes no progress: each of its pods has failed or cannot start. Kubernetes calls such a Job failed only after
+/// minutes, or never.
+fn failing_job(ns: &NamespaceState, job: &str) -> Option<String> {
+    let pods = || ns.pods.values().filter(|pod| *pod.owner == *job && !pod.deleting);
+    let why = pods().find_map(|pod| pod.trouble.as_deref())?;
+    pods().all(|pod| pod.cannot_start || pod.ended && !pod.succeeded).then(|| format!("{job}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::object::pods::SlimPod;
+
+    #[test]
+    fn a_job_is_in_trouble_until_one_of_its_pods_runs() {
+        let (mut ns, running) = (NamespaceState::default(), SlimPod { owner: "Job/setup".into(), ..SlimPod::default() });
+        assert_eq!(failing_job(&ns, "Job/setup"), None);
+        ns.pods.insert("a".into(), SlimPod { ended: true, trouble: Some("pod a has failed".into()), ..running.clone() });
+        assert_eq!(failing_job(&ns, "Job/setup").as_deref(), Some("Job/setup: pod a has failed"));
+        ns.pods.insert("b".into(), running);
+        assert_eq!(failing_job(&ns, "Job/setup"), None);
     }
 }
