@@ -62,7 +62,7 @@ pub struct PodCopier {
     /// What a target has last written to its cluster.
     stored: Option<(SecretData, Vec<MovingVolume>)>,
     /// What a source has last found that the move leaves behind.
-    left_behind: Option<String>,
+    left_behind: Vec<String>,
     /// How often in a row a target has failed to prepare these volumes.
     failures: u32,
 }
@@ -103,7 +103,7 @@ impl PodCopier {
             reports,
             received,
             stored: None,
-            left_behind: None,
+            left_behind: Vec::new(),
             failures: 0,
         })
     }
