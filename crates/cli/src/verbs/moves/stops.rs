@@ -7,7 +7,7 @@ use roadstead_api::v1::MigrationStage::{Activate, FinalCopy, Quiesce, RollBack};
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::output::print_note;
+use crate::output::{print_note, status};
 
 /// Most stops end within this time. A restore may be urgent, so it does not wait longer.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,7 +36,15 @@ pub(in crate::verbs) async fn until_none_is_stopped(client: &Client) {
 
 /// The names of the tenants that moves may keep stopped, separated by commas.
 async fn stopped(client: &Client) -> String {
-    let Ok(Ok(migrations)) = tokio::time::timeout(LIST_WITHIN, client.migrations("", false)).await else { return String::new() };
-    let stopping = migrations.iter().filter(|it| !it.hibernated && matches!(it.stage(), Quiesce | FinalCopy | Activate | RollBack));
-    stopping.map(|migration| migration.tenant.as_str()).collect::<Vec<_>>().join(", ")
+    let mut names = Vec::new();
+    let list = async {
+        for migration in client.migrations("", false).await.unwrap_or_default() {
+            let is_stopping = !migration.hibernated && matches!(migration.stage(), Quiesce | FinalCopy | Activate | RollBack);
+            if is_stopping && !client.tenant(&migration.tenant, false).await.is_ok_and(|tenant| status::deletion(&tenant).is_some()) {
+                names.push(migration.tenant);
+            }
+        }
+    };
+    let _names_so_far = tokio::time::timeout(LIST_WITHIN, list).await;
+    names.join(", ")
 }
