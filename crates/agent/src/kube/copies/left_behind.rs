@@ -46,19 +46,18 @@ pub(super) async fn find(client: &Client, namespace: &str, rendered: &Rendered) 
     Ok(of_objects.into_iter().chain(added_keys(&maps.items, rendered)).collect())
 }
 
-/// Names the keys that the class's ConfigMaps have in addition to their rendering. Ceded keys move.
+/// Names the keys that the class's ConfigMaps have in addition to their rendering.
 pub(super) fn added_keys(maps: &[ConfigMap], rendered: &Rendered) -> Option<String> {
     let mut added = Vec::new();
     for manifest in rendered.manifests().filter(|manifest| manifest.id.kind == "ConfigMap") {
         let live = json!(maps.iter().find(|map| map.metadata.name.as_ref() == Some(&manifest.id.name)));
         for field in ["data", "binaryData"] {
-            let is_ceded = |key| rendered.ceded_of(&manifest.id).any(|ceded| ceded.path.iter().zip([field, key]).all(|(a, b)| a == b));
             let keys = live[field].as_object().into_iter().flatten().map(|(key, _)| key.as_str());
-            let foreign = keys.filter(|key| manifest.body[field][*key].is_null() && !is_ceded(*key));
+            let foreign = keys.filter(|key| manifest.body[field][*key].is_null());
             added.extend(foreign.map(|key| format!("{key} of {}", manifest.id)));
         }
     }
-    Some(format!("keys that the class neither lists nor cedes are not copied: {}", first_of(&added)?))
+    Some(format!("keys that the class does not list are not copied: {}", first_of(&added)?))
 }
 
 /// Leaves out objects that move, and those that their controller creates again in the target.

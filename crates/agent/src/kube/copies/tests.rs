@@ -289,11 +289,10 @@ fn secrets_and_config_maps_that_were_created_by_hand_are_named() {
 }
 
 #[test]
-fn keys_that_others_have_added_to_a_config_map_are_named_unless_they_are_ceded() {
+fn keys_that_others_have_added_to_a_config_map_are_named() {
     let id = crate::kube::record::core_object("ConfigMap", "settings");
-    let ceded = vec![roadstead_class::CededField { object: id.to_string(), path: vec!["data".to_owned(), "ceded".to_owned()] }];
     let manifest = roadstead_class::Manifest { id, body: json!({"data": {"own": "1"}}) };
-    let rendered = Rendered { parts: [(roadstead_core::reconcile::Part::Workloads, vec![manifest])].into(), ceded, ..Rendered::default() };
-    let live = from_value(json!({"metadata": {"name": "settings"}, "data": {"own": "1", "ceded": "2", "added": "3"}})).unwrap();
+    let rendered = Rendered { parts: [(roadstead_core::reconcile::Part::Workloads, vec![manifest])].into(), ..Rendered::default() };
+    let live = from_value(json!({"metadata": {"name": "settings"}, "data": {"own": "1", "added": "3"}})).unwrap();
     assert!(left_behind::added_keys(&[live], &rendered).unwrap().ends_with("not copied: added of ConfigMap/settings"));
 }

@@ -29,7 +29,7 @@ use self::secrets::SlimSecret;
 use super::Kind;
 use super::disks::DISK_ANNOTATION;
 
-/// Annotation of a changed ConfigMap or Secret: a hash of its earlier data, and the pods that had started with that data, separated by spaces.
+/// Annotation of a changed ConfigMap or Secret: the pods that had started with its earlier data. `observe::unread` has the format.
 pub(crate) const READ_BY_ANNOTATION: &str = "roadstead.dev/read-by";
 
 /// Returns an object's `resourceVersion` as a number (it is a revision of etcd), or zero if the object has none.

@@ -30,12 +30,14 @@ impl Reading {
         let managed = live.managed.to_value();
         let of = |manifest: &Manifest| {
             let entries: BTreeMap<_, _> =
-                managed["data"].as_object()?.iter().filter(|(key, _)| reads_at_start(manifest, id, key)).collect();
+                managed["data"].as_object().into_iter().flatten().filter(|(key, _)| reads_at_start(manifest, id, key)).collect();
             let workload = manifest.id.to_string();
             let pods = ns.pods.values().filter(|pod| pod.has_running_containers() && *pod.owner == *workload);
             let pods: Vec<String> = pods.map(|pod| format!("{}/{}", pod.uid, pod.restarts)).collect();
             let hash = || blake3::hash(json!(entries).to_string().as_bytes()).to_hex()[..16].to_owned();
-            (!entries.is_empty() && !pods.is_empty()).then(|| Self { workload, hash: hash(), pods })
+            // A workload that reads all keys is affected by the first key that comes, and by the last that goes.
+            let reads = !entries.is_empty() || reads_at_start(manifest, id, "");
+            (reads && !pods.is_empty()).then(|| Self { workload, hash: hash(), pods })
         };
         rendered.part(Part::Workloads).filter_map(of).collect()
     }
