@@ -9,8 +9,9 @@ use roadstead_core::resources::Requests;
 use crate::expression;
 use crate::finding::{Finding, Findings};
 use crate::given_secret::GivenSecret;
+use crate::kinds::scales;
 use crate::manifests::{self, Object};
-use crate::rendered::StopStep;
+use crate::rendered::{StopStep, has_probes};
 use crate::schema::Schema;
 use crate::template::Template;
 use crate::volumes::{ReplicaVolumes, VolumeMode, VolumeSettings};
@@ -81,6 +82,13 @@ impl Class {
     #[must_use]
     pub fn kinds(&self) -> BTreeSet<(String, String)> {
         self.objects.iter().map(|object| (object.api_version.clone(), object.kind.clone())).collect()
+    }
+
+    /// Whether a ready tenant has shown that it works: all its containers have probes, and it has no Job that could still fail.
+    #[must_use]
+    pub fn is_proved_by_readiness(&self) -> bool {
+        let workloads = self.objects.iter().filter(|object| scales(&object.kind)).map(|object| &object.body);
+        has_probes(workloads, !self.template.local.is_empty()) && self.objects.iter().all(|object| object.kind != "Job")
     }
 
     /// The secrets that callers give to each tenant, by name.

@@ -173,18 +173,19 @@ pub struct Rendered {
 /// A container without a probe is ready even if it exits at once, so it proves to work only by running for this time.
 const TIME_WITHOUT_PROBE: Millis = Millis::from_secs(8);
 
+/// Whether all containers of these workloads have probes. Local processes that stand for no container have none.
+pub(crate) fn has_probes<'a>(workloads: impl Iterator<Item = &'a Value>, has_processes: bool) -> bool {
+    let mut containers = workloads.filter_map(|body| body["spec"]["template"]["spec"]["containers"].as_array()).flatten().peekable();
+    let has_only_processes = containers.peek().is_none() && has_processes;
+    !has_only_processes && containers.all(|container| container["readinessProbe"].is_object() || container["startupProbe"].is_object())
+}
+
 impl Rendered {
-    /// How long the tenant must be ready to prove that it works. Zero if all containers of its Deployments and StatefulSets have probes. Local processes that stand for no
-    /// container have none.
+    /// How long the tenant must be ready to prove that it works. Zero if all containers of its Deployments and StatefulSets have probes.
     #[must_use]
     pub fn time_to_prove(&self) -> Millis {
         let workloads = self.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
-        let mut containers =
-            workloads.filter_map(|manifest| manifest.body["spec"]["template"]["spec"]["containers"].as_array()).flatten().peekable();
-        let has_only_processes = containers.peek().is_none() && !self.local.is_empty();
-        if !has_only_processes
-            && containers.all(|container| container["readinessProbe"].is_object() || container["startupProbe"].is_object())
-        {
+        if has_probes(workloads.map(|manifest| &manifest.body), !self.local.is_empty()) {
             return Millis(0);
         }
         self.ready_within.map_or(TIME_WITHOUT_PROBE, |within| TIME_WITHOUT_PROBE.min(Millis(within.0 / 2)))

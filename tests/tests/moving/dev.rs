@@ -137,3 +137,15 @@ async fn a_restore_waits_until_a_move_has_started_its_tenant_again() -> Result<(
     })
     .await
 }
+
+#[tokio::test]
+async fn a_new_tenant_that_crashes_after_its_start_fails_the_wait() -> Result<()> {
+    let world = World::start().await?;
+    world.apply(
+        "apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {name: brief}\nspec:\n  version: 1.0.0\n  \
+         requests: {cpu: 10m, memory: 1Mi, pods: 1, largestPod: {cpu: 10m, memory: 1Mi}}\n  local: {app: {run: [sleep, '2']}}\n",
+    )?;
+    let placed = world.run(&["place", "acme", "--owner", "acme", "--class", "brief@1.0.0", "--wait", "--timeout", "12s"]);
+    ensure!(placed.as_ref().is_err_and(|error| error.to_string().contains("not in their desired state")), "{placed:?}");
+    Ok(())
+}

@@ -86,7 +86,7 @@ impl ClassNeeds {
 }
 
 /// Parses a class in the same way as agents.
-fn parsed(class: &v1::Class) -> Result<Class, Failure> {
+pub(crate) fn parsed(class: &v1::Class) -> Result<Class, Failure> {
     let failed = |why: String| Failure::usage(format!("class {}@{}: {why}", class.name, class.version));
     let name = |text: &str| Name::new(text).map_err(|error| failed(error.to_string()));
     let volume = |wire: &v1::VolumeSpec| {

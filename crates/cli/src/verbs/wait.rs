@@ -10,7 +10,9 @@ use tokio::time::Instant;
 use super::warnings::Warnings;
 use crate::apply::put::send;
 use crate::client::{Client, Services};
+use crate::document::tenant::ClassRef;
 use crate::failure::{Exit, Failure};
+use crate::join::needs::parsed;
 use crate::output::status;
 
 /// Pause between reads of the tenants.
@@ -39,14 +41,33 @@ pub async fn until_running(client: &Client, names: &[String], timeout: Duration)
     until(client, names, timeout, DESIRED_STATE, check_state).await
 }
 
-/// Waits until all tenants have their desired state, and until the changes of the `changed` tenants among them are carried out.
+/// Waits until all tenants have their desired state, and until the changes of the `changed` tenants among them are carried out. These
+/// tenants, and those that may be ready without working, must then run for [`SETTLE_TIME`].
 ///
 /// # Errors
 /// As for [`until_running`]. Both waits share the time limit.
 pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
     let begun = Instant::now();
     until_running(client, names, timeout).await?;
-    until_changed(client, changed, timeout.saturating_sub(begun.elapsed())).await
+    let others = unproven(client, &names.iter().filter(|name| !changed.contains(*name)).cloned().collect()).await?;
+    let waiting = changed.iter().map(|name| (name.clone(), None)).chain(others.into_iter().map(|name| (name, Some(Instant::now()))));
+    until_steady(client, waiting.collect(), timeout.saturating_sub(begun.elapsed())).await
+}
+
+/// The tenants whose class has a Job or a container without a probe, or cannot be read with this certificate.
+async fn unproven(client: &Client, names: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
+    let mut by_class = BTreeMap::<ClassRef, Vec<String>>::new();
+    for (name, tenant) in read_tenants(client, names).await? {
+        let spec = tenant.and_then(|tenant| tenant.spec).unwrap_or_default();
+        by_class.entry(ClassRef { name: spec.class, version: spec.version }).or_default().push(name);
+    }
+    let mut found = Vec::new();
+    for (class, names) in by_class {
+        if !client.class(&class, false).await.and_then(|class| parsed(&class)).is_ok_and(|class| class.is_proved_by_readiness()) {
+            found.extend(names);
+        }
+    }
+    Ok(found)
 }
 
 /// Checks that a tenant has its desired state.
@@ -74,13 +95,14 @@ fn check_state(name: &str, found: Option<&v1::Tenant>) -> Result<(), String> {
 
 /// Waits until changes of existing tenants are carried out. The phase does not show this: a tenant keeps running during a change, and its
 /// agent does not report a successful change. So this function asks the agent whether any object still differs from the desired state.
+/// `waiting` has the time since which each tenant's objects are up to date; `None` while that is unknown.
 ///
 /// # Errors
 /// The time limit is over. The message lists tenants whose changes are not carried out, with the reasons.
-async fn until_changed(client: &Client, names: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
-    let begun = Instant::now();
-    // For each tenant, the time when all its objects were up to date; `None` if some objects differ or the agent has not answered.
-    let mut waiting: BTreeMap<String, Option<Instant>> = names.iter().map(|name| (name.clone(), None)).collect();
+async fn until_steady(client: &Client, mut waiting: BTreeMap<String, Option<Instant>>, timeout: Duration) -> Result<(), Failure> {
+    let (begun, all) = (Instant::now(), waiting.len());
+    // Tenants without a change that have shown no trouble. A short time limit ends their trial, and does not fail them.
+    let mut unsuspected: BTreeSet<String> = waiting.iter().filter(|(_, since)| since.is_some()).map(|(name, _)| name.clone()).collect();
     // For each tenant that is not ready, the last known reason.
     let mut why = BTreeMap::new();
     while !waiting.is_empty() {
@@ -105,23 +127,25 @@ async fn until_changed(client: &Client, names: &BTreeSet<String>, timeout: Durat
             }
         }
         let (settled, tenants) = settled_before(&waiting, read_tenants(client, &waiting.keys().cloned().collect())).await;
+        let is_late = begun.elapsed() >= timeout;
         for (name, tenant) in tenants? {
             let runs = tenant.as_ref().is_some_and(|tenant| status::shown_phase(tenant) == status::RUNNING);
             match check_state(&name, tenant.as_ref()) {
-                Ok(()) if settled.contains(&name) || !runs => {
+                Ok(()) if settled.contains(&name) || !runs || is_late && unsuspected.contains(&name) => {
                     why.remove(&name);
                     waiting.remove(&name);
                 }
-                Ok(()) => drop(why.entry(name).or_insert_with_key(|name| format!("{name} was changed just now"))),
+                Ok(()) => drop(why.entry(name).or_insert_with_key(|name| format!("{name} was started or changed just now"))),
                 Err(reason) => {
                     // The time without trouble begins again.
                     waiting.entry(name.clone()).and_modify(|since| *since = since.map(|_| Instant::now()));
+                    unsuspected.remove(&name);
                     why.insert(name, reason);
                 }
             }
         }
-        if !waiting.is_empty() && begun.elapsed() >= timeout {
-            return Err(timed_out(waiting.len(), names.len(), DESIRED_STATE, why.into_values().collect()));
+        if !waiting.is_empty() && is_late {
+            return Err(timed_out(waiting.len(), all, DESIRED_STATE, why.into_values().collect()));
         }
         if !waiting.is_empty() {
             tokio::time::sleep(ASK_EVERY).await;
