@@ -15,7 +15,7 @@ fn content(volume: &Path, file: &str) -> Option<String> {
 #[tokio::test]
 async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() -> Result<()> {
     let world = World::start().await?;
-    let old = world.place("acme")?;
+    let old = world.place("acme").await?;
     std::fs::write(old.join("before"), "written before the move")?;
     world.run(&["move", "acme", "--max-stop", "1h", "--wait"])?;
     let target = world.get("tenant", "acme")?["status"]["cluster"].as_str().context("the tenant has no cluster")?.to_owned();
@@ -38,7 +38,7 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
 #[tokio::test]
 async fn the_old_volumes_are_deleted_after_the_soak_time() -> Result<()> {
     let world = World::start().await?;
-    let old = world.place("acme")?;
+    let old = world.place("acme").await?;
     world.run(&["move", "acme", "--max-stop", "1h", "--soak", "1ms", "--wait"])?;
     until("the migration has ended", async || {
         let migrations = world.run(&["migration", "list"])?;

@@ -86,7 +86,7 @@ async fn a_confirmed_failover_starts_tenants_elsewhere_and_the_returning_agent_d
     until_silence_is(&world, LOST, false).await?;
     world.run(&["cordon", SURVIVOR])?;
     world.run(&["place", "web", "--owner", "acme", "--class", "stateless@1.0.0", "--wait"])?;
-    let old = world.place("shop")?;
+    let old = world.place("shop").await?;
     fs::write(old.join("before"), "written before the loss")?;
     world.run(&["uncordon", SURVIVOR])?;
     until_web_starts_in(&world, LOST).await?;

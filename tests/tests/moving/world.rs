@@ -112,8 +112,14 @@ impl World {
         Ok(text)
     }
 
-    pub(crate) fn place(&self, name: &str) -> Result<PathBuf> {
-        self.run(&["place", name, "--owner", "acme", "--class", "shop-small@1.0.0", "--wait"])?;
+    /// Places a tenant, and returns its volume as soon as it runs. `--wait` would watch it for some seconds more.
+    pub(crate) async fn place(&self, name: &str) -> Result<PathBuf> {
+        self.run(&["place", name, "--owner", "acme", "--class", "shop-small@1.0.0"])?;
+        until("the tenant runs", async || {
+            ensure!(self.get("tenant", name)?["status"]["phase"] == "Running");
+            Ok(())
+        })
+        .await?;
         self.volume(name)?.context("the tenant has no volume")
     }
 

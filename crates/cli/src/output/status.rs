@@ -52,8 +52,10 @@ pub fn shown_phase(tenant: &v1::Tenant) -> &'static str {
     let trouble = status.trouble.as_ref().map(v1::Trouble::kind);
     match (status.phase(), trouble) {
         (v1::Phase::Running, _) => STOPPING,
-        // A lost volume or secret does not prevent a tenant from stopping.
-        (v1::Phase::Placed, None | Some(v1::trouble::Kind::VolumeLost | v1::trouble::Kind::SecretLost)) => stopped,
+        // Neither a loss nor a warning prevents a tenant from stopping.
+        (v1::Phase::Placed, None | Some(v1::trouble::Kind::VolumeLost | v1::trouble::Kind::SecretLost | v1::trouble::Kind::Warning)) => {
+            stopped
+        }
         (v1::Phase::Placed, Some(_)) => STOPPING,
         (other, _) => phase(other),
     }

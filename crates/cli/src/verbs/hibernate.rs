@@ -122,6 +122,13 @@ impl DesiredChange {
         let mut done = done.and_then(|()| all.finish());
         if self.wait && !self.dry_run {
             let names: Vec<String> = answered.iter().map(|tenant| tenant.name.clone()).collect();
+            // A tenant that is still starting has the phase of a stopped one. Only a trouble shows that its stop has not ended.
+            let was_starting = |it: &v1::Tenant| {
+                changed.contains(&it.name) && it.status.as_ref().is_some_and(|status| status.phase() == v1::Phase::Placed)
+            };
+            if is_stopped(desired) && answered.iter().any(was_starting) {
+                tokio::time::sleep(super::wait::SETTLE_TIME.min(self.connection.timeout)).await;
+            }
             // The phase alone does not show that a tenant is awake: it stays `Running` if the tenant is woken before its agent has stopped
             // it. So also wait until the tenant's objects are up to date.
             let woken = if desired == v1::Desired::Running { changed } else { BTreeSet::new() };
