@@ -74,12 +74,12 @@ pub(crate) fn holds_repair_back(state: &State, tenant: &Tenant) -> bool {
 /// The next steps of a roll-out that has not ended.
 pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, silences: &Silences, now: Timestamp) -> Vec<RolloutStep> {
     let is_running = rollout.state == RolloutState::Running;
-    if is_running && progress.has_too_many_failures() {
+    if is_running && progress.must_stop() {
         return vec![RolloutStep::Stop];
     }
     let verdicts = state.members_of(&rollout.class).filter_map(|(id, member)| judge(state, rollout, (id, member), silences, now));
     let verdicts: Vec<RolloutStep> = verdicts.take(MAX_STEPS).collect();
-    if !verdicts.is_empty() || !is_running {
+    if !verdicts.is_empty() || !is_running || progress.is_in_doubt() && !rollout.is_undo {
         return verdicts;
     }
     let (steps, moving) = change_members(state, rollout);

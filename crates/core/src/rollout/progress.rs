@@ -57,6 +57,10 @@ pub struct Progress {
     pub failing: u32,
     /// The limit for `failing`.
     pub max_failing: u32,
+    /// The number of members that were ready, have a trouble now, and would count against the limit if they failed.
+    pub relapsed: u32,
+    /// Whether members wait for their change, although a member of an earlier cohort has failed and no member is ready any more.
+    pub has_lost_canaries: bool,
     /// When the soak time of the member that became ready last is over.
     pub soaked_at: Timestamp,
     /// When the soak time ends for canaries that had the version before the roll-out began. Only the leader waits for it.
@@ -81,8 +85,14 @@ impl Progress {
             if let MemberStatus::Ready { since } = member.status {
                 progress.soaked_at = progress.soaked_at.max(since.after(rollout.options.soak));
             }
-            progress.failing += u32::from(matches!(member.status, MemberStatus::Failed { counts: true, .. }));
+            let has_failed = matches!(member.status, MemberStatus::Failed { counts: true, .. });
+            progress.failing += u32::from(has_failed);
+            progress.has_lost_canaries |= has_failed && member.cohort < rollout.cohort;
+            progress.relapsed +=
+                u32::from(member.relapse.is_some() && matches!(member.status, MemberStatus::Changing { was_troubled: false, .. }));
         }
+        progress.has_lost_canaries &=
+            progress.all.ready == 0 && progress.begun.waiting > 0 && state.level() >= FeatureLevel::FAILED_VERSIONS;
         if state.clusters().any(|cluster| cluster.silent) {
             let mut tenants = soaking_members(state, rollout).map(|(tenant, _)| tenant);
             progress.silent = tenants.find(|tenant| silent_cluster(state, tenant).is_some()).map(|tenant| tenant.id);
@@ -94,10 +104,20 @@ impl Progress {
         progress
     }
 
-    /// Whether the roll-out must stop.
+    /// Whether more members have failed than the roll-out allows.
     #[must_use]
     pub fn has_too_many_failures(&self) -> bool {
         self.failing > self.max_failing && !sabotage::has(Fault::IgnoreFailedTenants)
+    }
+
+    /// Whether the evidence for the version no longer holds, so that no further member may be changed, even in a cohort that has begun.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.has_lost_canaries || self.relapsed > 0 && (self.all.ready == 0 || self.failing + self.relapsed > self.max_failing)
+    }
+
+    /// Whether the roll-out must stop: too many members have failed, or none is left that could restore the evidence.
+    pub(crate) fn must_stop(&self) -> bool {
+        self.has_too_many_failures() || self.has_lost_canaries && self.all.changing == 0
     }
 
     /// Whether every changed member is accounted for, so that the next cohort may begin.

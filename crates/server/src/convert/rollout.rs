@@ -223,6 +223,9 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
         RolloutState::Stopped if progress.has_too_many_failures() => {
             format!("{} failed, and at most {} may fail", tenants(progress.failing), progress.max_failing)
         }
+        RolloutState::Stopped if progress.has_lost_canaries => {
+            "its canaries have failed, and no tenant is ready with the version".to_owned()
+        }
         RolloutState::Stopped if evidence(state, rollout) == Evidence::Missing => {
             "no tenant of the cohort is ready with the version: they are hibernated, pending, deleted, skipped or failed".to_owned()
         }

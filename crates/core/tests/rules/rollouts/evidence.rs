@@ -250,3 +250,37 @@ fn a_canary_that_had_the_version_before_soaks_from_the_start_of_the_rollout() {
     pass(&mut fleet, 10);
     assert_eq!(having(&fleet, "1").len(), 0);
 }
+
+/// The second cohort has begun, and none of its tenants was changed before the only canary got a trouble.
+fn fleet_with_relapsed_canary() -> Fleet {
+    let mut fleet = fleet_of(0);
+    add(&mut fleet, staff(Desired::Running), "c0");
+    add(&mut fleet, spec("late"), "c1");
+    start(&mut fleet, "2", RolloutOptions { max_failing: "1".parse().expect("a limit"), ..cohorts("owner:staff,100%") });
+    fleet.command(Command::MarkSilent { cluster: fleet.state.cluster("c1").expect("declared").id });
+    all_ready(&mut fleet, "2");
+    assert_eq!(fleet.state.rollout_of("shop").expect("a roll-out").cohort, 1);
+    fleet.report_facts("canary", &[], Some((TroubleKind::Waits, "keeps exiting")));
+    fleet.observe("late", ObservedPhase::Running);
+    pass(&mut fleet, 1);
+    fleet
+}
+
+#[test]
+fn a_cohort_that_has_begun_waits_while_its_canary_is_down() {
+    let mut fleet = fleet_with_relapsed_canary();
+    assert_eq!(having(&fleet, "1"), ["late"]);
+    fleet.report_facts("canary", &[], None);
+    all_ready(&mut fleet, "2");
+    assert_eq!(having(&fleet, "2").len(), 2);
+}
+
+#[test]
+fn a_rollout_stops_when_its_last_canary_fails_within_the_limit() {
+    let mut fleet = fleet_with_relapsed_canary();
+    block(&mut fleet, "canary");
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (1, RolloutState::Stopped));
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
+    assert_eq!(having(&fleet, "2").len(), 2);
+}
