@@ -1,4 +1,5 @@
-//! Keeps Jobs from harming a move: a Job that has completed does not run again in the target, and a run of a CronJob does not delay a stop.
+//! Keeps Jobs from harming moves and updates: a Job that has completed does not run again in the target, and a run of a CronJob delays
+//! neither a stop nor the runs of the next version.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +10,7 @@ use roadstead_core::reconcile::Part;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::LiveObject;
+use crate::kube::observe::jobs::stuck_run;
 use crate::kube::record::{job_key, skippable_jobs};
 use crate::kube::requests::call_opt;
 
@@ -66,11 +68,31 @@ impl TenantWork<'_> {
         let (_, api) = self.writer.api(cron_job, &self.namespace)?;
         let Some(object) = call_opt(&cron_job.to_string(), api.get(&cron_job.name)).await? else { return Ok(()) };
         for name in object.data["status"]["active"].as_array().into_iter().flatten().filter_map(|run| run["name"].as_str()) {
-            let id = ObjectId { api_version: "batch/v1".to_owned(), kind: "Job".to_owned(), name: name.to_owned() };
-            let (_, api) = self.writer.api(&id, &self.namespace)?;
-            call_opt(&id.to_string(), api.delete(name, &DeleteParams::background())).await?;
+            self.delete_run(name).await?;
         }
         Ok(())
+    }
+
+    /// Deletes the [`stuck_run`] of a CronJob. Does nothing for other objects.
+    pub(super) async fn end_stuck_run(&self, id: &ObjectId) -> Result<(), Failed> {
+        let found = self.read(|cluster| {
+            let ns = cluster.namespaces.get(&self.namespace)?;
+            stuck_run(ns, id, *cluster.object(ns, id)?.cron.as_deref()?).map(str::to_owned)
+        });
+        if let Some(name) = found
+            && self.delete_run(&name).await?
+        {
+            let what = format!("{id}: the run {name} of an earlier version could not start, and was deleted");
+            self.writer.notices.add_repair(&self.desired.intent, &what);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the Job existed.
+    async fn delete_run(&self, name: &str) -> Result<bool, Failed> {
+        let id = ObjectId { api_version: "batch/v1".to_owned(), kind: "Job".to_owned(), name: name.to_owned() };
+        let (_, api) = self.writer.api(&id, &self.namespace)?;
+        Ok(call_opt(&id.to_string(), api.delete(name, &DeleteParams::background())).await?.is_some())
     }
 }
 

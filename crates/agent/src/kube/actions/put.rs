@@ -44,6 +44,7 @@ impl TenantWork<'_> {
                 self.open_new_pods(rendered, manifest).await?;
             }
             self.replace_blocking_pod(manifest).await?;
+            self.end_stuck_run(&manifest.id).await?;
         }
         if let Some(why) = held {
             return Err(errors::retry(why));

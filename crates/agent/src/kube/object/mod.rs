@@ -13,6 +13,7 @@ pub(crate) mod secrets;
 pub(crate) mod strategy;
 pub(crate) mod secret_texts;
 pub(crate) mod pods;
+pub(crate) mod cron;
 pub(crate) mod rolling_update;
 pub(crate) mod claim_size;
 pub(crate) mod forwarder;
@@ -60,6 +61,8 @@ pub(crate) struct LiveObject {
     pub(crate) wants_pods: bool,
     /// The revisions of a StatefulSet.
     pub(crate) rolling_update: Option<Box<RollingUpdate>>,
+    /// Set for a CronJob.
+    pub(crate) cron: Option<Box<cron::CronTimes>>,
     /// See [`rolling_update::keeps_old_pods`].
     pub(crate) keeps_old_pods: bool,
     /// Whether new pods may get an earlier template: a Deployment is paused, or a StatefulSet has a partition.
@@ -140,6 +143,7 @@ impl LiveObject {
             wants_pods: live["spec"]["replicas"] != 0 && !forwarder::is_deployment(&kind.kind, &live),
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
+            cron: (kind.kind == "CronJob").then(|| Box::new(cron::CronTimes::of(&live, &entries))),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
             may_start_old_pods: match kind.kind.as_str() {
                 "Deployment" => live["spec"]["paused"] == true,

@@ -4,8 +4,8 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `switching`, `desired` (the desired
-//! objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `parts`, this module (the whole
-//! tenant).
+//! objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `jobs`, `parts`, this
+//! module (the whole tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
@@ -20,6 +20,7 @@ mod unescaped;
 pub(crate) mod unread;
 mod routes;
 pub(crate) mod old_pods;
+pub(crate) mod jobs;
 mod parts;
 
 use std::collections::BTreeMap;
@@ -113,6 +114,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     seen.stop_obstacle = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::on_cordoned_node(cluster, ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
+    seen.warning = seen.warning.take().or_else(|| jobs::first_failed_run(cluster, ns, rendered?, |_| true));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
     seen.warning = seen.warning.take().or_else(|| unescaped::warning(cluster, ns, rendered?));

@@ -3,18 +3,20 @@
 use roadstead_class::{Manifest, Rendered, SecretPlan, SecretSource};
 use roadstead_core::id::Name;
 use roadstead_core::intent::Role;
+use roadstead_core::migration::Stage;
 use roadstead_core::reconcile::{Part, PartSeen};
 
 use super::differences::{apply_hash, check_object, kept_copy, part_hash, pod_to_replace, secret_differs};
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, may_delete, was_generated};
 use super::stop_blockers::is_vanished_recorded;
-use super::{Comparison, given, old_pods};
+use super::{Comparison, given, jobs, old_pods};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::Drift;
+use crate::kube::object::cron::CronTimes;
 use crate::kube::object::{Extra, LiveObject, secrets};
-use crate::kube::store::{Confirmed, NamespaceState, RESULT_VALID, Served};
+use crate::kube::store::{Confirmed, RESULT_VALID, Served};
 
 /// What the comparison of a part has found so far.
 #[derive(Default)]
@@ -111,8 +113,17 @@ impl Comparison<'_> {
             Some(why) => PartSeen::Waits(why),
             // Old objects are pruned only when the new objects are ready.
             None if has_stale => PartSeen::Differs,
+            None if part == Part::Workloads => self.broken_cron_job(desired, rendered).map_or(PartSeen::Ready, PartSeen::Waits),
             None => PartSeen::Ready,
         }
+    }
+
+    /// Returns a message if the tenant's version has changed, and a CronJob has only failed since it was last changed. Other failed runs give
+    /// a warning. A failed run must neither hold a move up nor send a tenant back that serves its clients.
+    fn broken_cron_job(&self, desired: &DesiredTenant, rendered: &Rendered) -> Option<String> {
+        self.ns.object.as_ref()?.class_mark.as_ref()?;
+        let is_settled = desired.intent.copy.as_ref().is_none_or(|copy| matches!(copy.stage, Stage::Soak | Stage::Cleanup));
+        jobs::first_failed_run(self.cluster, self.ns, rendered, CronTimes::is_unproven).filter(|_| is_settled)
     }
 
     /// Returns a message if the workloads that give up a volume are scaled down, but their pods have not ended yet.
@@ -266,6 +277,7 @@ impl Comparison<'_> {
             found.first.get_or_insert_with(|| format!("{id}: {difference}"));
         }
         found.differs |= self.ns.unapplied.contains(id) || pod_to_replace(self.ns, id, live).is_some();
+        found.differs |= live.cron.as_deref().is_some_and(|times| jobs::stuck_run(self.ns, id, *times).is_some());
         if let Some(why) = live.not_ready.as_deref().filter(|_| found.waits.is_none()) {
             let pods = self.why_no_pods(&id.to_string()).map(|why| format!("; {why}")).unwrap_or_default();
             let advice = self.advice_for_old_pod(&id.to_string(), live).unwrap_or_default();
@@ -275,7 +287,7 @@ impl Comparison<'_> {
             found.waits = self.only_ending_pod(&id.to_string()).map(|pod| format!("{id}: pod {pod} is ending"));
         }
         if id.kind == "Job" && !live.stopped && found.waits.is_none() {
-            found.waits = failing_job(self.ns, &id.to_string());
+            found.waits = jobs::failing_job(self.ns, &id.to_string());
         }
         None
     }
@@ -297,29 +309,5 @@ impl Comparison<'_> {
     fn why_no_pods(&self, workload: &str) -> Option<&str> {
         let pod = self.ns.pods.values().filter(|pod| *pod.owner == *workload).find_map(|pod| pod.trouble.as_deref());
         pod.or_else(|| self.ns.pod_errors.get(workload).map(|why| &**why))
-    }
-}
-
-/// Why an unfinished Job makes no progress: each of its pods has failed or cannot start. Kubernetes calls such a Job failed only after
-/// minutes, or never.
-fn failing_job(ns: &NamespaceState, job: &str) -> Option<String> {
-    let pods = || ns.pods.values().filter(|pod| *pod.owner == *job && !pod.deleting);
-    let why = pods().find_map(|pod| pod.trouble.as_deref())?;
-    pods().all(|pod| pod.cannot_start || pod.ended && !pod.succeeded).then(|| format!("{job}: {why}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::kube::object::pods::SlimPod;
-
-    #[test]
-    fn a_job_is_in_trouble_until_one_of_its_pods_runs() {
-        let (mut ns, running) = (NamespaceState::default(), SlimPod { owner: "Job/setup".into(), ..SlimPod::default() });
-        assert_eq!(failing_job(&ns, "Job/setup"), None);
-        ns.pods.insert("a".into(), SlimPod { ended: true, trouble: Some("pod a has failed".into()), ..running.clone() });
-        assert_eq!(failing_job(&ns, "Job/setup").as_deref(), Some("Job/setup: pod a has failed"));
-        ns.pods.insert("b".into(), running);
-        assert_eq!(failing_job(&ns, "Job/setup"), None);
     }
 }
