@@ -17,7 +17,7 @@ use crate::kube::{Drift, errors};
 impl TenantWork<'_> {
     /// Returns the record from the store. Reads the API server instead if the store has no record and the namespace has contents that this
     /// process did not create.
-    pub(super) async fn read_record(&self) -> Result<Record, Failed> {
+    pub(crate) async fn read_record(&self) -> Result<Record, Failed> {
         let id = core_object("ConfigMap", record::NAME);
         let (found, is_certain) = self.read(|cluster| {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return (Record::default(), true) };

@@ -1,5 +1,7 @@
-//! Names the objects, and the keys of ConfigMaps, that others have created in a tenant's namespace. A move does not copy them, and deletes
+//! Names the objects, and the keys of ConfigMaps and Secrets, that others have created in a tenant's namespace. A move does not copy them, and deletes
 //! them with the source's namespace.
+
+use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
@@ -10,18 +12,19 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client};
-use roadstead_class::{PROVIDED, Rendered, TENANT_LABEL};
-use serde_json::json;
+use roadstead_class::{PROVIDED, Rendered};
 
 use crate::interpreter::Failed;
+use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::record::Record;
 use crate::kube::requests::call;
 
 /// The maximum number of objects that the note names.
 const MAX_NAMED: usize = 5;
 
 /// Notes for the differences of a round.
-pub(super) async fn find(client: &Client, namespace: &str, rendered: &Rendered) -> Result<Vec<String>, Failed> {
-    let foreign = ListParams::default().labels(&format!("!{TENANT_LABEL}"));
+pub(super) async fn find(client: &Client, namespace: &str, rendered: &Rendered, record: &Record) -> Result<Vec<String>, Failed> {
+    let all = ListParams::default();
     let kinds = [
         ApiResource::erase::<Secret>(&()),
         ApiResource::erase::<ConfigMap>(&()),
@@ -36,37 +39,48 @@ pub(super) async fn find(client: &Client, namespace: &str, rendered: &Rendered) 
     ];
     let lists = try_join_all(kinds.iter().map(|kind| async {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, kind);
-        call(&format!("the tenant's {}", kind.plural), api.list_metadata(&foreign)).await
+        call(&format!("the tenant's {}", kind.plural), api.list_metadata(&all)).await
     }))
     .await?;
-    let objects = kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), &one.metadata)));
-    let of_objects = note(objects, rendered);
-    let (maps, own) = (Api::<ConfigMap>::namespaced(client.clone(), namespace), ListParams::default().labels(TENANT_LABEL));
-    let maps = call("the tenant's configmaps", maps.list(&own)).await?;
-    Ok(of_objects.into_iter().chain(added_keys(&maps.items, rendered)).collect())
+    let objects = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), &one.metadata)));
+    Ok(note(objects(), rendered, record).into_iter().chain(added_keys(objects(), record)).collect())
 }
 
-/// Names the keys that the class's ConfigMaps have in addition to their rendering.
-pub(super) fn added_keys(maps: &[ConfigMap], rendered: &Rendered) -> Option<String> {
+/// Whether the agent has created an object. The tenant's label does not show this, because copies of an object have it too.
+fn is_recorded(record: &Record, kind: &str, name: &str) -> bool {
+    kind == "Secret" && record.secrets.contains_key(name) || record.objects.iter().any(|own| own.kind == kind && own.name == name)
+}
+
+/// Names the keys that only other field managers have written into the tenant's objects. A generated secret moves with all its keys.
+pub(super) fn added_keys<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>, record: &Record) -> Option<String> {
     let mut added = Vec::new();
-    for manifest in rendered.manifests().filter(|manifest| manifest.id.kind == "ConfigMap") {
-        let live = json!(maps.iter().find(|map| map.metadata.name.as_ref() == Some(&manifest.id.name)));
-        for field in ["data", "binaryData"] {
-            let keys = live[field].as_object().into_iter().flatten().map(|(key, _)| key.as_str());
-            let foreign = keys.filter(|key| manifest.body[field][*key].is_null());
-            added.extend(foreign.map(|key| format!("{key} of {}", manifest.id)));
+    for (kind, object) in objects {
+        let name = object.name.as_deref().unwrap_or_default();
+        let is_generated = kind == "Secret" && record.secrets.get(name).is_some_and(|secret| secret.generated);
+        if is_recorded(record, kind, name) && !is_generated {
+            added.extend(keys(object, false).difference(&keys(object, true)).map(|key| format!("{key} of {kind}/{name}")));
         }
     }
     Some(format!("keys that the class does not list are not copied: {}", first_of(&added)?))
 }
 
-/// Leaves out objects that move, and those that their controller creates again in the target.
-pub(super) fn note<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>, rendered: &Rendered) -> Option<String> {
+/// The keys that the agent manages in an object, or those that others manage.
+fn keys(object: &ObjectMeta, of_agent: bool) -> BTreeSet<&str> {
+    let entries = object.managed_fields.iter().flatten().filter(|entry| (entry.manager.as_deref() == Some(MANAGER)) == of_agent);
+    let fields = entries.filter_map(|entry| entry.fields_v1.as_ref());
+    let maps = fields.flat_map(|fields| ["f:data", "f:binaryData", "f:stringData"].map(|map| fields.0[map].as_object()));
+    maps.flatten().flat_map(|map| map.keys()).filter_map(|key| key.strip_prefix("f:")).collect()
+}
+
+/// Leaves out objects that move, and those that their controller creates again in the target. No built-in workload creates objects of these
+/// kinds, even if it owns them.
+pub(super) fn note<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>, rendered: &Rendered, record: &Record) -> Option<String> {
     let is_left = |kind: &str, name: &str| {
         let moves = kind == "Secret" && rendered.certificates.iter().chain(&rendered.moving_secrets).any(|moving| moving == name);
-        !moves && !PROVIDED.contains(&(kind, name)) && !name.starts_with("roadstead-")
+        !moves && !is_recorded(record, kind, name) && !PROVIDED.contains(&(kind, name)) && !name.starts_with("roadstead-")
     };
-    let unowned = objects.filter(|(_, object)| object.owner_references.as_ref().is_none_or(Vec::is_empty));
+    let is_workload = |api_version: &str| ["apps/v1", "batch/v1"].contains(&api_version);
+    let unowned = objects.filter(|(_, object)| object.owner_references.iter().flatten().all(|owner| is_workload(&owner.api_version)));
     let named = unowned.filter_map(|(kind, object)| Some((kind, object.name.as_deref()?))).filter(|(kind, name)| is_left(kind, name));
     let left: Vec<String> = named.map(|(kind, name)| format!("{kind}/{name}")).collect();
     Some(format!("objects that the class does not list are not copied: {}", first_of(&left)?))

@@ -115,7 +115,7 @@ impl PodCopier {
         let (mut secrets, volumes) = (secrets?, volumes?);
         // The last round does not look again, because the tenant is stopped.
         if let Some(rendered) = desired.rendered.as_deref().ok().filter(|_| !round.is_final) {
-            self.left_behind = left_behind::find(&writer.client, &self.shared.pods.namespace, rendered).await?;
+            self.left_behind = left_behind::find(&writer.client, &self.shared.pods.namespace, rendered, &work.read_record().await?).await?;
         }
         volumes::add_list(&mut secrets, &volumes);
         let copies_files = !volumes::copied(&volumes).is_empty();

@@ -280,19 +280,28 @@ fn secrets_and_config_maps_that_were_created_by_hand_are_named() {
         ("Secret", json!({"name": "of-operator", "ownerReferences": owner})),
         ("ConfigMap", json!({"name": "kube-root-ca.crt"})),
         ("ConfigMap", json!({"name": "tls"})),
+        ("Secret", json!({"name": "own"})),
+        (
+            "Secret",
+            json!({"name": "of-db", "ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "u"}]}),
+        ),
     ]
     .map(|(kind, metadata)| (kind, from_value(metadata).unwrap()));
     let rendered = Rendered { certificates: vec!["tls".to_owned()], ..Rendered::default() };
-    let note = |objects: &[_]| left_behind::note(objects.iter().map(|(kind, metadata)| (*kind, metadata)), &rendered);
-    assert!(note(&objects).unwrap().ends_with("not copied: Secret/by-hand, ConfigMap/tls"));
+    let record = from_value(json!({"secrets": {"own": {"generated": false}}})).unwrap();
+    let note = |objects: &[_]| left_behind::note(objects.iter().map(|(kind, metadata)| (*kind, metadata)), &rendered, &record);
+    assert!(note(&objects).unwrap().ends_with("not copied: Secret/by-hand, ConfigMap/tls, Secret/of-db"));
     assert_eq!(note(&objects[1..4]), None);
 }
 
 #[test]
-fn keys_that_others_have_added_to_a_config_map_are_named() {
-    let id = crate::kube::record::core_object("ConfigMap", "settings");
-    let manifest = roadstead_class::Manifest { id, body: json!({"data": {"own": "1"}}) };
-    let rendered = Rendered { parts: [(roadstead_core::reconcile::Part::Workloads, vec![manifest])].into(), ..Rendered::default() };
-    let live = from_value(json!({"metadata": {"name": "settings"}, "data": {"own": "1", "added": "3"}})).unwrap();
-    assert!(left_behind::added_keys(&[live], &rendered).unwrap().ends_with("not copied: added of ConfigMap/settings"));
+fn keys_that_others_have_added_are_named_unless_they_move() {
+    let record = from_value(json!({"secrets": {"texts": {"generated": false}, "db": {"generated": true}}})).unwrap();
+    let managed = json!([
+        {"manager": crate::kube::object::managed_fields::MANAGER, "fieldsV1": {"f:data": {"f:own": {}}}},
+        {"manager": "kubectl", "fieldsV1": {"f:data": {".": {}, "f:own": {}, "f:added": {}}}},
+    ]);
+    let secrets = ["texts", "db"].map(|name| from_value(json!({"name": name, "managedFields": managed})).unwrap());
+    let note = left_behind::added_keys(secrets.iter().map(|secret| ("Secret", secret)), &record);
+    assert!(note.unwrap().ends_with("not copied: added of Secret/texts"));
 }
