@@ -475,6 +475,9 @@ pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, R
             "its last move is in the soak time; end that with `roadstead migration finish`, or return with `roadstead migration back`",
         ),
         Phase::Moving(moving) if moving.deletion.is_none() => refused("it moves already"),
+        phase if phase.is_purged() && state.level() >= FeatureLevel::COMPLETE_DRAINS => {
+            refused("it has been deleted, and is being removed")
+        }
         Phase::Moving(_) | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
             refused("it has been deleted; undelete it first")
         }
