@@ -100,6 +100,11 @@ impl Applier<'_> {
                 self.abort_plan(plan, run, Halt::Requested(self.caller()));
                 return Ok(self.done());
             }
+            // These two reasons may have left the plan's migrations running.
+            (PlanControl::Abort, RunState::Aborted) if matches!(run.halt, Some(Halt::Outranked(_) | Halt::TurnedOff)) => {
+                self.turn_back_moves_of(plan, &run);
+                return Ok(self.done());
+            }
             (PlanControl::Apply | PlanControl::Resume, RunState::Queued | RunState::Running)
             | (PlanControl::Pause, RunState::Paused)
             | (PlanControl::Abort, RunState::Aborted) => return Ok(self.done()),
@@ -182,9 +187,12 @@ impl Applier<'_> {
     }
 
     pub(super) fn abort_plan(&mut self, plan: &Plan, run: Run, halt: Halt) {
-        let moving = run.in_progress(plan).map(|planned| planned.id).collect::<Vec<_>>();
-        self.abort_waiting_moves(plan, run, halt);
-        moving.into_iter().for_each(|id| self.turn_back(id));
+        self.abort_waiting_moves(plan, run.clone(), halt);
+        self.turn_back_moves_of(plan, &run);
+    }
+
+    pub(super) fn turn_back_moves_of(&mut self, plan: &Plan, run: &Run) {
+        run.in_progress(plan).for_each(|planned| self.turn_back(planned.id));
     }
 
     /// Ends a plan early. Its migrations go on.

@@ -9,7 +9,7 @@ use crate::command::{FeatureLevel, Rejection};
 use crate::decide::leader_principal;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name, TenantId};
-use crate::plan::{Halt, Plan, Purpose, RebalancerMode, Run, RunState};
+use crate::plan::{Halt, MoveState, Plan, Purpose, RebalancerMode, Run, RunState};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 
@@ -51,21 +51,23 @@ impl Applier<'_> {
         self.end_automatic_plans(|plan| (matches!(plan.purpose, Purpose::Home(_)) && leaves_pool(plan)).then_some(Halt::TurnedOff));
     }
 
-    /// Aborts the active automatic plans for which `why` returns a reason.
+    /// Aborts the automatic plans for which `why` returns a reason. A plan that was outranked earlier may still have migrations.
     fn end_automatic_plans(&mut self, why: impl Fn(&Plan) -> Option<Halt>) {
         if self.state.level() < FeatureLevel::COMPLETE_DRAINS {
             return;
         }
-        let active = self.state.plans().filter(|(_, run)| run.is_automatic() && run.state.is_active());
+        let active =
+            self.state.plans().filter(|(_, run)| run.is_automatic() && (run.state.is_active() || run.moves.contains(&MoveState::Moving)));
         let ended: Vec<(Name, Halt)> = active.filter_map(|(stored, _)| Some((stored.plan.name.clone(), why(&stored.plan)?))).collect();
         for (name, halt) in ended {
             let Some((stored, run)) = self.find_plan(&name) else { continue };
             // The operator's plan counts the migrations in progress as done, so they go on. A pause must not end in a stop of tenants.
             let turns_back = halt == Halt::TurnedOff || run.state == RunState::Paused;
+            if run.state.is_active() {
+                self.abort_waiting_moves(&stored.plan, run.clone(), halt);
+            }
             if turns_back && self.state.fenced_count() == 0 {
-                self.abort_plan(&stored.plan, run, halt);
-            } else {
-                self.abort_waiting_moves(&stored.plan, run, halt);
+                self.turn_back_moves_of(&stored.plan, &run);
             }
         }
     }

@@ -73,6 +73,8 @@ impl Applier<'_> {
         if self.state.fenced_count() == 0 {
             self.follow_data_claims();
             self.take_back_handovers();
+            // No migration was rolled back during the wait.
+            self.end_turned_off_plans();
         }
     }
 

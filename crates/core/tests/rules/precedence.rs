@@ -202,6 +202,18 @@ fn turning_the_rebalancer_off_ends_the_moves_that_have_not_stopped_their_tenants
 }
 
 #[test]
+fn the_remaining_moves_of_an_outranked_plan_can_be_turned_off_or_aborted() {
+    let orders: [fn(&mut Fleet); 2] =
+        [|fleet| set_rebalancer(fleet, RebalancerMode::Off), |fleet| _ = fleet.must(control("auto", PlanControl::Abort))];
+    for order in orders {
+        let mut fleet = rebalancing();
+        fleet.must(drain("c0"));
+        order(&mut fleet);
+        assert_eq!(stage_of(&fleet, "b"), Some(Stage::RollBack));
+    }
+}
+
+#[test]
 fn no_order_rolls_a_migration_back_before_the_clusters_have_reported_after_a_restore() {
     let mut fleet = rebalancing();
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
