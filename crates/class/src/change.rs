@@ -11,6 +11,7 @@ use crate::finding::{Finding, Findings};
 use crate::pod_requests::whole;
 use crate::rendered::{Manifest, ObjectId, Rendered};
 use crate::units::bytes_for_people;
+use crate::untried::{self, Version};
 
 /// An immutable field: its path, its default, and a function that recognises the exceptions in which the field may change.
 type Field = (&'static str, Option<&'static str>, Allowed);
@@ -80,7 +81,7 @@ pub fn check_change(old: &Class, new: &Class) -> Vec<Finding> {
         }
         if let (Ok(before), Ok(after)) = (rendered(old, &pair.0), rendered(new, &pair.1)) {
             objects(&before, &after, &mut findings);
-            crate::render::restarts::check_change(new, &before, &after, &mut findings);
+            untried::check_change(Version(old, &before), Version(new, &after), &mut findings);
         }
         tried.push(pair);
     }

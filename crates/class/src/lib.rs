@@ -53,6 +53,7 @@ mod reachability;
 mod volume_use;
 mod interpreted_values;
 mod check;
+mod untried;
 mod change;
 pub mod import;
 

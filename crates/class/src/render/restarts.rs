@@ -10,7 +10,7 @@ use crate::finding::Findings;
 use crate::kinds;
 use crate::manifests::{ON_CHANGE, OnChange};
 use crate::references::{Usage, of_pod};
-use crate::rendered::{Manifest, Rendered};
+use crate::rendered::Rendered;
 
 /// Annotation of a pod template, with a hash of the ConfigMaps that restart its pods.
 const HASH_ANNOTATION: &str = "roadstead.dev/config-maps";
@@ -50,38 +50,4 @@ pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findin
             findings.add("spec.manifests", format!("{problem}: add the annotation {annotation}: {restart} to the ConfigMap"));
         }
     }
-}
-
-/// Refuses a version that changes mounted files of a workload, replaces none of its pods, and does not say what should happen. The agent
-/// cannot tell whether a pod has read such files, so the roll-out would succeed, and a later start would be the first with the change.
-pub(crate) fn check_change(class: &Class, old: &Rendered, new: &Rendered, findings: &mut Findings) {
-    let template = |workload: &Manifest| workload.body["spec"]["template"].clone();
-    let keeps_pods = |workload: &&Manifest| {
-        kinds::scales(&workload.id.kind) && old.manifests().any(|before| before.id == workload.id && template(before) == template(workload))
-    };
-    for workload in new.manifests().filter(keeps_pods) {
-        for used in of_pod(&workload.body["spec"]["template"]["spec"]).into_iter().filter(|used| used.usage == Usage::Files) {
-            let (is_undecided, setting) = if used.kind == "ConfigMap" {
-                let mut maps = class.objects.iter().filter(|map| map.kind == "ConfigMap" && map.body["metadata"]["name"] == used.name);
-                (maps.any(|map| map.on_change.is_none()), format!("the annotation {}", ON_CHANGE.0))
-            } else {
-                let mut secrets = class.template.secrets.written.iter().filter(|secret| secret.name.as_str() == used.name);
-                (secrets.any(|secret| secret.on_change.is_none()), "onChange".to_owned())
-            };
-            if is_undecided && content(old, used.kind, used.name) != content(new, used.kind, used.name) {
-                let problem = format!("{}/{} would change, but no pod of {} would start with it", used.kind, used.name, workload.id);
-                let advice = format!("give it {setting}: restart, or `ignore` if the pods read changed files by themselves");
-                findings.add("spec.manifests", format!("{problem}: {advice}"));
-            }
-        }
-    }
-}
-
-/// The data that a class gives a ConfigMap or Secret.
-fn content(rendered: &Rendered, kind: &str, name: &str) -> Option<Value> {
-    if kind == "ConfigMap" {
-        let map = rendered.manifests().find(|map| map.id.kind == kind && map.id.name == name)?;
-        return Some(json!([map.body["data"], map.body["binaryData"]]));
-    }
-    rendered.secrets.iter().find(|plan| plan.manifest.id.name == name).map(|plan| json!(plan.texts))
 }

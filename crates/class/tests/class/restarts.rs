@@ -64,6 +64,31 @@ fn a_version_that_changes_only_mounted_files_must_say_whether_pods_restart() {
 }
 
 #[test]
+fn a_version_that_gives_the_environment_another_origin_must_replace_its_pods() {
+    let without = class_of(roomy(), &reader("Deployment")).unwrap();
+    let with_map = |annotations| class_of(roomy(), &(reader("Deployment") + &config_map("settings", annotations, "plain"))).unwrap();
+    for found in [check_change(&without, &with_map("{}")), check_change(&with_map("{}"), &without)] {
+        assert!(found[0].problem.starts_with("ConfigMap/settings would change"));
+    }
+    assert_eq!(check_change(&without, &with_map(RESTART)), []);
+    let of_copy = |from, on_change| {
+        let secrets = json!([{"name": "settings", "copy": from, "onChange": on_change}]);
+        class_of(with("secrets", secrets), &reader("Deployment").replace("configMapRef", "secretRef")).unwrap()
+    };
+    assert!(check_change(&of_copy("a", "ignore"), &of_copy("b", "ignore"))[0].problem.starts_with("Secret/settings would change"));
+    assert_eq!(check_change(&of_copy("a", "restart"), &of_copy("b", "restart")), []);
+}
+
+#[test]
+fn a_version_that_lowers_the_default_memory_limit_must_replace_its_pods() {
+    let large = class_of(roomy(), &workload("Deployment", "")).unwrap();
+    let mut small = large.clone();
+    small.requests.largest_pod.memory.0 /= 2;
+    assert!(check_change(&large, &small)[0].problem.starts_with("the default memory limit of container"));
+    assert_eq!(check_change(&small, &large), []);
+}
+
+#[test]
 fn a_misplaced_annotation_is_refused() {
     let misspelt = config_map("settings", "{roadstead.dev/on-change: reload}", "plain");
     assert!(problems(roomy(), &misspelt).concat().contains("write `restart`"));

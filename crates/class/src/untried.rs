@@ -1,0 +1,101 @@
+//! Refuses a class version whose change no pod would try, and that the agent could not notice. Its roll-out would succeed, and some later
+//! start, such as a move, would be the first with the change.
+
+use serde_json::{Value, json};
+
+use crate::class::Class;
+use crate::fields::containers;
+use crate::finding::Findings;
+use crate::kinds;
+use crate::manifests::{ON_CHANGE, OnChange};
+use crate::references::{Reference, Usage, of_pod};
+use crate::rendered::{Manifest, Rendered, SecretPlan, SecretSource};
+
+const CHANGE_TEMPLATE: &str = "change the pod template too, for example by an annotation";
+
+/// A class version with its objects for one set of values.
+#[derive(Clone, Copy)]
+pub(crate) struct Version<'a>(pub(crate) &'a Class, pub(crate) &'a Rendered);
+
+/// Checks the Deployments and StatefulSets whose pods stay.
+pub(crate) fn check_change(old: Version<'_>, new: Version<'_>, findings: &mut Findings) {
+    let keeps_pods = |workload: &&Manifest| {
+        let before = old.object(&workload.id.kind, &workload.id.name);
+        kinds::scales(&workload.id.kind) && before.is_some_and(|before| before["spec"]["template"] == workload.body["spec"]["template"])
+    };
+    for workload in new.1.manifests().filter(keeps_pods) {
+        let pod = &workload.body["spec"]["template"]["spec"];
+        let mut refuse = |field, what: &str, advice: &str| {
+            findings.add(field, format!("{what} would change, but no pod of {} would start with it: {advice}", workload.id));
+        };
+        for used in of_pod(pod) {
+            if let Some(advice) = advice(old, new, &used) {
+                refuse("spec.manifests", &format!("{}/{}", used.kind, used.name), &advice);
+            }
+        }
+        let unlimited = containers(pod).find(|(_, container)| container["resources"]["limits"]["memory"].is_null());
+        if let Some((name, _)) = unlimited.filter(|_| new.default_memory_limit() < old.default_memory_limit()) {
+            let advice = format!("give the container its own limit, or {CHANGE_TEMPLATE}");
+            refuse("spec.requests.largestPod.memory", &format!("the default memory limit of container {name}"), &advice);
+        }
+    }
+}
+
+/// What the author must do if an object that pods use changes untried. The agent itself notices new data in their environment.
+fn advice(old: Version<'_>, new: Version<'_>, used: &Reference<'_>) -> Option<String> {
+    let restarts = [old, new].iter().any(|version| version.secret(used).is_some_and(|plan| plan.restart_on_change));
+    let (has_new_origin, has_new_content) = (old.origin(used) != new.origin(used), old.content(used) != new.content(used));
+    let is_untried = match used.usage {
+        Usage::Files if new.origin(used).is_some() => {
+            let setting = if used.kind == "ConfigMap" { format!("the annotation {}", ON_CHANGE.0) } else { "onChange".to_owned() };
+            let advice = format!("give it {setting}: restart, or `ignore` if the pods read changed files by themselves");
+            return (new.on_change(used) == Some(None) && (has_new_origin || has_new_content)).then_some(advice);
+        }
+        Usage::Files => has_new_origin && old.on_change(used) == Some(None),
+        Usage::Environment | Usage::ImagePull => has_new_origin && !restarts,
+        Usage::Account => has_new_content,
+    };
+    is_untried.then(|| CHANGE_TEMPLATE.to_owned())
+}
+
+impl<'a> Version<'a> {
+    fn object(self, kind: &str, name: &str) -> Option<&'a Value> {
+        self.1.manifests().find(|object| object.id.kind == kind && object.id.name == name).map(|object| &object.body)
+    }
+
+    fn secret(self, used: &Reference<'_>) -> Option<&'a SecretPlan> {
+        self.1.secrets.iter().find(|plan| used.kind == "Secret" && plan.manifest.id.name == used.name)
+    }
+
+    /// The original of a copied secret, or an empty text for the class's own data. `None` if the class provides no data.
+    fn origin(self, used: &Reference<'_>) -> Option<&'a str> {
+        match self.secret(used).map(|plan| &plan.source) {
+            Some(SecretSource::Copy { from }) => Some(from),
+            Some(SecretSource::Generate { .. } | SecretSource::Texts) => Some(""),
+            Some(SecretSource::Given(_)) => None,
+            None => self.object(used.kind, used.name).map(|_| ""),
+        }
+    }
+
+    /// What a pod gets from an object.
+    fn content(self, used: &Reference<'_>) -> Option<Value> {
+        let of_object = |body: &Value| match used.usage {
+            Usage::Account => json!([body["imagePullSecrets"], body["automountServiceAccountToken"], body["metadata"]["annotations"]]),
+            Usage::Environment | Usage::Files | Usage::ImagePull => json!([body["data"], body["binaryData"]]),
+        };
+        self.secret(used).map(|plan| json!(plan.texts)).or_else(|| self.object(used.kind, used.name).map(of_object))
+    }
+
+    /// What the class says about changes of an object; `None` if the class has no object with this literal name.
+    fn on_change(self, used: &Reference<'_>) -> Option<Option<OnChange>> {
+        if used.kind == "Secret" {
+            return self.0.template.secrets.written.iter().find(|secret| secret.name.as_str() == used.name).map(|secret| secret.on_change);
+        }
+        self.0.objects.iter().find(|map| map.kind == used.kind && map.body["metadata"]["name"] == used.name).map(|map| map.on_change)
+    }
+
+    /// In bytes. Containers without a limit of their own get this one when their pod is created.
+    fn default_memory_limit(self) -> u64 {
+        Some(self.0.requests.largest_pod.memory.0).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
+    }
+}
