@@ -359,3 +359,20 @@ fn of_mounted_files_only_those_with_a_sub_path_are_read_at_the_start_alone() {
     };
     assert!(reads(json!({"name": "files", "subPath": "url"})) && !reads(json!({"name": "files"})));
 }
+
+#[test]
+fn an_unfinished_job_of_a_dropped_version_is_deleted_before_the_new_pods_are_ready() {
+    let store = store();
+    let jobs = store.add(Kind { api_version: "batch/v1".to_owned(), kind: "Job".to_owned() }).unwrap();
+    let managed = json!([{"manager": MANAGER, "operation": "Apply", "fieldsV1": {"f:spec": {"f:backoffLimit": {}}}}]);
+    let objects = [("runs", "False"), ("done", "True")].map(|(name, is_complete)| {
+        let metadata = json!({"name": name, "namespace": NAME, "resourceVersion": "1", "managedFields": managed});
+        let status = json!({"conditions": [{"type": "Complete", "status": is_complete}]});
+        put(&store, jobs, json!({"metadata": metadata, "spec": {"backoffLimit": 1}, "status": status}));
+        json!({"part": "workloads", "apiVersion": "batch/v1", "kind": "Job", "name": name})
+    });
+    store.change_namespace(NAME, |ns| ns.record = Some(serde_json::from_value(json!({"objects": objects})).unwrap()));
+    let cluster = store.read();
+    let found = observe::old_pods::in_the_way(&cluster, &cluster.namespaces[NAME], &Rendered::default());
+    assert_eq!(found.iter().map(|(id, _)| id.to_string()).collect::<Vec<_>>(), ["Job/runs"]);
+}

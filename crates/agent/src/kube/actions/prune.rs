@@ -11,6 +11,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::observe::old_pods::in_the_way;
 use crate::kube::observe::ownership::may_delete;
 use crate::kube::record::{Record, core_object, renders_secret};
 use crate::kube::requests::{call, call_opt};
@@ -20,7 +21,20 @@ use crate::kube::{Drift, errors, observe};
 impl TenantWork<'_> {
     /// Deletes the stale objects of a part.
     pub(super) async fn prune(&self, part: Part, rendered: &Rendered) -> Result<(), Failed> {
-        for (id, live) in self.stale(part, rendered) {
+        self.delete_stale(self.stale(part, rendered)).await
+    }
+
+    /// Deletes the stale objects that must not wait until the new workloads are ready.
+    pub(super) async fn prune_early(&self, rendered: &Rendered) -> Result<(), Failed> {
+        let found = self.read(|cluster| {
+            let found = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| in_the_way(cluster, ns, rendered));
+            found.map(|(id, live)| (id, live.clone())).collect()
+        });
+        self.delete_stale(found).await
+    }
+
+    async fn delete_stale(&self, objects: Vec<(ObjectId, LiveObject)>) -> Result<(), Failed> {
+        for (id, live) in objects {
             self.keep_secret_of(&id).await?;
             self.writer.delete(&id, &self.namespace, &live).await?;
             if id.kind == "Job" {

@@ -33,6 +33,9 @@ impl TenantWork<'_> {
             self.report_if_repair(&rendered.namespace.id, Some("its labels or annotations"));
         }
         self.update_record(part == Part::Workloads).await?;
+        if part == Part::Workloads {
+            self.prune_early(rendered).await?;
+        }
         let mut held = None;
         for manifest in rendered.part(part) {
             if let Some(why) = self.early_switch(rendered, manifest) {

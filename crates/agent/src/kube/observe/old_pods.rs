@@ -1,6 +1,7 @@
-//! Finds pods that Kubernetes does not replace in time, or not at all: those of an earlier class version or run, or on a cordoned node.
+//! Finds what Kubernetes does not replace in time, or not at all: pods and objects of an earlier class version or run, and pods on a
+//! cordoned node.
 
-use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
+use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales, uses_claim};
 use roadstead_core::reconcile::Part;
 
 use super::ownership::may_delete;
@@ -76,4 +77,16 @@ pub(crate) fn on_cordoned_node(cluster: &ClusterState, ns: &NamespaceState) -> O
         let node = pod.node.as_deref().filter(|node| cluster.is_cordoned(node) && (!pod.claims.is_empty() || !has_open_node()))?;
         Some(format!("pod {name} runs on the cordoned node {node}, and may find no node if the move fails; run `kubectl uncordon {node}`"))
     })
+}
+
+/// The objects that are no longer rendered, and could keep the rendered workloads from ever becoming ready: Jobs and CronJobs that still work
+/// on the tenant's data, and ConfigMaps and Secrets that new pods would read although they are optional.
+pub(crate) fn in_the_way<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<(ObjectId, &'a LiveObject)> {
+    let stale =
+        ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered).chain(record.stale(Part::Secrets, rendered)));
+    let harms = |id: &ObjectId, live: &LiveObject| match id.kind.as_str() {
+        "Job" | "CronJob" => !live.stopped,
+        _ => rendered.part(Part::Workloads).any(|workload| reads_if_present(workload, id)),
+    };
+    stale.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live) && harms(&id, live)).map(|live| (id, live))).collect()
 }

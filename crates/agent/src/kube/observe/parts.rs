@@ -81,6 +81,7 @@ impl Comparison<'_> {
         }
         let has_stale = part != Part::Secrets && self.has_stale(part, rendered);
         found.differs |= has_stale && part == Part::Workloads && !old_pods::holding_quota(self.cluster, self.ns, rendered).is_empty();
+        found.differs |= part == Part::Workloads && !old_pods::in_the_way(self.cluster, self.ns, rendered).is_empty();
         let only_reports = self.drift == Drift::Report && part != Part::Secrets && !manifests.is_empty();
         let matched_before = only_reports && self.matched_before(desired, rendered, part);
         if let Some(what) = found.first.as_ref().filter(|_| matched_before) {
