@@ -20,6 +20,7 @@ use crate::kube::disks::marks::{DISK_LABEL, MarkedDisk, tenant_of};
 use crate::kube::object::forwarder;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secrets::{self, SlimSecret};
+use crate::kube::observe::jobs::follow_run;
 use crate::kube::record::VanishedPod;
 use crate::kube::store::{Attachment, ClusterState, NamespaceState, Store};
 use crate::watch_stream;
@@ -124,6 +125,7 @@ fn pod_changed(store: &Arc<Store>, pod: &Pod) {
             keep_if_forced(store, &namespace, ns, &name, &before);
             keep_if_vanished(nodes, ns, &name, before);
         }
+        follow_run(ns, &name);
         vec![namespace]
     });
 }

@@ -1,6 +1,6 @@
 //! The few facts that the agent keeps of a pod, and why a pod does not run.
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
 use kube::ResourceExt;
 
 use crate::kube::copies::manifests::{HOLDER, MOVES_LABEL};
@@ -86,7 +86,9 @@ fn trouble(pod: &Pod) -> Option<String> {
     match status.phase.as_deref() {
         Some("Succeeded") => return None,
         Some("Failed") => {
-            let why = status.message.as_deref().or(status.reason.as_deref()).unwrap_or("no reason given");
+            let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+            let exit = containers.filter_map(|it| it.state.as_ref()?.terminated.as_ref()).find(|ended| ended.exit_code != 0).map(how_ended);
+            let why = status.message.as_deref().or(status.reason.as_deref()).or(exit.as_deref()).unwrap_or("no reason given");
             return Some(format!("pod {name} has failed: {why}"));
         }
         Some(_) | None => {}
@@ -139,11 +141,16 @@ fn stuck(container: &ContainerStatus) -> Option<String> {
         }
         "CrashLoopBackOff" => {
             let ended = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-            let code = ended.map(|ended| format!(" (exit code {})", ended.exit_code)).unwrap_or_default();
+            let code = ended.map(|ended| format!(" ({})", how_ended(ended))).unwrap_or_default();
             format!("container {} keeps exiting{code}", container.name)
         }
         reason => format!("container {} cannot start ({reason}{message})", container.name),
     })
+}
+
+fn how_ended(ended: &ContainerStateTerminated) -> String {
+    let cause = if ended.reason.as_deref() == Some("OOMKilled") { ", out of memory" } else { "" };
+    format!("exit code {}{cause}", ended.exit_code)
 }
 
 #[cfg(test)]

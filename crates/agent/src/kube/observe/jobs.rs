@@ -1,8 +1,6 @@
 //! Judges Jobs and the runs of CronJobs by their pods. Kubernetes calls a Job failed only after minutes, or never if its pod cannot start,
 //! and the status of a CronJob shows no failure at all.
 
-use std::collections::BTreeMap;
-
 use roadstead_class::{ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
 
@@ -20,17 +18,31 @@ pub(super) fn failing_job(ns: &NamespaceState, job: &str) -> Option<String> {
     pods_of(ns, job).all(|pod| pod.cannot_start || pod.ended && !pod.succeeded).then(|| format!("{job}: {why}"))
 }
 
-/// The Jobs of a CronJob that have pods, by their scheduled time in Unix seconds. The name of such a Job ends in that time, in minutes.
-fn runs<'a>(ns: &'a NamespaceState, cron_job: &ObjectId) -> BTreeMap<i64, &'a str> {
-    let prefix = format!("Job/{}-", cron_job.name);
+/// The CronJob of a Job, and the Job's scheduled time in Unix seconds. The name of such a Job ends in that time, in minutes.
+fn as_run(job: &str) -> Option<(&str, i64)> {
     // A short number is part of another Job's own name.
-    let minutes = |job: &str| job.strip_prefix(&prefix).filter(|number| number.len() == 8)?.parse::<i64>().ok();
-    ns.pods.values().filter_map(|pod| Some((minutes(&pod.owner)? * 60, &*pod.owner))).collect()
+    let (cron_job, minutes) = job.strip_prefix("Job/")?.rsplit_once('-').filter(|(_, number)| number.len() == 8)?;
+    Some((cron_job, minutes.parse::<i64>().ok()? * 60))
 }
 
-/// Why the latest failed run of a CronJob has failed, unless the CronJob was changed or has succeeded since.
-pub(super) fn failed_run(ns: &NamespaceState, cron_job: &ObjectId, times: CronTimes) -> Option<String> {
-    runs(ns, cron_job).range(times.changed.max(times.succeeded) + 1..).rev().find_map(|(_, job)| failing_job(ns, job))
+/// Updates [`NamespaceState::failed_runs`] after a change of a pod.
+pub(crate) fn follow_run(ns: &mut NamespaceState, pod: &str) {
+    let Some(job) = ns.pods.get(pod).filter(|pod| !pod.deleting).map(|pod| &*pod.owner) else { return };
+    let Some((cron_job, scheduled)) = as_run(job) else { return };
+    let known = ns.failed_runs.get(cron_job).map(|(scheduled, _)| *scheduled);
+    match failing_job(ns, job) {
+        Some(why) if known <= Some(scheduled) => drop(ns.failed_runs.insert(cron_job.into(), (scheduled, why))),
+        // Only a success counts, because a container that keeps failing runs between its failures.
+        None if known <= Some(scheduled) && pods_of(ns, job).any(|pod| pod.succeeded) => drop(ns.failed_runs.remove(cron_job)),
+        Some(_) | None => {}
+    }
+}
+
+/// Why the latest failed run of a CronJob has failed, unless that run is trying again, or the CronJob was changed or has succeeded since.
+fn failed_run(ns: &NamespaceState, cron_job: &ObjectId, times: CronTimes) -> Option<String> {
+    let (scheduled, why) = ns.failed_runs.get(cron_job.name.as_str())?;
+    let is_retry = |pod: &SlimPod| pod.has_running_containers() && as_run(&pod.owner) == Some((&cron_job.name, *scheduled));
+    (*scheduled > times.changed.max(times.succeeded) && !ns.pods.values().any(is_retry)).then(|| why.clone())
 }
 
 /// The first [`failed_run`] among a tenant's CronJobs whose times pass `counts`.
@@ -46,8 +58,9 @@ pub(super) fn first_failed_run(
 
 /// The name of a Job from before a CronJob's last change whose pod cannot start. It would keep the CronJob from ever running again.
 pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, times: CronTimes) -> Option<&'a str> {
-    let is_stuck = |job: &&str| pods_of(ns, job).any(|pod| pod.cannot_start) && failing_job(ns, job).is_some();
-    runs(ns, cron_job).range(..=times.changed).map(|(_, job)| *job).find(is_stuck)?.strip_prefix("Job/")
+    let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == cron_job.name && scheduled <= times.changed);
+    let unstarted = ns.pods.values().filter(|pod| pod.cannot_start && !pod.deleting).map(|pod| &*pod.owner);
+    unstarted.filter(is_earlier).find(|job| failing_job(ns, job).is_some())?.strip_prefix("Job/")
 }
 
 #[cfg(test)]
@@ -73,6 +86,7 @@ mod tests {
                 job.into(),
                 SlimPod { owner: job.into(), cannot_start: true, trouble: Some("no image".into()), ..SlimPod::default() },
             );
+            follow_run(&mut ns, job);
         }
         let judge = |changed, succeeded| {
             let times = CronTimes { changed, succeeded };
@@ -81,5 +95,7 @@ mod tests {
         assert_eq!(judge(scheduled - 1, 0), (true, None));
         assert_eq!(judge(scheduled - 1, scheduled + 70), (false, None));
         assert_eq!(judge(scheduled + 1, 0), (false, Some("backup-30000000")));
+        ns.pods.clear();
+        assert!(failed_run(&ns, &id, CronTimes { changed: 0, succeeded: 0 }).is_some(), "the failure outlasts its pods");
     }
 }

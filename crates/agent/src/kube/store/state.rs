@@ -94,6 +94,8 @@ pub(crate) struct NamespaceState {
     /// Whether this process has created the namespace, and has not written the ConfigMap with the record yet. In that case, the agent knows
     /// all objects in the namespace without the record.
     pub(crate) is_new: bool,
+    /// The scheduled time and the cause of each CronJob's last failed run, by name. Kubernetes may delete the run's pods at once.
+    pub(crate) failed_runs: BTreeMap<Box<str>, (i64, String)>,
     /// Errors of pod creation from each workload's events. The key names the workload, such as `StatefulSet/db`.
     pub(crate) pod_errors: BTreeMap<Box<str>, Box<str>>,
     /// For each object, the version that the last apply returned, and a hash of what was applied. If this version already differs
