@@ -221,6 +221,8 @@ impl Applier<'_> {
             // If a restore undoes the change, the newer epoch aborts the migration. Otherwise the tenant would be stopped, and neither
             // cluster would start it with the version of the backup.
             Stage::Reserve | Stage::PreCopy => moving.source.epoch = self.revision(),
+            // An owner must not keep a turn for ever, which other tenants' moves wait for.
+            Stage::Activate if self.was_changed_in(tenant, &record) && self.principal != Some(&crate::decide::leader_principal()) => {}
             // The new version gets the full time to become ready before the tenant returns.
             Stage::Activate => self.keep_migration(tenant.id, Migration { stage_since: self.time(), ..record }),
             Stage::Quiesce | Stage::FinalCopy | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}

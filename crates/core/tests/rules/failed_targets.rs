@@ -78,3 +78,15 @@ fn a_move_that_succeeds_opens_the_target_again() {
     carry(&mut fleet, "c", Stage::Soak);
     assert_eq!(why_d_stays(&fleet), None);
 }
+
+#[test]
+fn a_tenant_that_is_corrected_on_its_way_back_closes_no_target() {
+    let mut fleet = after_one_failure();
+    move_to_c1(&mut fleet, "b");
+    carry(&mut fleet, "b", Stage::Activate);
+    pass(&mut fleet, 601);
+    let spec = roadstead_core::tenant::TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("b").spec };
+    fleet.must(Ask::UpdateTenant { spec: Box::new(spec), expected: None });
+    carry(&mut fleet, "b", Stage::Soak);
+    assert_eq!((home_of(&fleet, "b").as_str(), why_d_stays(&fleet)), ("c0", None));
+}

@@ -102,7 +102,9 @@ fn a_corrected_version_gets_the_full_time_to_start() {
     let ask = new_version(&mut fleet, "2", 100, false);
     fleet.must(ask);
     assert_eq!(stage_after(&mut fleet, 590), Stage::Activate);
-    assert_eq!(stage_after(&mut fleet, 20), Stage::Quiesce, "it returns");
+    let further = new_version(&mut fleet, "3", 100, false);
+    fleet.must(further);
+    assert_eq!(stage_after(&mut fleet, 20), Stage::Quiesce, "it returns, because a further change adds no time");
 }
 
 #[test]
