@@ -102,6 +102,7 @@ impl Applier<'_> {
             }
             // These two reasons may have left the plan's migrations running.
             (PlanControl::Abort, RunState::Aborted) if matches!(run.halt, Some(Halt::Outranked(_) | Halt::TurnedOff)) => {
+                super::check_fence(self.state)?;
                 self.turn_back_moves_of(plan, &run);
                 return Ok(self.done());
             }
