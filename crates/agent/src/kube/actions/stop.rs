@@ -73,7 +73,7 @@ impl TenantWork<'_> {
                     self.desired.rendered.as_ref().is_ok_and(|rendered| !rendered.stop_steps.is_empty()) && !self.is_time_over();
                 let is_running =
                     || self.existing(Part::Workloads).iter().any(|(id, live)| stop_change(id, live).is_some() || may_have_runs(id, live));
-                let has_pods = || !self.pods_to_delete().is_empty();
+                let has_pods = || !self.pods_to_delete().is_empty() || !self.skipped_pods().is_empty();
                 self.may_have_recorded_match(Part::Workloads) || has_steps || is_running() || has_pods() || !self.is_vanished_recorded()
             }
             Action::Claim | Action::Put(_) | Action::MakeVolume(_) | Action::GrowVolume(_) | Action::Delete | Action::SettleDisks => true,
@@ -117,6 +117,7 @@ impl TenantWork<'_> {
             self.stop_object(id, live).await?;
             self.end_runs(id).await?;
         }
+        self.delete_pods(self.skipped_pods()).await?;
         let steps: &[StopStep] = self.desired.rendered.as_ref().map_or(&[], |rendered| &rendered.stop_steps);
         for step in steps {
             match step {
@@ -139,7 +140,7 @@ impl TenantWork<'_> {
         for (id, live) in &workloads {
             self.stop_object(id, live).await?;
         }
-        self.delete_pods().await
+        self.delete_pods(self.pods_to_delete()).await
     }
 
     /// Scales down the old workloads that are in the way of the rendered ones. Returns whether one of their pods still has a volume.
@@ -182,9 +183,21 @@ impl TenantWork<'_> {
         })
     }
 
-    /// Deletes [`Self::pods_to_delete`]. While they exist, the tenant does not count as stopped.
-    async fn delete_pods(&self) -> Result<(), Failed> {
-        for (name, uid) in self.pods_to_delete() {
+    /// Names and UIDs of the pods whose turn it is to end in a stopped StatefulSet, and that are not ready. Kubernetes does not end such a pod
+    /// while a pod with a lower number is not ready either, as happens when the tenant's database has stopped first.
+    fn skipped_pods(&self) -> Vec<(String, String)> {
+        let sets = self.existing(Part::Workloads).into_iter().filter(|(id, live)| id.kind == "StatefulSet" && live.held_stopped);
+        let last_pod = |cluster: &ClusterState, set: &str| {
+            let pods = || cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| &ns.pods).filter(|(_, pod)| *pod.owner == *set);
+            let (name, pod) = pods().max_by_key(|(name, _)| (name.len(), *name))?;
+            let is_skipped = !pod.deleting && pod.trouble.is_some() && pods().filter(|(_, pod)| pod.trouble.is_some()).count() > 1;
+            is_skipped.then(|| (name.to_string(), pod.uid.to_string()))
+        };
+        sets.filter_map(|(id, _)| self.read(|cluster| last_pod(cluster, &id.to_string()))).collect()
+    }
+
+    async fn delete_pods(&self, pods: Vec<(String, String)>) -> Result<(), Failed> {
+        for (name, uid) in pods {
             self.delete_pod(&name, uid).await?;
         }
         Ok(())

@@ -137,3 +137,22 @@ async fn only_the_first_unfinished_step_is_reported_when_the_time_is_over() {
         ["step 2 of 2 did not succeed within 60 s: the pods of Deployment/web have not ended"]
     );
 }
+
+#[tokio::test]
+async fn unready_pods_of_a_stopped_stateful_set_are_ended_one_by_one_from_the_last() {
+    let (mut desired, writer, set) = (desired(), writer(Drift::Repair), ObjectId { kind: "StatefulSet".to_owned(), ..web() });
+    let kind = writer.store.add(Kind { api_version: set.api_version.clone(), kind: set.kind.clone() }).unwrap();
+    Arc::make_mut(desired.rendered.as_mut().unwrap()).parts = [(Part::Workloads, vec![Manifest { id: set, body: json!({}) }])].into();
+    let work = TenantWork { writer: &writer, desired: &desired, namespace: NAMESPACE.to_owned() };
+    let put_pod = |name: &str, deleting| {
+        let unready = SlimPod { owner: "StatefulSet/web".into(), trouble: Some("not ready".into()), deleting, ..pod(false) };
+        writer.store.change_namespace(NAMESPACE, |ns| drop(ns.pods.insert(name.into(), unready)));
+    };
+    ["web-9", "web-10"].into_iter().for_each(|name| put_pod(name, false));
+    writer.store.put(kind, workload("5", false), false);
+    assert_eq!(work.skipped_pods(), []);
+    writer.store.put(kind, workload("6", true), false);
+    assert_eq!(work.skipped_pods(), [("web-10".to_owned(), "u".to_owned())]);
+    put_pod("web-10", true);
+    assert_eq!(work.skipped_pods(), []);
+}
