@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
-use roadstead_class::{EPOCH_LABEL, SecretSource, TENANT_LABEL};
+use roadstead_class::{EPOCH_LABEL, RECORD_CONFIG_MAP, SecretSource, TENANT_LABEL};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -36,9 +36,9 @@ impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
     ///
     /// # Errors
-    /// A secret cannot be read, or was lost.
+    /// A secret cannot be read, or was lost or changed.
     pub(crate) async fn generated_secrets(&self) -> Result<SecretData, Failed> {
-        let mut all = self.kept_secrets().await?;
+        let mut all = SecretData::new();
         for plan in self.rendered()?.secrets.iter().filter(|plan| matches!(plan.source, SecretSource::Generate { .. })) {
             if let Some(data) = self.generated_data(plan).await? {
                 let texts = data.as_object().into_iter().flatten();
@@ -46,6 +46,8 @@ impl TenantWork<'_> {
                 all.insert(plan.manifest.id.name.clone(), data);
             }
         }
+        check_unchanged(&all, &self.read_record().await?)?;
+        all.extend(self.kept_secrets().await?);
         let mut others = self.created_secrets_to_send().await?;
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
         others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());
@@ -145,4 +147,32 @@ impl TenantWork<'_> {
 fn parsed<T: DeserializeOwned>(others: &BTreeMap<String, String>, key: &str) -> Result<Option<T>, Failed> {
     let unreadable = |error| Failed::Refused(format!("the list `{key}` has arrived unreadable: {error}"));
     others.get(key).map(|text| serde_json::from_str(text).map_err(unreadable)).transpose()
+}
+
+/// Refuses to send a generated secret that was changed by hand. The tenant might not start with it, and it would overwrite the last correct
+/// value in an old copy.
+fn check_unchanged(generated: &SecretData, record: &Record) -> Result<(), Failed> {
+    for (name, data) in generated {
+        let recorded = record.secrets.get(name).and_then(|secret| secret.hash.as_ref());
+        if recorded.is_some_and(|hash| *hash != secrets::digest(&secrets::hashes(&json!(data)))) {
+            return Err(Failed::Refused(format!(
+                "the secret `{name}` is not the one that was generated: restore its data, or accept the change by deleting \
+                 ConfigMap/{RECORD_CONFIG_MAP}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_generated_secret_that_was_changed_by_hand_is_not_sent() {
+        let hash = secrets::digest(&secrets::hashes(&json!({"password": "b2xk"})));
+        let record = serde_json::from_value(json!({"secrets": {"db": {"generated": true, "hash": hash}}})).unwrap();
+        let check = |password| check_unchanged(&serde_json::from_value(json!({"db": {"password": password}})).unwrap(), &record);
+        assert!(check("b2xk").is_ok() && check("bmV3").is_err());
+    }
 }
