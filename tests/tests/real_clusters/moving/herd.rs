@@ -47,8 +47,13 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
         let requested = json!(away.claim(TENANT, volume).await?)["spec"]["resources"]["requests"]["storage"].take();
         ensure!(requested == (64 << 20).to_string().as_str() || requested == "64Mi", "the target's claim {volume} requests {requested}");
     }
+    secrets.create(&PostParams::default(), &serde_json::from_value(json!({"metadata": {"name": "late"}}))?).await?;
     cli::run(group, 1, &["migration", "switch", TENANT])?;
     arrives(&stages, home, away).await?;
+    ensure!(
+        cli::run(group, 1, &["events", TENANT])?.contains("Secret/late"),
+        "an object that was created just before the stop is not named"
+    );
     until_job_has(away, 0).await?;
     let nodes: BTreeSet<String> = nodes_by_claim(&away.site.pods_of(TENANT).await?).into_values().collect();
     ensure!(nodes.len() == 2, "the tenant runs on {nodes:?}");

@@ -15,10 +15,10 @@ use crate::kube::store::ClusterState;
 
 /// A tenant, with everything that its actions need.
 pub(crate) struct TenantWork<'a> {
-    pub(super) writer: &'a Writer,
+    pub(crate) writer: &'a Writer,
     pub(super) desired: &'a DesiredTenant,
     /// The name of the tenant's namespace.
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
 }
 
 impl<'a> TenantWork<'a> {
@@ -55,7 +55,7 @@ impl<'a> TenantWork<'a> {
         call_opt(&format!("Pod/{name}"), pods.delete(name, &params)).await.map(drop)
     }
 
-    pub(super) fn rendered(&self) -> Result<&Rendered, Failed> {
+    pub(crate) fn rendered(&self) -> Result<&Rendered, Failed> {
         self.desired.rendered.as_deref().map_err(|why| Failed::Refused(why.clone()))
     }
 }

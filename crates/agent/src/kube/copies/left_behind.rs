@@ -10,11 +10,12 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::{Api, Client};
 use roadstead_class::{PROVIDED, Rendered};
 
 use crate::interpreter::Failed;
+use crate::kube::actions::TenantWork;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::record::Record;
 use crate::kube::requests::call;
@@ -23,7 +24,8 @@ use crate::kube::requests::call;
 const MAX_NAMED: usize = 5;
 
 /// Notes for the differences of a round.
-pub(super) async fn find(client: &Client, namespace: &str, rendered: &Rendered, record: &Record) -> Result<Vec<String>, Failed> {
+pub(super) async fn find(work: &TenantWork<'_>) -> Result<Vec<String>, Failed> {
+    let (client, namespace, rendered, record) = (&work.writer.client, &work.namespace, work.rendered()?, &work.read_record().await?);
     let all = ListParams::default();
     let kinds = [
         ApiResource::erase::<Secret>(&()),

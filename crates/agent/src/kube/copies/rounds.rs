@@ -111,11 +111,12 @@ impl PodCopier {
     async fn send(&mut self, desired: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
         let writer = self.interpreter.writer.clone();
         let work = TenantWork::new(&writer, desired);
-        let (secrets, volumes) = join(work.generated_secrets(), self.interpreter.offer_volumes(desired, round.is_final)).await;
+        let offered = join(work.generated_secrets(), self.interpreter.offer_volumes(desired, round.is_final));
+        let ((secrets, volumes), left) = join(offered, left_behind::find(&work)).await;
         let (mut secrets, volumes) = (secrets?, volumes?);
-        // The last round does not look again, because the tenant is stopped.
-        if let Some(rendered) = desired.rendered.as_deref().ok().filter(|_| !round.is_final) {
-            self.left_behind = left_behind::find(&writer.client, &self.shared.pods.namespace, rendered, &work.read_record().await?).await?;
+        // A failed list must not keep the tenant stopped. The notes of the round before then stay.
+        if left.is_ok() || !round.is_final {
+            self.left_behind = left?;
         }
         volumes::add_list(&mut secrets, &volumes);
         let copies_files = !volumes::copied(&volumes).is_empty();
