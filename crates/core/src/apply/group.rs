@@ -1,4 +1,4 @@
-//! Commands about tenants that move together, and the abort of a group after the abort of one member.
+//! Commands about tenants that move together, and the abort or return of a group after that of one member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::migration::{check_departure, migration_of};
 use super::{Applier, Change, CommandResult};
 use crate::command::{FeatureLevel, Placement, Rejection};
-use crate::group::{GroupCommand, GroupMove, MAX_GROUP, MoveGroup, Trial};
+use crate::group::{GroupCommand, GroupMove, MAX_GROUP, MoveGroup, Trial, moved_with};
 use crate::id::{ClusterId, TenantId};
-use crate::migration::{AbortCause, MoveOptions, RequestedMove, settled_place};
+use crate::migration::{AbortCause, Control, MoveOptions, RequestedMove, settled_place};
 use crate::shared_storage::Way;
 use crate::tenant::{Phase, Tenant};
 
@@ -104,6 +104,13 @@ impl Applier<'_> {
             } else if let Some((moving, record)) = migration_of(self.state, &other).filter(|_| self.state.is_before_switch(&other)) {
                 self.abort_if_safe(other, moving, record, AbortCause::Companion(member.spec.name.clone()));
             }
+        }
+    }
+
+    /// Sends the other members of a group back with a tenant that has not become ready in its target. It may need them in its source too.
+    pub(super) fn return_companions(&mut self, tenant: &Tenant) {
+        for other in moved_with(self.state, tenant) {
+            let _stays_if_it_cannot_return = self.control_migration(&other.spec.name, Control::Back, false);
         }
     }
 

@@ -141,6 +141,9 @@ impl Applier<'_> {
             let cause = AbortCause::not_ready();
             self.add_event(id, EventKind::RolledBack { from: moving.source.cluster, to: moving.target.cluster, cause });
         }
+        if step == Step::Return && !moving.is_return {
+            self.return_companions(&tenant);
+        }
         self.take_step(tenant, moving, record, step, cause)
     }
 

@@ -3,6 +3,7 @@
 use super::{Contacts, WorkingCopy};
 use crate::apply;
 use crate::command::Command;
+use crate::group::moved_with;
 use crate::maintenance::Schedule;
 use crate::migration::{
     Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, after_late_start, detached_loss, has_lost_data, is_overdue,
@@ -37,6 +38,14 @@ impl WorkingCopy {
 #[must_use]
 pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
     let step = own_step(state, tenant, now)?;
+    // A member that is still starting may take its group back.
+    let may_return = |other: &Tenant| matches!(other.phase, Phase::Moving(moving) if moving.stage == Stage::Activate && !moving.is_return);
+    if step == Ok(Step::CleanUp)
+        && !tenant.phase.is_deleted()
+        && let Some(other) = moved_with(state, tenant).into_iter().find(may_return)
+    {
+        return Some(Err(Waits::Companion(other.spec.name)));
+    }
     // The members of a group are stopped together and switched together, so they never run in different clusters.
     let Ok(common @ (Step::Quiesce | Step::Activate)) = step else { return Some(step) };
     // An intact tenant does not wait for a member that only an operator can abort.

@@ -1,9 +1,11 @@
 //! Finds the tenants that affinity terms of the kind `Together` tie to a tenant, directly or through other tenants.
 
 use super::MAX_GROUP;
+use super::split::whereabouts;
 use crate::command::FeatureLevel;
 use crate::constraint::{AffinityKind, AffinityTerm, Constraints, TopologyKey};
 use crate::id::ClusterId;
+use crate::ledger::Refusal;
 use crate::resources::{PodSize, Requests};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant, TenantSpec};
@@ -60,6 +62,40 @@ pub(crate) fn left_by_companions(state: &State, tenant: &Tenant) -> Vec<ClusterI
         if let Phase::Moving(moving) = other.phase { moving.stage.is_switched().then_some(moving.source.cluster) } else { None }
     };
     group[1..].iter().filter_map(left).collect()
+}
+
+/// Refuses a cluster to a tenant without a place, if the tenants that it must share a cluster with only pass through it. The ledger counts a
+/// moving tenant in both of its clusters.
+pub(crate) fn refusal_beside_moves(state: &State, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {
+    state.migrations().next().filter(|_| may_have_companions(state, spec))?;
+    if state.tenant(spec.name.as_str()).is_some_and(|tenant| tenant.phase.binding().is_some()) {
+        return None;
+    }
+    let mut passing = None;
+    for other in state.tenants_of_cluster(cluster).filter(|other| other.old_copy_in(cluster).is_none()) {
+        let own = spec.constraints.affinity.iter().filter(|term| ties_to(term, &other));
+        let naming = other.spec.constraints.affinity.iter().filter(|term| term.kind == AffinityKind::Together && is_strict(term));
+        let mut terms = own.chain(naming.filter(|term| term.target.includes(spec)));
+        let Some(term) = terms.find(|term| matches!(term.topology, TopologyKey::Shard | TopologyKey::Cluster)) else { continue };
+        let Some([runs, will_run]) = whereabouts(&other) else { continue };
+        // A tenant that is tied by name aborts a move that would leave it behind. Any other tenant goes ahead to the target.
+        if (if is_strict(term) { runs } else { will_run }).cluster == cluster {
+            return None;
+        }
+        passing = Some(other.spec.name.clone());
+    }
+    let detail = format!("the tenant must be together with tenant {}, which only has room here for its move", passing?);
+    Some(Refusal::Constraint { which: "together", detail })
+}
+
+/// The tenants that have moved in one group with a switched tenant, and still have that migration.
+pub(crate) fn moved_with(state: &State, tenant: &Tenant) -> Vec<Tenant> {
+    let Some(at) = tenant.phase.binding().filter(|_| may_have_companions(state, &tenant.spec)) else { return Vec::new() };
+    // One log entry begins the migrations of a group, so they have the same id.
+    let migration = |tenant: &Tenant| state.migration_of(tenant.id).map(|record| record.id);
+    let candidates = possible_members(state, at.cluster);
+    let others = candidates.iter().filter(|other| other.id != tenant.id && migration(other) == migration(tenant));
+    tied_to(tenant, others.collect(), |_| true).split_off(1)
 }
 
 fn tied_to(tenant: &Tenant, mut candidates: Vec<&Tenant>, counts: impl Fn(&AffinityTerm) -> bool) -> Vec<Tenant> {

@@ -19,7 +19,9 @@ use crate::shared_storage::Way;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 
-pub(crate) use members::{as_one_tenant, groups_of, left_by_companions, may_have_companions, other_names, possible_members};
+pub(crate) use members::{
+    as_one_tenant, groups_of, left_by_companions, may_have_companions, moved_with, other_names, possible_members, refusal_beside_moves,
+};
 pub(crate) use split::{left_behind, ties, whereabouts};
 pub(crate) use trial::Trial;
 

@@ -21,7 +21,9 @@ pub trait Residents {
     }
 
     /// A refusal that the ledger's sums do not show: a new tenant would find no static volume in the cluster, would use up the headroom,
-    /// or the cluster's pool crosses a spending limit. May read every tenant of the cluster, so call this after all other checks. Proposals
+    /// would be apart from its moving group, or the cluster's pool crosses a spending limit.
+    ///
+    /// May read every tenant of the cluster, so call this after all other checks. Proposals
     /// in flight do not count for static volumes, but [`crate::apply`] repeats that check.
     fn last_refusal(&self, _spec: &TenantSpec, _cluster: ClusterId) -> Option<Refusal> {
         None

@@ -486,7 +486,7 @@ impl Residents for State {
     }
 
     fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {
-        self.refusal_with_arrivals(spec, cluster, [])
+        self.refusal_with_arrivals(spec, cluster, []).or_else(|| crate::group::refusal_beside_moves(self, spec, cluster))
     }
 }
 

@@ -10,6 +10,7 @@ use roadstead_core::decide::{WorkingCopy, forecast_drain, next_step};
 use roadstead_core::group::GroupRequest;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::{Incarnation, ShardId};
+use roadstead_core::ledger::Residents;
 use roadstead_core::migration::{AbortCause, Control, MoveOptions, Stage, Waits};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{Limits, Order, Purpose, RunState, make};
@@ -369,5 +370,31 @@ fn a_group_that_has_grown_during_its_copy_stays() {
     fleet.must(Ask::AdoptTenant { spec: late, cluster: name("c0"), shard: None });
     fleet.settle();
     assert_eq!(stages(&fleet), [Some(Stage::RollBack); 2]);
+    fleet.check();
+}
+
+#[test]
+fn a_new_member_is_not_placed_beside_the_old_volumes_of_its_group() {
+    for mut fleet in [pair(), tied_by(AffinityTarget::Owner(spec("app").owner), TopologyKey::Cluster)] {
+        fleet.must(move_both(Some("c1")));
+        carry_both(&mut fleet, Stage::Soak);
+        let late = TenantSpec { name: name("late"), ..fleet.tenant("db").spec };
+        let refuses = |cluster| fleet.state.last_refusal(&late, id_of(&fleet, cluster)).is_some();
+        assert_eq!(["c0", "c1"].map(refuses), [true, false]);
+    }
+}
+
+#[test]
+fn a_member_that_does_not_start_takes_its_group_back() {
+    let mut fleet = pair();
+    fleet.must(move_both(Some("c1")));
+    carry_both(&mut fleet, Stage::Activate);
+    carry(&mut fleet, "app", Stage::Soak);
+    fleet.must(Ask::ControlMigration { name: name("app"), control: Control::EndSoak });
+    assert_eq!(next_step(&fleet.state, &fleet.tenant("app"), fleet.time), Some(Err(Waits::Companion(name("db")))));
+    fleet.time = fleet.time.after(roadstead_core::time::Millis::from_secs(601));
+    act(&mut fleet);
+    carry_both(&mut fleet, Stage::Soak);
+    assert_eq!([home_of(&fleet, "app"), home_of(&fleet, "db")], ["c0"; 2]);
     fleet.check();
 }
