@@ -149,11 +149,23 @@ pub(crate) fn why_target_is_forbidden(state: &State, tenant: &Tenant, moving: &M
 ///
 /// Taints are ignored, because they only keep new tenants out. The size of nodes is ignored, because it is a limit and not a constraint.
 fn constraints_hold(ledger: &Ledger, residents: &dyn Residents, spec: &TenantSpec, cluster: ClusterId, shard: ShardId) -> bool {
-    let Some(site) = ledger.site(cluster) else { return true };
+    broken_constraints(ledger, residents, spec, cluster, shard).is_empty()
+}
+
+/// See [`constraints_hold`].
+pub(crate) fn broken_constraints(
+    ledger: &Ledger,
+    residents: &dyn Residents,
+    spec: &TenantSpec,
+    cluster: ClusterId,
+    shard: ShardId,
+) -> Vec<Refusal> {
+    let Some(site) = ledger.site(cluster) else { return Vec::new() };
     let neighbours = Neighbours::of(ledger, residents, spec);
     let mut refusals = Vec::new();
     site.refusals(spec, &mut refusals);
     neighbours.cluster_refusals(site, cluster, &mut refusals);
     neighbours.shard_refusals(site, cluster, shard, &mut refusals);
-    !refusals.iter().any(|refusal| matches!(refusal, Refusal::Constraint { which, .. } if *which != "taint"))
+    refusals.retain(|refusal| matches!(refusal, Refusal::Constraint { which, .. } if *which != "taint"));
+    refusals
 }

@@ -74,7 +74,7 @@ pub(crate) use findings::{check_findings, side_with_news};
 pub(crate) use fleet::{check_class_version, check_egress, check_move_policy, check_policy, check_pool};
 pub(crate) use join::{check_exchange, check_token};
 pub(crate) use migration::{check_copies, is_new_progress, place_without, record_after};
-pub(crate) use misplaced::why_target_is_forbidden;
+pub(crate) use misplaced::{broken_constraints, why_target_is_forbidden};
 pub(crate) use notices::{changes_short_volumes, check_notices};
 pub(crate) use observed::{check_details, check_entry, check_growth, check_observation, check_volumes, facts_after};
 pub(crate) use old_copies::{check_room_beside_copies, old_copy_ending};

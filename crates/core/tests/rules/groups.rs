@@ -398,3 +398,17 @@ fn a_member_that_does_not_start_takes_its_group_back() {
     assert_eq!([home_of(&fleet, "app"), home_of(&fleet, "db")], ["c0"; 2]);
     fleet.check();
 }
+
+#[test]
+fn a_failover_names_the_rule_that_a_tenant_would_break_beside_its_older_copy() {
+    let mut fleet = fleet_with(&[("app", "c0")]);
+    fleet.must(Ask::MoveTenant { name: name("app"), to: Some(name("c1")), options: MoveOptions::default() });
+    carry(&mut fleet, "app", Stage::Soak);
+    let term = AffinityTerm { kind: AffinityKind::Apart, target: AffinityTarget::Tenant(name("bank")), topology: TopologyKey::Cluster };
+    fleet.must(Ask::AdoptTenant { spec: Box::new(spec("bank")), cluster: name("c0"), shard: None });
+    let apart =
+        TenantSpec { constraints: Constraints { affinity: vec![term], ..Constraints::default() }.into(), ..fleet.tenant("app").spec };
+    fleet.must(Ask::UpdateTenant { spec: Box::new(apart), expected: None });
+    let why = made(&fleet, Purpose::Failover { cluster: name("c1") }).staying.remove(0).why;
+    assert!(why.contains("older copy, and is misplaced there") && why.contains("apart from tenant bank"), "{why}");
+}
