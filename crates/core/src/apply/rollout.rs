@@ -164,6 +164,16 @@ impl Applier<'_> {
         self.state.put_member(class, tenant.id, member);
     }
 
+    /// Begins the soak time of a member again after a change of its values or secrets, which may restart its pods. This happens once for each
+    /// member, so that no owner can hold a roll-out up.
+    pub(super) fn restart_soak_of_edited(&mut self, tenant: &Tenant) {
+        let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
+        if self.state.level() >= FeatureLevel::FAILED_VERSIONS && member.place.is_some() && self.is_soaking(rollout, member, None) {
+            let member = Member { status: MemberStatus::Ready { since: self.time() }, place: None, ..member.clone() };
+            self.state.put_member(&tenant.spec.class, tenant.id, member);
+        }
+    }
+
     /// Whether a ready member has not finished its soak time. In the present cohort, the time does not end while the cluster in which the
     /// tenant ran `before` this change is silent.
     fn is_soaking(&self, rollout: &Rollout, member: &Member, before: Option<&Tenant>) -> bool {

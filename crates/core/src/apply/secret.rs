@@ -41,9 +41,11 @@ impl Applier<'_> {
         }
         if let SecretCommand::Put { tenant, .. } | SecretCommand::Delete { tenant, .. } = command
             && let Some(mut tenant) = self.state.tenant_by_id(*tenant)
-            && self.await_check_of_change(&mut tenant)
         {
-            self.keep_tenant(tenant, None);
+            self.restart_soak_of_edited(&tenant);
+            if self.await_check_of_change(&mut tenant) {
+                self.keep_tenant(tenant, None);
+            }
         }
         Ok(self.done())
     }

@@ -94,6 +94,7 @@ impl Applier<'_> {
         }
         if (&tenant.spec.class, &tenant.spec.version, &tenant.spec.values) != (&spec.class, &spec.version, &spec.values) {
             self.await_check_of_change(&mut after);
+            self.restart_soak_of_edited(&after);
         }
         after.misplaced = self.misplaced(Some(&tenant), &after);
         let event = (after.misplaced != tenant.misplaced).then(|| self.misplaced_event(after.misplaced)).flatten();

@@ -13,7 +13,7 @@ pub struct Member {
     /// Position of the tenant's cohort.
     pub cohort: u8,
     /// Where the tenant was when the roll-out began, or when the tenant was changed; `None` for a pending tenant, and for a tenant
-    /// for which the roll-out waits again because it has moved or was woken.
+    /// for which the roll-out waits again because it has moved, or was woken or edited.
     pub place: Option<(ClusterId, ShardId)>,
     /// A digest of the tenant's class, version and values at the time when the values were checked against the new version.
     pub checked: u64,

@@ -284,3 +284,18 @@ fn a_rollout_stops_when_its_last_canary_fails_within_the_limit() {
     pass(&mut fleet, 1);
     assert_eq!(having(&fleet, "2").len(), 2);
 }
+
+#[test]
+fn the_first_edit_of_a_canary_begins_its_soak_time_again() {
+    let mut fleet = fleet_of(4);
+    add(&mut fleet, staff(Desired::Running), "c0");
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("owner:staff,100%") });
+    all_ready(&mut fleet, "2");
+    for value in [1, 2] {
+        pass(&mut fleet, 50);
+        assert_eq!(having(&fleet, "1").len(), 4);
+        fleet.must(edit(&fleet, "canary", |spec| spec.values = format!(r#"{{"a":{value}}}"#)));
+    }
+    pass(&mut fleet, 11);
+    assert_eq!(having(&fleet, "1").len(), 0);
+}
