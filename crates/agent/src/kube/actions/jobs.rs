@@ -77,7 +77,7 @@ impl TenantWork<'_> {
     pub(super) async fn end_stuck_run(&self, id: &ObjectId) -> Result<(), Failed> {
         let found = self.read(|cluster| {
             let ns = cluster.namespaces.get(&self.namespace)?;
-            stuck_run(ns, id, *cluster.object(ns, id)?.cron.as_deref()?).map(str::to_owned)
+            stuck_run(ns, id, cluster.object(ns, id)?.changed_at).map(str::to_owned)
         });
         if let Some(name) = found
             && self.delete_run(&name).await?

@@ -1,7 +1,7 @@
 //! One Kubernetes object: the few facts that the agent keeps in memory.
 //!
 //! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `cede`, `compare` (whether these fields match
-//! the rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `cron`, `rolling_update`, `claim_size`, `forwarder`
+//! the rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `claim_size`, `forwarder`
 //! (the pod that may run while a tenant is stopped).
 
 pub(crate) mod labels;
@@ -13,7 +13,6 @@ pub(crate) mod secrets;
 pub(crate) mod strategy;
 pub(crate) mod secret_texts;
 pub(crate) mod pods;
-pub(crate) mod cron;
 pub(crate) mod rolling_update;
 pub(crate) mod claim_size;
 pub(crate) mod forwarder;
@@ -61,8 +60,10 @@ pub(crate) struct LiveObject {
     pub(crate) wants_pods: bool,
     /// The revisions of a StatefulSet.
     pub(crate) rolling_update: Option<Box<RollingUpdate>>,
-    /// Set for a CronJob.
-    pub(crate) cron: Option<Box<cron::CronTimes>>,
+    /// When an agent last changed the object, in Unix seconds by the cluster's clock; 0 if never.
+    pub(crate) changed_at: i64,
+    /// When a run of a CronJob last succeeded, in the same unit.
+    pub(crate) succeeded_at: i64,
     /// See [`rolling_update::keeps_old_pods`].
     pub(crate) keeps_old_pods: bool,
     /// Whether new pods may get an earlier template: a Deployment is paused, or a StatefulSet has a partition.
@@ -126,6 +127,8 @@ impl LiveObject {
             "PersistentVolumeClaim" => claim(&live),
             _ => Extra::Nothing,
         };
+        let own = entries.iter().filter(|entry| entry.manager.as_deref() == Some(managed_fields::MANAGER));
+        let succeeded = live["status"]["lastSuccessfulTime"].as_str().and_then(|time| time.parse().ok());
         let owners = object.metadata.owner_references.iter().flatten();
         Self {
             version: version(object.metadata.resource_version.as_deref()),
@@ -143,7 +146,8 @@ impl LiveObject {
             wants_pods: live["spec"]["replicas"] != 0 && !forwarder::is_deployment(&kind.kind, &live),
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
-            cron: (kind.kind == "CronJob").then(|| Box::new(cron::CronTimes::of(&live, &entries))),
+            changed_at: own.filter_map(|entry| Some(entry.time.as_ref()?.0.as_second())).max().unwrap_or(0),
+            succeeded_at: succeeded.map_or(0, jiff::Timestamp::as_second),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
             may_start_old_pods: match kind.kind.as_str() {
                 "Deployment" => live["spec"]["paused"] == true,

@@ -4,7 +4,6 @@
 use roadstead_class::{ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
 
-use crate::kube::object::cron::CronTimes;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -38,28 +37,51 @@ pub(crate) fn follow_run(ns: &mut NamespaceState, pod: &str) {
     }
 }
 
-/// Why the latest failed run of a CronJob has failed, unless that run is trying again, or the CronJob was changed or has succeeded since.
-fn failed_run(ns: &NamespaceState, cron_job: &ObjectId, times: CronTimes) -> Option<String> {
-    let (scheduled, why) = ns.failed_runs.get(cron_job.name.as_str())?;
-    let is_retry = |pod: &SlimPod| pod.has_running_containers() && as_run(&pod.owner) == Some((&cron_job.name, *scheduled));
-    (*scheduled > times.changed.max(times.succeeded) && !ns.pods.values().any(is_retry)).then(|| why.clone())
+/// The latest failed run of a CronJob.
+pub(super) struct FailedRun {
+    pub(super) why: String,
+    /// Whether the run has the tenant's present version, and no run has succeeded with that version.
+    pub(super) refutes_version: bool,
 }
 
-/// The first [`failed_run`] among a tenant's CronJobs whose times pass `counts`.
-pub(super) fn first_failed_run(
-    cluster: &ClusterState,
-    ns: &NamespaceState,
-    rendered: &Rendered,
-    counts: fn(&CronTimes) -> bool,
-) -> Option<String> {
-    let mut cron_jobs = rendered.part(Part::Workloads).map(|manifest| &manifest.id).filter(|id| id.kind == "CronJob");
-    cron_jobs.find_map(|id| failed_run(ns, id, *cluster.object(ns, id)?.cron.as_deref().filter(|times| counts(times))?))
+/// Times of a CronJob in Unix seconds.
+#[derive(Clone, Copy)]
+struct Times {
+    changed: i64,
+    /// When the last successful run ended.
+    succeeded: i64,
+    /// When the tenant's version last changed, at the latest. A version can break a CronJob without changing it.
+    version: i64,
+}
+
+/// `None` if that run is trying again, or the CronJob was changed or has succeeded since.
+fn failed_run(ns: &NamespaceState, cron_job: &str, times: Times) -> Option<FailedRun> {
+    let (scheduled, why) = ns.failed_runs.get(cron_job)?;
+    let runs = || ns.pods.values().filter_map(|pod| Some((as_run(&pod.owner).filter(|(name, _)| *name == cron_job)?.1, pod)));
+    // A run of the old version may end after the change, so its beginning counts while its pod exists.
+    let succeeded = runs().filter(|(_, pod)| pod.succeeded).map(|(time, _)| time).max().unwrap_or(times.succeeded);
+    let is_retried = runs().any(|(time, pod)| time == *scheduled && pod.has_running_containers());
+    let refutes_version = (succeeded..*scheduled).contains(&times.version.max(times.changed));
+    (*scheduled > times.changed.max(succeeded) && !is_retried).then(|| FailedRun { why: why.clone(), refutes_version })
+}
+
+/// The [`failed_run`] of each CronJob of a tenant.
+pub(super) fn failed_runs<'a>(
+    cluster: &'a ClusterState,
+    ns: &'a NamespaceState,
+    rendered: &'a Rendered,
+) -> impl Iterator<Item = FailedRun> {
+    rendered.part(Part::Workloads).filter(|manifest| manifest.id.kind == "CronJob").filter_map(move |manifest| {
+        // The agent marks each new version in the namespace.
+        let (live, version) = (cluster.object(ns, &manifest.id)?, ns.object.as_ref()?.live.changed_at);
+        failed_run(ns, &manifest.id.name, Times { changed: live.changed_at, succeeded: live.succeeded_at, version })
+    })
 }
 
 /// The name of a Job from before a CronJob's last change whose pod cannot start. It would keep the CronJob from ever running again.
-pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, times: CronTimes) -> Option<&'a str> {
-    let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == cron_job.name && scheduled <= times.changed);
-    let unstarted = ns.pods.values().filter(|pod| pod.cannot_start && !pod.deleting).map(|pod| &*pod.owner);
+pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, changed_at: i64) -> Option<&'a str> {
+    let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == cron_job.name && scheduled <= changed_at);
+    let unstarted = ns.pods.values().filter(|pod| cron_job.kind == "CronJob" && pod.cannot_start && !pod.deleting).map(|pod| &*pod.owner);
     unstarted.filter(is_earlier).find(|job| failing_job(ns, job).is_some())?.strip_prefix("Job/")
 }
 
@@ -88,14 +110,19 @@ mod tests {
             );
             follow_run(&mut ns, job);
         }
-        let judge = |changed, succeeded| {
-            let times = CronTimes { changed, succeeded };
-            (failed_run(&ns, &id, times).is_some(), stuck_run(&ns, &id, times))
-        };
-        assert_eq!(judge(scheduled - 1, 0), (true, None));
-        assert_eq!(judge(scheduled - 1, scheduled + 70), (false, None));
-        assert_eq!(judge(scheduled + 1, 0), (false, Some("backup-30000000")));
+        assert_eq!([scheduled - 1, scheduled + 1].map(|changed| stuck_run(&ns, &id, changed)), [None, Some("backup-30000000")]);
+
+        // The failure outlasts its pods. Times are relative to the failed run.
         ns.pods.clear();
-        assert!(failed_run(&ns, &id, CronTimes { changed: 0, succeeded: 0 }).is_some(), "the failure outlasts its pods");
+        let refutes = |ns: &NamespaceState, changed, succeeded, version| {
+            let [changed, succeeded, version] = [changed, succeeded, version].map(|seconds: i64| scheduled + seconds);
+            failed_run(ns, "backup", Times { changed, succeeded, version }).map(|run| run.refutes_version)
+        };
+        assert_eq!([refutes(&ns, 1, -99, 1), refutes(&ns, -50, 70, -50)], [None, None]);
+        assert_eq!(refutes(&ns, -999, -99, -50), Some(true), "the version has changed only other objects");
+        assert_eq!(refutes(&ns, -999, -99, 10), Some(false), "the version was undone");
+        assert_eq!(refutes(&ns, -50, -40, -50), Some(false), "a run has succeeded since the change");
+        ns.pods.insert("old".into(), SlimPod { owner: "Job/backup-29999999".into(), succeeded: true, ..SlimPod::default() });
+        assert_eq!(refutes(&ns, -50, -40, -50), Some(true), "that run began before the change");
     }
 }

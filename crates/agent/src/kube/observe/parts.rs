@@ -14,7 +14,6 @@ use super::{Comparison, given, jobs, old_pods};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::Drift;
-use crate::kube::object::cron::CronTimes;
 use crate::kube::object::{Extra, LiveObject, secrets};
 use crate::kube::store::{Confirmed, RESULT_VALID, Served};
 
@@ -119,12 +118,12 @@ impl Comparison<'_> {
         }
     }
 
-    /// Returns a message if the tenant's version has changed, and a CronJob has only failed since it was last changed. Other failed runs give
+    /// Returns a message if the tenant's version has changed, and a CronJob has only failed since. Other failed runs give
     /// a warning. A failed run must neither hold a move up nor send a tenant back that serves its clients.
     fn broken_cron_job(&self, desired: &DesiredTenant, rendered: &Rendered) -> Option<String> {
         self.ns.object.as_ref()?.class_mark.as_ref()?;
         let is_settled = desired.intent.copy.as_ref().is_none_or(|copy| matches!(copy.stage, Stage::Soak | Stage::Cleanup));
-        jobs::first_failed_run(self.cluster, self.ns, rendered, CronTimes::is_unproven).filter(|_| is_settled)
+        jobs::failed_runs(self.cluster, self.ns, rendered).find(|run| run.refutes_version && is_settled).map(|run| run.why)
     }
 
     /// Returns a message if the workloads that give up a volume are scaled down, but their pods have not ended yet.
@@ -278,7 +277,7 @@ impl Comparison<'_> {
             found.first.get_or_insert_with(|| format!("{id}: {difference}"));
         }
         found.differs |= self.ns.unapplied.contains(id) || pod_to_replace(self.ns, id, live).is_some();
-        found.differs |= live.cron.as_deref().is_some_and(|times| jobs::stuck_run(self.ns, id, *times).is_some());
+        found.differs |= jobs::stuck_run(self.ns, id, live.changed_at).is_some();
         if let Some(why) = live.not_ready.as_deref().filter(|_| found.waits.is_none()) {
             let pods = self.why_no_pods(&id.to_string()).map(|why| format!("; {why}")).unwrap_or_default();
             let advice = self.advice_for_old_pod(&id.to_string(), live).unwrap_or_default();
