@@ -139,13 +139,14 @@ async fn a_restore_waits_until_a_move_has_started_its_tenant_again() -> Result<(
 }
 
 #[tokio::test]
-async fn a_new_tenant_that_crashes_after_its_start_fails_the_wait() -> Result<()> {
+async fn the_wait_for_a_new_tenant_outlasts_a_crash_just_after_its_start() -> Result<()> {
     let world = World::start().await?;
     world.apply(
         "apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {name: brief}\nspec:\n  version: 1.0.0\n  \
-         requests: {cpu: 10m, memory: 1Mi, pods: 1, largestPod: {cpu: 10m, memory: 1Mi}}\n  local: {app: {run: [sleep, '2']}}\n",
+         requests: {cpu: 10m, memory: 1Mi, pods: 1, largestPod: {cpu: 10m, memory: 1Mi}}\n  volumes: [{name: data, size: 1Mi}]\n  \
+         local: {app: {run: [sh, -c, 'cd \"$0\"; test -e crashed && exec sleep 999; sleep 2; : > crashed', '{{ volumes.data }}']}}\n",
     )?;
-    let placed = world.run(&["place", "acme", "--owner", "acme", "--class", "brief@1.0.0", "--wait", "--timeout", "12s"]);
-    ensure!(placed.as_ref().is_err_and(|error| error.to_string().contains("not in their desired state")), "{placed:?}");
+    world.run(&["place", "acme", "--owner", "acme", "--class", "brief@1.0.0", "--wait"])?;
+    ensure!(world.volume("acme")?.is_some_and(|volume| volume.join("crashed").exists()), "the wait has ended before the crash");
     Ok(())
 }

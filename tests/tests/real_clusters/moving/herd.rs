@@ -54,6 +54,7 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
         cli::run(group, 1, &["events", TENANT])?.contains("Secret/late"),
         "an object that was created just before the stop is not named"
     );
+    secrets.delete("late", &DeleteParams::default()).await?;
     until_job_has(away, 0).await?;
     let nodes: BTreeSet<String> = nodes_by_claim(&away.site.pods_of(TENANT).await?).into_values().collect();
     ensure!(nodes.len() == 2, "the tenant runs on {nodes:?}");
