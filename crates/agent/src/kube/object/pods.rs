@@ -77,6 +77,11 @@ pub(super) fn owner(pod: &Pod) -> String {
     }
 }
 
+/// Init containers first.
+fn containers(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
+    status.init_container_statuses.iter().chain(&status.container_statuses).flatten()
+}
+
 fn trouble(pod: &Pod) -> Option<String> {
     let name = pod.metadata.name.as_deref().unwrap_or_default();
     if pod.metadata.deletion_timestamp.is_some() {
@@ -86,8 +91,10 @@ fn trouble(pod: &Pod) -> Option<String> {
     match status.phase.as_deref() {
         Some("Succeeded") => return None,
         Some("Failed") => {
-            let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-            let exit = containers.filter_map(|it| it.state.as_ref()?.terminated.as_ref()).find(|ended| ended.exit_code != 0).map(how_ended);
+            let exit = containers(status)
+                .filter_map(|it| it.state.as_ref()?.terminated.as_ref())
+                .find(|ended| ended.exit_code != 0)
+                .map(how_ended);
             let why = status.message.as_deref().or(status.reason.as_deref()).or(exit.as_deref()).unwrap_or("no reason given");
             return Some(format!("pod {name} has failed: {why}"));
         }
@@ -98,8 +105,7 @@ fn trouble(pod: &Pod) -> Option<String> {
         let why = unscheduled.message.as_deref().unwrap_or("no reason given");
         return Some(format!("pod {name} cannot be scheduled: {why}"));
     }
-    let inits = status.init_container_statuses.iter().flatten();
-    if let Some(why) = inits.chain(status.container_statuses.iter().flatten()).find_map(stuck) {
+    if let Some(why) = containers(status).find_map(stuck) {
         return Some(format!("pod {name}: {why}"));
     }
     let ready = condition("Ready").is_some_and(|condition| condition.status == "True");
@@ -111,21 +117,18 @@ fn trouble(pod: &Pod) -> Option<String> {
 
 fn grace_seconds(pod: &Pod) -> Option<u32> {
     let status = pod.status.as_ref()?;
-    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-    containers.find(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()))?;
+    containers(status).find(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()))?;
     let seconds = pod.spec.as_ref()?.termination_grace_period_seconds.max(pod.metadata.deletion_grace_period_seconds)?;
     Some(u32::try_from(seconds).unwrap_or(u32::MAX))
 }
 
 fn restarts(pod: &Pod) -> u32 {
     let status = pod.status.iter().filter(|_| !pod.labels().contains_key(MOVES_LABEL) && !owner(pod).starts_with("Job/"));
-    let containers = status.flat_map(|status| status.init_container_statuses.iter().chain(&status.container_statuses).flatten());
-    containers.map(|container| container.restart_count.unsigned_abs()).fold(0, u32::saturating_add)
+    status.flat_map(containers).map(|container| container.restart_count.unsigned_abs()).fold(0, u32::saturating_add)
 }
 
 fn cannot_start(status: &PodStatus) -> bool {
-    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-    containers.any(|container| stuck(container).is_some())
+    containers(status).any(|container| stuck(container).is_some())
         || status.conditions.iter().flatten().any(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
 }
 

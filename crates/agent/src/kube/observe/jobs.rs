@@ -80,8 +80,11 @@ pub(super) fn failed_runs<'a>(
 
 /// The name of a Job from before a CronJob's last change whose pod cannot start. It would keep the CronJob from ever running again.
 pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, changed_at: i64) -> Option<&'a str> {
+    if cron_job.kind != "CronJob" {
+        return None;
+    }
     let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == cron_job.name && scheduled <= changed_at);
-    let unstarted = ns.pods.values().filter(|pod| cron_job.kind == "CronJob" && pod.cannot_start && !pod.deleting).map(|pod| &*pod.owner);
+    let unstarted = ns.pods.values().filter(|pod| pod.cannot_start && !pod.deleting).map(|pod| &*pod.owner);
     unstarted.filter(is_earlier).find(|job| failing_job(ns, job).is_some())?.strip_prefix("Job/")
 }
 
