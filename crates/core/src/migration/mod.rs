@@ -12,8 +12,8 @@
 //! migration), `progress` (how far the copy is), `findings` (what movers find out), `trouble` (what holds a migration up), `stop_time` (how
 //! long the tenant will be stopped), `abort` (why a migration ended early), `observe` (reports of phases), `check` (the evidence for each
 //! step), `next` (what the leader proposes), `late_start` (a first start in the soak time), `update` (changes of the class during a
-//! move), `old_copy` (moving on in the soak time), `loss` (the copies that survive a lost cluster). Requires
-//! [`crate::command::FeatureLevel::MIGRATION`].
+//! move), `old_copy` (moving on in the soak time), `loss` (the copies that survive a lost cluster), `way_back` (warnings about
+//! old volumes). Requires [`crate::command::FeatureLevel::MIGRATION`].
 
 mod queue;
 mod stage;
@@ -32,6 +32,7 @@ mod update;
 mod old_copy;
 mod loss;
 mod last_copy;
+mod way_back;
 
 pub use abort::AbortCause;
 pub(crate) use abort::recent_obstacles;
@@ -65,3 +66,5 @@ pub(crate) use trouble::is_overdue;
 pub use trouble::{MoveTrouble, shown_trouble, troubles};
 pub use update::{UpdateWait, update_wait, version_wait};
 pub(crate) use update::{changes_shape, cluster_without_room};
+pub use way_back::return_warnings;
+pub(crate) use way_back::{broken_beside_copy, volumes_without_copy};

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::failover::starts_with_copy;
 use super::{Limits, MAX_MOVES, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, has_data, is_unreachable, upgrade};
-use crate::apply::{broken_constraints, check_plans_supported, place_without};
+use crate::apply::{check_plans_supported, place_without};
 use crate::capacity::egress_warnings;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::decide::{forecast_drain, price, volume_bytes};
 use crate::group::ties;
 use crate::id::{ClusterId, Name, ShardId, TenantId};
-use crate::migration::{detached_loss, has_lost_data, predicted_restart};
+use crate::migration::{broken_beside_copy, detached_loss, has_lost_data, predicted_restart, volumes_without_copy};
 use crate::observed::one_line;
-use crate::occupancy::{Share, place_in, places};
+use crate::occupancy::{Share, places};
 use crate::planner::{self, Budget, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
 use crate::sabotage::{self, Fault};
-use crate::schedule::{Cause, describe_refusal};
+use crate::schedule::Cause;
 use crate::shared_storage::needs_no_copy;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -274,8 +274,9 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 // The beginning of this text is compared later, so only the addition may be shortened.
                 let start = starts_with_copy(state, &tenant, other);
                 let broken = broken_beside_copy(state, &tenant, other).map(|why| format!(", and is misplaced there: {why}"));
+                let lacking = volumes_without_copy(state, &tenant, other).map(|lacks| format!(", which lacks {lacks}"));
                 let room = MAX_TEXT_BYTES.saturating_sub(start.len());
-                start + &one_line(&broken.unwrap_or_default(), room)
+                start + &one_line(&String::from_iter(lacking.into_iter().chain(broken)), room)
             }
             (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, _) => {
                 "it is deleted; its volumes are only there".to_owned()
@@ -320,14 +321,6 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         Some(name) => Err(refused(name, format!("a plan lists at most {MAX_MOVES} tenants; `roadstead forget` gives up a larger cluster"))),
         None => Ok(()),
     }
-}
-
-/// A constraint that a tenant would break if it started with its copy in a cluster. Its group may start there too, so that does not count.
-fn broken_beside_copy(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<String> {
-    let (mut ledger, shard) = (state.ledger().clone(), place_in(tenant, cluster)?.binding.shard);
-    ledger.remove_places(&tenant.spec, &places(tenant));
-    let broken = broken_constraints(&ledger, state, &tenant.spec, cluster, shard);
-    broken.iter().find(|refusal| Cause::of(refusal) != Cause::Together).map(describe_refusal)
 }
 
 /// Warns that a failover starts tenants without volumes, while tenants that they must stay together with remain in the lost cluster.

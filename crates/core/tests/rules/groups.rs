@@ -11,7 +11,7 @@ use roadstead_core::group::GroupRequest;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::{Incarnation, ShardId};
 use roadstead_core::ledger::Residents;
-use roadstead_core::migration::{AbortCause, Control, MoveOptions, Stage, Waits};
+use roadstead_core::migration::{AbortCause, Control, MoveOptions, Stage, Waits, return_warnings};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{Limits, Order, Purpose, RunState, make};
 use roadstead_core::policy::MovesAtOnce;
@@ -400,7 +400,7 @@ fn a_member_that_does_not_start_takes_its_group_back() {
 }
 
 #[test]
-fn a_failover_names_the_rule_that_a_tenant_would_break_beside_its_older_copy() {
+fn a_failover_and_a_return_name_the_rule_that_a_tenant_would_break_beside_its_older_copy() {
     let mut fleet = fleet_with(&[("app", "c0")]);
     fleet.must(Ask::MoveTenant { name: name("app"), to: Some(name("c1")), options: MoveOptions::default() });
     carry(&mut fleet, "app", Stage::Soak);
@@ -411,4 +411,16 @@ fn a_failover_names_the_rule_that_a_tenant_would_break_beside_its_older_copy() {
     fleet.must(Ask::UpdateTenant { spec: Box::new(apart), expected: None });
     let why = made(&fleet, Purpose::Failover { cluster: name("c1") }).staying.remove(0).why;
     assert!(why.contains("older copy, and is misplaced there") && why.contains("apart from tenant bank"), "{why}");
+    let warnings = return_warnings(&fleet.state, &fleet.tenant("app"), true).concat();
+    assert!(warnings.starts_with("it will be misplaced in c0") && warnings.contains("apart from tenant bank"), "{warnings}");
+}
+
+#[test]
+fn only_the_first_member_that_is_sent_back_gets_a_warning_about_its_group() {
+    let mut fleet = pair();
+    fleet.must(move_both(Some("c1")));
+    carry_both(&mut fleet, Stage::Soak);
+    assert!(return_warnings(&fleet.state, &fleet.tenant("app"), true).concat().contains("`roadstead migration back db`"));
+    fleet.must(Ask::ControlMigration { name: name("app"), control: Control::Back });
+    assert_eq!(return_warnings(&fleet.state, &fleet.tenant("db"), true), [""; 0]);
 }

@@ -14,7 +14,7 @@ use roadstead_core::drain::DrainOrder;
 use roadstead_core::group::GroupRequest;
 use roadstead_core::id::{ClusterId, Name, TenantId};
 use roadstead_core::maintenance::Closed;
-use roadstead_core::migration::MoveOptions;
+use roadstead_core::migration::{Control, MoveOptions, return_warnings};
 use roadstead_core::occupancy::place_in;
 use roadstead_core::request::Ask;
 use roadstead_core::shared_storage::{StorageAsk, Way, drain_way};
@@ -245,6 +245,9 @@ impl MigrationService for Migrations {
             let control = migration::control(check, At::Top("action"), message.action);
             Some((name?, control?))
         })?;
+        let state = self.context.state(true).await?;
+        let returning = state.tenant(name.as_str()).filter(|_| matches!(control, Control::Back | Control::Revert));
+        let warnings = returning.map(|tenant| return_warnings(&state, &tenant, control == Control::Back)).unwrap_or_default();
         let ask = Ask::ControlMigration { name: name.clone(), control };
         let ask = self.context.with_confirmation(&call.access, call.message.i_know, &name, ask).await?;
         self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
@@ -253,7 +256,7 @@ impl MigrationService for Migrations {
             Err(error) if error.reason() == NOT_MOVING => None,
             Err(error) => return Err(error.into()),
         };
-        Ok(Response::new(v1::ControlMigrationResponse { migration }))
+        Ok(Response::new(v1::ControlMigrationResponse { migration, warnings }))
     }
 
     async fn get_migration(&self, request: Request<v1::GetMigrationRequest>) -> Result<Response<v1::GetMigrationResponse>, Status> {

@@ -17,7 +17,7 @@ use crate::client::{Client, Connection, Services, request_id};
 use crate::document::Kind;
 use crate::document::tenant::timestamp_from_wire;
 use crate::failure::{BatchResult, Failure};
-use crate::output::{Format, out};
+use crate::output::{Format, out, print_note};
 use crate::verbs::kinds::{of_kind, one_of_kind};
 
 /// Commands for tenants that move.
@@ -245,7 +245,11 @@ impl Finish {
 /// Changes a tenant's migration. Returns the migration afterwards; `None` if it has ended.
 async fn request_control(client: &Client, name: &str, action: Action, i_know: bool) -> Result<Option<v1::Migration>, Failure> {
     let request = v1::ControlMigrationRequest { request_id: request_id(), name: name.to_owned(), action: action.into(), i_know };
-    Ok(send!(client, &format!("change the migration of tenant/{name}"), migration, control_migration, request)?.migration)
+    let answer = send!(client, &format!("change the migration of tenant/{name}"), migration, control_migration, request)?;
+    for warning in &answer.warnings {
+        print_note!("warning: tenant/{name}: {warning}");
+    }
+    Ok(answer.migration)
 }
 
 impl Target {

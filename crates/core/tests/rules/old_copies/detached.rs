@@ -119,3 +119,13 @@ fn a_detached_volume_that_is_lost_during_its_copy_needs_a_confirmation() {
     fleet.settle();
     assert_eq!(stage_of(&fleet, "a"), Some(Stage::Quiesce));
 }
+
+#[test]
+fn a_failover_and_a_revert_name_a_volume_that_the_old_copy_lacks() {
+    let mut fleet = soaking();
+    report_aux(&mut fleet, "c1", VolumeUid(3));
+    let warnings = |copies| roadstead_core::migration::return_warnings(&fleet.state, &fleet.tenant("a"), copies);
+    assert_eq!((warnings(true), warnings(false)), (vec![], vec!["c0 has no copy of volume aux".to_owned()]));
+    let why = plan_fleet::made(&fleet, roadstead_core::plan::Purpose::Failover { cluster: name("c1") }).staying.remove(0).why;
+    assert!(why.ends_with("with an older copy, which lacks volume aux"), "{why}");
+}

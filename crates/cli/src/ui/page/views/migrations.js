@@ -154,7 +154,7 @@ function controls({ tenant: name, source, target, stage, paused, volumes, oldCop
   const control = (/** @type {T.ControlMigrationRequest_Action} */ action) => migrations.ControlMigration({ name, action });
   /** @type {(verb: string, change: T.ControlMigrationRequest_Action, title: string, text: string, done: string) => T.Content} */
   const confirmed = (verb, change, title, text, done) =>
-    action(`${verb}…`, () => ask({ title, text, verb, isDangerous: true, run: () => control(change).then(() => done) }));
+    action(`${verb}…`, () => ask({ title, text, verb, isDangerous: true, run: () => control(change).then(({ warnings }) => [done, ...warnings.map((warning) => `Warning: ${warning}.`)].join(" ")) }));
   const abort = confirmed(
     "Abort",
     "ACTION_ABORT",
