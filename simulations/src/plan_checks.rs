@@ -113,8 +113,9 @@ impl PlanChecks {
         }
         spent.price_micros += planned.price_micros;
         let of_owner = in_progress(&entry.after).filter(|(other, _)| other.spec.owner == tenant.spec.owner);
-        let of_owner =
-            of_owner.filter(|(other, _)| entry.after.planned_move(other.id).is_some() && counts(entry, other, &self.stalled)).count();
+        let of_owner = of_owner
+            .filter(|(other, _)| entry.after.planned_move(other.id).is_some() && counts(entry, other, &tenant, &self.stalled))
+            .count();
         first_broken([
             ((moving.source.cluster, moving.target.cluster) != (planned.source, planned.target), "between other clusters than planned"),
             (limits.moves.is_some_and(|most| spent.moves.len() > most as usize), "beyond the budget for moves"),
@@ -160,9 +161,14 @@ fn in_progress(state: &State) -> impl Iterator<Item = (Tenant, Moving)> {
     })
 }
 
-/// Whether a migration counts against limits. A group counts once, because it may exceed a limit that is smaller than the group.
-fn counts(entry: &Transition<'_>, tenant: &Tenant, stalled: &BTreeSet<TenantId>) -> bool {
-    !stalled.contains(&tenant.id) && entry.after.companions_of(tenant.id).all(|other| other.id > tenant.id)
+/// Whether a migration counts against limits when the move of `newcomer` begins. A group counts once, because it may exceed a limit that is
+/// smaller than the group. An automatic move may have been waiting when the leader decided, and then gave way to an operator's move.
+fn counts(entry: &Transition<'_>, tenant: &Tenant, newcomer: &Tenant, stalled: &BTreeSet<TenantId>) -> bool {
+    let run_of = |id| entry.after.plan_run(entry.after.planned_move(id)?.plan.as_str());
+    let has_begun_to_copy = matches!(tenant.phase, Phase::Moving(moving) if moving.stage > Stage::Reserve);
+    let gives_way =
+        has_begun_to_copy && run_of(tenant.id).is_some_and(Run::is_automatic) && !run_of(newcomer.id).is_some_and(Run::is_automatic);
+    !gives_way && !stalled.contains(&tenant.id) && entry.after.companions_of(tenant.id).all(|other| other.id > tenant.id)
 }
 
 /// Checks the beginning of any migration, and the stop of its tenant. The `stalled` migrations do not count against limits.
@@ -179,7 +185,7 @@ fn check_step(entry: &Transition<'_>, was: &Tenant, is: &Tenant, stalled: &BTree
         let stops = was.stage == Stage::PreCopy && moving.stage == Stage::Quiesce && !migration.is_switch_requested;
         return first_broken([(stops && is_closed && !migration.is_stop_confirmed, "was stopped outside of its maintenance window")]);
     }
-    let all: Vec<Moving> = in_progress(&entry.after).filter(|(tenant, _)| counts(entry, tenant, stalled)).map(|(_, it)| it).collect();
+    let all: Vec<Moving> = in_progress(&entry.after).filter(|(tenant, _)| counts(entry, tenant, is, stalled)).map(|(_, it)| it).collect();
     let exceeds = |limit: u32, applies: &dyn Fn(&Moving) -> bool| all.iter().filter(|it| applies(it)).count() > limit as usize;
     let ends = |moving: &Moving| [moving.source.cluster, moving.target.cluster];
     let region = |id: ClusterId| entry.after.cluster_by_id(id).map(|cluster| cluster.spec.region.clone());

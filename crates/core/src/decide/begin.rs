@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use super::group::{queued_group, routes};
 use super::holds::Counted;
 use super::move_counts::{LimitReached, MoveCounts, Route};
+use super::moves::{MovedBy, waits_of};
 use super::request::{Decided, find_cluster};
 use super::shared_storage::{excluded_targets, with_way};
-use super::{Decision, WorkingCopy, next_step};
+use super::{Decision, WorkingCopy};
 use crate::apply;
 use crate::cluster::Cluster;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
@@ -24,7 +25,7 @@ use crate::migration::{
     why_source_is_needed,
 };
 use crate::occupancy::{Share, place_in, places};
-use crate::plan::{Run, for_restart};
+use crate::plan::for_restart;
 use crate::reconcile::UNFINISHED_COPY;
 use crate::schedule::{self, Cause, PlacementCache, Reason};
 use crate::shared_storage::{StorageCommand, Way, way_of_next_move};
@@ -114,11 +115,11 @@ impl WorkingCopy {
     /// may wait for hours.
     fn has_turn(&self, state: &State, tenant: &Tenant, route: Route, now: Timestamp) -> bool {
         if !state.is_blocked(tenant.id) {
-            return !self.moves.has_queue() && self.moves.counts(state).check(route).is_ok();
+            return !self.moves.has_queue() && self.moves.counts(state, MovedBy::Operator, now).check(route).is_ok();
         }
-        let is_parked =
-            |id| state.tenant_by_id(id).and_then(|other| next_step(state, &other, now)?.err()).is_some_and(|waits| waits.is_chosen());
-        MoveCounts::new(state, self.moves.counted().filter(|(id, _)| !is_parked(*id)).map(|(_, route)| route)).check(route).is_ok()
+        let is_parked = |id| waits_of(state, id, now).is_some_and(|waits| waits.is_chosen());
+        let active = self.moves.counted_against(state, MovedBy::Operator, now).filter(|(id, _)| !is_parked(*id));
+        MoveCounts::new(state, active.map(|(_, route)| route)).check(route).is_ok()
     }
 
     /// Adds tenants to the queue.
@@ -151,12 +152,13 @@ impl WorkingCopy {
             // A new copy cannot wait for the next pass, because it would send without a limit until then.
             return if lacks_rate { Vec::from_iter(self.divide_bandwidth(state)) } else { Vec::new() };
         }
-        let mut pass = Pass { state, now, counts: self.moves.counts(state), searches: 0, commands: Vec::new() };
-        self.begin_queued_moves(&mut pass);
         // Operators' orders get the room and the turns first.
-        self.run_plans(&mut pass, |run| !run.is_automatic());
+        let mut pass = Pass { state, now, counts: self.moves.counts(state, MovedBy::Operator, now), searches: 0, commands: Vec::new() };
+        self.begin_queued_moves(&mut pass);
+        self.run_plans(&mut pass, MovedBy::Operator);
         self.begin_drains(&mut pass);
-        self.run_plans(&mut pass, Run::is_automatic);
+        pass.counts = self.moves.counts(state, MovedBy::Leader, now);
+        self.run_plans(&mut pass, MovedBy::Leader);
         pass.expire_plans();
         if pass.searches >= MAX_SEARCHES && !pass.commands.is_empty() {
             self.moves.pass_again_soon();
@@ -393,7 +395,7 @@ impl<'a> QueueReport<'a> {
     #[must_use]
     pub fn new(state: &'a State) -> Self {
         let working = WorkingCopy::new(state);
-        let counts = working.moves.counts(state);
+        let counts = working.moves.counts(state, MovedBy::Operator, state.time());
         Self { state, working, counts }
     }
 

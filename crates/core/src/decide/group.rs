@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::begin::{Pass, Target, close, refused};
 use super::move_counts::Route;
+use super::moves::MovedBy;
 use super::request::{Decided, find_cluster};
 use super::{Decision, WorkingCopy};
 use crate::apply;
@@ -53,7 +54,7 @@ impl WorkingCopy {
         if options.needs_maintenance_window() {
             members = self.make_timely(state, &tenant, members, target, way, now)?;
         }
-        let is_due = !self.moves.has_queue() && self.moves.counts(state).check_all(&routes(&members)).is_ok();
+        let is_due = !self.moves.has_queue() && self.moves.counts(state, MovedBy::Operator, now).check_all(&routes(&members)).is_ok();
         let command = if is_due && are_windows_open(state, &members, &options, now) {
             GroupMove::Begin { places: self.reserve_group(members), options: Box::new(options), way }
         } else {

@@ -2,6 +2,7 @@
 
 use super::begin::check_movable;
 use super::move_counts::{LimitReached, link};
+use super::moves::MovedBy;
 use super::request::find_cluster;
 use super::{WorkingCopy, apply};
 use crate::command::Rejection;
@@ -102,7 +103,7 @@ pub fn forecast_move_with(
     };
     let routes = super::group::routes(&members);
     let companions = members.into_iter().map(|(member, _)| member.spec.name).filter(|other| other != name).collect();
-    let (route, limit) = (routes[0], working.moves.counts(state).check_all(&routes).err());
+    let (route, limit) = (routes[0], working.moves.counts(state, MovedBy::Operator, state.time()).check_all(&routes).err());
     Ok(MoveForecast {
         target: Some(route.target),
         price_micros: price(state, source.cluster, route.target, bytes),

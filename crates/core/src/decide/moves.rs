@@ -5,8 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::move_counts::{MoveCounts, Route};
+use super::next_step;
 use crate::id::{ClusterId, ShardId, TenantId};
-use crate::migration::{Moving, Stage, Turn, old_copies_due, starts_late};
+use crate::migration::{Moving, Stage, Turn, Waits, old_copies_due, starts_late};
+use crate::plan::Run;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
@@ -20,6 +22,24 @@ const EARLY_PASS_AFTER: Millis = Millis(100);
 const FIRST_PAUSE: Millis = Millis::from_secs(10);
 /// The longest pause between two attempts.
 const LONGEST_PAUSE: Millis = Millis::from_secs(600);
+
+/// Whether an operator's order or an automatic plan wants a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MovedBy {
+    Operator,
+    Leader,
+}
+
+impl MovedBy {
+    pub(super) fn of(run: &Run) -> Self {
+        if run.is_automatic() { Self::Leader } else { Self::Operator }
+    }
+}
+
+/// What a tenant's migration waits for; `None` if it can take a step, or does not exist.
+pub(super) fn waits_of(state: &State, id: TenantId, now: Timestamp) -> Option<Waits> {
+    next_step(state, &state.tenant_by_id(id)?, now)?.err()
+}
 
 /// Tenants, sorted by a key.
 #[derive(Clone, Debug)]
@@ -130,8 +150,18 @@ impl Moves {
         self.counted.iter().map(|(id, route)| (*id, *route))
     }
 
-    pub(super) fn counts<'a>(&self, state: &'a State) -> MoveCounts<'a> {
-        MoveCounts::new(state, self.counted.values().copied())
+    /// The moves that count when a move of an operator's order or of an automatic plan should begin. An automatic move that may wait for
+    /// hours holds up only other automatic moves.
+    pub(super) fn counted_against(&self, state: &State, by: MovedBy, now: Timestamp) -> impl Iterator<Item = (TenantId, Route)> {
+        let gives_way = move |id| {
+            let run = state.planned_move(id).and_then(|planned| state.plan_run(planned.plan.as_str()));
+            run.is_some_and(Run::is_automatic) && waits_of(state, id, now).is_some_and(|waits| waits.is_chosen() || waits.needs_operator())
+        };
+        self.counted().filter(move |(id, _)| by == MovedBy::Leader || !gives_way(*id))
+    }
+
+    pub(super) fn counts<'a>(&self, state: &'a State, by: MovedBy, now: Timestamp) -> MoveCounts<'a> {
+        MoveCounts::new(state, self.counted_against(state, by, now).map(|(_, route)| route))
     }
 
     pub(super) fn has_queue(&self) -> bool {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use super::WorkingCopy;
 use super::begin::Pass;
 use super::move_counts::MoveCounts;
+use super::moves::MovedBy;
 use super::plan_checks::{Progress, Turn};
 use crate::command::Command;
 use crate::group::{GroupCommand, GroupMove};
@@ -21,10 +22,10 @@ pub const ITS_TURN: &str = "it waits for its turn";
 const MAX_EXPLAINED_SEARCHES: usize = 16;
 
 impl WorkingCopy {
-    /// Proposes the next commands of the plans that `is_chosen` accepts.
-    pub(super) fn run_plans(&mut self, pass: &mut Pass<'_>, is_chosen: impl Fn(&Run) -> bool) {
+    /// Proposes the next commands of operators' plans, or of automatic plans.
+    pub(super) fn run_plans(&mut self, pass: &mut Pass<'_>, by: MovedBy) {
         let (state, before) = (pass.state, pass.commands.len());
-        for (StoredPlan { plan, .. }, run) in state.plans().filter(|(_, run)| is_chosen(run)) {
+        for (StoredPlan { plan, .. }, run) in state.plans().filter(|(_, run)| MovedBy::of(run) == by) {
             let name = plan.name.clone();
             match run.state {
                 RunState::Queued if state.plan_before(name.as_str()).is_none() => pass.propose(PlanCommand::Start { name }),
@@ -43,7 +44,7 @@ impl WorkingCopy {
 
     /// Goes through the waiting moves in their order. A move that must wait does not hold up the moves behind it.
     fn begin_planned_moves(&mut self, pass: &mut Pass<'_>, plan: &Plan, run: &Run) {
-        let mut progress = Progress::new(pass.state, plan, run, self.moves_by_owner(pass.state), pass.now);
+        let mut progress = Progress::new(pass.state, plan, run, self.moves_by_owner(pass.state, run, pass.now), pass.now);
         let mut skipped = Vec::new();
         for (index, planned) in (0..).zip(&plan.moves).filter(|(index, _)| run.moves[*index as usize] == MoveState::Waiting) {
             if pass.is_out_of_searches() {
@@ -87,10 +88,10 @@ impl WorkingCopy {
         }
     }
 
-    /// The number of moves in progress for each owner.
-    fn moves_by_owner(&self, state: &State) -> BTreeMap<Owner, u32> {
-        let mut counts = BTreeMap::new();
-        for tenant in self.moves.counted().filter(|(_, route)| route.is_live(state)).filter_map(|(id, _)| state.tenant_by_id(id)) {
+    /// For each owner, the number of moves in progress that count against the moves of a plan.
+    fn moves_by_owner(&self, state: &State, run: &Run, now: Timestamp) -> BTreeMap<Owner, u32> {
+        let (counted, mut counts) = (self.moves.counted_against(state, MovedBy::of(run), now), BTreeMap::new());
+        for tenant in counted.filter(|(_, route)| route.is_live(state)).filter_map(|(id, _)| state.tenant_by_id(id)) {
             *counts.entry(tenant.spec.owner).or_default() += 1;
         }
         counts
@@ -116,8 +117,8 @@ pub fn explain_moves(state: &State, name: &Name, now: Timestamp) -> BTreeMap<usi
     let running = state.plan(name.as_str()).zip(state.plan_run(name.as_str())).filter(|(_, run)| run.state == RunState::Running);
     let Some((StoredPlan { plan, .. }, run)) = running else { return BTreeMap::new() };
     let working = WorkingCopy::new(state);
-    let counts: MoveCounts<'_> = working.moves.counts(state);
-    let progress = Progress::new(state, plan, run, working.moves_by_owner(state), now);
+    let counts: MoveCounts<'_> = working.moves.counts(state, MovedBy::of(run), now);
+    let progress = Progress::new(state, plan, run, working.moves_by_owner(state, run, now), now);
     let mut searches = 0;
     let explain = |(index, planned)| {
         let turn = progress.check(planned, &counts).and_then(|tenant| {

@@ -409,3 +409,21 @@ fn tenants_that_stay_in_their_common_region_move_in_their_own_windows() {
     act_at(&mut fleet, 2);
     assert_eq!(fleet.moving(), ["app"]);
 }
+
+#[test]
+fn an_automatic_move_that_waits_for_a_window_gives_its_turn_to_operators_only() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("urgent", "c2")]);
+    declare(&mut fleet, WindowSpec { tenants: [name("a")].into(), ..daily("nights", (2, 4)) });
+    fleet.limit_moves(roadstead_core::policy::MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    set_rebalancer(&mut fleet, roadstead_core::plan::RebalancerMode::Apply);
+    let plan = Box::new(plan_of(&fleet, "auto", &[("a", "c1"), ("b", "c1")]));
+    fleet.time = Timestamp(3 * HOUR);
+    fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
+    act(&mut fleet);
+    fleet.must(Ask::MoveTenant { name: name("urgent"), to: Some(name("c3")), options: MoveOptions::default() });
+    act_at(&mut fleet, 5);
+    assert_eq!(fleet.moving(), ["a"], "a copy that goes on keeps its turn");
+    carry(&mut fleet, "a", Stage::Quiesce);
+    fleet.act_later();
+    assert_eq!(["a", "b", "urgent"].map(|tenant| stage_of(&fleet, tenant)), [Some(Stage::PreCopy), None, Some(Stage::Reserve)]);
+}
