@@ -32,7 +32,7 @@ pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions
 pub use progress::{Counts, Progress};
 pub use record::{RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, later_versions};
 pub use restored::{Diverged, diverged_from, left_by_restore};
-pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo};
+pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo, select_with_retry};
 
 pub(crate) use failed::is_broken;
 pub(crate) use next::{Silences, holds_repair_back, holds_rollout_back, next_steps};

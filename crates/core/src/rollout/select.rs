@@ -9,11 +9,13 @@ use super::restored::check_not_diverged;
 use super::{BasisPoints, Chosen, Cohort, FailureLimit, Rollout, RolloutOptions, Skip, Start, fingerprint, is_broken, reports_readiness};
 use crate::apply::check_update;
 use crate::command::{FeatureLevel, Kind, Rejection};
-use crate::decide::resolve;
+use crate::decide::{leader_principal, resolve};
+use crate::history::EventKind;
 use crate::id::{Name, TenantId};
 use crate::ledger::Ledger;
 use crate::migration::update_wait;
 use crate::observed::{MAX_WHY_BYTES, one_line};
+use crate::spec_change::SpecChange;
 use crate::state::State;
 use crate::tenant::{Tenant, TenantSpec};
 
@@ -33,6 +35,21 @@ pub fn select(
     options: RolloutOptions,
     refusal: impl FnMut(&TenantSpec) -> Option<String>,
 ) -> Result<Start, Rejection> {
+    select_with_retry(state, class, version, options, false, refusal)
+}
+
+/// Like [`select`]. A retry also changes the tenants that callers have taken back from the version.
+///
+/// # Errors
+/// As for [`select`].
+pub fn select_with_retry(
+    state: &State,
+    class: &Name,
+    version: &str,
+    options: RolloutOptions,
+    is_retry: bool,
+    refusal: impl FnMut(&TenantSpec) -> Option<String>,
+) -> Result<Start, Rejection> {
     options.check()?;
     if state.class(class.as_str(), version).is_none() {
         return Err(Rejection::NotFound { kind: Kind::Class, name: format!("{class}@{version}") });
@@ -41,7 +58,8 @@ pub fn select(
     let Candidates { lacking: mut left, having: mut reached, canaries } = Candidates::of(state, class, version, options.shard_by_shard);
     let all = left.len() + reached;
     let last = u8::try_from(options.cohorts.len() - 1).unwrap_or(u8::MAX);
-    let mut selection = Selection::new(state, refusal);
+    let is_repeated = !is_retry && state.rollout_of(class.as_str()).is_some_and(|latest| latest.version == version);
+    let mut selection = Selection { is_repeated, ..Selection::new(state, refusal) };
     // Whether a healthy tenant has the version, or gets it in the cohorts so far.
     let mut has_canary = !canaries.is_empty();
     for (position, cohort) in (0..).zip(&options.cohorts) {
@@ -169,6 +187,17 @@ pub(super) fn spec_with(state: &State, ledger: &Ledger, tenant: &Tenant, version
     Ok(spec)
 }
 
+/// Whether the last change of a tenant's version was a caller's, and reversed a roll-out of `version`.
+fn was_taken_back(state: &State, tenant: &Tenant, version: &str) -> bool {
+    let changes = state.events_of(tenant.id).0.into_iter().filter_map(|event| {
+        let EventKind::SpecChanged(changes) = event.kind else { return None };
+        let is_rollout = event.principal == leader_principal();
+        changes.into_iter().find_map(|change| if let SpecChange::Class { from, to } = change { Some((is_rollout, from, to)) } else { None })
+    });
+    let [present, left] = [&*tenant.spec.version, version].map(|version| format!("{}@{version}", tenant.spec.class));
+    changes.collect::<Vec<_>>().ends_with(&[(true, present.clone(), left.clone()), (false, left, present)])
+}
+
 /// The members so far, and a ledger that counts them with their new requests.
 struct Selection<'a, F> {
     state: &'a State,
@@ -176,11 +205,13 @@ struct Selection<'a, F> {
     refusal: F,
     members: Vec<Chosen>,
     skipped: usize,
+    /// Whether the roll-out repeats the latest one, and so must not pass a caller's decision against its version.
+    is_repeated: bool,
 }
 
 impl<'a, F: FnMut(&TenantSpec) -> Option<String>> Selection<'a, F> {
     fn new(state: &'a State, refusal: F) -> Self {
-        Self { state, ledger: state.ledger().clone(), refusal, members: Vec::new(), skipped: 0 }
+        Self { state, ledger: state.ledger().clone(), refusal, members: Vec::new(), skipped: 0, is_repeated: false }
     }
 
     /// Adds a member. Returns whether it can get the version.
@@ -194,6 +225,10 @@ impl<'a, F: FnMut(&TenantSpec) -> Option<String>> Selection<'a, F> {
     }
 
     fn reserve(&mut self, tenant: &Tenant, version: &str) -> Result<(), Skip> {
+        if self.is_repeated && was_taken_back(self.state, tenant, version) {
+            let problem = format!("a caller has taken it back from version {version}; --retry gives it this version again");
+            return Err(Skip::Refused(Rejection::InUse { kind: Kind::Tenant, name: tenant.spec.name.to_string(), problem }));
+        }
         let spec = spec_with(self.state, &self.ledger, tenant, version).map_err(Skip::Refused)?;
         if let Some(why) = (self.refusal)(&spec) {
             return Err(Skip::Values(one_line(&why, MAX_WHY_BYTES)));

@@ -13,7 +13,7 @@ use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
     MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, diverged_from, has_failed,
-    later_versions, left_by_restore, left_by_undo, select, select_undo, troubled_canary, troubled_with,
+    later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_canary, troubled_with,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Tenant, TenantSpec};
@@ -306,7 +306,9 @@ impl RolloutService for Rollouts {
             // keeps the request from a leader that does not know it.
             let empty = Start { class, version, is_undo: false, options, members: Vec::new() };
             let checked = empty.check(state, may_have_failed);
-            let start = checked.and_then(|()| select(state, &empty.class, &empty.version, empty.options, refusal_of_values(state)));
+            let start = checked.and_then(|()| {
+                select_with_retry(state, &empty.class, &empty.version, empty.options, may_have_failed, refusal_of_values(state))
+            });
             start.map_err(|rejection| refused(state, &rejection))
         };
         let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), may_have_failed, choose).await?;

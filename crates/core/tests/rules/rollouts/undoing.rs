@@ -127,3 +127,18 @@ fn an_undo_waits_for_the_tenants_of_an_aborted_undo() {
     all_ready(&mut fleet, "1");
     assert_eq!((counts(&fleet).ready, state(&fleet)), (1, RolloutState::Done));
 }
+
+#[test]
+fn only_a_retry_gives_a_tenant_the_version_from_which_a_caller_has_taken_it_back() {
+    let mut fleet = fleet_of(2);
+    roll_out(&mut fleet, "2", "100%");
+    fleet.must(Ask::Rollout(RolloutAsk::Override(Box::new(set_version(&fleet, "t0", "1")))));
+    for _ in 0..2 {
+        start(&mut fleet, "2", cohorts("100%"));
+        assert_eq!((having(&fleet, "2"), counts(&fleet).skipped), (vec!["t1".to_owned()], 1));
+    }
+    let retry = roadstead_core::rollout::select_with_retry(&fleet.state, &name("shop"), "2", cohorts("100%"), true, |_| None);
+    fleet.must(Ask::Rollout(RolloutAsk::Retry(Box::new(retry.expect("a selection")))));
+    pass(&mut fleet, 1);
+    assert_eq!(having(&fleet, "2"), ["t0", "t1"]);
+}
