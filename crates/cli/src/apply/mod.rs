@@ -20,10 +20,15 @@ use crate::client::Client;
 use crate::document::files::{Known, Loaded, declared};
 use crate::document::{Document, Kind, Spec};
 use crate::failure::{Exit, Failure};
+use crate::output::objects::Object;
 use crate::output::print_note;
 
 /// How many documents of one kind are applied concurrently: enough to fill the leader's batches without overloading the leader.
 pub(crate) const CONCURRENCY: usize = 128;
+
+/// Maximum number of attempts to change a tenant. An attempt fails if the tenant has changed since it was read, for example because its
+/// agent has reported.
+pub(crate) const MAX_ATTEMPTS: usize = 3;
 
 /// The result of a document that equals the server's object.
 const UNCHANGED: (Difference, String) = (Difference::Unchanged, String::new());
@@ -82,10 +87,28 @@ pub async fn apply_all(client: &Client, loaded: &[Loaded], mode: ApplyOptions, m
 
 async fn apply_one(client: &Client, item: &Loaded, mode: ApplyOptions, volumes: &ClassVolumes) -> Done {
     let result = async {
-        let Some(change) = prepare(client, item, mode, volumes).await? else { return Ok(UNCHANGED) };
-        Ok((change.difference(), put::put(client, &change, mode).await?))
+        let Some(mut change) = prepare(client, item, mode, volumes).await? else { return Ok(UNCHANGED) };
+        let mut answer = put::put(client, &change, mode).await;
+        for _ in 1..MAX_ATTEMPTS {
+            if !answer.as_ref().is_err_and(|failure| failure.exit == Exit::Conflict) {
+                break;
+            }
+            let again = Change::compute(client, &item.document).await?;
+            if !is_only_reported(change.current.as_ref(), again.current.as_ref()) {
+                break;
+            }
+            change = again;
+            answer = put::put(client, &change, mode).await;
+        }
+        Ok((change.difference(), answer?))
     };
     done(item, result.await)
+}
+
+/// Whether a tenant has got a new revision without a change of its spec, for example because its agent has reported it as running.
+fn is_only_reported(before: Option<&Object>, after: Option<&Object>) -> bool {
+    let (Some(Object::Tenant(before)), Some(Object::Tenant(after))) = (before, after) else { return false };
+    before.revision != after.revision && (&before.uid, &before.spec) == (&after.uid, &after.spec)
 }
 
 /// Compares a document with the server's object, and makes the checks of the client. Returns `None` if nothing differs.
@@ -142,5 +165,22 @@ fn refers_to(document: &Document, missing: &Known) -> bool {
         Spec::Cluster(cluster) => missing.pools.contains(&cluster.pool.0),
         Spec::Tenant(tenant) => tenant.class.parse().is_ok_and(|class| missing.classes.contains_key(&class)),
         Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roadstead_api::v1;
+
+    use super::*;
+
+    #[test]
+    fn a_conflict_is_passed_only_if_no_caller_has_changed_the_tenant() {
+        let tenant = |index, version: &str| {
+            let spec = Some(v1::TenantSpec { version: version.to_owned(), ..Default::default() });
+            Object::Tenant(Box::new(v1::Tenant { revision: Some(v1::Revision { incarnation: 0, index }), spec, ..Default::default() }))
+        };
+        let after = [tenant(2, "1"), tenant(2, "2"), tenant(1, "1")];
+        assert_eq!(after.map(|after| is_only_reported(Some(&tenant(1, "1")), Some(&after))), [true, false, false]);
     }
 }

@@ -7,17 +7,13 @@ use clap::Args;
 use roadstead_api::v1;
 
 use super::kinds::of_kind;
-use crate::apply::check_not_deleted;
 use crate::apply::put::send;
+use crate::apply::{MAX_ATTEMPTS, check_not_deleted};
 use crate::client::{Client, Connection, Services, request_id};
 use crate::document::Kind;
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::objects::{Object, render};
 use crate::output::{Format, out, print_note, status};
-
-/// Maximum number of attempts to change a tenant. An attempt fails if the tenant has changed since it was read, for example because its
-/// agent has reported.
-const MAX_ATTEMPTS: usize = 3;
 
 /// Arguments of `roadstead hibernate`.
 #[derive(Debug, Args)]
