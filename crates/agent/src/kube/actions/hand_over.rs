@@ -46,8 +46,8 @@ impl TenantWork<'_> {
                 all.insert(plan.manifest.id.name.clone(), data);
             }
         }
-        check_unchanged(&all, &self.read_record().await?)?;
         all.extend(self.kept_secrets().await?);
+        check_unchanged(&all, &self.read_record().await?)?;
         let mut others = self.created_secrets_to_send().await?;
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
         others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());

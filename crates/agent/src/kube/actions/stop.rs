@@ -156,6 +156,9 @@ impl TenantWork<'_> {
             self.record_match(Part::Workloads, None).await?;
             self.stop_object(id, live).await?;
         }
+        if has_volume {
+            self.delete_pods(self.skipped_pods()).await?;
+        }
         Ok(has_volume)
     }
 
