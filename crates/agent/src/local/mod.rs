@@ -2,11 +2,12 @@
 //! folder contains a folder for each volume. A workload is a process that runs a `local` command of the class.
 //!
 //! Processes are not limited: there are no quotas, network policies or memory limits. Bounds and routes are recorded and have no effect.
-//! Modules in reading order: [`folders`], [`process`], [`record`] (the file that describes a tenant), [`secrets`], [`tenant`] (one tenant's folder),
-//! this module (the cluster), [`copy`] (moves).
+//! Modules in reading order: [`folders`], [`mark`], [`process`], [`record`] (the file that describes a tenant), [`secrets`], [`tenant`] (one
+//! tenant's folder), this module (the cluster), [`copy`] (moves).
 
 mod copy;
 mod folders;
+mod mark;
 mod process;
 mod record;
 mod secrets;

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, absolute};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::{Deserialize, Serialize};
 
-/// The variable by which the descendants of a process are found, also if they have left its group. Its value is the absolute path of the log.
-const MARK: &str = "ROADSTEAD_LOG_FILE";
+use super::mark::Mark;
+
 /// The pause before a process that has ended is restarted. Each restart doubles the pause.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause before a process is restarted.
@@ -101,7 +101,8 @@ impl Process {
         };
         let out = File::options().create(true).append(true).open(log)?;
         let mut command = Command::new(program);
-        command.args(arguments).envs(&self.program.env).env(MARK, absolute(log)?).current_dir(folder).process_group(0);
+        command.args(arguments).envs(&self.program.env).current_dir(folder).process_group(0);
+        Mark::of(log)?.put_on(&mut command);
         let child = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).spawn()?;
         let pid = i32::try_from(child.id()).map_err(|_| io::Error::other("the process id is out of range"))?;
         self.identity = start_time(pid).map(|started| Identity { pid, started });
@@ -179,15 +180,12 @@ fn kill_descendants(ended: Identity, log: &Path) {
     if let Some(group) = Pid::from_raw(ended.pid).filter(|_| start_time(ended.pid).is_none()) {
         let _gone_already = kill_process_group(group, Signal::KILL);
     }
-    let Ok(log) = absolute(log) else { return };
-    let mark = [MARK.as_bytes(), b"=", log.as_os_str().as_encoded_bytes()].concat();
-    let is_marked = |pid: &i32| {
-        std::fs::read(format!("/proc/{pid}/environ")).is_ok_and(|variables| variables.split(|byte| *byte == 0).any(|found| found == mark))
-    };
+    let Ok(mark) = Mark::of(log) else { return };
     // A process may start another one before it is killed.
     loop {
         let all = std::fs::read_dir("/proc").into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-        if all.filter(is_marked).filter_map(Pid::from_raw).filter(|pid| kill_process(*pid, Signal::KILL).is_ok()).count() == 0 {
+        let marked = all.filter(|pid| mark.is_on(*pid) && start_time(*pid).is_some()).filter_map(Pid::from_raw);
+        if marked.filter(|pid| kill_process(*pid, Signal::KILL).is_ok()).count() == 0 {
             return;
         }
         std::thread::sleep(POLL_EVERY);
@@ -230,17 +228,12 @@ mod tests {
     }
 
     #[test]
-    fn a_child_in_a_session_of_its_own_is_killed() {
+    fn a_child_with_a_session_and_an_environment_of_its_own_is_killed() {
         let folder = tempfile::tempdir().unwrap();
-        let mut process = started(folder.path(), "setsid sh -c 'echo $$ >pid; mv pid ready; exec sleep 100' & wait");
+        let mut process = started(folder.path(), "setsid env -i sh -c 'echo $$ >pid; mv pid ready; exec sleep 100' & wait");
         let child = std::fs::read_to_string(folder.path().join("ready")).unwrap().trim().parse().unwrap();
         process.stop(LONGEST_PAUSE, &folder.path().join("log")).unwrap();
-        // A killed process loses its variables a moment before it has ended.
-        let began = Instant::now();
-        while start_time(child).is_some() {
-            assert!(began.elapsed() < LONGEST_PAUSE, "the child still runs");
-            std::thread::sleep(POLL_EVERY);
-        }
+        assert_eq!(start_time(child), None, "the child still runs");
     }
 
     #[test]

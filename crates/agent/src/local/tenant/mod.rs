@@ -22,7 +22,7 @@ use super::secrets;
 
 /// A file in each volume's folder that contains the volume's uid.
 const VOLUME_FILE: &str = ".roadstead-volume";
-/// A folder with the [`folder_identity`] of each volume, for tenants that delete their [`VOLUME_FILE`].
+/// A folder with the [`folder_identity`] of each volume, for tenants that delete their [`VOLUME_FILE`], or restore an older one.
 const IDENTITIES: &str = "identities";
 /// In a copy, the name of a volume's folder is this text and the volume's name.
 pub(super) const VOLUME_PREFIX: &str = "volumes/";
@@ -135,10 +135,8 @@ impl Tenant {
 
     fn has_volume(&self, name: &str, volume: &Volume) -> bool {
         let recorded = || fs::read_to_string(self.folder.join(IDENTITIES).join(name)).ok();
-        match fs::read_to_string(self.volume(name).join(VOLUME_FILE)) {
-            Ok(uid) => uid.trim() == volume.uid,
-            Err(_) => folder_identity(&self.volume(name)).is_some_and(|identity| recorded() == Some(identity)),
-        }
+        fs::read_to_string(self.volume(name).join(VOLUME_FILE)).is_ok_and(|uid| uid.trim() == volume.uid)
+            || folder_identity(&self.volume(name)).is_some_and(|identity| recorded() == Some(identity))
     }
 
     /// Whether the folder is empty, apart from the temporary file of a record that was never completed.

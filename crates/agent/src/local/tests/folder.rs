@@ -138,7 +138,7 @@ async fn a_deletion_that_was_interrupted_anywhere_is_completed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_volume_that_was_emptied_is_not_lost_but_a_new_folder_in_its_place_is() {
+async fn a_volume_that_was_emptied_or_restored_is_not_lost_but_a_new_folder_in_its_place_is() {
     let mut world = World::new().await;
     world.send(intent(4, vec![tenant(Role::Run)])).await;
     world.until_observed(Observed::Running).await;
@@ -146,6 +146,12 @@ async fn a_volume_that_was_emptied_is_not_lost_but_a_new_folder_in_its_place_is(
     world.until_observed(Observed::Stopped).await;
     let mut world = world.restart_after(|tenant| std::fs::remove_file(tenant.join("volumes/data/.roadstead-volume")).unwrap()).await;
     world.send(intent(6, vec![tenant(Role::Run)])).await;
+    world.until_observed(Observed::Running).await;
+    world.send(intent(7, vec![tenant(Role::Stopped)])).await;
+    world.until_observed(Observed::Stopped).await;
+    let mut world =
+        world.restart_after(|tenant| std::fs::write(tenant.join("volumes/data/.roadstead-volume"), "of another").unwrap()).await;
+    world.send(intent(8, vec![tenant(Role::Run)])).await;
     world.until_observed(Observed::Running).await;
     std::fs::rename(world.tenant().join("volumes/data"), world.folder.path().join("lost")).unwrap();
     std::fs::create_dir(world.tenant().join("volumes/data")).unwrap();
