@@ -8,7 +8,7 @@ use roadstead_api::v1;
 use roadstead_server::convert::cluster::orphan_warning;
 use serde::Serialize;
 
-use super::kinds::{Word, named, of_kind, one_of_kind};
+use super::kinds::{Word, connect_for_tenants, named, of_kind, one_of_kind};
 use super::plans::uncordon_warning;
 use crate::apply::put::{place_of, send};
 use crate::client::{Client, Connection, Services, request_id};
@@ -167,8 +167,7 @@ impl Undelete {
     /// # Errors
     /// Some tenants cannot be restored, or are not ready in time. The message lists the reasons.
     pub async fn run(self) -> Result<(), Failure> {
-        let names = of_kind(Kind::Tenant, &self.names)?;
-        let (client, begun) = (self.connection.connect()?, Instant::now());
+        let ((client, names), begun) = (connect_for_tenants(&self.connection, &self.names).await?, Instant::now());
         let (mut all, mut present, mut restored) = (BatchResult::default(), Vec::new(), BTreeSet::new());
         for name in names {
             if let Ok(tenant) = client.tenant(&name, false).await

@@ -6,11 +6,10 @@ use std::time::Instant;
 use clap::Args;
 use roadstead_api::v1;
 
-use super::kinds::of_kind;
+use super::kinds::connect_for_tenants;
 use crate::apply::put::send;
 use crate::apply::{MAX_ATTEMPTS, check_not_deleted};
 use crate::client::{Client, Connection, Services, request_id};
-use crate::document::Kind;
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::objects::{Object, render};
 use crate::output::{Format, out, print_note, status};
@@ -94,8 +93,7 @@ fn is_stopped(desired: v1::Desired) -> bool {
 
 impl DesiredChange {
     async fn run(&self, names: &[String], desired: v1::Desired, i_know: bool) -> Result<(), Failure> {
-        let names = of_kind(Kind::Tenant, names)?;
-        let (client, begun) = (self.connection.connect()?, Instant::now());
+        let ((client, names), begun) = (connect_for_tenants(&self.connection, names).await?, Instant::now());
         let (mut answered, mut changed, mut all) = (Vec::new(), BTreeSet::new(), BatchResult::default());
         let mut done = Ok(());
         for name in names {

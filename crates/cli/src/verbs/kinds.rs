@@ -6,8 +6,10 @@ use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::{Arg, Command};
 use roadstead_class::closest_name;
 
+use crate::client::{Client, Connection};
 use crate::document::Kind;
 use crate::failure::Failure;
+use crate::output::print_note;
 
 /// A named object, or all objects of a kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +130,21 @@ pub fn of_kind(only: Kind, words: &[String]) -> Result<Vec<String>, Failure> {
             .hint(format!("write NAME or {only}/NAME")))
     };
     named(words)?.into_iter().map(name).collect()
+}
+
+/// Connects, and reads the names of tenants like [`of_kind`]. Warns if the first word is both the kind and the name of a tenant, because a
+/// script that passes a list of names would leave that tenant out.
+///
+/// # Errors
+/// The errors of [`of_kind`] and of [`Connection::connect`].
+pub async fn connect_for_tenants(connection: &Connection, words: &[String]) -> Result<(Client, Vec<String>), Failure> {
+    let (names, client) = (of_kind(Kind::Tenant, words)?, connection.connect()?);
+    if let Some(first) = words.first().filter(|first| names.len() < words.len() && !names.contains(first))
+        && client.tenant(first, false).await.is_ok()
+    {
+        print_note!("warning: `{first}` is read as the kind, so tenant/{first} is left out; to include it, write `tenant {first} ...`");
+    }
+    Ok((client, names))
 }
 
 /// The same as [`of_kind`], for a command that accepts only one name.

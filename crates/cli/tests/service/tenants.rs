@@ -71,6 +71,9 @@ pub(super) async fn unknown_clusters_and_pools_are_refused(service: &Service) {
 
 pub(super) async fn tenants_are_hibernated_and_woken(service: &Service) {
     service.run(&["place", "sleeper", "--owner", "me", "--class", "shop-small@1.0.0", "--wait"]).await.exits(0);
+    service.run(&["place", "t", "--owner", "me", "--class", "shop-small@1.0.0", "--region", "nowhere"]).await.exits(0);
+    service.run(&["hibernate", "t", "sleeper", "--dry-run"]).await.exits(0).says("tenant/t is left out");
+    service.run(&["delete", "tenant", "t"]).await.exits(0);
     service.run(&["hibernate", "sleeper", "--dry-run"]).await.exits(0).says("tenant/sleeper set to Hibernated (dry run)");
     let some = service.run(&["hibernate", "sleeper", "nosuch", "-o", "json"]).await.exits(3).says("nosuch");
     assert!(some.out.contains("\"desired\": \"Hibernated\""), "{}", some.out);

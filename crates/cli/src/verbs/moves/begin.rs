@@ -12,10 +12,9 @@ use super::read::read;
 use super::ways::{self, Way};
 use crate::apply::put::send;
 use crate::client::{Client, Connection, Services, parse_span, request_id};
-use crate::document::Kind;
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::{json, out, print_note};
-use crate::verbs::kinds::of_kind;
+use crate::verbs::kinds::connect_for_tenants;
 
 /// Arguments of `roadstead move`.
 #[derive(Debug, Args)]
@@ -83,8 +82,7 @@ impl Move {
     /// # Errors
     /// All refusals.
     pub async fn run(self) -> Result<(), Failure> {
-        let names = of_kind(Kind::Tenant, &self.names)?;
-        let (client, begun) = (self.connection.connect()?, Instant::now());
+        let ((client, names), begun) = (connect_for_tenants(&self.connection, &self.names).await?, Instant::now());
         let mut display = Display::new(self.watch, self.output == "json");
         let (mut moving, mut forecasts, mut all) = (Vec::new(), Vec::new(), BatchResult::default());
         let mut companions = BTreeMap::new();

@@ -18,7 +18,7 @@ use crate::document::Kind;
 use crate::document::tenant::timestamp_from_wire;
 use crate::failure::{BatchResult, Failure};
 use crate::output::{Format, out, print_note};
-use crate::verbs::kinds::{of_kind, one_of_kind};
+use crate::verbs::kinds::{connect_for_tenants, one_of_kind};
 
 /// Commands for tenants that move.
 #[derive(Debug, Subcommand)]
@@ -233,7 +233,7 @@ fn possible_loss(migration: &v1::Migration) -> String {
 
 impl Finish {
     async fn run(&self) -> Result<(), Failure> {
-        let (names, client) = (of_kind(Kind::Tenant, &self.names)?, self.connection.connect()?);
+        let (client, names) = connect_for_tenants(&self.connection, &self.names).await?;
         let mut all = BatchResult::default();
         for name in names {
             all.add(control(&client, name, Action::Finish, self.i_know).await)?;
