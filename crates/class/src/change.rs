@@ -194,7 +194,7 @@ fn may_be_immutable(id: &ObjectId) -> bool {
 pub(crate) struct FirstRendered(BTreeMap<ObjectId, Manifest>);
 
 impl FirstRendered {
-    /// Reports immutable fields that differ from the first rendering, because they depend on `what` (values or hostnames). Objects with
+    /// Reports immutable fields that differ from the first rendering, because they depend on `what` (values, hostnames or the epoch). Objects with
     /// different names are different objects.
     pub(crate) fn compare(&mut self, rendered: &Rendered, what: &str, findings: &mut Findings) {
         for manifest in rendered.manifests().filter(|manifest| !fields_of(&manifest.id).is_empty() || may_be_immutable(&manifest.id)) {

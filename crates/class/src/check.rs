@@ -1,6 +1,6 @@
 //! Checks a class before it is stored. The class is rendered with several sets of values: its defaults and the examples of its schema, each
-//! once as written and once with the largest numbers. It is also rendered with each member of its enums, and once without hostnames (with
-//! the first set of values). All rendered objects are checked.
+//! once as written and once with the largest numbers. It is also rendered with each member of its enums, and once each without hostnames
+//! and in another epoch (with the first set of values). All rendered objects are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +76,10 @@ pub fn check(class: &Class) -> Vec<Finding> {
                 first.compare(&rendered, "values", &mut findings);
                 if index == 0 {
                     without_hostnames(class, sample, &mut first, &mut findings);
+                    // A move gives the tenant a new epoch. A completed Job whose template changed with it would run again.
+                    if let Ok(later) = in_epoch(class, &sample.values, Revision { index: 1, ..Revision::default() }) {
+                        first.compare(&later, "tenant.epoch", &mut findings);
+                    }
                 }
             }
             Err(error) => {
@@ -229,7 +233,7 @@ fn static_rules(class: &Class, findings: &mut Findings) {
 
 /// Checks a tenant without hostnames in a cluster without routes.
 fn without_hostnames(class: &Class, sample: &Sample, first: &mut FirstRendered, findings: &mut Findings) {
-    match tenant_of(class, &sample.values, Vec::new(), TrafficEntry::None) {
+    match tenant_of(class, &sample.values, Vec::new(), TrafficEntry::None, Revision::default()) {
         Ok(rendered) => first.compare(&rendered, "hostnames", findings),
         Err(error) => findings.add(field_of(&error), format!("{error} (for a tenant without hostnames)")),
     }
@@ -237,11 +241,15 @@ fn without_hostnames(class: &Class, sample: &Sample, first: &mut FirstRendered, 
 
 /// Renders a tenant of the class in a cluster that has routes and every kind of storage.
 pub(crate) fn rendered(class: &Class, values: &Value) -> Result<Rendered, RenderError> {
-    let entry = TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() };
-    tenant_of(class, values, vec!["tenant.example".to_owned()], entry)
+    in_epoch(class, values, Revision::default())
 }
 
-fn tenant_of(class: &Class, values: &Value, hostnames: Vec<String>, entry: TrafficEntry) -> Result<Rendered, RenderError> {
+fn in_epoch(class: &Class, values: &Value, epoch: Revision) -> Result<Rendered, RenderError> {
+    let entry = TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() };
+    tenant_of(class, values, vec!["tenant.example".to_owned()], entry, epoch)
+}
+
+fn tenant_of(class: &Class, values: &Value, hostnames: Vec<String>, entry: TrafficEntry, epoch: Revision) -> Result<Rendered, RenderError> {
     let volume = |spec: &roadstead_core::class::VolumeSpec| VolumeIntent {
         name: spec.name.clone(),
         size: spec.size,
@@ -253,7 +261,7 @@ fn tenant_of(class: &Class, values: &Value, hostnames: Vec<String>, entry: Traff
     requests.total.storage.0 = volumes.iter().fold(requests.total.storage.0, |sum, volume| sum.saturating_add(volume.size.0));
     let tenant = TenantIntent {
         id: TenantId::new(Incarnation(0), 1),
-        epoch: Revision::default(),
+        epoch,
         shard: ShardId(0),
         role: Role::Run,
         name: class.name.clone(),

@@ -56,7 +56,7 @@ fn plans() -> Value {
 }
 
 #[test]
-fn immutable_fields_must_not_depend_on_values_or_hostnames() {
+fn immutable_fields_must_not_depend_on_values_hostnames_or_the_epoch() {
     refused(
         plans(),
         &job("migrate", "{{ values.plan }}"),
@@ -68,6 +68,12 @@ fn immutable_fields_must_not_depend_on_values_or_hostnames() {
         &job("migrate", "{{ hostnames | length | string }}"),
         "spec.manifests: Job/migrate: spec.template is immutable in Kubernetes but depends on hostnames. Put the same \
          hostnames into the object's name, so that a change creates a new object",
+    );
+    refused(
+        plans(),
+        &job("migrate", "{{ tenant.epoch }}"),
+        "spec.manifests: Job/migrate: spec.template is immutable in Kubernetes but depends on tenant.epoch. Put the same \
+         tenant.epoch into the object's name, so that a change creates a new object",
     );
     assert_eq!(problems(plans(), &job("migrate-{{ values.plan }}", "{{ values.plan }}")), Vec::<String>::new());
     let deployment = workload("Deployment", "").replace("image:", "args: [\"{{ values.plan }}\"]\n        image:");
