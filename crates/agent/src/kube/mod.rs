@@ -360,7 +360,7 @@ impl Interpreter for KubeInterpreter {
     async fn execute(&self, desired: &DesiredTenant, action: &Action) -> Result<(), Failed> {
         let work = TenantWork::new(&self.writer, desired);
         if *action == Action::Stop {
-            work.report_foreign_pod();
+            work.report_foreign_work();
             work.report_late_steps();
         }
         // Return early if the action has no work, which saves reading the fence. Do not skip only the fence check: work may appear in the

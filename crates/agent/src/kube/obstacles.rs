@@ -26,13 +26,14 @@ use super::object::secrets::no_template;
 use super::observe::differences::has_secret;
 use super::observe::kinds::listed;
 use super::observe::namespace::{namespace_body, namespace_of};
-use super::observe::stop_blockers::foreign_pod;
+use super::observe::stop_blockers::foreign_work;
 use super::preflight::admission::{self, ANY_UID, Admission};
 use super::preflight::nodes::Needs;
 use super::preflight::rights::is_allowed;
 use super::preflight::storage;
 use super::record::api_group;
 use super::requests::{call, call_opt};
+use super::store::ClusterState;
 use crate::interpreter::{DesiredTenant, Failed};
 
 /// How long the relay may take to accept a connection. A firewall that drops packets causes no error before this time.
@@ -87,8 +88,9 @@ async fn before_copy(
     match copy.side {
         Side::Source => {
             checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);
-            let pod = writer.store.read().namespaces.get(&namespace_of(desired)).and_then(foreign_pod).map(|pod| pod.to_string());
-            checks.push(Ok(Vec::from_iter(pod)));
+            let foreign =
+                |cluster: &ClusterState| Some(foreign_work(cluster, cluster.namespaces.get(&namespace_of(desired))?)?.to_string());
+            checks.push(Ok(Vec::from_iter(foreign(&writer.store.read()))));
             if desired.intent.role == Role::Run {
                 checks.push(TenantWork::new(writer, desired).exec_refusal().await.map(Vec::from_iter));
             }

@@ -15,7 +15,7 @@ use super::feed::cluster_objects::keep_if_vanished;
 use super::object::managed_fields::MANAGER;
 use super::object::pods::SlimPod;
 use super::observe::differences::has_secret;
-use super::observe::stop_blockers::{StopBlocker, foreign_pod, is_vanished_recorded, stop_blocker, vanished};
+use super::observe::stop_blockers::{StopBlocker, foreign_work, is_vanished_recorded, stop_blocker, vanished};
 use super::observe::unread;
 use super::record::{Record, VanishedPod, core_object};
 use super::store::{Attachment, ClusterState, Confirmed, KindId, NAMESPACE, NO_NAMESPACE_VALID, NamespaceState, RESULT_VALID, Served};
@@ -152,7 +152,8 @@ fn only_pods_of_workloads_that_were_created_by_hand_are_foreign() {
             ns.record = Some(serde_json::from_value(json!({"objects": objects})).unwrap());
             ns.pods.insert("a".into(), pod(owner, "node", false));
         });
-        foreign_pod(&store.read().namespaces[NAME]).is_some()
+        let cluster = store.read();
+        foreign_work(&cluster, &cluster.namespaces[NAME]).is_some()
     };
     let (built_in, custom) = (("apps/v1", "StatefulSet"), ("db.example/v1", "Database"));
     for owner in ["Deployment/web", "Job/night-29971714", "Challenge/solver"] {
@@ -162,6 +163,46 @@ fn only_pods_of_workloads_that_were_created_by_hand_are_foreign() {
         assert!(is_foreign(owner, built_in), "{owner}");
     }
     assert!(!is_foreign("StatefulSet/db-main", custom), "an operator may have created it");
+}
+
+#[test]
+fn a_job_that_was_created_by_hand_is_foreign_between_its_pods_too() {
+    let foreign = |name: &str, status: Value| {
+        let store = store();
+        let jobs = store.add(Kind { api_version: "batch/v1".to_owned(), kind: "Job".to_owned() }).unwrap();
+        put(&store, jobs, json!({"metadata": {"name": name, "namespace": NAME, "resourceVersion": "1"}, "spec": {}, "status": status}));
+        let objects = json!([{"part": "workloads", "apiVersion": "batch/v1", "kind": "CronJob", "name": "night"}]);
+        store.change_namespace(NAME, |ns| ns.record = Some(serde_json::from_value(json!({"objects": objects})).unwrap()));
+        let cluster = store.read();
+        foreign_work(&cluster, &cluster.namespaces[NAME]).map(|found| found.to_string())
+    };
+    assert!(foreign("manual", json!({"failed": 3})).unwrap().starts_with("Job/manual may still start pods"));
+    assert_eq!(foreign("manual", json!({"conditions": [{"type": "Failed", "status": "True"}]})), None);
+    assert_eq!(foreign("night-29971714", json!({"failed": 3})), None);
+}
+
+#[test]
+fn a_version_is_tried_only_if_a_workload_that_it_has_changed_has_pods() {
+    // The version came in minute 5. Each workload is a name, its replicas, and the minute of its last change.
+    let is_untried = |workloads: [(&str, u32, u32); 2]| {
+        let store = store();
+        let metadata = |name: &str, minute: u32| {
+            let managed = json!([{"manager": MANAGER, "operation": "Apply", "time": format!("2026-03-01T12:0{minute}:00Z")}]);
+            json!({"name": name, "namespace": NAME, "resourceVersion": "1", "managedFields": managed})
+        };
+        put(&store, NAMESPACE, json!({"metadata": metadata(NAME, 5)}));
+        let manifests = workloads.map(|(name, replicas, minute)| {
+            put(&store, DEPLOYMENT, json!({"metadata": metadata(name, minute), "spec": {"replicas": replicas}}));
+            Manifest {
+                id: ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: name.to_owned() },
+                body: json!({}),
+            }
+        });
+        let (cluster, rendered) = (store.read(), Rendered { parts: [(Part::Workloads, manifests.into())].into(), ..Rendered::default() });
+        observe::is_scaled_to_zero(&cluster, &cluster.namespaces[NAME], &rendered)
+    };
+    assert!(is_untried([("db", 1, 0), ("web", 0, 5)]) && is_untried([("db", 0, 0), ("web", 0, 0)]));
+    assert!(!is_untried([("db", 1, 5), ("web", 0, 5)]) && !is_untried([("db", 1, 0), ("web", 0, 0)]));
 }
 
 /// A tenant whose role is `Stopped`.

@@ -108,7 +108,7 @@ pub struct TenantSeen {
     /// Whether the tenant proves nothing about its class version, even if it is ready: a Job may still fail, or a workload keeps all its pods
     /// with an earlier template on purpose.
     pub is_version_unproven: bool,
-    /// Whether the tenant has workloads, and all of them are scaled to zero.
+    /// Whether all workloads that the tenant's version has changed are scaled to zero, or all workloads if it has changed none.
     pub is_scaled_to_zero: bool,
     /// How long the tenant must be ready to prove that a new version or cluster works. Zero if probes decide when its containers are ready.
     pub time_to_prove: Millis,

@@ -8,7 +8,7 @@ use roadstead_core::reconcile::Part;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::observe::stop_blockers::foreign_pod;
+use crate::kube::observe::stop_blockers::foreign_work;
 use crate::kube::preflight::rights::is_allowed;
 
 /// The note of `roadstead diff`, and the obstacle of a move, for an agent without the permission for `pods/exec`.
@@ -41,10 +41,10 @@ impl TenantWork<'_> {
         }
     }
 
-    /// Reports a pod that keeps the source of a move from stopping, so that the move is aborted at once.
-    pub(crate) fn report_foreign_pod(&self) {
+    /// Reports a pod or workload that keeps the source of a move from stopping, so that the move is aborted at once.
+    pub(crate) fn report_foreign_work(&self) {
         let is_stopped_by_move = self.desired.intent.is_at(Side::Source, Stage::Quiesce);
-        let why = self.read(|cluster| Some(foreign_pod(cluster.namespaces.get(&self.namespace)?)?.to_string()));
+        let why = self.read(|cluster| Some(foreign_work(cluster, cluster.namespaces.get(&self.namespace)?)?.to_string()));
         if let Some(why) = why.filter(|_| is_stopped_by_move) {
             // This starts the timer of the stop, which remembers the report.
             self.time_left();

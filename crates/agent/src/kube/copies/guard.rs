@@ -26,6 +26,7 @@ pub(super) fn refusal(cluster: &ClusterState, namespace: &str, tenant: TenantId,
         // recorded at once.
         StopBlocker::BarePod(_)
         | StopBlocker::ForeignPod(..)
+        | StopBlocker::ForeignController(..)
         | StopBlocker::Pod(..)
         | StopBlocker::Attached(..)
         | StopBlocker::RecordOutdated => None,

@@ -33,7 +33,7 @@ use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, Volum
 
 use self::namespace::observe_namespace;
 use self::ownership::was_created_for;
-use self::stop_blockers::{foreign_pod, stop_blocker};
+use self::stop_blockers::{foreign_work, stop_blocker};
 use super::Drift;
 use super::object::claim_size::ClaimSize;
 use super::object::{Extra, LiveObject};
@@ -107,11 +107,10 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered)).or_else(|| unread.clone());
     let workloads = || rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|manifest| &manifest.id);
     let is_active = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.stopped);
-    let scaled = || workloads().filter(|id| scales(&id.kind));
     seen.is_version_unproven = seen.warning.is_some() || workloads().any(|id| id.kind == "Job" && is_active(id));
-    seen.is_scaled_to_zero = scaled().next().is_some() && !scaled().any(|id| cluster.object(ns, id).is_some_and(|live| live.wants_pods));
+    seen.is_scaled_to_zero = rendered.is_some_and(|rendered| is_scaled_to_zero(cluster, ns, rendered));
     seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
-    seen.stop_obstacle = foreign_pod(ns).map(|pod| pod.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
+    seen.stop_obstacle = foreign_work(cluster, ns).map(|work| work.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     seen.stop_obstacle = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::on_cordoned_node(cluster, ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     seen.warning = seen.warning.take().or_else(|| Some(jobs::failed_runs(cluster, ns, rendered?).next()?.why));
@@ -141,6 +140,17 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         seen.parts.insert(Part::Secrets, PartSeen::Differs);
     }
     if comparison.lookups.is_empty() { Ok(seen) } else { Err(comparison.lookups) }
+}
+
+/// Whether no pod tries the tenant's version: the workloads that have changed with it are scaled to zero, or else all workloads.
+pub(super) fn is_scaled_to_zero(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
+    // The agent marks each new version in the namespace before it changes a workload.
+    let version_at = ns.object.as_ref().map_or(0, |object| object.live.changed_at);
+    let scaled = rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
+    let (changed, others): (Vec<_>, Vec<_>) =
+        scaled.filter_map(|manifest| cluster.object(ns, &manifest.id)).partition(|live| live.changed_at >= version_at);
+    let tried = if changed.is_empty() { others } else { changed };
+    !tried.is_empty() && tried.iter().all(|live| !live.wants_pods)
 }
 
 /// A hash of everything that a tenant is compared with: its rendering, and the originals of its copied secrets.

@@ -25,6 +25,8 @@ pub(crate) enum StopBlocker<'a> {
     BarePod(&'a str),
     /// A pod of a workload that is not in the class: the pod's name, and the workload.
     ForeignPod(&'a str, &'a str),
+    /// An object that is not in the class, and that has no pod now but may start one: kind and name.
+    ForeignController(&'a str, &'a str),
     /// Any other pod: the pod's name, its controller (empty if there is none), and whether the pod is being deleted.
     Pod(&'a str, &'a str, bool),
     /// An object that starts pods: kind and name.
@@ -48,6 +50,9 @@ impl fmt::Display for StopBlocker<'_> {
                 f,
                 "pod {pod} still runs, and no stop ends it, because {owner} is not in the class; delete {owner}, or wait for its end"
             ),
+            Self::ForeignController(kind, name) => {
+                write!(f, "{kind}/{name} may still start pods, and no stop ends it, because it is not in the class; delete it")
+            }
             Self::Pod(pod, _, true) => write!(f, "pod {pod} is ending"),
             Self::Pod(pod, "", false) => write!(f, "pod {pod} has not ended"),
             Self::Pod(pod, owner, false) => write!(f, "pod {pod} of {owner} has not ended"),
@@ -94,16 +99,11 @@ pub(crate) fn forced(store: &Store, desired: &DesiredTenant) -> Option<String> {
 
 /// Returns a pod that keeps the tenant from counting as stopped. If there is no such pod, returns an object that may start pods.
 fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<StopBlocker<'a>> {
-    let objects = || {
-        ns.objects
-            .iter()
-            .flat_map(|(kind, objects)| objects.iter().map(move |(name, live)| (&*cluster.kinds[*kind].kind.kind, &**name, live)))
-    };
     let pods = || ns.pods.iter().filter(|(_, pod)| !ns.is_holder(&pod.uid));
     if pods().next().is_none() {
-        return objects().find(|(.., live)| !live.stopped).map(|(kind, name, _)| StopBlocker::Controller(kind, name));
+        return objects(cluster, ns).find(|(.., live)| !live.stopped).map(|(kind, name, _)| StopBlocker::Controller(kind, name));
     }
-    let known: BTreeSet<(&str, &str)> = objects().map(|(kind, name, _)| (kind, name)).collect();
+    let known: BTreeSet<(&str, &str)> = objects(cluster, ns).map(|(kind, name, _)| (kind, name)).collect();
     let rank = |name: &str, pod: &SlimPod| {
         let is_known = match pod.owner.split_once('/') {
             Some(owner) => known.contains(&owner),
@@ -117,8 +117,15 @@ fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<Stop
     Some(if is_bare { StopBlocker::BarePod(name) } else { StopBlocker::Pod(name, &pod.owner, pod.deleting) })
 }
 
-/// Returns a pod that no stop would end: it has no controller, or belongs to a workload that was created by hand.
-pub(crate) fn foreign_pod(ns: &NamespaceState) -> Option<StopBlocker<'_>> {
+/// The objects with the tenant's label, each with its kind and name.
+fn objects<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> impl Iterator<Item = (&'a str, &'a str, &'a LiveObject)> {
+    ns.objects
+        .iter()
+        .flat_map(move |(kind, objects)| objects.iter().map(move |(name, live)| (&*cluster.kinds[*kind].kind.kind, &**name, live)))
+}
+
+/// Returns what no stop would end: a pod without a controller, or a workload that was created by hand and has pods or may start some.
+pub(crate) fn foreign_work<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<StopBlocker<'a>> {
     let workloads = || ns.recorded().into_iter().flat_map(|record| &record.objects).filter(|object| object.part == PartName::Workloads);
     // The operator of a custom resource may create workloads, and end them in a step of `quiesce`.
     let knows_all = ns.recorded().is_some() && !workloads().any(|object| is_custom_resource(&object.api_version));
@@ -127,12 +134,16 @@ pub(crate) fn foreign_pod(ns: &NamespaceState) -> Option<StopBlocker<'_>> {
         workloads().any(|own| (own.kind == kind && own.name == name) || (own.kind == "CronJob" && Some(own.name.as_str()) == cron_job))
     };
     let mut running = ns.pods.iter().filter(|(_, pod)| !pod.ended && !pod.deleting && !pod.is_named_holder);
-    running.find_map(|(name, pod)| match pod.owner.split_once('/') {
+    let pod = running.find_map(|(name, pod)| match pod.owner.split_once('/') {
         None => Some(StopBlocker::BarePod(name)),
         Some((kind @ ("Deployment" | "StatefulSet" | "DaemonSet" | "Job"), owner)) if knows_all && !is_own(kind, owner) => {
             Some(StopBlocker::ForeignPod(name, &pod.owner))
         }
         Some(_) => None,
+    });
+    pod.or_else(|| {
+        let mut active = objects(cluster, ns).filter(|(.., live)| knows_all && !live.stopped && !live.deleting);
+        active.find(|(kind, name, _)| !is_own(kind, name)).map(|(kind, name, _)| StopBlocker::ForeignController(kind, name))
     })
 }
 
