@@ -227,7 +227,7 @@ fn watched_member<'a>(state: &'a State, tenant: &Tenant) -> Option<(&'a Rollout,
 fn cohort_to_resume(state: &State, rollout: &Rollout) -> u8 {
     let is_blocked = rollout.state == RolloutState::Stopped
         && Progress::of(state, rollout).all.changing == 0
-        && evidence(state, rollout) == Evidence::Missing;
+        && evidence(state, rollout, state.time()) == Evidence::Missing;
     let waiting = state.members_of(&rollout.class).filter(|(_, member)| is_blocked && member.status == MemberStatus::Waiting);
     waiting.map(|(_, member)| member.cohort).filter(|cohort| *cohort > rollout.cohort).min().unwrap_or(rollout.cohort)
 }

@@ -100,7 +100,7 @@ impl Applier<'_> {
         }
         let progress = Progress::of(self.state, rollout);
         let is_settled = progress.is_settled(self.time());
-        let is_settled_with = |shown: Evidence| is_settled && evidence(self.state, rollout) == shown;
+        let is_settled_with = |shown: Evidence| is_settled && evidence(self.state, rollout, self.time()) == shown;
         if *step == RolloutStep::Stop && (progress.must_stop() || is_settled_with(Evidence::Missing)) {
             self.set_rollout_state(rollout.clone(), RolloutState::Stopped);
         } else if *step == RolloutStep::BeginCohort(rollout.cohort + 1) && is_settled_with(Evidence::Sufficient) {

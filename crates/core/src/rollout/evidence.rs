@@ -13,6 +13,11 @@ use crate::migration::Stage;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
+use crate::time::{Millis, Timestamp};
+
+/// A tenant without a trouble gets at least this time to become ready; a member gets the policy's `silent_after` if that is shorter. Its agent
+/// watches containers without a probe for some seconds before it reports the version.
+pub(super) const TIME_TO_PROVE: Millis = Millis::from_secs(20);
 
 /// What the tenants of a cohort show about the version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +32,7 @@ pub enum Evidence {
 
 /// What the present cohort of a roll-out shows.
 #[must_use]
-pub fn evidence(state: &State, rollout: &Rollout) -> Evidence {
+pub fn evidence(state: &State, rollout: &Rollout, now: Timestamp) -> Evidence {
     let members = || state.members_of(&rollout.class);
     let tenants = || members().filter_map(|(id, _)| state.tenant_by_id(id));
     let holds_back = members().any(|(_, member)| member.cohort > rollout.cohort && member.status == MemberStatus::Waiting);
@@ -39,17 +44,19 @@ pub fn evidence(state: &State, rollout: &Rollout) -> Evidence {
     }
     let mut own = members().filter(|(_, member)| member.cohort == rollout.cohort).peekable();
     if own.peek().is_some() {
-        return best(state, rollout, own.filter_map(|(id, _)| state.tenant_by_id(id)));
+        return best(state, rollout, now, own.filter_map(|(id, _)| state.tenant_by_id(id)));
     }
     let is_selected = |tenant: &Tenant| {
         let cohort = rollout.options.cohorts.get(usize::from(rollout.cohort));
         tenant.spec.class == rollout.class && tenant.spec.version == rollout.version && cohort.is_some_and(|it| matches(state, it, tenant))
     };
     // Members come first, because one of them usually ends the search.
-    best(state, rollout, tenants().chain(state.tenants_after(None)).filter(is_selected))
+    best(state, rollout, now, tenants().chain(state.tenants_after(None)).filter(is_selected))
 }
 
-fn best(state: &State, rollout: &Rollout, tenants: impl Iterator<Item = Tenant>) -> Evidence {
+fn best(state: &State, rollout: &Rollout, now: Timestamp, tenants: impl Iterator<Item = Tenant>) -> Evidence {
+    // No step fails a tenant that is not a member, and such a tenant may never be ready, for example if it is scaled to zero.
+    let is_overdue = now.since(rollout.started_at) >= rollout.options.ready_within.max(TIME_TO_PROVE);
     let mut best = Evidence::Missing;
     for tenant in tenants.filter(|tenant| !tenant.phase.is_deleted() && reports_readiness(state, tenant)) {
         let is_ready = match state.member_of(&rollout.class, tenant.id).map(|member| &member.status) {
@@ -57,7 +64,7 @@ fn best(state: &State, rollout: &Rollout, tenants: impl Iterator<Item = Tenant>)
             Some(MemberStatus::Unverified) if rollout.has_changed(state, &tenant) => false,
             Some(MemberStatus::Waiting | MemberStatus::Changing { .. }) => false,
             None if runs_well(state, &tenant) => true,
-            None if runs_untroubled(state, &tenant) => false,
+            None if runs_untroubled(state, &tenant) && (!is_overdue || super::silent_cluster(state, &tenant).is_some()) => false,
             Some(MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_)) | None => {
                 continue;
             }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::evidence::TIME_TO_PROVE;
 use super::select::spec_with;
 use super::{
     Evidence, Member, MemberStatus, Progress, Rollout, RolloutState, RolloutStep, Skip, evidence, fingerprint, is_broken,
@@ -16,14 +17,11 @@ use crate::migration::{Stage, UpdateWait, version_wait};
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
-use crate::time::{Millis, Timestamp};
+use crate::time::Timestamp;
 
 /// The maximum number of members in a cluster that are changed and not ready yet. Agents have the same limit
 /// ([`crate::reconcile::Limits::max_changing`]), so a member's time does not run out while it waits for the agent.
 pub const MAX_CHANGING_PER_CLUSTER: usize = 20;
-/// A member without a trouble gets at least this time, or the policy's `silent_after` if that is shorter. Its agent watches containers
-/// without a probe for some seconds before it reports the version.
-const TIME_TO_PROVE: Millis = Millis::from_secs(20);
 /// The maximum number of steps in one command: some milliseconds of work.
 const MAX_STEPS: usize = 256;
 
@@ -90,7 +88,7 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     }
     if usize::from(rollout.cohort) + 1 < rollout.options.cohorts.len() {
         let is_unverified = |id| state.member_of(&rollout.class, id).is_some_and(|member| member.status == MemberStatus::Unverified);
-        return match evidence(state, rollout) {
+        return match evidence(state, rollout, now) {
             Evidence::Sufficient if now < progress.canaries_soaked_at => Vec::new(),
             Evidence::Sufficient => vec![RolloutStep::BeginCohort(rollout.cohort + 1)],
             Evidence::Awaited(id) if is_unverified(id) => vec![RolloutStep::Await(id)],

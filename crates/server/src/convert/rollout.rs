@@ -208,7 +208,7 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
             format!("the tenants must stay ready for {}{}", rollout.options.soak, first_relapse(state, rollout, now))
         }
         RolloutState::Running => {
-            let awaited = || match evidence(state, rollout) {
+            let awaited = || match evidence(state, rollout, now) {
                 Evidence::Awaited(id) => (progress.begun.waiting == 0).then(|| awaited_canary(state, id)),
                 Evidence::Sufficient | Evidence::Missing => None,
             };
@@ -226,8 +226,9 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
         RolloutState::Stopped if progress.has_lost_canaries => {
             "its canaries have failed, and no tenant is ready with the version".to_owned()
         }
-        RolloutState::Stopped if evidence(state, rollout) == Evidence::Missing => {
-            "no tenant of the cohort is ready with the version: they are hibernated, pending, deleted, skipped or failed".to_owned()
+        RolloutState::Stopped if evidence(state, rollout, now) == Evidence::Missing => {
+            "no tenant of the cohort is ready with the version: they are hibernated, pending, deleted, skipped, failed or scaled to zero"
+                .to_owned()
         }
         RolloutState::Stopped => format!("too few tenants were ready; it can be resumed now{}", first_relapse(state, rollout, now)),
         RolloutState::Done | RolloutState::Aborted => String::new(),

@@ -62,6 +62,18 @@ fn a_canary_that_is_scaled_to_zero_releases_nothing() {
 }
 
 #[test]
+fn a_canary_that_had_the_version_before_is_not_awaited_for_ever() {
+    let mut fleet = fleet_of(4);
+    add(&mut fleet, staff(Desired::Running), "c0");
+    fleet.must(edit(&fleet, "canary", |spec| spec.version = "2".to_owned()));
+    start(&mut fleet, "2", cohorts("owner:staff,100%"));
+    pass(&mut fleet, 590);
+    assert_eq!(state(&fleet), RolloutState::Running);
+    pass(&mut fleet, 10);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Stopped));
+}
+
+#[test]
 fn a_resumed_rollout_waits_for_a_canary_that_was_woken() {
     let mut fleet = begun();
     set_desired(&mut fleet, Desired::Hibernated);
