@@ -23,7 +23,7 @@ pub(crate) enum FileTimes {
     Local,
     /// A server's clock.
     Remote,
-    /// Writes through `mmap` never update the change time.
+    /// Writes through `mmap` may never update the change time.
     Unreliable,
 }
 
@@ -33,17 +33,18 @@ impl FileTimes {
         const TMPFS: u64 = 0x0102_1994;
         const RAMFS: u64 = 0x8584_58F6;
         const HUGETLBFS: u64 = 0x9584_58F6;
-        const LOCAL: [u64; 7] = [
+        // An overlay hides whether its upper layer is a tmpfs, and a volatile overlay ignores `syncfs`.
+        const OVERLAY: u64 = 0x794C_7630;
+        const LOCAL: [u64; 6] = [
             0xEF53,      // ext2, ext3, ext4
             0x5846_5342, // xfs
             0x9123_683E, // btrfs
             0xF2F5_2010, // f2fs
             0x2FC1_2FC1, // zfs
-            0x794C_7630, // overlay
             BCACHEFS,
         ];
         match file_system {
-            TMPFS | RAMFS | HUGETLBFS => Self::Unreliable,
+            TMPFS | RAMFS | HUGETLBFS | OVERLAY => Self::Unreliable,
             known if LOCAL.contains(&known) => Self::Local,
             _ => Self::Remote,
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::Error;
 use crate::blocks::BlockStore;
+use crate::clock::FileTimes;
 use crate::content::{BLOCK_BYTES, BlockHash, FileHasher, READ_BYTES, extents, read_full, segment_hash, whole_blocks};
 use crate::folder::Volume;
 use crate::frames::{Base, Fill, Message, Piece};
@@ -93,6 +94,8 @@ impl<'r> Lane<'r> {
         // File systems report space that was reserved with `fallocate` as holes. In a file without real holes, the target reserves it too.
         let data =
             if job.put.is_sparse { extents(file, range.clone()).map_err(|errno| self.failed(job, errno))? } else { vec![range.clone()] };
+        // NFS before 4.2 and many FUSE programs report holes as data, so a sparse file would take its full size in the target.
+        let zeros_are_holes = job.put.is_sparse && self.opener.volume(job.volume).file_times == FileTimes::Remote;
         self.buffer.resize(READ_BYTES, 0);
         for run in whole_blocks(&data, range.end) {
             let mut offset = run.start;
@@ -102,7 +105,8 @@ impl<'r> Lane<'r> {
                 self.buffer[read..length].fill(0);
                 let blocks = ((offset - range.start) / BLOCK_BYTES) as usize..;
                 for (index, block) in blocks.zip(self.buffer[..length].chunks(BLOCK_BYTES as usize)) {
-                    new[index] = BlockHash::of(block);
+                    let hash = BlockHash::of(block);
+                    new[index] = if zeros_are_holes && hash == BlockHash::ZEROS { BlockHash::HOLE } else { hash };
                 }
                 self.send_changes(job, range.start, offset..offset + length as u64, &data, &old, &new, large)?;
                 offset += length as u64;
@@ -138,7 +142,7 @@ impl<'r> Lane<'r> {
         while offset < part.end {
             let index = ((offset - segment_start) / BLOCK_BYTES) as usize;
             let end = (offset + BLOCK_BYTES).min(part.end);
-            if old[index] != new[index] {
+            if old[index] != new[index] && new[index] != BlockHash::HOLE {
                 let fill = if new[index] == BlockHash::ZEROS { Fill::Zeros } else { Fill::Data };
                 let mut at = offset;
                 for extent in data.iter().filter(|extent| extent.start < end && extent.end > offset) {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::mm::{MapFlags, ProtFlags};
 
+use super::mounts::{Mount, or_not_run};
 use super::*;
 
 /// Writes files with incompressible content, and returns their total size.
@@ -244,7 +245,16 @@ fn write_through_mmap(file: &fs::File, length: usize, is_stopped: &AtomicBool) -
 
 #[tokio::test]
 async fn writes_through_mmap_are_found() {
-    let mut pair = Pair::new().await;
+    copy_while_writing_through_mmap(Pair::new().await).await;
+}
+
+#[tokio::test]
+async fn writes_through_mmap_are_found_on_an_overlay_that_hides_a_tmpfs() {
+    let Some((disk, _layers)) = or_not_run(Mount::tmpfs().and_then(|layers| Ok((Mount::overlay(&layers)?, layers)))) else { return };
+    copy_while_writing_through_mmap(Pair::between(&disk.folder("from"), &disk.folder("to"), "").await).await;
+}
+
+async fn copy_while_writing_through_mmap(mut pair: Pair) {
     fs::write(pair.from("memory"), vec![0; 1_000_000]).unwrap();
     let file = fs::File::options().read(true).write(true).open(pair.from("memory")).unwrap();
     let is_stopped = Arc::new(AtomicBool::new(false));

@@ -106,6 +106,23 @@ async fn a_change_is_found_on_storage_without_change_times() {
 }
 
 #[tokio::test]
+async fn holes_that_the_source_reports_as_data_stay_holes() {
+    use std::os::unix::fs::MetadataExt;
+    let Some(disk) = or_not_run(run("rsync --version", &[]).and_then(|_| Mount::fuse("", None))) else { return };
+    let (from, to) = (disk.folder("from"), tempfile::tempdir().unwrap());
+    let mut pair = Pair::between(&from, to.path(), "").await;
+    let file = fs::File::create(from.join("sparse")).unwrap();
+    file.set_len(32 << 20).unwrap();
+    // The second round turns data into zeros.
+    for (number, byte) in [(1, 7), (2, 0)] {
+        file.write_all_at(&[byte; 100_000], 5_000_000).unwrap();
+        pair.round(number, true).await;
+        assert_eq!(rsync_differences(&from, to.path()), "");
+        assert!(fs::metadata(to.path().join("sparse")).unwrap().blocks() * 512 < 1 << 20);
+    }
+}
+
+#[tokio::test]
 async fn hard_links_that_the_source_hides_are_named_in_every_round_and_never_joined() {
     let Some(disk) = or_not_run(Mount::fuse("--hide-hard-links", None)) else { return };
     let mut pair = Pair::new().await;

@@ -55,6 +55,16 @@ impl Mount {
         })
     }
 
+    /// An overlay whose layers are in another mount.
+    pub(super) fn overlay(layers: &Self) -> Result<Self, String> {
+        let options = ["lower", "upper", "work"].map(|layer| format!("{layer}dir={}", layers.folder(layer).display())).join(",");
+        Self::new(|_, path| run(&format!("mount -t overlay -o {options} layers"), &[path]).map(|_| path.to_owned()))
+    }
+
+    pub(super) fn tmpfs() -> Result<Self, String> {
+        Self::new(|_, path| run("mount -t tmpfs memory", &[path]).map(|_| path.to_owned()))
+    }
+
     /// Creates a folder, and returns its path.
     pub(super) fn folder(&self, name: &str) -> PathBuf {
         fs::create_dir(self.path.join(name)).unwrap();
