@@ -305,3 +305,19 @@ fn keys_that_others_have_added_are_named_unless_they_move() {
     let note = left_behind::added_keys(secrets.iter().map(|secret| ("Secret", secret)), &record);
     assert!(note.unwrap().ends_with("not copied: added of Secret/texts"));
 }
+
+#[test]
+fn a_variable_that_was_set_by_hand_is_named_but_a_restart_is_not() {
+    let id = roadstead_class::ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: "web".to_owned() };
+    let manifests = vec![roadstead_class::Manifest { id, body: json!({}) }];
+    let rendered = Rendered { parts: [(roadstead_core::reconcile::Part::Workloads, manifests)].into(), ..Rendered::default() };
+    let note = |manager: &str, field: &str| {
+        let managed = json!([{"manager": manager, "fieldsV1": {"f:spec": {"f:template": {field: {}}}}}]);
+        left_behind::edited_pods(
+            [("Deployment", &from_value(json!({"name": "web", "managedFields": managed})).unwrap())].into_iter(),
+            &rendered,
+        )
+    };
+    assert!(note("kubectl-set", "f:spec").unwrap().ends_with("not copied: Deployment/web"));
+    assert_eq!([note("kubectl-rollout", "f:metadata"), note(crate::kube::object::managed_fields::MANAGER, "f:spec")], [None, None]);
+}
