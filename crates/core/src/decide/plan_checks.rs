@@ -20,10 +20,10 @@ use crate::constraint::{AffinityKind, AffinityTarget};
 use crate::group::{groups_of, may_have_companions};
 use crate::id::{ClusterId, Epoch, Name, Owner, TenantId};
 use crate::maintenance::{Closed, Schedule};
-use crate::migration::{blocked_targets, failed_targets, fallback};
+use crate::migration::{blocked_targets, failed_targets, fallback, last_failed_start};
 use crate::observed::one_line;
 use crate::occupancy::place_in;
-use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof};
+use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof, trials};
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::shared_storage::way_of_next_move;
@@ -42,6 +42,8 @@ pub(super) enum Wait {
     Canary(Name),
     #[error("no moved tenant runs in its target yet, so the tenants move one at a time")]
     Proof,
+    #[error("it is stopped, so it waits until tenant {0} has shown that their class starts in the target")]
+    Sibling(Name),
     #[error(transparent)]
     Limit(LimitReached),
     #[error("the limit for concurrent moves of its owner is reached (plans.movesPerOwner: {0})")]
@@ -96,6 +98,8 @@ pub(super) struct Progress<'a> {
     proof: Proof,
     /// Computed when the first possible member of a group is checked.
     group_conflicts: OnceCell<BTreeMap<TenantId, Closed>>,
+    /// See [`trials`]. Computed when the first stopped tenant is checked.
+    trials: OnceCell<BTreeMap<(ClusterId, Name), Name>>,
 }
 
 impl<'a> Progress<'a> {
@@ -118,6 +122,7 @@ impl<'a> Progress<'a> {
             unbilled,
             proof: proof(state, plan, run),
             group_conflicts: OnceCell::new(),
+            trials: OnceCell::new(),
         }
     }
 
@@ -144,6 +149,7 @@ impl<'a> Progress<'a> {
         if let Some((_, why)) = failed_targets(self.state, &tenant.spec.class).find(|(cluster, _)| *cluster == planned.target) {
             return never(why);
         }
+        self.check_siblings(planned, &tenant)?;
         self.check_cost(planned, &tenant)?;
         self.check_windows(planned, &tenant)?;
         self.check_egress(planned, &tenant)?;
@@ -159,6 +165,20 @@ impl<'a> Progress<'a> {
             Proof::Missing if tenant.spec.desired == Desired::Running && is_trying() => Err(Turn::Later(Wait::Proof)),
             Proof::Missing | Proof::Given => Ok(()),
         }
+    }
+
+    /// A stopped tenant cannot return from a target in which it would not start. So an automatic plan goes by the running tenants of its class.
+    fn check_siblings(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
+        // A member of a group must not wait for another member.
+        if !self.is_automatic || tenant.spec.desired == Desired::Running || may_have_companions(self.state, &tenant.spec) {
+            return Ok(());
+        }
+        let key = (planned.target, tenant.spec.class.clone());
+        if let Some(failed) = last_failed_start(self.state, &key) {
+            return never(format!("it is stopped, and tenant {failed} of its class did not start in the target"));
+        }
+        let trying = self.trials.get_or_init(|| trials(self.state, self.plan, self.run, self.wave)).get(&key);
+        trying.map_or(Ok(()), |sibling| Err(Turn::Later(Wait::Sibling(sibling.clone()))))
     }
 
     fn check_egress(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {

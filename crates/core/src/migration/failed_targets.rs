@@ -44,3 +44,9 @@ pub(crate) fn failed_targets<'a>(state: &'a State, class: &'a Name) -> impl Iter
         Some((*cluster, why))
     })
 }
+
+/// The tenant of a class that has recently returned from a cluster, because it did not start there.
+pub(crate) fn last_failed_start<'a>(state: &'a State, target_and_class: &(ClusterId, Name)) -> Option<&'a Name> {
+    let FailedStarts::V1 { last, .. } = &**state.records.failed_starts.get(target_and_class).filter(|it| it.is_recent(state.time()))?;
+    Some(last)
+}

@@ -1,7 +1,10 @@
 //! What the canaries of a plan prove at present. A finished move is no proof by itself: its tenant may be hibernated, or may have failed since.
 
+use std::collections::BTreeMap;
+
 use super::{MoveState, Plan, Run, Setback};
-use crate::id::Name;
+use crate::id::{ClusterId, Name};
+use crate::migration::Stage;
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Desired, Phase};
@@ -58,4 +61,23 @@ pub(crate) fn proof(state: &State, plan: &Plan, run: &Run) -> Proof {
         None if is_given => Proof::Given,
         None => returned.map_or(Proof::Missing, Proof::Refuted),
     }
+}
+
+/// For each target and class, a running tenant of a plan that is about to show whether the class starts there. Waiting moves count only in
+/// the present `wave`, and only if they depend on no other move, so that no two moves wait for each other.
+pub(crate) fn trials(state: &State, plan: &Plan, run: &Run, wave: u32) -> BTreeMap<(ClusterId, Name), Name> {
+    let trying = plan.moves.iter().zip(&run.moves).filter_map(|(planned, outcome)| {
+        let tenant = state.tenant_by_id(planned.id).filter(|tenant| tenant.spec.desired == Desired::Running)?;
+        let is_trying = match outcome {
+            MoveState::Waiting => planned.wave == wave && planned.after.is_empty(),
+            MoveState::Moving => true,
+            // The failure is recorded when the tenant runs in its source again.
+            MoveState::Failed(Setback::Returned) => {
+                matches!(tenant.phase, Phase::Moving(it) if it.is_return && it.stage <= Stage::Activate)
+            }
+            MoveState::Done | MoveState::Skipped(_) | MoveState::Failed(_) => false,
+        };
+        is_trying.then_some(((planned.target, tenant.spec.class), tenant.spec.name))
+    });
+    trying.collect()
 }

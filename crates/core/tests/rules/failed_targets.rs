@@ -2,10 +2,12 @@
 
 use super::common::*;
 use super::plan_fleet::*;
+use roadstead_core::command::Command;
 use roadstead_core::decide::forecast_drain;
 use roadstead_core::migration::{MoveOptions, Stage};
-use roadstead_core::plan::Purpose;
+use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
 use roadstead_core::request::Ask;
+use roadstead_core::tenant::{Desired, TenantSpec};
 use roadstead_core::time::Millis;
 
 fn move_to_c1(fleet: &mut Fleet, tenant: &str) {
@@ -85,8 +87,27 @@ fn a_tenant_that_is_corrected_on_its_way_back_closes_no_target() {
     move_to_c1(&mut fleet, "b");
     carry(&mut fleet, "b", Stage::Activate);
     pass(&mut fleet, 601);
-    let spec = roadstead_core::tenant::TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("b").spec };
+    let spec = TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("b").spec };
     fleet.must(Ask::UpdateTenant { spec: Box::new(spec), expected: None });
     carry(&mut fleet, "b", Stage::Soak);
     assert_eq!((home_of(&fleet, "b").as_str(), why_d_stays(&fleet)), ("c0", None));
+}
+
+#[test]
+fn an_automatic_plan_moves_a_hibernated_tenant_only_after_a_running_one_of_its_class_has_started() {
+    for (starts, outcome) in [(true, "Moving"), (false, "it is stopped, and tenant a of its class did not start in the target")] {
+        let mut fleet = fleet_with(&[("a", "c0"), ("asleep", "c0")]);
+        let spec = Box::new(TenantSpec { desired: Desired::Hibernated, ..fleet.tenant("asleep").spec });
+        fleet.must(Ask::UpdateTenant { spec, expected: None });
+        set_rebalancer(&mut fleet, RebalancerMode::Apply);
+        let plan = Box::new(plan_of(&fleet, "p", &[("asleep", "c1"), ("a", "c1")]));
+        fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
+        act(&mut fleet);
+        carry(&mut fleet, "a", Stage::Activate);
+        pass(&mut fleet, if starts { 1 } else { 601 });
+        assert!(waits_for(&fleet, 0).contains("waits until tenant a has shown"));
+        carry(&mut fleet, "a", Stage::Soak);
+        act(&mut fleet);
+        assert!(states(&fleet, "p")[0].ends_with(outcome), "{:?}", states(&fleet, "p"));
+    }
 }
