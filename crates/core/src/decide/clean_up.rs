@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Contacts;
+use super::soak_reports::interval_during_soaks;
 use crate::id::{ClusterId, Revision, TenantId};
 use crate::migration::{Stage, needs_old_volumes, old_copy_wait, source_awaits_start};
 use crate::state::State;
@@ -50,7 +51,8 @@ impl DueCleanUps {
     }
 }
 
-/// The time within which a cluster's agent should report again: `usual`, or less if a deletion of old volumes will wait for that report.
+/// The time within which a cluster's agent should report again: `usual`, or less if a deletion of old volumes or a roll-out will wait for
+/// that report.
 ///
 /// The state's time lags in an idle fleet. Old volumes then stay for up to two more intervals.
 #[must_use]
@@ -71,5 +73,5 @@ pub fn report_interval(state: &State, cluster: ClusterId, usual: Millis) -> Mill
     let ending = state.migrations().filter(|(_, record)| record.stage_since.after(record.soak()) <= horizon);
     let is_awaited =
         ending.filter_map(|(id, _)| state.tenant_by_id(id)).any(is_soak_over) || state.tenants_with_old_copies().any(has_due_copy);
-    if is_awaited { usual.min(REPORT_SOON) } else { usual }
+    if is_awaited { usual.min(REPORT_SOON) } else { interval_during_soaks(state, usual) }
 }

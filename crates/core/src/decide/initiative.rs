@@ -43,7 +43,7 @@ impl WorkingCopy {
         if state.fenced_count() == 0 {
             commands.extend(self.expire(state, now));
             commands.extend(self.place_waiting(state, now));
-            commands.extend(self.step_rollouts(state, now));
+            commands.extend(self.step_rollouts(state, contacts, now));
             commands.extend(self.rent_capacity(state, now));
             commands.extend(self.step_migrations(state, contacts, now));
             commands.extend(self.begin_moves(state, now));

@@ -11,8 +11,8 @@
 //! - Which moves begin: `moves` (indexes), `move_counts` (limits on concurrent moves), `begin`, `group` (tenants that
 //!   must stay together), `drain`, `bandwidth` (rates of copies), `move_forecast` (dry runs),
 //!   `rebalance` (moves out of full clusters), `plans`, `plan_checks`, `timely` (targets whose windows overlap).
-//! - The next steps of running work: `migration`, `clean_up` (when old volumes are deleted), `rollout`, `shared_storage`, `capacity`
-//!   (what is rented).
+//! - The next steps of running work: `migration`, `clean_up` (when old volumes are deleted), `soak_reports` (when a cohort
+//!   may end), `rollout`, `shared_storage`, `capacity` (what is rented).
 //! - `initiative` collects the commands that the leader proposes without a request. `what_if` tries hypothetical placements.
 
 mod resolve;
@@ -34,6 +34,7 @@ mod plans;
 mod plan_checks;
 mod migration;
 mod clean_up;
+mod soak_reports;
 mod rollout;
 mod timely;
 mod shared_storage;

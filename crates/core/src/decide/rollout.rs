@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::request::{Decided, find_cluster};
-use super::{Decision, WorkingCopy};
+use super::soak_reports::SoakReports;
+use super::{Contacts, Decision, WorkingCopy};
 use crate::apply;
 use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Rejection};
 use crate::id::{ClusterId, Name};
 use crate::rollout::{
-    IdleReport, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutCommand, RolloutRetry, RolloutState, Silences, next_steps,
+    IdleReport, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutCommand, RolloutRetry, RolloutState, RolloutStep, Silences,
+    next_steps,
 };
 use crate::state::State;
 use crate::time::{Millis, Timestamp};
@@ -23,6 +25,7 @@ pub(super) struct Rollouts {
     /// When the roll-out of each class is examined next.
     due: BTreeMap<Name, Timestamp>,
     silences: Silences,
+    soak_reports: SoakReports,
 }
 
 impl WorkingCopy {
@@ -70,8 +73,8 @@ impl WorkingCopy {
     }
 
     /// The next steps of all roll-outs. They reserve no room: `apply` leaves out a change that no longer fits.
-    pub(super) fn step_rollouts(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
-        let Rollouts { due, silences } = &mut self.rollouts;
+    pub(super) fn step_rollouts(&mut self, state: &State, contacts: &Contacts, now: Timestamp) -> Vec<Command> {
+        let Rollouts { due, silences, soak_reports } = &mut self.rollouts;
         due.retain(|_, due| *due > now);
         let mut commands = Vec::new();
         for rollout in state.rollouts().filter(|rollout| !rollout.state.has_ended()) {
@@ -82,7 +85,8 @@ impl WorkingCopy {
             let progress = Progress::of(state, rollout);
             due.insert(rollout.class.clone(), now.after(Millis((progress.all.total() / MEMBERS_PER_MS).into())));
             let steps = next_steps(state, rollout, &progress, silences, now);
-            if !steps.is_empty() {
+            let ends_cohort = matches!(steps[..], [RolloutStep::BeginCohort(_) | RolloutStep::Finish]);
+            if !steps.is_empty() && (!ends_cohort || soak_reports.confirm(state, rollout, &progress, contacts)) {
                 commands.push(Command::Rollout(RolloutCommand::Step { class: rollout.class.clone(), rollout: rollout.id, steps }));
             }
         }

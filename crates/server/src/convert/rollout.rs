@@ -213,9 +213,11 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
                 Evidence::Sufficient | Evidence::Missing => None,
             };
             let silent = || progress.silent.map(|id| awaited_canary(state, id));
+            let has_soaked = rollout.options.soak > Millis(0) && progress.begun.waiting == 0;
             first_delay(state, rollout)
                 .or_else(awaited)
                 .or_else(silent)
+                .or_else(|| has_soaked.then(|| "the soak time is over; waits for further reports of the tenants' agents".to_owned()))
                 .unwrap_or_else(|| "the next step follows within seconds".to_owned())
         }
         RolloutState::Paused => "an operator has paused it".to_owned(),

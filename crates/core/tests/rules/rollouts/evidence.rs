@@ -62,6 +62,23 @@ fn a_canary_that_is_scaled_to_zero_releases_nothing() {
 }
 
 #[test]
+fn a_cohort_ends_only_after_its_cluster_has_reported_twice_since_the_soak_time() {
+    let mut fleet = fleet_of(4);
+    add(&mut fleet, staff(Desired::Running), "c0");
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(20), ..cohorts("owner:staff,100%") });
+    all_ready(&mut fleet, "2");
+    let cluster = fleet.state.cluster("c0").expect("declared").id;
+    assert_eq!(roadstead_core::decide::report_interval(&fleet.state, cluster, Millis::from_secs(20)), Millis::from_secs(4));
+    // Each report is followed by a pause of some seconds.
+    for (pause, changed) in [(40, 1), (6, 1), (1, 1), (1, 5)] {
+        fleet.contacts.last_contact.insert(cluster, fleet.time);
+        pass(&mut fleet, 0);
+        pass(&mut fleet, pause);
+        assert_eq!(having(&fleet, "2").len(), changed);
+    }
+}
+
+#[test]
 fn a_canary_that_had_the_version_before_is_not_awaited_for_ever() {
     let mut fleet = fleet_of(4);
     add(&mut fleet, staff(Desired::Running), "c0");
