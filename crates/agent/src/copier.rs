@@ -129,3 +129,8 @@ impl Copier for LocalCopier {
         self.run(round).await
     }
 }
+
+/// The difference of a last copy whose stop has killed these workloads.
+pub(crate) fn killed_note(workloads: &str) -> String {
+    format!("the stop has killed {workloads} after the grace period, so the data is as after a crash; let `quiesce` end it in time")
+}

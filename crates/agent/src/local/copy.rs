@@ -8,7 +8,7 @@ use roadstead_mover::{Error, Round, RoundReport, VolumePath};
 
 use super::tenant::VOLUME_PREFIX;
 use super::{LocalInterpreter, lock};
-use crate::copier::{Copier, CopyError, LocalCopier, Monitor};
+use crate::copier::{Copier, CopyError, LocalCopier, Monitor, killed_note};
 use crate::interpreter::{DesiredTenant, Failed};
 
 /// How long a side waits for its agent to create the tenant's folder and volumes before it reports a trouble.
@@ -35,11 +35,14 @@ impl Copier for FolderCopier {
         Ok(match &mut self.side {
             LocalCopier::Source(source) => {
                 lock(&self.cluster.tenant(tenant)).check_generated_secrets(tenant)?;
-                match source.round(round).await {
+                let mut report = match source.round(round).await {
                     // The target now knows this side's volumes.
                     Err(Error::OtherVolumes { .. }) => source.round(round).await?,
                     result => result?,
-                }
+                };
+                let killed = lock(&self.cluster.tenant(tenant)).killed.join(", ");
+                report.differences.extend((!killed.is_empty()).then(|| killed_note(&killed)));
+                report
             }
             LocalCopier::Target(target) => match target.next_round().await {
                 Err(Error::OtherVolumes { other, .. }) => {

@@ -154,10 +154,10 @@ impl Process {
     }
 
     /// Stops the process as Kubernetes stops a container: sends one SIGTERM to the main process only, and SIGKILL to all descendants when the
-    /// main process has ended or `within` has passed. Waits until the main process has ended.
-    pub(super) fn stop(&mut self, within: Duration, log: &Path) -> io::Result<()> {
-        let began = Instant::now();
-        let Some(identity) = self.identity else { return Ok(()) };
+    /// main process has ended or `within` has passed. Waits until the main process has ended, and returns whether it had to be killed.
+    pub(super) fn stop(&mut self, within: Duration, log: &Path) -> io::Result<bool> {
+        let (began, mut is_killed) = (Instant::now(), false);
+        let Some(identity) = self.identity else { return Ok(false) };
         let pid = Pid::from_raw(identity.pid).ok_or_else(|| io::Error::other("the process id is 0"))?;
         if self.is_running() {
             let _gone_already = kill_process(pid, Signal::TERM);
@@ -165,12 +165,13 @@ impl Process {
         while self.is_running() {
             if began.elapsed() >= within {
                 let _gone_already = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
+                is_killed = true;
             }
             std::thread::sleep(POLL_EVERY);
         }
         kill_descendants(identity, log);
         self.identity = None;
-        Ok(())
+        Ok(is_killed)
     }
 }
 
@@ -222,7 +223,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let script =
             "trap 'echo TERM >>signals; stop=1' TERM; touch ready; while [ -z $stop ]; do sleep 0.01; done; sleep 0.1 && touch saved";
-        started(folder.path(), script).stop(LONGEST_PAUSE, &folder.path().join("log")).unwrap();
+        assert!(!started(folder.path(), script).stop(LONGEST_PAUSE, &folder.path().join("log")).unwrap());
         assert_eq!(std::fs::read_to_string(folder.path().join("signals")).unwrap(), "TERM\n");
         assert!(folder.path().join("saved").exists());
     }
@@ -240,7 +241,7 @@ mod tests {
     fn a_process_that_ignores_sigterm_is_killed_after_the_grace_period() {
         let folder = tempfile::tempdir().unwrap();
         let mut process = started(folder.path(), "trap '' TERM; touch ready; exec sleep 100");
-        process.stop(POLL_EVERY, &folder.path().join("log")).unwrap();
+        assert!(process.stop(POLL_EVERY, &folder.path().join("log")).unwrap());
         assert!(!process.is_running() && process.cause.is_none_or(|cause| cause.contains("SIGKILL")));
     }
 }

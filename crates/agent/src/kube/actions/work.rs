@@ -16,7 +16,7 @@ use crate::kube::store::ClusterState;
 /// A tenant, with everything that its actions need.
 pub(crate) struct TenantWork<'a> {
     pub(crate) writer: &'a Writer,
-    pub(super) desired: &'a DesiredTenant,
+    pub(crate) desired: &'a DesiredTenant,
     /// The name of the tenant's namespace.
     pub(crate) namespace: String,
 }

@@ -1,5 +1,5 @@
 //! Names the objects, the keys of ConfigMaps and Secrets, and the fields of pods that others have created in a tenant's namespace. A move
-//! does not copy them, and deletes them with the source's namespace.
+//! does not copy them, and deletes them with the source's namespace. Also names the workloads that the stop has killed.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use roadstead_class::{PROVIDED, Rendered, scales};
+use roadstead_core::intent;
 
+use crate::copier::killed_note;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::object::managed_fields::MANAGER;
@@ -54,8 +56,20 @@ pub(super) async fn find(work: &TenantWork<'_>) -> Result<Vec<String>, Failed> {
     }))
     .await?;
     let objects = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), &one.metadata)));
-    let notes = [note(objects(), rendered, record), added_keys(objects(), record), edited_pods(objects(), rendered)];
+    let notes = [note(objects(), rendered, record), added_keys(objects(), record), edited_pods(objects(), rendered), killed(work)];
     Ok(notes.into_iter().flatten().collect())
+}
+
+/// Names the workloads that the stop has killed. Kills while the tenant runs belong to updates, and are forgotten.
+fn killed(work: &TenantWork<'_>) -> Option<String> {
+    let store = &work.writer.store;
+    let names: Vec<String> = store.read().namespaces.get(&work.namespace)?.killed.iter().map(ToString::to_string).collect();
+    let note = killed_note(&first_of(&names)?);
+    if work.desired.intent.role == intent::Role::Run {
+        store.change_namespace(&work.namespace, |ns| ns.killed.clear());
+        return None;
+    }
+    Some(note)
 }
 
 /// Whether the agent has created an object. The tenant's label does not show this, because copies of an object have it too.

@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Secret};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt};
+use roadstead_class::scales;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tracing::debug;
@@ -120,6 +121,9 @@ fn pod_changed(store: &Arc<Store>, pod: &Pod) {
         let ClusterState { namespaces, nodes, .. } = cluster;
         let (ns, uid) = (namespaces.entry(namespace.clone()).or_default(), slim.uid.clone());
         ns.has_no_pods = false;
+        if slim.killed && !slim.claims.is_empty() && scales(slim.owner.split('/').next().unwrap_or_default()) {
+            ns.killed.insert(slim.owner.clone());
+        }
         // Another pod has the same name now, so the watch has missed the deletion of the earlier pod.
         if let Some(before) = ns.pods.insert(name.as_str().into(), slim).filter(|before| before.uid != uid) {
             keep_if_forced(store, &namespace, ns, &name, &before);

@@ -15,6 +15,8 @@ pub(crate) struct SlimPod {
     pub(crate) succeeded: bool,
     /// Whether the pod has a deletion timestamp.
     pub(crate) deleting: bool,
+    /// Whether the pod was deleted, and a container has ended by SIGKILL.
+    pub(crate) killed: bool,
     /// Whether the pod's phase is `Running`, so its volumes are mounted.
     pub(crate) started: bool,
     /// While a container runs: how many seconds the node gives it to end.
@@ -45,6 +47,7 @@ impl SlimPod {
             ended: matches!(phase, Some("Succeeded" | "Failed")),
             succeeded: phase == Some("Succeeded"),
             deleting: pod.metadata.deletion_timestamp.is_some(),
+            killed: pod.metadata.deletion_timestamp.is_some() && pod.status.iter().flat_map(containers).any(is_killed),
             started: phase == Some("Running"),
             grace_seconds: grace_seconds(pod),
             is_named_holder: pod.labels().contains_key(MOVES_LABEL) && pod.name_any().starts_with(HOLDER),
@@ -127,6 +130,13 @@ fn restarts(pod: &Pod) -> u32 {
     status.flat_map(containers).map(|container| container.restart_count.unsigned_abs()).fold(0, u32::saturating_add)
 }
 
+fn is_killed(container: &ContainerStatus) -> bool {
+    const BY_SIGKILL: i32 = 128 + 9;
+    let ended = container.state.as_ref().and_then(|state| state.terminated.as_ref());
+    // The kubelet gives the same code to a container that has never started.
+    ended.is_some_and(|ended| ended.exit_code == BY_SIGKILL && ended.reason.as_deref() != Some("ContainerStatusUnknown"))
+}
+
 fn cannot_start(status: &PodStatus) -> bool {
     containers(status).any(|container| stuck(container).is_some())
         || status.conditions.iter().flatten().any(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
@@ -182,6 +192,17 @@ mod tests {
         };
         assert!(running(json!({"running": {}})));
         assert!(!running(json!({"waiting": {"reason": "CrashLoopBackOff"}})));
+    }
+
+    #[test]
+    fn a_deleted_pod_counts_as_killed_only_if_a_running_container_did_not_end_in_time() {
+        let is_killed = |code: i32, reason: &str| {
+            let state = json!({"terminated": {"exitCode": code, "reason": reason}});
+            let container = json!({"name": "db", "image": "db:1", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+            let pod = json!({"metadata": {"deletionTimestamp": "2026-03-01T12:00:00Z"}, "status": {"containerStatuses": [container]}});
+            SlimPod::of(&serde_json::from_value(pod).unwrap()).killed
+        };
+        assert!(is_killed(137, "Error") && !is_killed(143, "Error") && !is_killed(137, "ContainerStatusUnknown"));
     }
 
     #[test]

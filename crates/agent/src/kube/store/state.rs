@@ -96,6 +96,8 @@ pub(crate) struct NamespaceState {
     pub(crate) is_new: bool,
     /// The scheduled time and the cause of each CronJob's last failed run, by name. Kubernetes may delete the run's pods at once.
     pub(crate) failed_runs: BTreeMap<Box<str>, (i64, String)>,
+    /// The workloads whose pods with volumes were killed after their grace period, since the tenant last ran during a copy.
+    pub(crate) killed: BTreeSet<Box<str>>,
     /// Errors of pod creation from each workload's events. The key names the workload, such as `StatefulSet/db`.
     pub(crate) pod_errors: BTreeMap<Box<str>, Box<str>>,
     /// For each object, the version that the last apply returned, and a hash of what was applied. If this version already differs

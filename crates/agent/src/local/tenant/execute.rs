@@ -167,6 +167,7 @@ impl Tenant {
         for name in old.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.end_process(&name, grace_period(rendered, &name))?;
         }
+        self.killed.clear();
         let mut result = Ok(());
         for (name, program) in programs {
             if self.processes.contains_key(&name) {
@@ -183,7 +184,9 @@ impl Tenant {
     /// Ends the process of this name, if there is one.
     fn end_process(&mut self, name: &str, within: Duration) -> Result<(), Failed> {
         if let Some(process) = self.processes.get_mut(name) {
-            process.stop(within, &log(&self.folder, name)).map_err(|error| io_failed("a process cannot be stopped", &error))?;
+            let is_killed =
+                process.stop(within, &log(&self.folder, name)).map_err(|error| io_failed("a process cannot be stopped", &error))?;
+            self.killed.extend(is_killed.then(|| format!("process {name}")));
             self.processes.remove(name);
         }
         Ok(())

@@ -39,6 +39,8 @@ pub(super) struct Tenant {
     processes: BTreeMap<String, Process>,
     /// Names of the originals of this tenant's copied secrets.
     originals: BTreeSet<String>,
+    /// The workloads whose processes were killed after their grace period, since processes were last started.
+    pub(super) killed: Vec<String>,
 }
 
 /// What exists in a tenant's folder.
@@ -61,7 +63,7 @@ impl Tenant {
 
     /// Creates a tenant without a folder and processes.
     pub(super) fn new(folder: PathBuf, templates: PathBuf) -> Self {
-        Self { folder, templates, record: Record::default(), processes: BTreeMap::new(), originals: BTreeSet::new() }
+        Self { folder, templates, record: Record::default(), processes: BTreeMap::new(), originals: BTreeSet::new(), killed: Vec::new() }
     }
 
     /// Loads an existing tenant, and adopts its processes that still run.

@@ -43,8 +43,10 @@ async fn a_copy_waits_for_the_volumes_of_the_class_and_includes_a_detached_volum
     let mut source = from.start_copy(&sends, part).await.unwrap();
 
     let round = Round { number: 1, is_final: true };
+    lock(&from.tenant(&sends)).killed.push("process db".to_owned());
     let (sent, received) = tokio::try_join!(source.round(&sends, round), target.round(&receives, round)).unwrap();
     assert_eq!(sent.root, received.root);
+    assert!(sent.differences.concat().contains("the stop has killed process db"));
     assert_eq!(std::fs::read_to_string(file("to")).unwrap(), "precious");
     assert_eq!(to.observe(&receives).unwrap().volumes.len(), 3, "the volume is recorded, so the next move includes it too");
     assert!(file("to").parent().unwrap().with_file_name("lost").exists());
