@@ -225,8 +225,11 @@ impl Cordon {
             } else {
                 let was_draining = client.cluster(&name, false).await.is_ok_and(|cluster| is_draining(&cluster));
                 let request = v1::UncordonClusterRequest { request_id, name: name.clone() };
-                send!(client, &what, fleet, uncordon_cluster, request)
-                    .map(|answer| after_uncordon(was_draining, &answer.cluster.unwrap_or_default()))
+                let answer = send!(client, &what, fleet, uncordon_cluster, request);
+                if was_draining && answer.is_ok() {
+                    warn_of_departures(&client, &name).await;
+                }
+                answer.map(|answer| after_uncordon(was_draining, &answer.cluster.unwrap_or_default()))
             };
             if answer.is_ok() && !cordoned {
                 // The cluster is uncordoned, so a failure to read the plans must not fail the command.
@@ -241,6 +244,19 @@ impl Cordon {
 
 fn is_draining(cluster: &v1::Cluster) -> bool {
     cluster.spec.as_ref().is_some_and(|spec| spec.draining)
+}
+
+/// The end of a drain does not end its migrations, and those that wait for a window may stop their tenants much later.
+async fn warn_of_departures(client: &Client, cluster: &str) {
+    for migration in client.migrations(cluster, false).await.unwrap_or_default() {
+        if migration.source == cluster && matches!(migration.stage(), v1::MigrationStage::Reserve | v1::MigrationStage::PreCopy) {
+            print_note!(
+                "warning: tenant/{0} still moves to {1}; `roadstead migration abort {0}` keeps it",
+                migration.tenant,
+                migration.target
+            );
+        }
+    }
 }
 
 /// What else `uncordon` has changed, and what still keeps new tenants out of the cluster.
