@@ -152,9 +152,11 @@ function copyBar({ progress: copy }) {
  */
 function controls({ tenant: name, source, target, stage, paused, volumes, oldCopies }) {
   const control = (/** @type {T.ControlMigrationRequest_Action} */ action) => migrations.ControlMigration({ name, action });
+  /** @type {(done: string) => (answer: T.ControlMigrationResponse) => string} */
+  const warned = (done) => (answer) => [done, ...answer.warnings.map((warning) => `Warning: ${warning}.`)].join(" ");
   /** @type {(verb: string, change: T.ControlMigrationRequest_Action, title: string, text: string, done: string) => T.Content} */
   const confirmed = (verb, change, title, text, done) =>
-    action(`${verb}…`, () => ask({ title, text, verb, isDangerous: true, run: () => control(change).then(({ warnings }) => [done, ...warnings.map((warning) => `Warning: ${warning}.`)].join(" ")) }));
+    action(`${verb}…`, () => ask({ title, text, verb, isDangerous: true, run: () => control(change).then(warned(done)) }));
   const abort = confirmed(
     "Abort",
     "ACTION_ABORT",
