@@ -11,7 +11,7 @@ use crate::finding::{Finding, Findings};
 use crate::given_secret::GivenSecret;
 use crate::kinds::scales;
 use crate::manifests::{self, Object};
-use crate::rendered::{StopStep, has_probes};
+use crate::rendered::{SecretSource, StopStep, has_probes};
 use crate::schema::Schema;
 use crate::template::Template;
 use crate::volumes::{ReplicaVolumes, VolumeMode, VolumeSettings};
@@ -89,6 +89,12 @@ impl Class {
     pub fn is_proved_by_readiness(&self) -> bool {
         let workloads = self.objects.iter().filter(|object| scales(&object.kind)).map(|object| &object.body);
         has_probes(workloads, !self.template.local.is_empty()) && self.objects.iter().all(|object| object.kind != "Job")
+    }
+
+    /// Whether each tenant has generated or given secrets, which a lost cluster takes with it.
+    #[must_use]
+    pub fn has_own_secrets(&self) -> bool {
+        self.template.secrets.written.iter().any(|secret| matches!(secret.source, SecretSource::Generate { .. } | SecretSource::Given(_)))
     }
 
     /// The secrets that callers give to each tenant, by name.

@@ -96,6 +96,7 @@ async fn a_confirmed_failover_starts_tenants_elsewhere_and_the_returning_agent_d
     let plan = make_failover(&world, "web").await?;
     let shown = world.run(&["plan", "show", &plan])?;
     assert!(shown.lines().any(|line| line.contains("shop") && line.contains("its data is only there")), "{shown}");
+    assert!(shown.contains("web loses its secrets"), "{shown}");
     let refusal = world.run(&["plan", "apply", &plan]).err().context("the failover was applied without a confirmation")?;
     assert!(refusal.to_string().contains("confirm with --confirm-stopped"), "{refusal}");
     assert_eq!(world.get("tenant", "web")?["status"]["cluster"], LOST);

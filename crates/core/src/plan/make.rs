@@ -263,7 +263,7 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         let (casualty, has_data) = (by_id.get(&tenant.id), has_data(state, &tenant, lost));
         let starts_empty = casualty.filter(|casualty| !matches!(casualty.data, Data::OlderCopy(_)));
         let target = starts_empty.and_then(|casualty| casualty.restart_in).filter(|_| matches!(tenant.phase, Phase::Bound { .. }));
-        let why = if has_data { "starts with empty volumes, if its loss is accepted" } else { "has no volumes, and loses nothing" };
+        let why = if has_data { "starts with empty volumes, if its loss is accepted" } else { "has no volumes to lose" };
         plan.moves.extend(target.and_then(|target| plain_move(&tenant, target, why)));
         let why = match (tenant.phase, casualty.map(|casualty| casualty.data)) {
             (Phase::Moving(moving), _) if moving.serving().cluster != lost && is_damaged(state, &tenant) => {

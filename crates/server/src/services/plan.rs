@@ -1,14 +1,17 @@
 //! `PlanService`: computes, stores and controls plans, and reads the headroom.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::plan_service_server::PlanService;
+use roadstead_class::Class;
 use roadstead_core::command::{Kind, Outcome, Rejection};
 use roadstead_core::headroom::{Failure, headroom};
 use roadstead_core::id::{Name, RequestId};
-use roadstead_core::plan::{PlanControl, PlanRequest, make_at, name_for};
+use roadstead_core::plan::{Plan, PlanControl, PlanRequest, make_at, name_for};
 use roadstead_core::request::Ask;
+use roadstead_core::state::State;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
@@ -57,7 +60,11 @@ impl Plans {
             return self.read(name, LINEARIZABLE).await;
         }
         let (now, frozen) = (self.context.now(&state, LINEARIZABLE).await?, Arc::clone(&state));
-        let make = move || make_at(&frozen, &order, seed, now, class_obstacle).map_err(|why| no_plan(&why));
+        let make = move || {
+            let mut made = make_at(&frozen, &order, seed, now, class_obstacle).map_err(|why| no_plan(&why))?;
+            made.notes.extend(note_on_lost_secrets(&frozen, &made));
+            Ok(made)
+        };
         let made = self.context.heavy(make).await?;
         if call.message.dry_run {
             return Ok(plan::wire_dry_run(&state, &made));
@@ -65,6 +72,20 @@ impl Plans {
         self.context.submit(principal, Some(retry), Ask::Plan(PlanRequest::Store { plan: Box::new(made), apply: false })).await?;
         self.read(name, LINEARIZABLE).await
     }
+}
+
+/// Warns that a failover does not bring the secrets that only the lost cluster could read, also for tenants without volumes.
+fn note_on_lost_secrets(state: &State, plan: &Plan) -> Option<String> {
+    let mut by_class = BTreeMap::new();
+    let restarted = plan.moves.iter().filter(|_| plan.purpose.is_failover()).filter_map(|planned| state.tenant_by_id(planned.id));
+    let mut concerned = restarted.map(|tenant| tenant.spec).filter(|spec| {
+        let parsed = || Class::parse(state.class(spec.class.as_str(), &spec.version)?).ok();
+        *by_class.entry((spec.class.clone(), spec.version.clone())).or_insert_with(|| parsed().is_some_and(|class| class.has_own_secrets()))
+    });
+    let first = concerned.next()?.name;
+    let more =
+        Some(concerned.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}")).unwrap_or_default();
+    Some(format!("{first} loses its secrets: generated ones get new values, and given ones must be set again{more}"))
 }
 
 /// The error for a plan that cannot be made. The usual message speaks of a change, but making a plan changes nothing.
