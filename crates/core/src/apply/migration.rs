@@ -17,6 +17,7 @@ use crate::migration::{
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
+use crate::plan::{Proof, proof_before_stop, refutation};
 use crate::request::{ObservedPhase, ObservedTenant};
 use crate::rollout::holds_repair_back;
 use crate::secret::are_readable_in;
@@ -135,7 +136,11 @@ impl Applier<'_> {
             let what = "the tenant is down, and a roll-out cannot change its version during the copy".to_owned();
             holds_repair_back(self.state, &tenant).then_some(AbortCause::Obstacle { side: Side::Source, what })
         };
-        let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair);
+        let for_canary = || {
+            let Proof::Refuted(canary) = proof_before_stop(self.state, id).filter(|_| moving.stage == Stage::PreCopy)? else { return None };
+            Some(AbortCause::Obstacle { side: Side::Target, what: refutation(&canary) })
+        };
+        let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair).or_else(for_canary);
         let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
         if step == Step::Return && moving.stage == Stage::Activate && self.state.level() >= FeatureLevel::MOVER_FINDINGS {
             let cause = AbortCause::not_ready();

@@ -10,6 +10,7 @@ use crate::migration::{
     needs_old_volumes, next, next_old_copy_step, partly_copied, source_awaits_start, source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
+use crate::plan::{Proof, proof_before_stop};
 use crate::rollout::{has_trouble, holds_repair_back, holds_rollout_back};
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
@@ -95,6 +96,11 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     if step == Ok(Step::CleanUp) && source_awaits_start(state, tenant, now) {
         return Some(Err(Waits::FailedStart));
     }
+    let step = match (step == Ok(Step::Quiesce)).then(|| proof_before_stop(state, tenant.id)).flatten() {
+        Some(Proof::Refuted(_)) => Ok(Step::RollBack),
+        Some(Proof::Awaited(canary)) => Err(Waits::Canary(canary)),
+        Some(Proof::Given | Proof::Missing) | None => step,
+    };
     let is_forbidden = || apply::why_target_is_forbidden(state, tenant, &moving).is_some();
     // The roll-out may bring the version with which the tenant can start, so the two must not wait for each other.
     let blocks_repair = match step {

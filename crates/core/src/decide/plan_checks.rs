@@ -23,7 +23,9 @@ use crate::maintenance::{Closed, Schedule};
 use crate::migration::{blocked_targets, failed_targets, fallback, last_failed_start};
 use crate::observed::one_line;
 use crate::occupancy::place_in;
-use crate::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof, trials};
+use crate::plan::{
+    MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof, refutation, trials,
+};
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
 use crate::shared_storage::way_of_next_move;
@@ -160,7 +162,7 @@ impl<'a> Progress<'a> {
         let is_trying = || !self.sources.is_empty() || self.run.moves.contains(&MoveState::Moving);
         match &self.proof {
             _ if planned.is_canary => Ok(()),
-            Proof::Refuted(canary) => never(format!("tenant {canary} moved before it, and has failed in its target or has returned")),
+            Proof::Refuted(canary) => never(refutation(canary)),
             Proof::Awaited(canary) => Err(Turn::Later(Wait::Canary(canary.clone()))),
             Proof::Missing if tenant.spec.desired == Desired::Running && is_trying() => Err(Turn::Later(Wait::Proof)),
             Proof::Missing | Proof::Given => Ok(()),

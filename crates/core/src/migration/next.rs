@@ -127,6 +127,9 @@ pub enum Waits {
     /// The plan that began the migration is paused.
     #[error("it is ready, but the plan {0} is paused")]
     PausedPlan(Name),
+    /// A canary of the plan that began the migration is not ready any more.
+    #[error("it is ready, and waits until the canary {0} is ready again; `roadstead describe tenant {0}` shows its trouble")]
+    Canary(Name),
     /// Another member of the tenant's group is not ready for the same step.
     #[error("it is ready, and waits for tenant {0}, which moves together with it; see `roadstead describe migration {0}`")]
     Companion(Name),
@@ -159,6 +162,7 @@ impl Waits {
             | Self::DetachedVolume(_)
             | Self::OnlyCopy
             | Self::CannotStart(_)
+            | Self::Canary(_)
             | Self::StalledCopy
             | Self::TooLong { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{MoveState, Plan, Run, Setback};
-use crate::id::{ClusterId, Name};
+use super::{MoveState, Plan, PlannedMove, Run, Setback};
+use crate::command::FeatureLevel;
+use crate::id::{ClusterId, Name, TenantId};
 use crate::migration::Stage;
 use crate::observed::TroubleKind;
 use crate::state::State;
@@ -20,6 +21,19 @@ pub(crate) enum Proof {
     Awaited(Name),
     /// A canary has failed in its target, or has returned from it.
     Refuted(Name),
+}
+
+/// What the canaries prove for a tenant whose migration is about to stop it. They may have failed since its copy began.
+pub(crate) fn proof_before_stop(state: &State, id: TenantId) -> Option<Proof> {
+    let PlannedMove { plan, index } = state.planned_move(id).filter(|_| state.level() >= FeatureLevel::LATE_STARTS)?;
+    let (stored, run) = state.plan(plan.as_str()).zip(state.plan_run(plan.as_str()))?;
+    let is_exempt = stored.plan.moves.get(*index as usize)?.is_canary || state.migration_of(id)?.is_switch_requested;
+    (!is_exempt).then(|| proof(state, &stored.plan, run))
+}
+
+/// Why a tenant does not follow a refuted canary, as a message for people.
+pub(crate) fn refutation(canary: &Name) -> String {
+    format!("tenant {canary} moved before it, and has failed in its target or has returned")
 }
 
 pub(crate) fn proof(state: &State, plan: &Plan, run: &Run) -> Proof {

@@ -24,7 +24,7 @@ mod failover;
 mod automatic;
 
 pub use automatic::{Automatic, Wish};
-pub(crate) use canaries::{Proof, proof, trials};
+pub(crate) use canaries::{Proof, proof, proof_before_stop, refutation, trials};
 pub use command::{PlanCommand, PlanControl, PlanRequest};
 pub(crate) use failover::{for_restart, has_data, is_unreachable, unlisted_loss};
 pub(crate) use make::copy_cost;

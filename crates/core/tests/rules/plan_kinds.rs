@@ -137,6 +137,24 @@ fn an_upgrade_goes_on_only_while_its_canary_runs_in_the_target() {
 }
 
 #[test]
+fn a_canary_that_fails_during_the_other_copies_keeps_their_tenants_from_being_stopped() {
+    use roadstead_core::observed::TroubleKind;
+    for (kind, stage) in [(TroubleKind::Waits, Stage::PreCopy), (TroubleKind::Blocked, Stage::RollBack)] {
+        let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+        let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1")]);
+        (plan.moves[0].is_canary, plan.moves[1].wave) = (true, 1);
+        apply(&mut fleet, plan);
+        carry(&mut fleet, "a", Stage::Soak);
+        act(&mut fleet);
+        carry(&mut fleet, "b", Stage::PreCopy);
+        fleet.report_facts("a", &[], Some((kind, "it crashes")));
+        carry(&mut fleet, "b", Stage::Quiesce);
+        assert_eq!(stage_of(&fleet, "b"), Some(stage));
+        assert_eq!(states(&fleet, "p")[1].contains("tenant a moved before it"), stage == Stage::RollBack);
+    }
+}
+
+#[test]
 fn after_a_hibernated_canary_one_running_tenant_tries_the_target() {
     let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
     let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);
