@@ -116,7 +116,9 @@ impl World {
                     Control::Abort
                 }
                 Ok(_) | Err(Waits::Secrets | Waits::Silent(_) | Waits::LostData | Waits::StalledCopy | Waits::Evidence(_)) => return None,
-                Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_) | Waits::DetachedVolume(_)) => return None,
+                Err(Waits::Maintenance(_) | Waits::PausedPlan(_) | Waits::Companion(_) | Waits::DetachedVolume(_) | Waits::Canary(_)) => {
+                    return None;
+                }
             };
             let accepts_loss = control == Control::Abort && abort_loses_data(&state, &tenant);
             let ask = Ask::ControlMigration { name: tenant.spec.name, control };

@@ -59,6 +59,28 @@ async fn a_given_secret_moves_and_returns_with_its_tenant_and_is_stored_only_in_
     until("the secret is deleted in the cluster", async || secret("smtp/password").err().map(drop).context("the secret exists")).await
 }
 
+#[tokio::test]
+async fn a_move_is_refused_while_either_cluster_lacks_the_original_of_a_copied_secret() -> Result<()> {
+    let world = World::start().await?;
+    fs::write(world.path("probed.yaml"), include_str!("probed.yaml"))?;
+    world.apply(&include_str!("secrets.yaml").replace("given: [password]", "copy: shared"))?;
+    world.run(&["place", "anvils", "--owner", "acme", "--class", "mailer@1.0.0"])?;
+    let dry_run = || world.run(&["move", "anvils", "--dry-run"]).unwrap_or_else(|refusal| refusal.to_string());
+    let missing = "the secret `shared`, which `smtp` is copied from, is not in";
+    until("the source names its obstacle", async || says(&dry_run(), &["it has never started here", missing])).await?;
+
+    let cluster = world.get("tenant", "anvils")?["status"]["cluster"].take();
+    let original = world.path("fleet/clusters").join(cluster.as_str().context("the tenant has no cluster")?).join("templates/shared");
+    fs::create_dir_all(world.path("original"))?;
+    fs::write(world.path("original/password"), "shared")?;
+    fs::create_dir_all(original.with_file_name(""))?;
+    fs::rename(world.path("original"), original)?;
+    until_started_with(&world, "shared", None).await?;
+    let refusal = dry_run();
+    ensure!(refusal.contains(missing) && !refusal.contains("never started"), "{refusal}");
+    Ok(())
+}
+
 async fn until_lacking(world: &World) -> Result<()> {
     let why = "it lacks its secret `smtp` (password): set it with `roadstead secret set anvils smtp`";
     until("the tenant says what it lacks", async || says(&world.get("tenant", "anvils")?["status"]["trouble"].to_string(), &[why])).await

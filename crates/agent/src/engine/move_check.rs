@@ -1,7 +1,7 @@
 //! Checks a move before the first byte is copied. The same checks answer a dry run and guard the stage `Reserve`.
 
 use roadstead_core::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
-use roadstead_core::reconcile::{self, Part, PartSeen, TenantSeen};
+use roadstead_core::reconcile::{self, Part, PartSeen, TenantSeen, VolumeSeen};
 use roadstead_core::shared_storage::VolumeFacts;
 
 use crate::copier::Reach;
@@ -32,7 +32,8 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
             let is_restored = is_source && is_after_restore(tenant);
             let undone = if is_restored { undone_class_change(tenant, &interpreter.observe(tenant)?) } else { None };
-            let known = undone.or_else(|| orphan(interpreter, tenant, is_source));
+            let unstarted = || interpreter.observe(tenant).ok().filter(|_| is_source).and_then(|seen| never_started(tenant, &seen));
+            let known = undone.or_else(|| orphan(interpreter, tenant, is_source)).or_else(|| unstarted().filter(|_| secrets.is_empty()));
             [Vec::from_iter(known), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
         }
     };
@@ -66,6 +67,17 @@ pub(super) async fn target_obstacle(interpreter: &impl Interpreter, tenant: &Des
         Ok(_) => interpreter.move_obstacles(tenant).await?.into_iter().next(),
     };
     Ok(found.map(|why| truncate_why(&format!("in the target, {why}"))))
+}
+
+/// Why the source cannot create the tenant's volumes. The copy would wait for them.
+fn never_started(tenant: &DesiredTenant, seen: &TenantSeen) -> Option<String> {
+    if tenant.intent.volumes.is_empty() || seen.volumes.values().any(|volume| *volume != VolumeSeen::NeverCreated) {
+        return None;
+    }
+    [Part::Bounds, Part::Secrets].iter().find_map(|part| match seen.parts.get(part)? {
+        PartSeen::Blocked(why) => Some(format!("it has never started here. Delete it and place it again, or remove the cause: {why}")),
+        _ => None,
+    })
 }
 
 fn is_after_restore(tenant: &DesiredTenant) -> bool {

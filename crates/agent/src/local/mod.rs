@@ -392,6 +392,16 @@ impl Interpreter for LocalInterpreter {
         String::new()
     }
 
+    async fn move_obstacles(&self, desired: &DesiredTenant) -> Result<Vec<String>, Failed> {
+        let (Some(Side::Target), Ok(rendered)) = (desired.intent.copy.as_ref().map(|copy| copy.side), &desired.rendered) else {
+            return Ok(Vec::new());
+        };
+        // A tenant without a folder must not be added to the known tenants.
+        let folder = self.folder.join("tenants").join(namespace_of(&desired.intent.name, desired.intent.id));
+        let tenant = Tenant::new(folder, self.folder.join("templates"));
+        Ok(rendered.secrets.iter().filter_map(|plan| tenant.missing_template(plan)).collect())
+    }
+
     fn reach(&self) -> Reach {
         if self.relay.is_some() { Reach::Relay(self.relay.clone()) } else { Reach::Direct }
     }

@@ -164,11 +164,13 @@ impl Applier<'_> {
         self.state.put_member(class, tenant.id, member);
     }
 
-    /// Begins the soak time of a member again after a change of its values or secrets, which may restart its pods. This happens once for each
-    /// member, so that no owner can hold a roll-out up.
+    /// Begins the soak time of a member again after a change of its values or secrets, which may restart its pods. If a member that was
+    /// left alone tries the version, this happens only once, so that no owner can hold a roll-out up.
     pub(super) fn restart_soak_of_edited(&mut self, tenant: &Tenant) {
         let Some((rollout, member)) = watched_member(self.state, tenant) else { return };
-        if self.state.level() >= FeatureLevel::FAILED_VERSIONS && member.place.is_some() && self.is_soaking(rollout, member, None) {
+        let is_left_alone = |other: &Member| other.place.is_some() && matches!(other.status, MemberStatus::Ready { .. });
+        let counts = || member.place.is_some() || !self.state.members_of(&rollout.class).any(|(_, other)| is_left_alone(other));
+        if self.state.level() >= FeatureLevel::FAILED_VERSIONS && self.is_soaking(rollout, member, None) && counts() {
             let member = Member { status: MemberStatus::Ready { since: self.time() }, place: None, ..member.clone() };
             self.state.put_member(&tenant.spec.class, tenant.id, member);
         }

@@ -77,9 +77,19 @@ impl Tenant {
 
     /// Returns a message if the tenant has a copy of a secret whose original cannot be read. The copy stays unchanged.
     pub(super) fn kept_copy(&self, plan: &SecretPlan) -> Option<String> {
-        let (from, name) = (original(plan)?, &plan.manifest.id.name);
-        let error = secrets::read(&self.templates.join(from)).err().filter(|_| self.secret(name).is_dir())?;
-        Some(format!("{}; the tenant keeps its copy", secrets::missing_original(from, name, &self.templates, &error)))
+        let why = self.unreadable_original(plan).filter(|_| self.secret(&plan.manifest.id.name).is_dir())?;
+        Some(format!("{why}; the tenant keeps its copy"))
+    }
+
+    /// Returns a message if the tenant cannot start here, because it has no copy of a secret and the original cannot be read.
+    pub(in crate::local) fn missing_template(&self, plan: &SecretPlan) -> Option<String> {
+        self.unreadable_original(plan).filter(|_| !self.secret(&plan.manifest.id.name).is_dir())
+    }
+
+    fn unreadable_original(&self, plan: &SecretPlan) -> Option<String> {
+        let from = original(plan)?;
+        let error = secrets::read(&self.templates.join(from)).err()?;
+        Some(secrets::missing_original(from, &plan.manifest.id.name, &self.templates, &error))
     }
 
     fn observe_volume(&self, name: &str, exists: bool) -> VolumeSeen {

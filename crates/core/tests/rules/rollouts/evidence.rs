@@ -315,16 +315,23 @@ fn a_rollout_stops_when_its_last_canary_fails_within_the_limit() {
 }
 
 #[test]
-fn the_first_edit_of_a_canary_begins_its_soak_time_again() {
-    let mut fleet = fleet_of(4);
-    add(&mut fleet, staff(Desired::Running), "c0");
-    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("owner:staff,100%") });
-    all_ready(&mut fleet, "2");
-    for value in [1, 2] {
+fn a_second_edit_begins_the_soak_time_again_only_if_no_other_tenant_tries_the_version() {
+    for is_alone in [true, false] {
+        let mut fleet = fleet_of(4);
+        add(&mut fleet, staff(Desired::Running), "c0");
+        if !is_alone {
+            add(&mut fleet, TenantSpec { name: name("second"), ..staff(Desired::Running) }, "c0");
+        }
+        start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("owner:staff,100%") });
+        all_ready(&mut fleet, "2");
+        for value in [1, 2] {
+            pass(&mut fleet, 50);
+            assert_eq!(having(&fleet, "1").len(), 4);
+            fleet.must(edit(&fleet, "canary", |spec| spec.values = format!(r#"{{"a":{value}}}"#)));
+        }
+        pass(&mut fleet, 11);
+        assert_eq!(having(&fleet, "1").len(), if is_alone { 4 } else { 0 });
         pass(&mut fleet, 50);
-        assert_eq!(having(&fleet, "1").len(), 4);
-        fleet.must(edit(&fleet, "canary", |spec| spec.values = format!(r#"{{"a":{value}}}"#)));
+        assert_eq!(having(&fleet, "1").len(), 0);
     }
-    pass(&mut fleet, 11);
-    assert_eq!(having(&fleet, "1").len(), 0);
 }
