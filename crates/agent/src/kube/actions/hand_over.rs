@@ -15,6 +15,7 @@ use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::errors;
 use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secret_texts::{Generated, completed_body};
 use crate::kube::object::secrets;
 use crate::kube::observe::namespace::HANDED_OVER;
@@ -122,13 +123,14 @@ impl TenantWork<'_> {
         if namespace.labels().get(TENANT_LABEL) != Some(&tenant) || namespace.labels().get(EPOCH_LABEL) != Some(&epoch) {
             return Err(errors::retry(format!("{what} is not claimed for tenant {tenant} in epoch {epoch}")));
         }
-        // The watch may be behind, so the API server must confirm that only holders exist.
+        // The watch may be behind, so the API server must confirm that only holders and lingering pods exist.
         let holders = namespace.annotations().get(crate::kube::copies::manifests::HOLDER_ANNOTATION);
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
-        let pods = call("pods", pods.list_metadata(&ListParams::default())).await?;
+        let pods = call("pods", pods.list(&ListParams::default())).await?;
         if let Some(pod) = pods
             .items
             .iter()
+            .filter(|pod| !SlimPod::of(pod).lingers)
             .find(|pod| !holders.is_some_and(|holders| holders.split(',').any(|uid| pod.metadata.uid.as_deref() == Some(uid))))
         {
             return Err(errors::retry(format!("the tenant is not stopped: pod {} exists", pod.name_any())));

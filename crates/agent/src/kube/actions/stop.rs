@@ -14,6 +14,7 @@ use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
 use crate::kube::observe::old_pods::{holding_quota, holding_volumes};
 use crate::kube::observe::ownership::may_delete;
+use crate::kube::observe::stop_blockers::has_only_lingering_pods;
 use crate::kube::record::{PartName, RecordedObject};
 use crate::kube::store::ClusterState;
 
@@ -209,9 +210,10 @@ impl TenantWork<'_> {
     /// Whether a workload is scaled to zero and has no pods left.
     pub(super) fn has_ended(&self, id: &ObjectId, live: &LiveObject) -> bool {
         let workload = id.to_string();
-        let has_pods = self
-            .read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| ns.pods.values().any(|pod| *pod.owner == *workload)));
-        live.stopped && !has_pods
+        self.read(|cluster| match cluster.namespaces.get(&self.namespace) {
+            Some(ns) if ns.pods.values().any(|pod| *pod.owner == *workload) => has_only_lingering_pods(ns, &id.kind, &id.name, live),
+            Some(_) | None => live.stopped,
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use tracing::{debug, warn};
 
 use crate::interpreter::Failed;
 use crate::kube::object::forwarder;
+use crate::kube::object::pods::SlimPod;
 use crate::kube::record::core_object;
 use crate::kube::requests::{api, call, call_opt};
 use crate::kube::store::{Lookup, POD, Store};
@@ -134,13 +135,17 @@ async fn send(client: &Client, store: &Store, queue: &LookupQueue, lookup: &Look
     Ok(())
 }
 
-/// Whether a namespace has pods, apart from the forwarder and the pods that keep volumes mounted while they are copied.
+/// Whether a namespace has pods, apart from the forwarder, lingering pods, and the pods that keep volumes mounted while they are copied.
 async fn has_pods(client: &Client, store: &Store, namespace: &str) -> Result<bool, Failed> {
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let listed = call("pods", pods.list(&ListParams::default())).await?;
     let cluster = store.read();
     let is_holder = |uid: &str| cluster.namespaces.get(namespace).is_some_and(|ns| ns.is_holder(uid));
-    Ok(listed.items.iter().filter(|pod| !forwarder::is_pod(pod)).any(|pod| !pod.metadata.uid.as_deref().is_some_and(is_holder)))
+    Ok(listed
+        .items
+        .iter()
+        .filter(|pod| !forwarder::is_pod(pod) && !SlimPod::of(pod).lingers)
+        .any(|pod| !pod.metadata.uid.as_deref().is_some_and(is_holder)))
 }
 
 #[cfg(test)]

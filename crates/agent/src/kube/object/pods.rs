@@ -15,6 +15,8 @@ pub(crate) struct SlimPod {
     pub(crate) succeeded: bool,
     /// Whether the pod has a deletion timestamp.
     pub(crate) deleting: bool,
+    /// Whether the pod's node has ended all containers and has removed the pod, but a finalizer keeps it in the API.
+    pub(crate) lingers: bool,
     /// Whether the pod was deleted, and a container has ended by SIGKILL.
     pub(crate) killed: bool,
     /// Whether the pod's phase is `Running`, so its volumes are mounted.
@@ -47,6 +49,7 @@ impl SlimPod {
             ended: matches!(phase, Some("Succeeded" | "Failed")),
             succeeded: phase == Some("Succeeded"),
             deleting: pod.metadata.deletion_timestamp.is_some(),
+            lingers: lingers(pod),
             killed: pod.metadata.deletion_timestamp.is_some() && pod.status.iter().flat_map(containers).any(is_killed),
             started: phase == Some("Running"),
             grace_seconds: grace_seconds(pod),
@@ -87,6 +90,12 @@ fn containers(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
 
 fn trouble(pod: &Pod) -> Option<String> {
     let name = pod.metadata.name.as_deref().unwrap_or_default();
+    if lingers(pod) {
+        return Some(format!(
+            "pod {name} has ended, but is not replaced until its finalizers are removed: {}",
+            pod.finalizers().join(", ")
+        ));
+    }
     if pod.metadata.deletion_timestamp.is_some() {
         return Some(format!("pod {name} is ending"));
     }
@@ -116,6 +125,16 @@ fn trouble(pod: &Pod) -> Option<String> {
         Some(container) => format!("pod {name}: container {} is not ready", container.name),
         None => format!("pod {name} is not ready"),
     })
+}
+
+/// Only a node reports containers as terminated. The control plane also sets the phase `Failed` for a pod on a node that it cannot reach.
+fn lingers(pod: &Pod) -> bool {
+    let has_ended = |status: &PodStatus| {
+        matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
+            && containers(status).next().is_some()
+            && containers(status).all(|container| container.state.as_ref().is_some_and(|state| state.terminated.is_some()))
+    };
+    pod.metadata.deletion_grace_period_seconds == Some(0) && !pod.finalizers().is_empty() && pod.status.as_ref().is_some_and(has_ended)
 }
 
 fn grace_seconds(pod: &Pod) -> Option<u32> {
@@ -203,6 +222,20 @@ mod tests {
             SlimPod::of(&serde_json::from_value(pod).unwrap()).killed
         };
         assert!(is_killed(137, "Error") && !is_killed(143, "Error") && !is_killed(137, "ContainerStatusUnknown"));
+    }
+
+    #[test]
+    fn a_pod_lingers_only_if_its_node_has_reported_the_end_of_its_containers() {
+        let deleted = |state| {
+            let container = json!({"name": "db", "image": "db:1", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+            let metadata = json!({"name": "db-0", "deletionTimestamp": "2026-03-01T12:00:00Z", "deletionGracePeriodSeconds": 0,
+                "finalizers": ["example.com/hold"]});
+            let pod = json!({"metadata": metadata, "status": {"phase": "Failed", "containerStatuses": [container]}});
+            SlimPod::of(&serde_json::from_value(pod).unwrap())
+        };
+        let ended = deleted(json!({"terminated": {"exitCode": 143}}));
+        assert!(ended.lingers && ended.trouble.unwrap().ends_with("until its finalizers are removed: example.com/hold"));
+        assert!(!deleted(json!({"running": {}})).lingers);
     }
 
     #[test]

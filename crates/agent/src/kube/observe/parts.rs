@@ -284,7 +284,7 @@ impl Comparison<'_> {
             found.waits = Some(format!("{id}: {why}{pods}{advice}"));
         }
         if id.kind == "StatefulSet" && !live.stopped && found.waits.is_none() {
-            found.waits = self.only_ending_pod(&id.to_string()).map(|pod| format!("{id}: pod {pod} is ending"));
+            found.waits = self.only_ending_pod(&id.to_string()).map(|why| format!("{id}: {why}"));
         }
         if id.kind == "Job" && !live.stopped && found.waits.is_none() {
             found.waits = jobs::failing_job(self.ns, &id.to_string());
@@ -292,10 +292,10 @@ impl Comparison<'_> {
         None
     }
 
-    /// A pod of a workload whose pods are all being deleted. The status of a StatefulSet counts such pods as ready.
+    /// The trouble of a pod of a workload whose pods are all being deleted. The status of a StatefulSet counts such pods as ready.
     fn only_ending_pod(&self, workload: &str) -> Option<&str> {
         let pods = || self.ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload);
-        pods().next().filter(|_| pods().all(|(_, pod)| pod.deleting)).map(|(name, _)| &**name)
+        pods().next().filter(|_| pods().all(|(_, pod)| pod.deleting)).and_then(|(_, pod)| pod.trouble.as_deref())
     }
 
     /// Advice for operators if a pod blocks an update and the agent will not replace that pod.

@@ -99,9 +99,10 @@ pub(crate) fn forced(store: &Store, desired: &DesiredTenant) -> Option<String> {
 
 /// Returns a pod that keeps the tenant from counting as stopped. If there is no such pod, returns an object that may start pods.
 fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<StopBlocker<'a>> {
-    let pods = || ns.pods.iter().filter(|(_, pod)| !ns.is_holder(&pod.uid));
+    let pods = || ns.pods.iter().filter(|(_, pod)| !ns.is_holder(&pod.uid) && !pod.lingers);
     if pods().next().is_none() {
-        return objects(cluster, ns).find(|(.., live)| !live.stopped).map(|(kind, name, _)| StopBlocker::Controller(kind, name));
+        let active = objects(cluster, ns).find(|(kind, name, live)| !live.stopped && !has_only_lingering_pods(ns, kind, name, live));
+        return active.map(|(kind, name, _)| StopBlocker::Controller(kind, name));
     }
     let known: BTreeSet<(&str, &str)> = objects(cluster, ns).map(|(kind, name, _)| (kind, name)).collect();
     let rank = |name: &str, pod: &SlimPod| {
@@ -115,6 +116,12 @@ fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<Stop
     let (name, pod) = pods().min_by_key(|(name, pod)| rank(name, pod))?;
     let is_bare = pod.owner.is_empty() && !pod.ended && rank(name, pod) == (false, false);
     Some(if is_bare { StopBlocker::BarePod(name) } else { StopBlocker::Pod(name, &pod.owner, pod.deleting) })
+}
+
+/// Whether a workload is scaled to zero, and only finalizers keep its pods. The status of a StatefulSet still counts such pods.
+pub(crate) fn has_only_lingering_pods(ns: &NamespaceState, kind: &str, name: &str, live: &LiveObject) -> bool {
+    let mut pods = ns.pods.values().filter(|pod| pod.owner.split_once('/') == Some((kind, name))).peekable();
+    live.held_stopped && pods.peek().is_some() && pods.all(|pod| pod.lingers)
 }
 
 /// The objects with the tenant's label, each with its kind and name.
