@@ -137,7 +137,9 @@ impl Applier<'_> {
             holds_repair_back(self.state, &tenant).then_some(AbortCause::Obstacle { side: Side::Source, what })
         };
         let for_canary = || {
-            let Proof::Refuted(canary) = proof_before_stop(self.state, id).filter(|_| moving.stage == Stage::PreCopy)? else { return None };
+            let Proof::Refuted(canary) = proof_before_stop(self.state, id, self.time()).filter(|_| moving.stage == Stage::PreCopy)? else {
+                return None;
+            };
             Some(AbortCause::Obstacle { side: Side::Target, what: refutation(&canary) })
         };
         let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair).or_else(for_canary);

@@ -96,7 +96,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     if step == Ok(Step::CleanUp) && source_awaits_start(state, tenant, now) {
         return Some(Err(Waits::FailedStart));
     }
-    let step = match (step == Ok(Step::Quiesce)).then(|| proof_before_stop(state, tenant.id)).flatten() {
+    let step = match (step == Ok(Step::Quiesce)).then(|| proof_before_stop(state, tenant.id, now)).flatten() {
         Some(Proof::Refuted(_)) => Ok(Step::RollBack),
         Some(Proof::Awaited(canary)) => Err(Waits::Canary(canary)),
         Some(Proof::Given | Proof::Missing) | None => step,

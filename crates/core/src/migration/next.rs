@@ -127,8 +127,8 @@ pub enum Waits {
     /// The plan that began the migration is paused.
     #[error("it is ready, but the plan {0} is paused")]
     PausedPlan(Name),
-    /// A canary of the plan that began the migration is not ready any more.
-    #[error("it is ready, and waits until the canary {0} is ready again; `roadstead describe tenant {0}` shows its trouble")]
+    /// A canary of the plan that began the migration has only just started, or is not ready any more.
+    #[error("it is ready, and waits until the canary {0} has run for a minute and has no trouble; see `roadstead describe tenant {0}`")]
     Canary(Name),
     /// Another member of the tenant's group is not ready for the same step.
     #[error("it is ready, and waits for tenant {0}, which moves together with it; see `roadstead describe migration {0}`")]

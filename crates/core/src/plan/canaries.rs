@@ -9,6 +9,10 @@ use crate::migration::Stage;
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Desired, Phase};
+use crate::time::{Millis, Timestamp};
+
+/// How long a canary runs before another tenant is stopped. A tenant that crashes soon after each start has a lasting trouble by then.
+const TRIAL: Millis = Millis::from_secs(60);
 
 /// Whether the tenants that follow the canaries may move.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,18 +21,32 @@ pub(crate) enum Proof {
     Given,
     /// No moved tenant runs in its target. One running tenant at a time may try.
     Missing,
-    /// A canary is not ready in its target, and may become ready again.
+    /// A canary is not ready in its target and may become ready again, or has only just started.
     Awaited(Name),
     /// A canary has failed in its target, or has returned from it.
     Refuted(Name),
 }
 
 /// What the canaries prove for a tenant whose migration is about to stop it. They may have failed since its copy began.
-pub(crate) fn proof_before_stop(state: &State, id: TenantId) -> Option<Proof> {
+pub(crate) fn proof_before_stop(state: &State, id: TenantId, now: Timestamp) -> Option<Proof> {
     let PlannedMove { plan, index } = state.planned_move(id).filter(|_| state.level() >= FeatureLevel::LATE_STARTS)?;
     let (stored, run) = state.plan(plan.as_str()).zip(state.plan_run(plan.as_str()))?;
     let is_exempt = stored.plan.moves.get(*index as usize)?.is_canary || state.migration_of(id)?.is_switch_requested;
-    (!is_exempt).then(|| proof(state, &stored.plan, run))
+    (!is_exempt).then(|| match proof(state, &stored.plan, run) {
+        Proof::Given => on_trial(state, &stored.plan, now).map_or(Proof::Given, Proof::Awaited),
+        other => other,
+    })
+}
+
+/// A canary that runs in its target, but for less than [`TRIAL`] and less than its soak time.
+fn on_trial(state: &State, plan: &Plan, now: Timestamp) -> Option<Name> {
+    let mut canaries = plan.moves.iter().filter(|planned| planned.is_canary);
+    let young = canaries.find(|planned| {
+        let is_running = |phase| matches!(phase, Phase::Moving(it) if it.stage == Stage::Soak && it.is_running());
+        state.tenant_by_id(planned.id).is_some_and(|tenant| is_running(tenant.phase))
+            && state.migration_of(planned.id).is_some_and(|it| now.since(it.stage_since) < TRIAL.min(it.soak()))
+    });
+    young.map(|planned| planned.tenant.clone())
 }
 
 /// Why a tenant does not follow a refuted canary, as a message for people.

@@ -155,6 +155,20 @@ fn a_canary_that_fails_during_the_other_copies_keeps_their_tenants_from_being_st
 }
 
 #[test]
+fn no_other_tenant_is_stopped_in_the_first_minute_of_a_canary() {
+    for (seconds, stage) in [(50, Stage::PreCopy), (61, Stage::Quiesce)] {
+        let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+        let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1")]);
+        (plan.moves[0].is_canary, plan.moves[1].wave) = (true, 1);
+        apply(&mut fleet, plan);
+        carry(&mut fleet, "a", Stage::Soak);
+        super::renting_fleet::pass(&mut fleet, seconds);
+        carry(&mut fleet, "b", Stage::Quiesce);
+        assert_eq!(stage_of(&fleet, "b"), Some(stage));
+    }
+}
+
+#[test]
 fn after_a_hibernated_canary_one_running_tenant_tries_the_target() {
     let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
     let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);

@@ -8,7 +8,8 @@ use roadstead_core::decide::explain_moves;
 use roadstead_core::headroom::Loss;
 use roadstead_core::id::ShardId;
 use roadstead_core::maintenance::Schedule;
-use roadstead_core::observed::one_line;
+use roadstead_core::migration::Stage;
+use roadstead_core::observed::{TroubleKind, one_line};
 use roadstead_core::plan::{
     MAX_STAYING, MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Remaining, Run, RunState, Staying,
     StoredPlan, awaited_departure, explain_upgrade, left_by_failover, remaining,
@@ -127,13 +128,21 @@ pub fn wire(state: &State, stored: &StoredPlan, run: &Run, now: Timestamp) -> v1
         let (move_state, detail) = match &run.moves[index] {
             MoveState::Waiting => (v1::PlanMoveState::Waiting, waits.remove(&index).unwrap_or_default()),
             MoveState::Moving => (v1::PlanMoveState::Moving, migration_detail(state, planned)),
-            MoveState::Done => (v1::PlanMoveState::Done, String::new()),
+            MoveState::Done => (v1::PlanMoveState::Done, trouble_in_target(state, planned).unwrap_or_default()),
             MoveState::Skipped(skip) => (v1::PlanMoveState::Skipped, skip.to_string()),
             MoveState::Failed(setback) => (v1::PlanMoveState::Failed, setback.to_string()),
         };
         (shown.state, shown.detail) = (move_state.into(), one_line(&detail, MAX_TEXT_BYTES));
     }
     wire
+}
+
+/// Why a moved tenant is not ready in its target, while it can still return.
+fn trouble_in_target(state: &State, planned: &Move) -> Option<String> {
+    let Phase::Moving(moving) = state.tenant_by_id(planned.id)?.phase else { return None };
+    (moving.stage == Stage::Soak && moving.target.cluster == planned.target).then_some(())?;
+    let trouble = state.trouble_of(planned.id).filter(|trouble| !matches!(trouble.kind, TroubleKind::Warning | TroubleKind::HeldBack))?;
+    Some(trouble.why.clone())
 }
 
 /// A plan that is not stored. It has no name and no status.

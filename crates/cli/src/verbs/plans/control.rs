@@ -6,7 +6,7 @@ use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 
-use super::follow::{check_emptiness, follow, until_started, until_stopped, verdict};
+use super::follow::{check_emptiness, follow, until_started, until_stopped, verdict, warn_of_troubles};
 use super::read::print;
 use super::{plan_name, text};
 use crate::client::{Client, Connection};
@@ -111,6 +111,7 @@ impl Apply {
         if !control.is_for_people() {
             print(&ended, control.output)?;
         }
+        warn_of_troubles(&ended);
         verdict(&ended)?;
         check_emptiness(&ended, require_empty)
     }

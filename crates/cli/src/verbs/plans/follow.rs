@@ -114,6 +114,14 @@ pub(super) async fn until_started(
     Ok(plan)
 }
 
+/// Names the moved tenants that are not ready in their targets.
+pub(super) fn warn_of_troubles(plan: &v1::Plan) {
+    let troubled = plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done && !planned.detail.is_empty());
+    for v1::PlanMove { tenant, target, detail, .. } in troubled.take(MAX_LINES) {
+        print_note!("warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead migration back {tenant}` returns it");
+    }
+}
+
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
 pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     let (name, status) = (&plan.name, plan.status.clone().unwrap_or_default());
