@@ -162,7 +162,6 @@ impl Waits {
             | Self::DetachedVolume(_)
             | Self::OnlyCopy
             | Self::CannotStart(_)
-            | Self::Canary(_)
             | Self::StalledCopy
             | Self::TooLong { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),
@@ -172,6 +171,7 @@ impl Waits {
             | Self::ShorterStop { .. }
             | Self::Window { .. }
             | Self::PausedPlan(_)
+            | Self::Canary(_)
             | Self::Companion(_)
             | Self::Evidence(_) => false,
         }

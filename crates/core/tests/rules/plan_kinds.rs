@@ -165,6 +165,7 @@ fn no_other_tenant_is_stopped_in_the_first_minute_of_a_canary() {
         super::renting_fleet::pass(&mut fleet, seconds);
         carry(&mut fleet, "b", Stage::Quiesce);
         assert_eq!(stage_of(&fleet, "b"), Some(stage));
+        assert!(!roadstead_core::decide::is_migration_in_trouble(&fleet.state, &fleet.tenant("b"), fleet.time));
     }
 }
 
