@@ -77,9 +77,13 @@ impl Process {
         Ok(process)
     }
 
-    /// Adopts a process that an earlier agent has started, if it still runs.
-    pub(super) fn adopt(program: Program, identity: Identity) -> Option<Self> {
+    /// Adopts a process that an earlier agent has started, if it still runs. Otherwise kills what it has left behind.
+    pub(super) fn adopt(program: Program, identity: Identity, log: &Path) -> Option<Self> {
         let is_running = start_time(identity.pid) == Some(identity.started);
+        if !is_running {
+            // The group is spared: the machine may have restarted since, and given its id to others.
+            kill_marked(log);
+        }
         is_running.then(|| Self {
             program,
             identity: Some(identity),
@@ -181,6 +185,11 @@ fn kill_descendants(ended: Identity, log: &Path) {
     if let Some(group) = Pid::from_raw(ended.pid).filter(|_| start_time(ended.pid).is_none()) {
         let _gone_already = kill_process_group(group, Signal::KILL);
     }
+    kill_marked(log);
+}
+
+/// Kills all processes of the workload with this log, and waits until they have ended.
+fn kill_marked(log: &Path) {
     let Ok(mark) = Mark::of(log) else { return };
     // A process may start another one before it is killed.
     loop {
@@ -234,6 +243,18 @@ mod tests {
         let mut process = started(folder.path(), "setsid env -i sh -c 'echo $$ >pid; mv pid ready; exec sleep 100' & wait");
         let child = std::fs::read_to_string(folder.path().join("ready")).unwrap().trim().parse().unwrap();
         process.stop(LONGEST_PAUSE, &folder.path().join("log")).unwrap();
+        assert_eq!(start_time(child), None, "the child still runs");
+    }
+
+    #[test]
+    fn the_child_of_a_process_that_has_ended_without_an_agent_is_killed() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut process = started(folder.path(), "sh -c 'echo $$ >pid; mv pid ready; exec sleep 100' & wait");
+        let child = std::fs::read_to_string(folder.path().join("ready")).unwrap().trim().parse().unwrap();
+        let mut main = process.child.take().unwrap();
+        main.kill().and_then(|()| main.wait()).unwrap();
+        assert!(start_time(child).is_some(), "the child has ended too early");
+        assert!(Process::adopt(process.program, process.identity.unwrap(), &folder.path().join("log")).is_none());
         assert_eq!(start_time(child), None, "the child still runs");
     }
 

@@ -71,7 +71,8 @@ impl Tenant {
         let record = Record::read(&folder)?;
         let mut tenant = Self { record, ..Self::new(folder, templates) };
         for (name, started) in tenant.record.workloads.iter().flatten() {
-            if let Some(process) = started.identity.and_then(|identity| Process::adopt(started.program(), identity)) {
+            let log = log(&tenant.folder, name);
+            if let Some(process) = started.identity.and_then(|identity| Process::adopt(started.program(), identity, &log)) {
                 tenant.processes.insert(name.clone(), process);
             }
         }
