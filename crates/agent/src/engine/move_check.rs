@@ -30,10 +30,15 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
                 devices.map(|(name, _)| format!("volume {name} is a block device, and only files can be copied")).collect();
             let is_source = tenant.intent.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
-            let is_restored = is_source && is_after_restore(tenant);
-            let undone = if is_restored { undone_class_change(tenant, &interpreter.observe(tenant)?) } else { None };
-            let unstarted = || interpreter.observe(tenant).ok().filter(|_| is_source).and_then(|seen| never_started(tenant, &seen));
-            let known = undone.or_else(|| orphan(interpreter, tenant, is_source)).or_else(|| unstarted().filter(|_| secrets.is_empty()));
+            let known = match interpreter.observe(tenant) {
+                Ok(seen) if is_source => undone_class_change(tenant, &seen)
+                    .or_else(|| orphan(tenant, &seen, reconcile::UNFINISHED_COPY))
+                    .or_else(|| never_started(tenant, &seen).filter(|_| secrets.is_empty())),
+                Ok(seen) => orphan(tenant, &seen, reconcile::ORPHAN_IN_TARGET),
+                Err(failed) if is_source && is_after_restore(tenant) => return Err(failed),
+                // If the tenant cannot be observed at present, the agent protects an orphan's volumes later.
+                Err(_) => None,
+            };
             [Vec::from_iter(known), devices, secrets, interpreter.move_obstacles(tenant).await?].concat()
         }
     };
@@ -89,11 +94,9 @@ fn undone_class_change(tenant: &DesiredTenant, seen: &TenantSeen) -> Option<Stri
     reconcile::undone_class_change(&tenant.intent, seen).filter(|_| is_after_restore(tenant))
 }
 
-/// Whether the target has an orphan of the tenant, or the source only an unfinished copy. If the tenant cannot be observed at present, the
-/// agent protects these volumes later.
-fn orphan(interpreter: &impl Interpreter, tenant: &DesiredTenant, is_source: bool) -> Option<String> {
-    let is_found = interpreter.observe(tenant).is_ok_and(|seen| reconcile::finds_orphan(&tenant.intent, &seen));
-    is_found.then(|| if is_source { reconcile::UNFINISHED_COPY } else { reconcile::ORPHAN_IN_TARGET }.to_owned())
+/// Returns `why` if the target has an orphan of the tenant, or the source only an unfinished copy.
+fn orphan(tenant: &DesiredTenant, seen: &TenantSeen, why: &str) -> Option<String> {
+    reconcile::finds_orphan(&tenant.intent, seen).then(|| why.to_owned())
 }
 
 /// The tenant's volumes, if the placement service waits for them to choose their ways. `None` after a check that has found an obstacle.

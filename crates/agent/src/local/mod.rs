@@ -182,11 +182,13 @@ impl LocalInterpreter {
 
     fn tenant(&self, desired: &DesiredTenant) -> Arc<Mutex<Tenant>> {
         let mut tenants = lock(&self.tenants);
-        let tenant = tenants.entry(desired.intent.id).or_insert_with(|| {
-            let folder = self.folder.join("tenants").join(namespace_of(&desired.intent.name, desired.intent.id));
-            Arc::new(Mutex::new(Tenant::new(folder, self.folder.join("templates"))))
-        });
-        Arc::clone(tenant)
+        Arc::clone(tenants.entry(desired.intent.id).or_insert_with(|| Arc::new(Mutex::new(self.new_tenant(desired)))))
+    }
+
+    /// A tenant without a record and processes, which is not added to the known tenants.
+    fn new_tenant(&self, desired: &DesiredTenant) -> Tenant {
+        let folder = self.folder.join("tenants").join(namespace_of(&desired.intent.name, desired.intent.id));
+        Tenant::new(folder, self.folder.join("templates"))
     }
 
     /// The differences that copies into this cluster may have.
@@ -373,10 +375,7 @@ impl Interpreter for LocalInterpreter {
             let known = lock(&local.tenants).get(&desired.intent.id).cloned();
             match known {
                 Some(tenant) => lock(&tenant).diff(&desired),
-                None => {
-                    let folder = local.folder.join("tenants").join(namespace_of(&desired.intent.name, desired.intent.id));
-                    Tenant::new(folder, local.folder.join("templates")).diff(&desired)
-                }
+                None => local.new_tenant(&desired).diff(&desired),
             }
         });
         done.await.unwrap_or_else(|error| Err(Failed::Transient { why: error.to_string(), retry_after: None }))
@@ -396,9 +395,7 @@ impl Interpreter for LocalInterpreter {
         let (Some(Side::Target), Ok(rendered)) = (desired.intent.copy.as_ref().map(|copy| copy.side), &desired.rendered) else {
             return Ok(Vec::new());
         };
-        // A tenant without a folder must not be added to the known tenants.
-        let folder = self.folder.join("tenants").join(namespace_of(&desired.intent.name, desired.intent.id));
-        let tenant = Tenant::new(folder, self.folder.join("templates"));
+        let tenant = self.new_tenant(desired);
         Ok(rendered.secrets.iter().filter_map(|plan| tenant.missing_template(plan)).collect())
     }
 

@@ -138,7 +138,6 @@ fn an_upgrade_goes_on_only_while_its_canary_runs_in_the_target() {
 
 #[test]
 fn a_canary_that_fails_during_the_other_copies_keeps_their_tenants_from_being_stopped() {
-    use roadstead_core::observed::TroubleKind;
     for (kind, stage) in [(TroubleKind::Waits, Stage::PreCopy), (TroubleKind::Blocked, Stage::RollBack)] {
         let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
         let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1")]);
