@@ -59,7 +59,7 @@ impl Fleet {
         let policy = v1::Policy { spec: Some(spec), ..Default::default() };
         Declarations {
             pool: v1::PutPoolRequest { request_id: request_id(), pool: Some(pool()), ..Default::default() },
-            classes: vec![v1::PutClassRequest { request_id: request_id(), class: Some(class()), dry_run: false }],
+            classes: vec![v1::PutClassRequest { request_id: request_id(), class: Some(class()), ..Default::default() }],
             policy: v1::PutPolicyRequest { request_id: request_id(), policy: Some(policy), ..Default::default() },
             clusters: (0..self.clusters).map(|number| self.cluster(number)).collect(),
         }

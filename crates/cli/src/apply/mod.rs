@@ -77,7 +77,9 @@ pub async fn apply_all(client: &Client, loaded: &[Loaded], mode: ApplyOptions, m
         return Ok(());
     }
     for kind in Kind::ALL {
-        let mut running = futures::stream::iter(of_kind(kind).map(|item| apply_one(client, item, mode, &volumes))).buffered(CONCURRENCY);
+        // The order of a class's versions decides which one is the newest.
+        let at_once = if kind == Kind::Class { 1 } else { CONCURRENCY };
+        let mut running = futures::stream::iter(of_kind(kind).map(|item| apply_one(client, item, mode, &volumes))).buffered(at_once);
         while let Some(done) = running.next().await {
             report(done);
         }

@@ -16,17 +16,17 @@ use crate::errors::{ApiError, Violation};
 const MAX_COMPARED: usize = 16;
 
 /// Refuses a class version that cannot be rendered, or that existing tenants could not change to. The new version is compared with the latest version
-/// and with every version in use. `roadstead apply` runs the same checks before it calls the service.
+/// (unless `skip_newest` is set) and with every version in use.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` with every finding.
-pub(super) async fn check_class(context: &Context, version: &ClassVersion) -> Result<(), ApiError> {
+pub(super) async fn check_class(context: &Context, version: &ClassVersion, skip_newest: bool) -> Result<(), ApiError> {
     let (state, version) = (context.state(false).await?, version.clone());
-    context.heavy(move || check_class_in(&state, &version)).await
+    context.heavy(move || check_class_in(&state, &version, skip_newest)).await
 }
 
 /// Like [`check_class`], with the versions in `state`.
-pub(super) fn check_class_in(state: &State, version: &ClassVersion) -> Result<(), ApiError> {
+pub(super) fn check_class_in(state: &State, version: &ClassVersion, skip_newest: bool) -> Result<(), ApiError> {
     let name = version.name.as_str();
     let existing = state.class(name, &version.version);
     // Accept a version that is already stored with identical content, even if it fails checks that a later release has added.
@@ -40,7 +40,7 @@ pub(super) fn check_class_in(state: &State, version: &ClassVersion) -> Result<()
     }
     let mut others: Vec<_> = state.classes().filter(|other| existing.is_none() && other.name == version.name).collect();
     others.sort_by_key(|other| Reverse(other.created));
-    let latest = others.first().map(|other| other.created);
+    let latest = others.first().filter(|_| !skip_newest).map(|other| other.created);
     let compared = others.into_iter().filter(|other| Some(other.created) == latest || state.class_use(name, &other.version) > 0);
     let mut found = Vec::new();
     // Skip existing versions that cannot be parsed: their errors are no reason to refuse the new version.

@@ -36,7 +36,7 @@ pub(super) async fn diff(context: &Context, access: &Access, message: v1::DiffTe
     match &class {
         None => check_values(context, &spec).await?,
         Some(class) => {
-            check_class(context, class).await?;
+            check_class(context, class, false).await?;
             if message.spec.is_none() {
                 (spec.class, spec.version) = (class.name.clone(), class.version.clone());
             }

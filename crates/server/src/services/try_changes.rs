@@ -76,7 +76,7 @@ impl DryRun {
             Proposed::PutPool(message) => self.submit(Check::all(|check| fleet_requests::put_pool(check, message, &self.copy.state))?.1),
             Proposed::PutClass(message) => {
                 let class = Check::all(|check| convert::class::class(check, message.class.as_ref()))?;
-                check_class_in(&self.copy.state, &class)?;
+                check_class_in(&self.copy.state, &class, message.skip_newest)?;
                 self.submit(Ask::PutClass { class: Box::new(class) })
             }
             Proposed::PutCluster(message) => {

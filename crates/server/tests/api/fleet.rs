@@ -241,5 +241,6 @@ async fn class_that_cannot_be_rendered_is_refused_with_its_field() {
     world.fleet.put_class(with("2.0.0", &deployment("web"))).await.unwrap();
     let refused = world.fleet.put_class(with("3.0.0", &deployment("other"))).await.unwrap_err();
     assert_eq!(fields(&refused), ["class.template_json"], "tenants of the earlier version could not change to this one: {refused:?}");
+    world.fleet.put_class(v1::PutClassRequest { skip_newest: true, ..with("3.0.0", &deployment("other")) }).await.unwrap();
     world.fleet.put_class(with("2.0.0", &deployment("web"))).await.unwrap();
 }

@@ -49,5 +49,6 @@ async fn new_versions_in_one_input_are_compared_with_each_other() {
     let with_size = |version, size| format!("{}  volumes: [{{name: data, size: {size}}}]\n", class(version, "true"));
     let input = [with_size("1", "2Mi"), with_size("2", "1Mi")].join("---\n");
     service.with_input("apply", &input).await.exits(0).says("(compared with job@1)");
+    service.with_input("apply", &with_size("3", "1Mi")).await.exits(0);
     service.stop().await;
 }

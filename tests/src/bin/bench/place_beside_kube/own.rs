@@ -93,7 +93,7 @@ fn class(name: &str, amounts: Amounts) -> v1::PutClassRequest {
         requests: Some(v1::Requests { total: Some(resources(amounts)), largest_pod: Some(largest_pod) }),
         ..v1::Class::default()
     };
-    v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run: false }
+    v1::PutClassRequest { request_id: request_id(), class: Some(class), ..Default::default() }
 }
 
 fn request(placements: &Placements, number: u64, tenant: &super::scenario::Tenant) -> v1::PlaceTenantRequest {
