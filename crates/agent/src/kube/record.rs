@@ -62,7 +62,7 @@ pub(crate) struct Record {
     /// The class version that the record was last written for, as in `shop@2.0.0`. Empty for a tenant that has never had a Job.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) class: String,
-    /// The tenant's earlier class versions, oldest first. A return to a version removes it and all later ones.
+    /// The class versions that the tenant has left, in the order in which it last left them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier: Vec<EarlierVersion>,
 }
@@ -260,14 +260,12 @@ impl Record {
 
     /// Records a change of the class version. `completed` names the Jobs that have completed with the version before. If the tenant returns to
     /// an earlier version, returns the Jobs that had completed then.
-    pub(crate) fn change_version(&mut self, class: String, completed: BTreeSet<String>) -> BTreeSet<String> {
+    pub(crate) fn change_version(&mut self, class: String, mut completed: BTreeSet<String>) -> BTreeSet<String> {
         let left = std::mem::replace(&mut self.class, class);
-        if let Some(index) = self.earlier.iter().position(|earlier| earlier.class == self.class) {
-            return self.earlier.drain(index..).next().map(|earlier| earlier.jobs).unwrap_or_default();
-        }
+        completed.extend(self.earlier.extract_if(.., |earlier| earlier.class == left).flat_map(|earlier| earlier.jobs));
         self.earlier.extend((!left.is_empty()).then_some(EarlierVersion { class: left, jobs: completed }));
         self.earlier.drain(..self.earlier.len().saturating_sub(MAX_EARLIER));
-        BTreeSet::new()
+        self.earlier.iter().find(|earlier| earlier.class == self.class).map(|earlier| earlier.jobs.clone()).unwrap_or_default()
     }
 
     /// Whether a Job has completed in another cluster, or before an undo.
@@ -326,6 +324,18 @@ mod tests {
         let mut record = Record { skipped_jobs: BTreeSet::from([job_key(&job("1"))]), ..Record::default() };
         assert!(record.skips(&job("1")) && !record.skips(&job("2")));
         assert!(record.forget_job(&id) && !record.skips(&job("1")));
+    }
+
+    #[test]
+    fn a_version_keeps_its_completed_jobs_over_any_number_of_returns() {
+        let mut record = Record::default();
+        let mut change = |to: &str, completed: &[&str]| {
+            Vec::from_iter(record.change_version(to.to_owned(), completed.iter().map(|&name| name.to_owned()).collect()))
+        };
+        assert!(change("1", &[]).is_empty() && change("2", &["init"]).is_empty());
+        assert_eq!(change("1", &["create-table"]), ["init"]);
+        assert_eq!(change("2", &[]), ["create-table"]);
+        assert_eq!(change("1", &[]), ["init"], "a stopped tenant has no completed Jobs to show");
     }
 
     #[test]
