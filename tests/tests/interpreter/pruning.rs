@@ -4,7 +4,7 @@
 use crate::move_obstacles::on_side;
 use crate::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, ServiceAccount};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
@@ -12,6 +12,7 @@ use kube::core::GroupVersionKind;
 use kube::{Api, Client};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
 use roadstead_api::v1::object_diff::Change;
+use roadstead_class::CededField;
 use roadstead_core::intent::Role;
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::{Action, Condition, Part};
@@ -350,4 +351,51 @@ async fn a_quota_shrinks_only_when_the_new_pods_are_ready() -> Result<()> {
     assert_eq!(limit().await?, "4");
     set_version(&mut job, "2", 0);
     world.step_until("the quota is smaller", &job, || async { Ok(limit().await? == "2") }).await
+}
+
+#[tokio::test]
+async fn ceded_resources_that_outgrow_the_quota_are_replaced_before_it_shrinks() -> Result<()> {
+    const HOME: &str = "ceded";
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    let mut job = tenant(78, HOME, Role::Run);
+    let path = ["spec", "template", "spec", "containers", "[*]", "resources"].map(str::to_owned).into();
+    world.change(&mut job, |rendered| rendered.ceded = vec![CededField { object: "Deployment/web".to_owned(), path }]);
+    let deployments: Api<Deployment> = Api::namespaced(world.client(), HOME);
+    for (limit, of_class, expected) in [("900m", "200m", "200m"), ("400m", "20m", "200m"), ("80m", "10m", "10m")] {
+        let quota = manifest(HOME, 78, "v1", "ResourceQuota", "bounds", json!({"spec": {"hard": {"requests.cpu": limit}}}));
+        let mut web = deployment(HOME, 78);
+        web.body["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!(of_class);
+        world.change(&mut job, |rendered| rendered.parts.extend([(Part::Bounds, vec![quota]), (Part::Workloads, vec![web])]));
+        if of_class == expected {
+            world.until_reason(&job, "Deployment/web: ").await?;
+            ready(&deployments, "web", 2).await?;
+        }
+        world.until_condition(&job, &Condition::Running).await?;
+        let web = json!(deployments.get("web").await?);
+        assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], expected, "quota {limit}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_pod_below_a_partition_keeps_its_config_map() -> Result<()> {
+    const HOME: &str = "partition";
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    let (sets, maps) = (Api::<StatefulSet>::namespaced(world.client(), HOME), Api::<ConfigMap>::namespaced(world.client(), HOME));
+    let mut job = tenant(79, HOME, Role::Run);
+    world.change(&mut job, |rendered| rendered.parts.clear());
+    for (config, partition, has_first) in [("conf-1", 0, true), ("conf-2", 1, true), ("conf-2", 0, false)] {
+        let mut set = manifest(HOME, 79, "apps/v1", "StatefulSet", "web", deployment(HOME, 79).body);
+        set.body["spec"]["updateStrategy"] = json!({"rollingUpdate": {"partition": partition}});
+        set.body["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": config}}]);
+        let config = manifest(HOME, 79, "v1", "ConfigMap", config, json!({}));
+        world.change(&mut job, |rendered| drop(rendered.parts.insert(Part::Workloads, vec![config, set])));
+        world.until_reason(&job, "StatefulSet/web: ").await?;
+        let generation = sets.get("web").await?.metadata.generation;
+        let status = json!({"observedGeneration": generation, "replicas": 2, "readyReplicas": 2, "availableReplicas": 2, "updatedReplicas": 2 - partition});
+        sets.patch_status("web", &PatchParams::default(), &Patch::Merge(json!({"status": status}))).await?;
+        world.until_condition(&job, &Condition::Running).await?;
+        assert_eq!(maps.get_opt("conf-1").await?.is_some(), has_first, "partition {partition}");
+    }
+    Ok(())
 }

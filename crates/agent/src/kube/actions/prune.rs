@@ -11,7 +11,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
-use crate::kube::observe::old_pods::in_the_way;
+use crate::kube::observe::old_pods::{in_the_way, prunable};
 use crate::kube::observe::ownership::may_delete;
 use crate::kube::record::{Record, core_object, renders_secret};
 use crate::kube::requests::{call, call_opt};
@@ -51,11 +51,8 @@ impl TenantWork<'_> {
     /// generated secrets.
     pub(super) fn stale(&self, part: Part, rendered: &Rendered) -> Vec<(ObjectId, LiveObject)> {
         self.read(|cluster| {
-            let Some((ns, record)) = cluster.namespaces.get(&self.namespace).and_then(|ns| Some((ns, ns.recorded()?))) else {
-                return Vec::new();
-            };
-            let existing = record.stale(part, rendered).filter_map(|id| cluster.object(ns, &id).cloned().map(|live| (id, live)));
-            existing.filter(|(id, live)| may_delete(id, live)).collect()
+            let found = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| prunable(cluster, ns, part, rendered));
+            found.map(|(id, live)| (id, live.clone())).collect()
         })
     }
 

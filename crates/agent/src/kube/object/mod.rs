@@ -18,8 +18,9 @@ pub(crate) mod claim_size;
 pub(crate) mod forwarder;
 
 use kube::api::DynamicObject;
-use roadstead_class::{EPOCH_LABEL, TENANT_LABEL};
+use roadstead_class::{EPOCH_LABEL, TENANT_LABEL, pod_size, scales};
 use roadstead_core::id::{Epoch, TenantId};
+use roadstead_core::resources::PodSize;
 use serde_json::Value;
 
 use self::labels::{parse_epoch, parse_tenant};
@@ -66,6 +67,10 @@ pub(crate) struct LiveObject {
     pub(crate) succeeded_at: i64,
     /// See [`rolling_update::keeps_old_pods`].
     pub(crate) keeps_old_pods: bool,
+    /// See [`rolling_update::keeps_any_old_pod`].
+    pub(crate) keeps_any_old_pod: bool,
+    /// The replicas of a Deployment or StatefulSet, and the requests of its template.
+    pub(crate) pods: Option<(u64, PodSize)>,
     /// Whether new pods may get an earlier template: a Deployment is paused, or a StatefulSet has a partition.
     pub(crate) may_start_old_pods: bool,
     /// See [`ready::is_replacing_pods`].
@@ -149,6 +154,8 @@ impl LiveObject {
             changed_at: own.filter_map(|entry| Some(entry.time.as_ref()?.0.as_second())).max().unwrap_or(0),
             succeeded_at: succeeded.map_or(0, jiff::Timestamp::as_second),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
+            keeps_any_old_pod: kind.kind == "StatefulSet" && rolling_update::keeps_any_old_pod(&live),
+            pods: scales(&kind.kind).then(|| pods_of(&live)),
             may_start_old_pods: match kind.kind.as_str() {
                 "Deployment" => live["spec"]["paused"] == true,
                 "StatefulSet" => rolling_update::has_partition(&live),
@@ -159,6 +166,11 @@ impl LiveObject {
             extra,
         }
     }
+}
+
+/// The replicas of a Deployment or StatefulSet, and the requests of its template.
+pub(crate) fn pods_of(workload: &Value) -> (u64, PodSize) {
+    (workload["spec"]["replicas"].as_u64().unwrap_or(1), pod_size(&workload["spec"]["template"]["spec"], &mut drop))
 }
 
 fn claim(live: &Value) -> Extra {

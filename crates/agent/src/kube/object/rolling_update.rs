@@ -46,6 +46,12 @@ pub(super) fn has_partition(set: &Value) -> bool {
     set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64().unwrap_or(0) > 0
 }
 
+/// Whether a StatefulSet has a pod of an earlier template, and need not replace it.
+pub(crate) fn keeps_any_old_pod(set: &Value) -> bool {
+    let count = |field: &str| set["status"][field].as_u64().unwrap_or(0);
+    may_keep_pods(set) && count("updatedReplicas") < count("replicas")
+}
+
 /// Whether a StatefulSet has pods, of which none has its present template, and need not replace them.
 pub(crate) fn keeps_old_pods(set: &Value) -> bool {
     let count = |field: &str| set["status"][field].as_u64().unwrap_or(0);

@@ -9,9 +9,9 @@ use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
 use super::differences::check_object;
-use super::ownership::may_delete;
 use super::switching::keep_open_for_service;
 use super::unescaped::kept_body;
+use super::{old_pods, quota_fit};
 use crate::kube::copies::room::Room;
 use crate::kube::object::Extra;
 use crate::kube::object::LiveObject;
@@ -83,28 +83,27 @@ fn oversize(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) ->
 }
 
 /// Keeps the higher limits of the existing quota until an update has ended. The old pods would use up a smaller quota, and most of them end
-/// only when the new pods are ready.
+/// only when the new pods are ready. The limits also stay while an autoscaler wants more pods than the smaller quota has room for.
 fn keep_room_for_old_pods(body: &mut Cow<'_, Value>, cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, quota: &Manifest) {
     let Some(live) = cluster.object(ns, &quota.id).map(|live| live.managed.to_value()) else { return };
     let is_higher =
         |name: &&str| nano(&body["spec"]["hard"][*name]).is_some_and(|wanted| nano(&live["spec"]["hard"][*name]) > Some(wanted));
     let higher: Vec<&str> = KEPT_LIMITS.into_iter().filter(is_higher).collect();
-    if !higher.is_empty() && is_updating(cluster, ns, rendered) {
+    if !higher.is_empty() && (is_updating(cluster, ns, rendered) || quota_fit::is_scaled_beyond(cluster, ns, rendered)) {
         higher.into_iter().for_each(|name| body.to_mut()["spec"]["hard"][name] = live["spec"]["hard"][name].clone());
     }
 }
 
-/// Whether a tenant has pods, and its workloads are not yet ready as rendered, or old workloads still exist.
+/// Whether a tenant has pods, and its workloads are not yet ready as rendered, or old workloads or kept pods still exist.
 fn is_updating(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
     let has_pods = ns.pods.values().any(|pod| !pod.ended && !pod.is_named_holder);
-    let mut stale = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered));
+    let has_old =
+        || old_pods::prunable(cluster, ns, Part::Workloads, rendered).next().is_some() || old_pods::are_kept(cluster, ns, rendered);
     let is_done = |manifest: &Manifest| {
         let live = cluster.object(ns, &manifest.id).filter(|live| live.not_ready.is_none());
         live.is_some_and(|live| check_object(cluster, ns, manifest, rendered, live).is_ok())
     };
-    has_pods
-        && (stale.any(|id| cluster.object(ns, &id).is_some_and(|live| may_delete(&id, live)))
-            || !rendered.part(Part::Workloads).all(is_done))
+    has_pods && (has_old() || !rendered.part(Part::Workloads).all(is_done))
 }
 
 /// Raises a quota. The quota is rendered only for what the class contains, but Kubernetes counts every claim and every pod.

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::desired::{desired_body, secret_hashes};
 use super::namespace::namespace_body;
+use super::quota_fit::must_shrink;
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::cede::cede;
 use crate::kube::object::compare::{Ceded, matches_rendering};
@@ -15,20 +16,27 @@ use crate::kube::object::{Extra, LiveObject, secret_texts};
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// Returns the paths of an object's fields that the class cedes to other managers. While the agent keeps the object stopped, the result
-/// omits the fields that the agent has set to stop it.
-fn ceded<'a>(rendered: &'a Rendered, manifest: &Manifest, live: &LiveObject) -> Vec<&'a [String]> {
+/// omits the fields that the agent has set to stop it. It also omits `resources` that no longer fit the tenant's quota.
+fn ceded<'a>(
+    cluster: &ClusterState,
+    ns: &NamespaceState,
+    rendered: &'a Rendered,
+    manifest: &Manifest,
+    live: &LiveObject,
+) -> Vec<&'a [String]> {
     if live.managed.is_empty() || rendered.ceded.is_empty() {
         return Vec::new();
     }
     let stops = |path: &[String]| live.held_stopped && (path == ["spec", "replicas"] || path == ["spec", "suspend"]);
-    rendered.ceded_of(&manifest.id).filter(|ceded| !stops(&ceded.path)).map(|ceded| ceded.path.as_slice()).collect()
+    let shrinks = |path: &[String]| path.iter().any(|step| step == "resources") && must_shrink(cluster, ns, rendered, manifest, live);
+    rendered.ceded_of(&manifest.id).map(|ceded| ceded.path.as_slice()).filter(|path| !stops(path) && !shrinks(path)).collect()
 }
 
 /// Returns the body to apply: the desired body, in which the ceded fields of an existing object keep their values.
 pub(crate) fn body_to_apply(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, manifest: &Manifest) -> Value {
     let mut body = desired_body(cluster, ns, rendered, manifest).into_owned();
     if let Some(live) = cluster.object(ns, &manifest.id) {
-        for path in ceded(rendered, manifest, live) {
+        for path in ceded(cluster, ns, rendered, manifest, live) {
             cede(&mut body, path, &live.managed.to_value());
         }
     }
@@ -53,7 +61,7 @@ pub(crate) fn check_object(
 ) -> Result<(), String> {
     let body = desired_body(cluster, ns, rendered, manifest);
     let adjusted = adjusted_paths(manifest);
-    let mut ceded = ceded(rendered, manifest, live);
+    let mut ceded = ceded(cluster, ns, rendered, manifest, live);
     ceded.extend(adjusted.iter().map(Vec::as_slice));
     matches_rendering(&body, &live.managed, Ceded::new(&ceded)).map_err(|difference| difference.to_string())?;
     if live.held_stopped { Err("the fields that keep it stopped".to_owned()) } else { Ok(()) }

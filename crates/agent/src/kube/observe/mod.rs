@@ -3,14 +3,15 @@
 //! The store may be out of date. Therefore a tenant, volume or secret only counts as lost, absent or stopped after the API server has
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
-//! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `switching`, `desired` (the desired
-//! objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `jobs`, `parts`, this
-//! module (the whole tenant).
+//! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `switching`, `quota_fit`, `desired`
+//! (the desired objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `jobs`, `parts`,
+//! this module (the whole tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
 pub(crate) mod ownership;
 pub(crate) mod switching;
+mod quota_fit;
 pub(crate) mod desired;
 pub(crate) mod differences;
 pub(crate) mod given;

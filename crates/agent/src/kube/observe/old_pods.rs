@@ -10,6 +10,8 @@ use crate::kube::store::{ClusterState, NamespaceState};
 
 /// How the API server's message begins when it refuses a pod because of a ResourceQuota.
 const QUOTA_REFUSAL: &str = "exceeded quota";
+/// The kinds of objects without which a pod may not start.
+const USED_BY_PODS: [&str; 5] = ["ConfigMap", "Secret", "ServiceAccount", "Role", "RoleBinding"];
 
 /// A Deployment or StatefulSet whose pods must end. The object is `None` if it is gone already.
 pub(crate) type Outgoing<'a> = (ObjectId, Option<&'a LiveObject>);
@@ -47,6 +49,23 @@ pub(crate) fn holding_quota<'a>(cluster: &'a ClusterState, ns: &'a NamespaceStat
     let stale = record.into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).filter(|id| scales(&id.kind));
     let running = |id| cluster.object(ns, &id).filter(|live| !live.held_stopped && may_delete(&id, live)).map(|live| (id, Some(live)));
     stale.filter_map(running).collect()
+}
+
+/// Whether a StatefulSet keeps a pod of an earlier template.
+pub(super) fn are_kept(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
+    rendered.part(Part::Workloads).any(|manifest| cluster.object(ns, &manifest.id).is_some_and(|live| live.keeps_any_old_pod))
+}
+
+/// The objects of a part that are no longer rendered, still exist and may be deleted. What a kept pod may need for its next start stays.
+pub(crate) fn prunable<'a>(
+    cluster: &'a ClusterState,
+    ns: &'a NamespaceState,
+    part: Part,
+    rendered: &'a Rendered,
+) -> impl Iterator<Item = (ObjectId, &'a LiveObject)> {
+    let stale = ns.recorded().into_iter().flat_map(move |record| record.stale(part, rendered));
+    let unneeded = stale.filter(|id| !(USED_BY_PODS.contains(&id.kind.as_str()) && are_kept(cluster, ns, rendered)));
+    unneeded.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live)).map(|live| (id, live)))
 }
 
 /// Names a StatefulSet that keeps all its pods with an earlier template.

@@ -8,7 +8,7 @@ use roadstead_core::reconcile::{Part, PartSeen};
 
 use super::differences::{apply_hash, check_object, kept_copy, part_hash, pod_to_replace, secret_differs};
 use super::namespace::namespace_differs;
-use super::ownership::{generated_hash, may_delete, was_generated};
+use super::ownership::{generated_hash, was_generated};
 use super::stop_blockers::is_vanished_recorded;
 use super::{Comparison, given, jobs, old_pods};
 use crate::given_secrets;
@@ -142,8 +142,7 @@ impl Comparison<'_> {
 
     /// Whether an object exists that was created for the part, is no longer rendered, and may be deleted.
     pub(super) fn has_stale(&self, part: Part, rendered: &Rendered) -> bool {
-        let mut stale = self.ns.recorded().into_iter().flat_map(|record| record.stale(part, rendered));
-        stale.any(|id| self.cluster.object(self.ns, &id).is_some_and(|live| may_delete(&id, live)))
+        old_pods::prunable(self.cluster, self.ns, part, rendered).next().is_some()
     }
 
     /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod or the version is missing in it.
