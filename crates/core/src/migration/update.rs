@@ -24,6 +24,9 @@ pub enum UpdateWait {
     /// The last copy must be of one version's volumes and secrets.
     #[error("it is stopped for the last copy of its move; try again after the switch")]
     LastCopy,
+    /// Only roll-outs wait for this. No old pod serves during the start, and a return would take an untried version along.
+    #[error("its move is starting it, and it gets the version when it is ready; `roadstead apply` changes it at once")]
+    Start,
     /// The rounds so far, and the checks of the target, are about the present volumes.
     #[error(
         "its volumes cannot change while they are copied; try again after the switch, or end the move with `roadstead migration abort`"

@@ -49,7 +49,17 @@ pub fn delay(state: &State, tenant: &Tenant) -> Option<Delay> {
 /// Why the move of a waiting member keeps it from getting its version; `None` if no move is in the way.
 #[must_use]
 pub fn move_wait(state: &State, tenant: &Tenant) -> Option<UpdateWait> {
-    version_wait(state, tenant, state.rollout_of(tenant.spec.class.as_str())?.version_for(state, tenant)?)
+    let rollout = state.rollout_of(tenant.spec.class.as_str())?;
+    let wait = version_wait(state, tenant, rollout.version_for(state, tenant)?);
+    wait.or_else(|| (!rollout.is_undo && is_starting(state, tenant)).then_some(UpdateWait::Start))
+}
+
+/// Whether a move is starting a tenant, and nothing shows that the tenant needs another version for that.
+fn is_starting(state: &State, tenant: &Tenant) -> bool {
+    let Phase::Moving(moving) = &tenant.phase else { return false };
+    let has_failed = state.migration_of(tenant.id).is_some_and(|record| record.is_rescue(moving))
+        || state.trouble_of(tenant.id).is_some_and(|trouble| trouble.kind == TroubleKind::Blocked);
+    moving.stage == Stage::Activate && reports_readiness(state, tenant) && !has_failed && !is_broken(state, tenant)
 }
 
 /// Whether a running roll-out would change a tenant now, if the tenant did not move.

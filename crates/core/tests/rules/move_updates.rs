@@ -5,6 +5,7 @@ use roadstead_core::command::{Command, FeatureLevel, Rejection};
 use roadstead_core::id::Incarnation;
 use roadstead_core::intent::Role;
 use roadstead_core::migration::{Control, Side, Stage};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::request::Ask;
 use roadstead_core::request::ObservedPhase::{Receiving, Running};
 use roadstead_core::resources::Bytes;
@@ -141,6 +142,12 @@ fn a_rollout_changes_a_tenant_that_does_not_start_in_its_target_or_soaks() {
         if stage == Stage::FinalCopy {
             assert_eq!(fleet.tenant("a").spec.version, "1");
             advance_to(&mut fleet, Stage::Activate);
+        }
+        if stage != Stage::Soak {
+            fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod starts")));
+            stage_after(&mut fleet, 1);
+            assert_eq!(fleet.tenant("a").spec.version, "1", "no old pod would serve if the version failed");
+            fleet.report_facts("a", &[], Some((TroubleKind::Blocked, "no such image")));
             stage_after(&mut fleet, 1);
         }
         assert_eq!(versions(&fleet), ["2", "2"], "{stage:?}");
