@@ -27,6 +27,31 @@ pub fn selects_item(step: &str, item: &Value) -> bool {
     step.strip_prefix('[').and_then(|step| step.strip_suffix(']')).is_some_and(|name| name == "*" || item["name"] == name)
 }
 
+/// Sets a ceded field of `body` to its value in `managed`, because an apply without the field would delete it. Removes the field if
+/// `managed` lacks it. A new item of a list stays as rendered.
+pub fn cede(body: &mut Value, path: &[String], managed: &Value) {
+    let Some((step, rest)) = path.split_first() else { return managed.clone_into(body) };
+    match body {
+        Value::Array(items) => {
+            for item in items.iter_mut().filter(|item| item["name"].is_string() && selects_item(step, item)) {
+                if let Some(known) = managed.as_array().into_iter().flatten().find(|known| known["name"] == item["name"]) {
+                    cede(item, rest, known);
+                }
+            }
+        }
+        Value::Object(fields) if rest.is_empty() => match &managed[step] {
+            Value::Null => drop(fields.remove(step)),
+            value => drop(fields.insert(step.clone(), value.clone())),
+        },
+        Value::Object(fields) => {
+            if let Some(field) = fields.get_mut(step) {
+                cede(field, rest, &managed[step]);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
 /// The value of [`RESOURCES_ANNOTATION`]; `None` if the object has no pods.
 pub(crate) fn resources_hash(kind: &str, body: &Value) -> Option<String> {
     let pod = at(body, kinds::pod_template(kind)?)?.get("spec")?;

@@ -97,6 +97,7 @@ pub(crate) fn has_no_client(name: &str, service: &Value, objects: &[&Value]) -> 
 /// of clients.
 pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findings) {
     services_without_pods(rendered, |name| !has_outside_clients(class, name), findings);
+    undeclared_ports(rendered, findings);
     let template = &class.template;
     if template.expose.is_none() && template.open.is_empty() && services_of(rendered).count() > 0 {
         findings.add(FIELD, "has neither `expose` nor `open`, so only the tenant's own pods can reach its Services");
@@ -123,6 +124,33 @@ pub(crate) fn blocked_solvers(class: &Class, rendered: &Rendered, findings: &mut
     }
 }
 
+/// Warns of a Service that leads to none of the ports that its pods declare. Pods may listen on other ports, so this is no error.
+fn undeclared_ports(rendered: &Rendered, findings: &mut Findings) {
+    let templates = pod_templates(&rendered.manifests().map(|manifest| &manifest.body).collect::<Vec<_>>());
+    for (name, service) in services_of(rendered) {
+        let Some(selected) = selected_by(service, &templates).filter(|selected| ports_of(selected).next().is_some()) else { continue };
+        let targets = || list(&service["spec"], "ports").map(|port| port.get("targetPort").unwrap_or(&port["port"]));
+        let is_undeclared = |target: &Value| target.is_u64() && ports_of(&selected).all(|port| port["containerPort"] != *target);
+        if let Some(target) = targets().next().filter(|_| targets().all(is_undeclared)) {
+            let problem = format!("it leads to port {target}, which its pods do not declare: correct targetPort, or declare the port");
+            findings.add("spec.manifests", format!("Service/{name}: {problem}"));
+        }
+    }
+}
+
+/// The pod templates that a Service selects; `None` if it has no selector.
+fn selected_by<'v>(service: &Value, templates: &[&'v Value]) -> Option<Vec<&'v Value>> {
+    let mut labels = service["spec"]["selector"].as_object().cloned()?;
+    // Kubernetes adds such labels to the pods of a StatefulSet or Job.
+    labels.retain(|label, _| !ADDED_LABELS.iter().any(|prefix| label.starts_with(prefix)));
+    let selector = json!({"matchLabels": labels});
+    Some(templates.iter().copied().filter(|template| selects(&selector, &template["metadata"]["labels"])).collect())
+}
+
+fn ports_of<'v>(templates: &[&'v Value]) -> impl Iterator<Item = &'v Value> {
+    templates.iter().flat_map(|template| containers(&template["spec"])).flat_map(|(_, container)| list(container, "ports"))
+}
+
 /// Whether clients outside of the tenant use a Service.
 fn has_outside_clients(class: &Class, service: &str) -> bool {
     exposed_port(class, service).is_some() || class.template.open.iter().any(|open| open.is_of(service))
@@ -137,20 +165,14 @@ fn services_without_pods(rendered: &Rendered, is_checked: impl Fn(&str) -> bool,
         return;
     }
     for (name, service) in services_of(rendered).filter(|(name, _)| is_checked(name)) {
-        let Some(mut labels) = service["spec"]["selector"].as_object().cloned() else { continue };
-        // Kubernetes adds such labels to the pods of a StatefulSet or Job.
-        labels.retain(|label, _| !ADDED_LABELS.iter().any(|prefix| label.starts_with(prefix)));
-        let selector = json!({"matchLabels": labels});
-        let selected: Vec<&&Value> = templates.iter().filter(|template| selects(&selector, &template["metadata"]["labels"])).collect();
+        let Some(selected) = selected_by(service, &templates) else { continue };
         let mut report = |problem: String| findings.add("spec.manifests", format!("Service/{name}: {problem}"));
         if selected.is_empty() {
             report("its selector matches no pod of the class: use the labels of a pod template".to_owned());
             continue;
         }
-        let ports =
-            || selected.iter().flat_map(|template| containers(&template["spec"])).flat_map(|(_, container)| list(container, "ports"));
         for target in list(&service["spec"], "ports").filter_map(|port| port["targetPort"].as_str()) {
-            if !target.is_empty() && ports().all(|port| port["name"] != target) {
+            if !target.is_empty() && ports_of(&selected).all(|port| port["name"] != target) {
                 report(format!(
                     "its pods have no port with the name {target}: name the container's port, or write its number in targetPort"
                 ));

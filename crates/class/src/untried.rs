@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use crate::cede::cede;
 use crate::class::Class;
 use crate::fields::containers;
 use crate::finding::Findings;
@@ -23,6 +24,11 @@ pub(crate) fn check_change(old: Version<'_>, new: Version<'_>, findings: &mut Fi
         let before = old.object(&workload.id.kind, &workload.id.name);
         kinds::scales(&workload.id.kind) && before.is_some_and(|before| before["spec"]["template"] == workload.body["spec"]["template"])
     };
+    for workload in new.1.manifests().filter(|workload| kinds::scales(&workload.id.kind) && changes_only_ceded(old, new, workload)) {
+        let problem = "only ceded fields of its pod template would change, and no pod would start with them: leave them out of `cede` in this \
+                       version";
+        findings.add("spec.cede", format!("{}: {problem}", workload.id));
+    }
     for workload in new.1.manifests().filter(keeps_pods) {
         let pod = &workload.body["spec"]["template"]["spec"];
         let mut refuse = |field, what: &str, advice: &str| {
@@ -39,6 +45,20 @@ pub(crate) fn check_change(old: Version<'_>, new: Version<'_>, findings: &mut Fi
             refuse("spec.requests.largestPod.memory", &format!("the default memory limit of container {name}"), &advice);
         }
     }
+}
+
+/// Whether a pod template changes, but only in fields that the new version cedes. `resources` do not count: a class sets them as the first
+/// guess for an autoscaler.
+fn changes_only_ceded(old: Version<'_>, new: Version<'_>, workload: &Manifest) -> bool {
+    let Some(before) = old.object(&workload.id.kind, &workload.id.name) else { return false };
+    let has_template = |body: &Value| body["spec"]["template"] == before["spec"]["template"];
+    let (mut body, mut is_changed) = (workload.body.clone(), false);
+    for field in new.1.ceded_of(&workload.id) {
+        let template = body["spec"]["template"].clone();
+        cede(&mut body, &field.path, before);
+        is_changed |= body["spec"]["template"] != template && field.path.iter().all(|step| step != "resources");
+    }
+    is_changed && has_template(&body)
 }
 
 /// What the author must do if an object that pods use changes untried. The agent itself notices new data in their environment.

@@ -174,7 +174,8 @@ fn a_service_that_leads_to_no_pod_gives_a_warning() {
     assert!(found("{app: wep}", "http").starts_with("Service/web: its selector matches no pod"));
     assert!(found("{app: web}", "web").starts_with("Service/web: its pods have no port with the name web"));
     let one_replica = "{app: web, statefulset.kubernetes.io/pod-name: web-0}";
-    assert_eq!([found("{app: web}", "http"), found("{app: web}", "8080"), found(one_replica, "http")], ["", "", ""]);
+    assert_eq!([found("{app: web}", "http"), found("{app: web}", "80"), found(one_replica, "http")], ["", "", ""]);
+    assert!(found("{app: web}", "8080").starts_with("Service/web: it leads to port 8080, which its pods do not declare"));
 }
 
 #[test]

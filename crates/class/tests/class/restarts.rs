@@ -104,3 +104,12 @@ fn an_imported_class_restarts_its_pods_when_a_config_map_changes() {
     };
     assert_ne!(template("plain"), template("dark"));
 }
+
+#[test]
+fn a_version_cannot_change_only_a_ceded_image() {
+    let ceding = || with("cede", json!(["Deployment/web:spec.template.spec.containers[*].image"]));
+    let (first, second) = (workload("Deployment", ""), workload("Deployment", "").replace("web:1", "web:2"));
+    let found = |spec, new: &str| check_change(&class_of(ceding(), &first).unwrap(), &class_of(spec, new).unwrap());
+    assert!(found(ceding(), &second)[0].problem.starts_with("Deployment/web: only ceded fields"));
+    assert_eq!([found(roomy(), &second), found(ceding(), &first)], [[], []]);
+}

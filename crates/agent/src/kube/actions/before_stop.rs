@@ -5,13 +5,12 @@ use std::borrow::Cow;
 
 use kube::ResourceExt;
 use kube::api::{DynamicObject, Patch, PatchParams};
-use roadstead_class::{Manifest, ObjectId, Rendered};
+use roadstead_class::{Manifest, ObjectId, Rendered, cede};
 use serde_json::{Value, json};
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
-use crate::kube::object::cede::cede;
 use crate::kube::object::managed_fields::has_stop_fields;
 use crate::kube::requests::{call, call_opt};
 

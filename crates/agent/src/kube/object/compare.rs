@@ -5,10 +5,9 @@
 //! and Secrets have no `generation`. Fields of other managers and defaults of the API server are ignored, except inside a value that can
 //! only be managed as a whole.
 
-use roadstead_class::{selects_item, suffix_factor};
+use roadstead_class::{cede, selects_item, suffix_factor};
 use serde_json::Value;
 
-use super::cede::cede;
 use super::managed_fields::{ItemKey, ManagedFields};
 
 /// Fields that contain quantities. The API server may write a quantity in another form: `1000m` becomes `1`.

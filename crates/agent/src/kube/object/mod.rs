@@ -1,12 +1,11 @@
 //! One Kubernetes object: the few facts that the agent keeps in memory.
 //!
-//! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `cede`, `compare` (whether these fields match
+//! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `compare` (whether these fields match
 //! the rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `claim_size`, `forwarder`
 //! (the pod that may run while a tenant is stopped).
 
 pub(crate) mod labels;
 pub(crate) mod managed_fields;
-pub(crate) mod cede;
 pub(crate) mod compare;
 pub(crate) mod ready;
 pub(crate) mod secrets;

@@ -1,6 +1,6 @@
 //! Checks whether existing objects match their rendering.
 
-use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, adjusted_paths};
+use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, adjusted_paths, cede};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -8,7 +8,6 @@ use super::desired::{desired_body, secret_hashes};
 use super::namespace::namespace_body;
 use super::quota_fit::must_shrink;
 use crate::interpreter::DesiredTenant;
-use crate::kube::object::cede::cede;
 use crate::kube::object::compare::{Ceded, matches_rendering};
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secrets::{self, SlimSecret};
