@@ -140,7 +140,8 @@ pub struct Backup {
 pub struct Restore {
     /// Backup file.
     file: PathBuf,
-    /// Confirm that all changes since the backup are lost.
+    /// Confirm that all changes since the backup are lost, and that a tenant that got another class version since is neither started nor
+    /// moved until you give it that version again.
     #[arg(long, required = true)]
     i_know: bool,
     #[command(flatten)]
@@ -404,6 +405,10 @@ impl Restore {
             .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
         out(&format!("restored {} tenants as of revision {}\n", answer.tenants, status::revision(answer.revision.as_ref())));
         out("check the plans, roll-outs, drains and queued moves of the backup: a restore halts them, unless the backup is too old\n");
+        print_note!(
+            "warning: tenants that were woken since the backup are stopped. A tenant that got another class version since keeps it, and is \
+             not started again until you give it that version; `roadstead get tenants --in-trouble` lists such tenants"
+        );
         out("\nNext: roadstead admin status    # lists clusters whose agents have not reported\n");
         Ok(())
     }

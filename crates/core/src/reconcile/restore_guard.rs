@@ -43,13 +43,14 @@ impl std::fmt::Display for ClassMark {
 
 /// A message for people if a restore has undone a change of the tenant's class version. The next change of the version ends this state.
 ///
-/// The placement service reads this message from agents of all versions with `read_undone_class_change`, so its wording must stay.
+/// The placement service reads this message from agents of all versions with `read_undone_class_change`, so its wording up to the colon must stay.
 #[must_use]
 pub fn undone_class_change(wanted: &TenantIntent, seen: &TenantSeen) -> Option<String> {
     let mark = seen.class_mark.as_ref().filter(|mark| mark.set_at > wanted.restore.class_set_at)?;
     let (has, restored) = (&mark.class, wanted.class_version());
+    let how = if seen.stopped { "stopped" } else { "as it is" };
     (*has != restored)
-        .then(|| format!("it got {has} after the restored backup, which has {restored}: it stays as it is until you give it {has} again"))
+        .then(|| format!("it got {has} after the restored backup, which has {restored}: it stays {how} until you give it {has} again"))
 }
 
 /// The class that a tenant has, and the class that the backup has for it, if `why` is a message of [`undone_class_change`].
