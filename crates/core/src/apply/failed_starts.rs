@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::Applier;
 use super::migration::migration_of;
 use crate::command::FeatureLevel;
-use crate::history::EventKind;
 use crate::id::{ClusterId, Name};
-use crate::migration::{AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start};
+use crate::migration::{
+    AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start, was_changed_in,
+};
 use crate::tenant::{Phase, Tenant};
 
 impl Applier<'_> {
@@ -30,17 +31,12 @@ impl Applier<'_> {
         for key in needless.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.state.records.failed_starts.remove(&key);
         }
-        if record.is_rescue(moving) && self.state.level() >= FeatureLevel::LATE_STARTS && !self.was_changed_in(tenant, record) {
+        if record.is_rescue(moving) && self.state.level() >= FeatureLevel::LATE_STARTS && !was_changed_in(self.state, tenant, record) {
             let (records, key) = (&mut self.state.records.failed_starts, (left, class.clone()));
             let failed = FailedStarts::after(records.get(&key).map(|known| &**known), &tenant.spec.name, now);
             records.insert(key, Arc::new(failed));
             self.end_moves_to_failed_target(left, class);
         }
-    }
-
-    /// Whether a tenant's spec has changed since its present migration began.
-    pub(super) fn was_changed_in(&self, tenant: &Tenant, record: &Migration) -> bool {
-        self.state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && matches!(event.kind, EventKind::SpecChanged(_)))
     }
 
     /// Ends the moves into a cluster that their class must avoid, unless their tenants are stopped already.

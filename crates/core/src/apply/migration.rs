@@ -13,7 +13,7 @@ use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
     lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_awaits_start, source_waits_for_old_copy, starts_late,
-    why_source_is_needed,
+    was_changed_in, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
@@ -232,7 +232,8 @@ impl Applier<'_> {
             // cluster would start it with the version of the backup.
             Stage::Reserve | Stage::PreCopy => moving.source.epoch = self.revision(),
             // An owner must not keep a turn for ever, which other tenants' moves wait for.
-            Stage::Activate if self.was_changed_in(tenant, &record) && self.principal != Some(&crate::decide::leader_principal()) => {}
+            Stage::Activate
+                if was_changed_in(self.state, tenant, &record) && self.principal != Some(&crate::decide::leader_principal()) => {}
             // The new version gets the full time to become ready before the tenant returns.
             Stage::Activate => self.keep_migration(tenant.id, Migration { stage_since: self.time(), ..record }),
             Stage::Quiesce | Stage::FinalCopy | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}

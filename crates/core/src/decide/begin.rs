@@ -21,7 +21,7 @@ use crate::id::{ClusterId, Name, TenantId};
 use crate::ledger::Ledger;
 use crate::maintenance::{Closed, Schedule, closed_clusters, conflicting_clusters};
 use crate::migration::{
-    MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, blocked_targets, failed_targets, recent_obstacles, settled_place,
+    MAX_QUEUED_MOVES, MoveOptions, RequestedMove, Side, Stage, avoided_targets, blocked_targets, recent_obstacles, settled_place,
     why_source_is_needed,
 };
 use crate::occupancy::{Share, place_in, places};
@@ -315,7 +315,7 @@ impl WorkingCopy {
     /// or its class. A recent obstacle is ignored for the cluster that `to` names.
     pub(super) fn ledger_without(&self, state: &State, tenant: &Tenant, source: ClusterId, to: Option<ClusterId>) -> Ledger {
         let own = recent_obstacles(state, tenant.id).filter(|(side, _, _)| *side == Side::Target).map(|(_, cluster, _)| cluster);
-        let failed = own.chain(failed_targets(state, &tenant.spec.class).map(|(cluster, _)| cluster));
+        let failed = own.chain(avoided_targets(state, &tenant.spec.class).map(|(cluster, _)| cluster));
         let avoided: Vec<ClusterId> = failed.filter(|cluster| Some(*cluster) != to).chain([source]).collect();
         let mut ledger = self.ledger.clone();
         ledger.remove_places(&tenant.spec, &places(tenant));

@@ -14,7 +14,7 @@ use crate::group::{groups_of, may_have_companions, possible_members};
 use crate::history::EventKind;
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
-use crate::migration::{AbortCause, MoveOptions, Stage, failed_targets, recent_obstacles, settled_place};
+use crate::migration::{AbortCause, MoveOptions, Stage, avoided_targets, recent_obstacles, settled_place};
 use crate::plan::{MoveState, RunState};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
@@ -188,7 +188,7 @@ pub fn forecast_drain_by(
                     working.reserve_group(members);
                 }
                 Err(why) => {
-                    let failed = failed_targets(state, &tenant.spec.class).find(|(failed, _)| *failed != cluster);
+                    let failed = avoided_targets(state, &tenant.spec.class).find(|(failed, _)| *failed != cluster);
                     let failed = failed.filter(|_| matches!(why, Rejection::Unplaceable { .. }));
                     let why = failed.map_or(why, |(_, what)| refused(&tenant, &format!("no other cluster takes it: {what}")));
                     forecast.stuck.push(Stuck { tenant, why });

@@ -20,7 +20,7 @@ use crate::constraint::{AffinityKind, AffinityTarget};
 use crate::group::{groups_of, may_have_companions};
 use crate::id::{ClusterId, Epoch, Name, Owner, TenantId};
 use crate::maintenance::{Closed, Schedule};
-use crate::migration::{blocked_targets, failed_targets, fallback, last_failed_start};
+use crate::migration::{avoided_targets, blocked_targets, fallback, last_failed_start};
 use crate::observed::one_line;
 use crate::occupancy::place_in;
 use crate::plan::{
@@ -148,7 +148,7 @@ impl<'a> Progress<'a> {
         self.check_limits(planned, counts)?;
         let tenant = self.check_tenant(planned)?;
         self.check_proof(planned, &tenant)?;
-        if let Some((_, why)) = failed_targets(self.state, &tenant.spec.class).find(|(cluster, _)| *cluster == planned.target) {
+        if let Some((_, why)) = avoided_targets(self.state, &tenant.spec.class).find(|(cluster, _)| *cluster == planned.target) {
             return never(why);
         }
         self.check_siblings(planned, &tenant)?;

@@ -4,9 +4,16 @@
 use serde::{Deserialize, Serialize};
 
 use super::abort::OBSTACLE_LASTS;
+use super::{Migration, Stage};
+use crate::history::EventKind;
 use crate::id::{ClusterId, Name};
+use crate::observed::{Trouble, TroubleKind};
 use crate::state::State;
-use crate::time::Timestamp;
+use crate::tenant::{Desired, Phase, Tenant};
+use crate::time::{Millis, Timestamp};
+
+/// A tenant that is not ready for a shorter time may only be restarting a pod.
+const LONGEST_RESTART: Millis = Millis::from_secs(20);
 
 /// The last tenants of one class that have returned from one cluster, since a move of that class into the cluster last succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +50,32 @@ pub(crate) fn failed_targets<'a>(state: &'a State, class: &'a Name) -> impl Iter
         );
         Some((*cluster, why))
     })
+}
+
+/// [`failed_targets`], and the clusters in which a tenant of the class is down soon after its move. Such a tenant does not return by itself,
+/// so one of them closes the cluster.
+pub(crate) fn avoided_targets<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = (ClusterId, String)> + 'a {
+    let down = state.migrations().filter(|(_, record)| state.time().since(record.stage_since) < OBSTACLE_LASTS).filter_map(move |(id, record)| {
+        let has_lasted = |trouble: &&Trouble| trouble.kind == TroubleKind::Waits && state.time().since(trouble.since) >= LONGEST_RESTART;
+        state.trouble_of(id).filter(|trouble| trouble.kind == TroubleKind::Blocked || has_lasted(trouble))?;
+        let tenant = state.tenant_by_id(id).filter(|tenant| tenant.spec.class == *class && tenant.spec.desired == Desired::Running)?;
+        let Phase::Moving(moving) = tenant.phase else { return None };
+        if moving.stage != Stage::Soak || moving.is_return || was_changed_in(state, &tenant, record) {
+            return None;
+        }
+        let (name, cluster) = (&tenant.spec.name, &state.cluster_by_id(moving.target.cluster)?.spec.name);
+        let why = format!(
+            "tenant {name} is not ready after its move to {cluster}, so its class avoids that cluster for up to an hour; see `roadstead \
+             describe tenant {name}`"
+        );
+        Some((moving.target.cluster, why))
+    });
+    failed_targets(state, class).chain(down)
+}
+
+/// Whether a tenant's spec has changed since its present migration began.
+pub(crate) fn was_changed_in(state: &State, tenant: &Tenant, record: &Migration) -> bool {
+    state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && matches!(event.kind, EventKind::SpecChanged(_)))
 }
 
 /// The tenant of a class that has recently returned from a cluster, because it did not start there.

@@ -7,7 +7,7 @@ use crate::command::Rejection;
 use crate::decide::{check_movable, volume_bytes};
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
-use crate::migration::{Moving, Side, Stage, blocked_targets, failed_targets, predicted_restart, recent_obstacles};
+use crate::migration::{Moving, Side, Stage, blocked_targets, predicted_restart, recent_obstacles};
 use crate::shared_storage::way_of_next_move;
 use crate::tenant::{Binding, Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
@@ -55,7 +55,7 @@ pub(super) fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Op
     let obstacles: Vec<_> = if last_move.is_some() { recent_obstacles(state, tenant.id).collect() } else { Vec::new() };
     let reported = obstacles.iter().rfind(|(_, at, _)| *at == cluster).map(|(_, _, what)| what.as_str());
     let blocked = blocked_targets(state, &tenant, way_of_next_move(state, &tenant)).into_iter().map(|(cluster, _)| cluster);
-    let blocked: Vec<_> = blocked.chain(failed_targets(state, &tenant.spec.class).map(|(cluster, _)| cluster)).collect();
+    let blocked: Vec<_> = blocked.chain(task.avoided_by(&tenant.spec.class)).collect();
     Some(Examined {
         cluster,
         shard: binding.shard,

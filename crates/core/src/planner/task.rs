@@ -10,8 +10,9 @@ use super::movable::{Examined, examine};
 use super::proposal::{Error, Reason, StayReason};
 use super::snapshot::{Homecoming, Kind, Snapshot};
 use crate::cluster::Cluster;
-use crate::id::{ClusterId, ShardId};
+use crate::id::{ClusterId, Name, ShardId};
 use crate::ledger::Site;
+use crate::migration::avoided_targets;
 use crate::pool::PoolKind;
 use crate::state::State;
 use crate::tenant::Phase;
@@ -36,6 +37,8 @@ pub(super) struct Task<'a> {
     pub(super) calendar: Calendar<'a>,
     /// The tenants of the clusters that were read so far. Reading tenants takes most of the time of a large plan.
     examined: RefCell<BTreeMap<ClusterId, Rc<[Rc<Examined>]>>>,
+    /// The [`avoided_targets`] of the classes that were read so far.
+    avoided: RefCell<BTreeMap<Name, Vec<ClusterId>>>,
 }
 
 impl<'a> Task<'a> {
@@ -46,7 +49,16 @@ impl<'a> Task<'a> {
             Kind::Rebalance | Kind::Drain(_) | Kind::Evacuate(..) | Kind::Upgrade { .. } | Kind::Failover(_) => goals.clone(),
         };
         let calendar = Calendar::new(snapshot.state, snapshot.now);
-        let task = Self { snapshot, state: snapshot.state, goals, budget: *budget, style, calendar, examined: RefCell::default() };
+        let task = Self {
+            snapshot,
+            state: snapshot.state,
+            goals,
+            budget: *budget,
+            style,
+            calendar,
+            examined: RefCell::default(),
+            avoided: RefCell::default(),
+        };
         if let Some(id) = task.emptied().or(task.filled()) {
             let cluster = task.state.cluster_by_id(id).ok_or(Error::NoSuchCluster(id))?;
             if let Some(problem) = task.problem_with(cluster) {
@@ -54,6 +66,12 @@ impl<'a> Task<'a> {
             }
         }
         Ok(task)
+    }
+
+    /// The clusters to which no tenant of a class is sent.
+    pub(super) fn avoided_by(&self, class: &Name) -> Vec<ClusterId> {
+        let read = || avoided_targets(self.state, class).map(|(cluster, _)| cluster).collect();
+        self.avoided.borrow_mut().entry(class.clone()).or_insert_with(read).clone()
     }
 
     /// The cluster that tenants must leave.

@@ -5,6 +5,7 @@ use super::plan_fleet::*;
 use roadstead_core::command::Command;
 use roadstead_core::decide::forecast_drain;
 use roadstead_core::migration::{MoveOptions, Stage};
+use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
 use roadstead_core::request::Ask;
 use roadstead_core::tenant::{Desired, TenantSpec};
@@ -110,4 +111,19 @@ fn an_automatic_plan_moves_a_hibernated_tenant_only_after_a_running_one_of_its_c
         act(&mut fleet);
         assert!(states(&fleet, "p")[0].ends_with(outcome), "{:?}", states(&fleet, "p"));
     }
+}
+
+#[test]
+fn a_target_is_avoided_while_a_tenant_is_down_there_after_its_move() {
+    let mut fleet = after_one_failure();
+    move_to_c1(&mut fleet, "b");
+    carry(&mut fleet, "b", Stage::Soak);
+    let mut report = |seconds, trouble| {
+        pass(&mut fleet, seconds);
+        fleet.report_facts("b", &[], trouble);
+        why_d_stays(&fleet)
+    };
+    assert_eq!(report(1, Some((TroubleKind::Waits, "a pod restarts"))), None);
+    assert!(report(30, Some((TroubleKind::Waits, "a pod keeps crashing"))).is_some_and(|why| why.contains("tenant b is not ready")));
+    assert_eq!(report(1, None), None);
 }

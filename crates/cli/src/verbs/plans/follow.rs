@@ -106,6 +106,9 @@ pub(super) async fn until_started(
             }
         }
         if is_late || (starting == 0 && (unforeseen > 0 || started_at.elapsed() >= SETTLE_TIME)) {
+            if printed > 0 && starting + unforeseen == 0 {
+                print_note!("the tenants are ready");
+            }
             break;
         }
         tokio::time::sleep(READ_EVERY).await;
