@@ -57,6 +57,8 @@ impl TenantReport {
         let ready_for = waits.ready.get(&intent.id).map(|ready| now.since(ready.since)).unwrap_or_default();
         // The placement service counts a running tenant as ready with its version only if the report names that version.
         let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove;
+        // After a restore, a tenant that is left as it is runs with whatever version it had.
+        let hides_version = if *condition == Condition::Running { is_unproven } else { observed == Some(ObservedPhase::Running) };
         // The first `Running` in a target rules the automatic return out. A tenant that was stopped first starts in its soak time.
         let starts_late = intent.is_at(Side::Target, Stage::Soak) && accepted.is_some_and(|it| it.observed != Some(ObservedPhase::Running));
         let is_starting = starts_late || intent.is_at(Side::Target, Stage::Activate);
@@ -68,7 +70,7 @@ impl TenantReport {
         Self {
             seen: ObservedFacts { id: intent.id, epoch: newer_epoch.unwrap_or(intent.epoch), volumes: volumes(intent, seen), trouble },
             observed,
-            class_digest: if is_unproven && *condition == Condition::Running { String::new() } else { (*class_digest).to_owned() },
+            class_digest: if hides_version { String::new() } else { (*class_digest).to_owned() },
             is_scaled_to_zero: seen.is_scaled_to_zero && *condition == Condition::Running,
             short_volumes: seen.short_volumes.clone(),
         }

@@ -2,7 +2,7 @@ use roadstead_core::id::{Epoch, Incarnation, Name, Owner, ShardId, VolumeUid};
 use roadstead_core::intent::{CopyIntent, Role, TenantIntent, VolumeIntent};
 use roadstead_core::migration::{MoverSupport, Side, Stage};
 use roadstead_core::observed::MAX_VOLUMES;
-use roadstead_core::reconcile::{ClassMark, Condition, NamespaceSeen, TenantSeen, VolumeSeen};
+use roadstead_core::reconcile::{ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 use roadstead_core::resources::{Bytes, Requests};
 use roadstead_core::time::{Millis, Timestamp};
 
@@ -331,6 +331,17 @@ fn a_stopped_tenant_with_a_version_from_after_the_backup_has_a_warning() {
     let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Stopped)]);
     let trouble = ReportBuilder::default().build(&now, false).expect("a report").tenants.remove(0).trouble.expect("a trouble");
     assert_eq!((trouble.kind(), trouble.why.starts_with("it got shop@9")), (v1::trouble::Kind::Warning, true));
+}
+
+#[test]
+fn a_running_tenant_with_a_version_from_after_the_backup_does_not_prove_the_restored_version() {
+    let (facts, intent) = (ClusterFacts::default(), tenant(1));
+    let (namespace, parts) = (NamespaceSeen::Ours(intent.epoch), [(Part::Workloads, PartSeen::Differs)].into());
+    let seen = TenantSeen { namespace, parts, stopped: false, class_mark: ClassMark::parse("shop@9 since 0.17"), ..TenantSeen::default() };
+    let held = Condition::Blocked(roadstead_core::reconcile::undone_class_change(&intent, &seen).expect("a message"));
+    let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &held)]);
+    let reported = ReportBuilder::default().build(&now, false).expect("a report").tenants.remove(0);
+    assert_eq!((reported.observed(), reported.class_digest.as_str()), (v1::observed_tenant::Observed::Running, ""));
 }
 
 #[test]
