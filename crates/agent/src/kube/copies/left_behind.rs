@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
+use k8s_openapi::Resource;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
@@ -22,7 +24,6 @@ use crate::kube::actions::TenantWork;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::record::Record;
 use crate::kube::requests::call;
-use crate::kube::store::Served;
 
 /// The maximum number of objects that the note names.
 const MAX_NAMED: usize = 5;
@@ -31,7 +32,7 @@ const MAX_NAMED: usize = 5;
 pub(super) async fn find(work: &TenantWork<'_>) -> Result<Vec<String>, Failed> {
     let (client, namespace, rendered, record) = (&work.writer.client, &work.namespace, work.rendered()?, &work.read_record().await?);
     let all = ListParams::default();
-    let mut kinds = vec![
+    let kinds = [
         ApiResource::erase::<Secret>(&()),
         ApiResource::erase::<ConfigMap>(&()),
         ApiResource::erase::<Service>(&()),
@@ -43,16 +44,17 @@ pub(super) async fn find(work: &TenantWork<'_>) -> Result<Vec<String>, Failed> {
         ApiResource::erase::<ServiceAccount>(&()),
         ApiResource::erase::<PodDisruptionBudget>(&()),
         ApiResource::erase::<Job>(&()),
+        ApiResource::erase::<HorizontalPodAutoscaler>(&()),
+        ApiResource::erase::<Role>(&()),
+        ApiResource::erase::<RoleBinding>(&()),
     ];
-    // The agent has rights for these kinds only if a class needs them.
-    let is_listed = |kind: &ApiResource| {
-        let cluster = work.writer.store.read();
-        cluster.kind_of(&kind.api_version, &kind.kind).is_some_and(|kind| cluster.kinds[kind].served == Served::Listed)
-    };
-    kinds.extend([ApiResource::erase::<Role>(&()), ApiResource::erase::<RoleBinding>(&())].into_iter().filter(is_listed));
     let lists = try_join_all(kinds.iter().map(|kind| async {
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, kind);
-        call(&format!("the tenant's {}", kind.plural), api.list_metadata(&all)).await
+        match call(&format!("the tenant's {}", kind.plural), api.list_metadata(&all)).await {
+            // The `join` of an earlier release has not granted this right.
+            Err(Failed::Refused(_)) if kind.group == Role::GROUP => Ok(Vec::new()),
+            listed => listed.map(|list| list.items),
+        }
     }))
     .await?;
     let objects = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), &one.metadata)));
