@@ -80,6 +80,7 @@ async fn obstacles_are_found_before_anything_is_created() -> Result<()> {
     check_pods(&world, &relay).await?;
     ensure!(namespaces.get_opt(&namespace(1)).await?.is_none(), "a check has created the tenant's namespace");
     check_own_claims(&world, &relay).await?;
+    check_taken_port(&world, &relay).await?;
     check_foreign_claims(&world, &relay).await
 }
 
@@ -116,6 +117,20 @@ async fn check_pods(world: &World, relay: &str) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(world.client(), "kube-system");
     maps.create(&PostParams::default(), &from_value(json!({"metadata": {"name": "cluster-autoscaler-status"}}))?).await?;
     finds(world, &tenant, &[]).await
+}
+
+async fn check_taken_port(world: &World, relay: &str) -> Result<()> {
+    let spec = json!({"type": "NodePort", "selector": {"app": "web"}, "ports": [{"port": 80, "nodePort": 30123}]});
+    let mut tenant = on_side(Shop::default().tenant(9)?, Side::Target, relay, &[]);
+    tenant.intent.copy.as_mut().expect("the tenant moves").stage = Stage::PreCopy;
+    let service = manifest(&namespace(9), 9, "v1", "Service", "web", json!({"spec": spec}));
+    world.change(&mut tenant, |rendered| rendered.parts = [(Part::Workloads, vec![service])].into());
+    world.create("", "v1", "Namespace", &json!({"metadata": {"name": namespace(9)}})).await?;
+    world.until_seen(&tenant).await?;
+    finds(world, &tenant, &[]).await?;
+    let services: Api<k8s_openapi::api::core::v1::Service> = Api::namespaced(world.client(), "default");
+    services.create(&PostParams::default(), &from_value(json!({"metadata": {"name": "other"}, "spec": spec}))?).await?;
+    finds(world, &tenant, &["port is already allocated"]).await
 }
 
 /// Checks volumes that the class has dropped. `check_storage` has created the hostPath volume `small`.

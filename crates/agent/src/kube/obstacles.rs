@@ -59,6 +59,10 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
             checks.push(start_problem(writer, settings, desired, workload).await);
         }
     }
+    // A dry run needs the tenant's namespace, which exists once the copy has begun.
+    if copy.side == Side::Target && copy.stage != Stage::Reserve && checks.iter().all(|check| check.as_ref().is_ok_and(Vec::is_empty)) {
+        checks.push(TenantWork::new(writer, desired).refused_objects().await);
+    }
     if (copy.side, copy.stage) == (Side::Target, Stage::Reserve) {
         let copied: Vec<_> =
             desired.intent.volumes.iter().filter(|volume| !desired.intent.reattaches(volume.name.as_str())).cloned().collect();

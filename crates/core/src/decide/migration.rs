@@ -6,8 +6,9 @@ use crate::command::Command;
 use crate::group::moved_with;
 use crate::maintenance::Schedule;
 use crate::migration::{
-    Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, after_late_start, detached_loss, has_lost_data, is_overdue,
-    needs_old_volumes, next, next_old_copy_step, partly_copied, source_awaits_start, source_waits_for_old_copy, troubles,
+    Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, after_late_start, detached_loss, has_lost_data,
+    is_down_after_move, is_overdue, is_start_blocked, needs_old_volumes, next, next_old_copy_step, partly_copied, source_awaits_start,
+    source_waits_for_old_copy, troubles,
 };
 use crate::notice::has_quiesce_failed;
 use crate::plan::{Proof, proof_before_stop};
@@ -82,6 +83,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             silent,
             loses_volume,
             trouble: state.trouble_of(tenant.id).filter(|_| has_trouble(state, tenant.id)),
+            is_start_blocked: is_start_blocked(state, tenant, now),
             has_quiesce_failed,
             needs_old_volumes,
             troubles: &troubles(state, tenant.id, &moving),
@@ -93,7 +95,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     if is_soaking && let Some(step) = after_late_start(state, tenant, now) {
         return Some(step);
     }
-    if step == Ok(Step::CleanUp) && source_awaits_start(state, tenant, now) {
+    if (step == Ok(Step::CleanUp) || is_soaking && is_down_after_move(state, tenant, now)) && source_awaits_start(state, tenant, now) {
         return Some(Err(Waits::FailedStart));
     }
     let step = match (step == Ok(Step::Quiesce)).then(|| proof_before_stop(state, tenant.id, now)).flatten() {

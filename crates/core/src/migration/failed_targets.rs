@@ -55,22 +55,29 @@ pub(crate) fn failed_targets<'a>(state: &'a State, class: &'a Name) -> impl Iter
 /// [`failed_targets`], and the clusters in which a tenant of the class is down soon after its move. Such a tenant does not return by itself,
 /// so one of them closes the cluster.
 pub(crate) fn avoided_targets<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = (ClusterId, String)> + 'a {
-    let down = state.migrations().filter(|(_, record)| state.time().since(record.stage_since) < OBSTACLE_LASTS).filter_map(move |(id, record)| {
-        let has_lasted = |trouble: &&Trouble| trouble.kind == TroubleKind::Waits && state.time().since(trouble.since) >= LONGEST_RESTART;
-        state.trouble_of(id).filter(|trouble| trouble.kind == TroubleKind::Blocked || has_lasted(trouble))?;
-        let tenant = state.tenant_by_id(id).filter(|tenant| tenant.spec.class == *class && tenant.spec.desired == Desired::Running)?;
-        let Phase::Moving(moving) = tenant.phase else { return None };
-        if moving.stage != Stage::Soak || moving.is_return || was_changed_in(state, &tenant, record) {
-            return None;
-        }
-        let (name, cluster) = (&tenant.spec.name, &state.cluster_by_id(moving.target.cluster)?.spec.name);
+    let recent = state.migrations().filter(|(_, record)| state.time().since(record.stage_since) < OBSTACLE_LASTS);
+    let troubled = recent.filter(|(id, _)| state.trouble_of(*id).is_some()).filter_map(|(id, _)| state.tenant_by_id(id));
+    let down = troubled.filter(move |tenant| tenant.spec.class == *class && is_down_after_move(state, tenant, state.time()));
+    failed_targets(state, class).chain(down.filter_map(|tenant| {
+        let (name, cluster) = (&tenant.spec.name, state.cluster_by_id(tenant.phase.binding()?.cluster)?);
         let why = format!(
-            "tenant {name} is not ready after its move to {cluster}, so its class avoids that cluster for up to an hour; see `roadstead \
-             describe tenant {name}`"
+            "tenant {name} is not ready after its move to {}, so its class avoids that cluster for up to an hour; see `roadstead describe \
+             tenant {name}`",
+            cluster.spec.name
         );
-        Some((moving.target.cluster, why))
-    });
-    failed_targets(state, class).chain(down)
+        Some((cluster.id, why))
+    }))
+}
+
+/// Whether a tenant is down in its soak time, and no change of its spec explains that.
+pub(crate) fn is_down_after_move(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
+    let lasts = |trouble: &Trouble| {
+        trouble.kind == TroubleKind::Blocked || trouble.kind == TroubleKind::Waits && now.since(trouble.since) >= LONGEST_RESTART
+    };
+    matches!(tenant.phase, Phase::Moving(moving) if moving.stage == Stage::Soak && !moving.is_return)
+        && tenant.spec.desired == Desired::Running
+        && state.trouble_of(tenant.id).is_some_and(lasts)
+        && state.migration_of(tenant.id).is_some_and(|record| !was_changed_in(state, tenant, record))
 }
 
 /// Whether a tenant's spec has changed since its present migration began.

@@ -8,7 +8,10 @@ use crate::command::FeatureLevel;
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
-use crate::time::Timestamp;
+use crate::time::{Millis, Timestamp};
+
+/// Long enough for an agent to repeat a refused action a few times.
+const BLOCKED_FOR: Millis = Millis::from_secs(15);
 
 /// The migration of a tenant that is switched, and has a source to return to.
 fn with_way_back<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
@@ -35,6 +38,15 @@ pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
 /// Whether a tenant should run in its target, and has a trouble instead of being ready.
 pub(crate) fn has_failed_start(state: &State, tenant: &Tenant) -> bool {
     is_unready(state, tenant) && starting(state, tenant).is_some()
+}
+
+/// Whether a tenant has been `Blocked` for [`BLOCKED_FOR`] since its switch. Only an operator would end that, so it need not use up its time to
+/// become ready.
+pub(crate) fn is_start_blocked(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
+    let blocked = state.trouble_of(tenant.id).filter(|trouble| trouble.kind == TroubleKind::Blocked);
+    blocked
+        .zip(starting(state, tenant))
+        .is_some_and(|(trouble, (_, record))| now.since(trouble.since.max(record.stage_since)) >= BLOCKED_FOR)
 }
 
 fn is_unready(state: &State, tenant: &Tenant) -> bool {

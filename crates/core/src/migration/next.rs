@@ -41,6 +41,8 @@ pub struct Situation<'a> {
     pub loses_volume: bool,
     /// The tenant's trouble where it should run, unless that is only a warning.
     pub trouble: Option<&'a Trouble>,
+    /// Whether the target blocks the tenant's start.
+    pub is_start_blocked: bool,
     /// Whether a step of the class has failed while the tenant was being stopped for this migration.
     pub has_quiesce_failed: bool,
     /// Whether the tenant has lost data that only the source's old volumes still have.
@@ -217,6 +219,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         silent,
         loses_volume,
         trouble,
+        is_start_blocked,
         has_quiesce_failed,
         needs_old_volumes,
         troubles,
@@ -291,7 +294,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         Stage::Activate => {
             let has_way_back = migration.may_return_by_itself() || migration.is_planned_return(moving);
             let may_return = has_way_back && !migration.has_lost_copy() && silent.is_none() && !loses_volume;
-            if may_return && migration.is_start_overdue(now) && !is_as_desired(moving, desired) {
+            if may_return && (is_start_blocked || migration.is_start_overdue(now)) && !is_as_desired(moving, desired) {
                 return Ok(Step::Return);
             }
             has_evidence(Step::Soak)

@@ -3,7 +3,7 @@
 use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::command::Command;
-use roadstead_core::decide::forecast_drain;
+use roadstead_core::decide::{forecast_drain, is_migration_in_trouble};
 use roadstead_core::migration::{MoveOptions, Stage};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
@@ -121,9 +121,26 @@ fn a_target_is_avoided_while_a_tenant_is_down_there_after_its_move() {
     let mut report = |seconds, trouble| {
         pass(&mut fleet, seconds);
         fleet.report_facts("b", &[], trouble);
-        why_d_stays(&fleet)
+        let why = why_d_stays(&fleet);
+        assert_eq!(is_migration_in_trouble(&fleet.state, &fleet.tenant("b"), fleet.time), why.is_some());
+        why
     };
     assert_eq!(report(1, Some((TroubleKind::Waits, "a pod restarts"))), None);
     assert!(report(30, Some((TroubleKind::Waits, "a pod keeps crashing"))).is_some_and(|why| why.contains("tenant b is not ready")));
     assert_eq!(report(1, None), None);
+}
+
+#[test]
+fn a_tenant_that_its_target_blocks_returns_before_its_time_is_over() {
+    for (kind, expected) in [(TroubleKind::Waits, Stage::Activate), (TroubleKind::Blocked, Stage::Quiesce)] {
+        let mut fleet = fleet_with(&[("a", "c0")]);
+        move_to_c1(&mut fleet, "a");
+        carry(&mut fleet, "a", Stage::Activate);
+        fleet.report_facts("a", &[], Some((kind, "the port is taken")));
+        for stage in [Stage::Activate, expected] {
+            fleet.time = fleet.time.after(Millis::from_secs(10));
+            fleet.settle();
+            assert_eq!(stage_of(&fleet, "a"), Some(stage));
+        }
+    }
 }

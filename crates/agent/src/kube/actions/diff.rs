@@ -19,7 +19,7 @@ use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::observe::differences::body_to_apply;
 use crate::kube::observe::namespace::namespace_body;
-use crate::kube::record::core_object;
+use crate::kube::record::{api_group, core_object};
 use crate::kube::requests::{call, call_opt};
 
 /// Replaces the values of secrets in the answer.
@@ -66,6 +66,20 @@ impl TenantWork<'_> {
             diffs.push(ObjectDiff { object, change: Change::Changed.into(), note, ..ObjectDiff::default() });
         }
         Ok(diffs)
+    }
+
+    /// Why the API server would refuse workloads and routes that do not exist here yet. A RoleBinding or a custom resource may be refused only
+    /// because other objects are missing too, so these are not tried.
+    pub(crate) async fn refused_objects(&self) -> Result<Vec<String>, Failed> {
+        let rendered = self.rendered()?;
+        let is_built_in = |id: &ObjectId| !api_group(&id.api_version).contains('.');
+        let all = rendered.part(Part::Workloads).filter(|manifest| is_built_in(&manifest.id)).chain(rendered.part(Part::Routes));
+        let mut refusals = Vec::new();
+        for manifest in all.filter(|manifest| self.live(&manifest.id).is_none()) {
+            let tried = self.dry_run(&manifest.id, &self.body(rendered, manifest)).await?;
+            refusals.extend(tried.filter(|diff| diff.change() == Change::Refused).map(|diff| diff.note));
+        }
+        Ok(refusals)
     }
 
     /// The body that `put` would apply. For a network policy, this is the body after its Service has switched.
