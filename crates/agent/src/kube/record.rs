@@ -262,6 +262,8 @@ impl Record {
     /// an earlier version, returns the Jobs that had completed then.
     pub(crate) fn change_version(&mut self, class: String, mut completed: BTreeSet<String>) -> BTreeSet<String> {
         let left = std::mem::replace(&mut self.class, class);
+        // A tenant that has arrived stopped has not created the Jobs that it skips.
+        completed.extend(self.skipped_jobs.iter().filter_map(|key| key.split('/').next()).map(str::to_owned));
         completed.extend(self.earlier.extract_if(.., |earlier| earlier.class == left).flat_map(|earlier| earlier.jobs));
         self.earlier.extend((!left.is_empty()).then_some(EarlierVersion { class: left, jobs: completed }));
         self.earlier.drain(..self.earlier.len().saturating_sub(MAX_EARLIER));
@@ -336,6 +338,14 @@ mod tests {
         assert_eq!(change("1", &["create-table"]), ["init"]);
         assert_eq!(change("2", &[]), ["create-table"]);
         assert_eq!(change("1", &[]), ["init"], "a stopped tenant has no completed Jobs to show");
+    }
+
+    #[test]
+    fn a_skipped_job_counts_as_completed_with_the_version_that_is_left() {
+        let mut record = Record { class: "1".to_owned(), skipped_jobs: ["seed/hash".to_owned()].into(), ..Record::default() };
+        record.change_version("2".to_owned(), BTreeSet::new());
+        record.keep_skipping(|_| false);
+        assert_eq!(record.change_version("1".to_owned(), BTreeSet::new()), ["seed".to_owned()].into());
     }
 
     #[test]

@@ -51,6 +51,7 @@ impl TenantWork<'_> {
         check_unchanged(&all, &self.read_record().await?)?;
         let mut others = self.created_secrets_to_send().await?;
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
+        self.record_version().await?;
         others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());
         others.insert(EARLIER_VERSIONS.to_owned(), json!(self.read_record().await?.earlier).to_string());
         others.insert(LOST_SECRETS.to_owned(), json!(self.lost_secrets(&all).await?).to_string());

@@ -104,6 +104,14 @@ impl TenantWork<'_> {
         Ok(())
     }
 
+    /// Records a version that the tenant got while it was stopped, which no other action may have done.
+    pub(super) async fn record_version(&self) -> Result<(), Failed> {
+        let known = self.read_record().await?;
+        let mut record = known.clone();
+        self.note_version(&mut record)?;
+        if record == known { Ok(()) } else { self.write_record(&record).await }
+    }
+
     /// Keeps a return to an earlier class version, as in an undo, from running its completed Jobs again over the tenant's data.
     fn note_version(&self, record: &mut Record) -> Result<(), Failed> {
         let (rendered, class) = (self.rendered()?, self.desired.intent.class_version());
