@@ -1,6 +1,6 @@
 //! `plan apply --watch`: follows a plan until it has ended.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 const BAR_WIDTH: usize = 30;
 /// The maximum number of moves in progress below the progress bar, and of staying tenants in a message.
 const MAX_LINES: usize = 10;
+/// A move that has waited for the same thing for this time gets a line.
+const DETAIL_IS_NEWS_AFTER: Duration = Duration::from_secs(30);
 
 /// Prints the progress of a plan until it has ended. Returns the plan.
 ///
@@ -40,7 +42,7 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
             Ok(plan) => plan,
             Err(failure) => break Err(failure.hint(format!("the plan goes on; follow it with `roadstead plan apply {name} --watch`"))),
         };
-        let lines = news.since_last_time(&plan);
+        let lines = news.since_last_time(&plan, Instant::now());
         match &bar {
             _ if is_silent => {}
             Some(bar) => {
@@ -179,10 +181,12 @@ struct News {
     status: Option<(v1::PlanState, String)>,
     /// Whether the reason was printed why no move is in progress.
     has_explained_wait: bool,
+    /// Since when each move in progress has had its detail, whatever numbers it contains; `None` once that detail was printed.
+    details: BTreeMap<(u32, String), Option<Instant>>,
 }
 
 impl News {
-    fn since_last_time(&mut self, plan: &v1::Plan) -> String {
+    fn since_last_time(&mut self, plan: &v1::Plan, time: Instant) -> String {
         let mut lines = String::new();
         for planned in plan.moves.iter().filter(|planned| self.moves.insert((planned.number, planned.state()))) {
             let v1::PlanMove { tenant, source, target, detail, .. } = planned;
@@ -193,6 +197,12 @@ impl News {
                 v1::PlanMoveState::Skipped => format!("tenant/{tenant} is skipped: {detail}\n"),
                 v1::PlanMoveState::Failed => format!("tenant/{tenant} did not move: {detail}\n"),
             };
+        }
+        for planned in plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Moving && !planned.detail.is_empty()) {
+            let since = self.details.entry((planned.number, planned.detail.replace(char::is_numeric, ""))).or_insert(Some(time));
+            if since.take_if(|since| time - *since >= DETAIL_IS_NEWS_AFTER).is_some() {
+                lines += &format!("tenant/{} still moves: {}\n", planned.tenant, planned.detail);
+            }
         }
         let status = plan.status.clone().unwrap_or_default();
         let now = Some((status.state(), status.detail));
@@ -229,6 +239,15 @@ fn progress(plan: &v1::Plan) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_move_that_is_held_up_is_explained_once() {
+        let (state, detail) = (v1::PlanMoveState::Moving.into(), "a secret was edited".to_owned());
+        let plan = v1::Plan { moves: vec![v1::PlanMove { state, detail, ..Default::default() }], ..Default::default() };
+        let (mut news, began) = (News::default(), Instant::now());
+        let told = [0, 29, 30, 99].map(|seconds| news.since_last_time(&plan, began + Duration::from_secs(seconds)).contains("edited"));
+        assert_eq!(told, [false, false, true, false]);
+    }
 
     #[test]
     fn an_orphan_fails_a_plan_only_if_the_cluster_must_be_empty() {
