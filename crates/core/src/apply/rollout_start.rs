@@ -126,7 +126,7 @@ pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -
         Some(_) | None => troubled_canary(state, class, version).map_or(Ok(()), |Tenant { spec, .. }| {
             let name = spec.name;
             refused(format!(
-                "tenant {name} has a trouble with version {version}, and no tenant runs well with it; see `roadstead events {name}`, or try \
+                "tenant {name} has or had a trouble with version {version}, and no tenant runs well with it; see `roadstead events {name}`, or try \
                  this version on further tenants with {retry}"
             ))
         }),

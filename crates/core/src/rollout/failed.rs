@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 use super::evidence::runs_well;
 use super::{MemberStatus, Progress, Rollout, RolloutState, has_trouble};
 use crate::command::FeatureLevel;
+use crate::history::EventKind;
 use crate::id::{Name, TenantId};
+use crate::observed::TroubleKind;
+use crate::spec_change::SpecChange;
 use crate::state::State;
-use crate::tenant::Tenant;
+use crate::tenant::{Desired, Tenant};
 
 /// The record of a version that has failed. It is removed when an operator retries the version, or deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,12 +89,41 @@ fn has_version(tenant: &Tenant, class: &Name, version: &str) -> bool {
     tenant.spec.class == *class && tenant.spec.version == version && !tenant.phase.is_deleted()
 }
 
-/// A tenant that a roll-out has changed to a version and that has a trouble, if no tenant runs well with the version. This holds whatever has
-/// become of the tenant's roll-out.
+/// A tenant that a roll-out has changed to a version and that has a trouble or was stopped with one, if no tenant runs well with the
+/// version. This holds whatever has become of the tenant's roll-out.
 #[must_use]
 pub fn troubled_canary(state: &State, class: &Name, version: &str) -> Option<Tenant> {
-    let canary = troubled_with(state, class, version).find(|tenant| state.rolled_out(tenant.id).is_some_and(|rolled| !rolled.is_undo))?;
+    let changed = state.all_rolled_out().filter_map(|(id, _)| state.tenant_by_id(id));
+    let stopped =
+        changed.filter(|tenant| (&tenant.spec.class, &*tenant.spec.version) == (class, version) && was_stopped_in_trouble(state, tenant));
+    let canary = troubled_with(state, class, version)
+        .chain(stopped)
+        .find(|tenant| state.rolled_out(tenant.id).is_some_and(|rolled| !rolled.is_undo))?;
     (!state.tenants_after(None).any(|tenant| has_version(&tenant, class, version) && runs_well(state, &tenant))).then_some(canary)
+}
+
+/// Whether a tenant had a trouble with its present version when it was hibernated or deleted. A stop ends the trouble, but refutes nothing.
+fn was_stopped_in_trouble(state: &State, tenant: &Tenant) -> bool {
+    if tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted() {
+        return false;
+    }
+    let (mut is_troubled, mut was_troubled) = (false, false);
+    for event in state.events_of(tenant.id).0 {
+        match &event.kind {
+            EventKind::TroubleBegan { kind, .. } => is_troubled = *kind != TroubleKind::Warning,
+            EventKind::TroubleEnded(_) => is_troubled = false,
+            EventKind::Running => was_troubled = false,
+            EventKind::SpecChanged(changes) if changes.iter().any(|change| matches!(change, SpecChange::Class { .. })) => {
+                (is_troubled, was_troubled) = (false, false);
+            }
+            EventKind::SpecChanged(changes) if changes.iter().any(|change| matches!(change, SpecChange::Desired(_))) => {
+                was_troubled |= is_troubled;
+            }
+            EventKind::Released { .. } => was_troubled |= is_troubled,
+            _ => {}
+        }
+    }
+    was_troubled
 }
 
 /// The versions of a class that have failed.

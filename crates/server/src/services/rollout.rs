@@ -161,9 +161,10 @@ fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
 fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     let Start { class, version, options, .. } = start;
     let troubled: Vec<Tenant> = troubled_with(state, class, version).collect();
-    let Some(name) = troubled.first().filter(|_| !start.is_undo).map(|tenant| &tenant.spec.name) else { return Ok(()) };
+    let canary = troubled_canary(state, class, version);
+    let Some(name) = troubled.first().or(canary.as_ref()).filter(|_| !start.is_undo).map(|tenant| &tenant.spec.name) else { return Ok(()) };
     let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
-    let extent = if troubled_canary(state, class, version).is_some() {
+    let extent = if canary.is_some() {
         "no tenant runs well with it".to_owned()
     } else if troubled.len() > allowed as usize {
         format!("too many tenants have one: {} (--max-failing allows {allowed})", troubled.len())
@@ -171,7 +172,7 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
         return Ok(());
     };
     let problem = format!(
-        "no tenant is left to change, but tenant {name} has a trouble with version {version}, and {extent}; see `roadstead events {name}`"
+        "no tenant is left to change, but tenant {name} has or had a trouble with version {version}, and {extent}; see `roadstead events {name}`"
     );
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
 }

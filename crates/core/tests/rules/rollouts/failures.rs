@@ -216,7 +216,7 @@ fn a_troubled_canary_keeps_its_version_from_a_second_canary_also_after_another_r
     fleet.must(control(RolloutControl::Abort));
     block(&mut fleet, &canary);
     let refused = fleet.refused(start_request(&fleet, "2", cohorts("25%,100%"))).to_string();
-    assert!(refused.contains(&format!("tenant {canary} has a trouble with version 2")), "{refused}");
+    assert!(refused.contains(&format!("tenant {canary} has or had a trouble with version 2")), "{refused}");
     fleet.report_facts(&canary, &[], None);
     fleet.must(start_request(&fleet, "2", cohorts("25%,100%")));
 }
@@ -239,6 +239,9 @@ fn a_canary_that_breaks_after_its_rollout_is_done_keeps_the_version_from_further
     let canary = having(&fleet, "2").remove(0);
     block(&mut fleet, &canary);
     assert_eq!(state(&fleet), RolloutState::Done);
+    assert!(fleet.refused(start_request(&fleet, "2", cohorts("100%"))).to_string().contains("no tenant runs well"));
+    fleet.must(edit(&fleet, &canary, |spec| spec.desired = roadstead_core::tenant::Desired::Hibernated));
+    fleet.report_facts(&canary, &[], None);
     assert!(fleet.refused(start_request(&fleet, "2", cohorts("100%"))).to_string().contains("no tenant runs well"));
     fleet.must(retry_request(&fleet, "2", cohorts("100%")));
 }
