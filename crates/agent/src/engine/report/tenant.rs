@@ -218,6 +218,8 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
             reconcile::undone_class_change(status.intent, status.seen).map(|why| (TroubleKind::Warning, why))
         }
         Condition::Stopped | Condition::Absent => None,
+        // The source keeps its volumes only if the placement service learns of a failing start before the tenant is stopped again.
+        Condition::Progressing(why) if has_crashed_in_target(status) => Some(waits.paced(id, (TroubleKind::Waits, why), accepted, now)),
         Condition::Progressing(why) => waits.waiting(id, why, accepted, now),
         Condition::Late(why) => Some(waits.paced(id, (TroubleKind::Blocked, why), accepted, now)),
         Condition::VolumeLost(name) => Some((TroubleKind::VolumeLost, volume_lost(name))),
@@ -237,6 +239,10 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let deleted = reconcile::volume_being_deleted(status.intent, status.seen).filter(|name| !is_lost(name));
     let kind = if status.seen.stopped { TroubleKind::VolumeLost } else { TroubleKind::VolumeDeleting };
     deleted.map(|name| (kind, volume_being_deleted(name))).or(trouble)
+}
+
+fn has_crashed_in_target(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> bool {
+    intent.role == Role::Run && intent.is_at(Side::Target, Stage::Activate) && seen.restarts.values().any(|count| *count > 0)
 }
 
 /// Whether the namespace with the tenant's volumes is being deleted, or was replaced. Other copies of the volumes must then be kept.

@@ -404,6 +404,14 @@ fn a_container_without_a_probe_ends_the_start_in_a_target_only_after_it_has_run_
         assert_eq!(report.tenants[0].observed() == v1::observed_tenant::Observed::Running, runs, "after {seconds} s");
     }
 
+    // A crash during this start is reported at once.
+    let exited = Condition::Progressing("exited".to_owned());
+    for restarts in [0, 1] {
+        let seen = TenantSeen { restarts: [("web".to_owned(), restarts)].into(), ..seen.clone() };
+        let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &exited)]);
+        assert_eq!(ReportBuilder::default().build(&now, false).expect("a report").tenants[0].trouble.is_some(), restarts > 0);
+    }
+
     // A tenant that is woken in its soak time crashes once, and has a trouble until it has proved itself.
     intent.copy.as_mut().unwrap().stage = Stage::Soak;
     let (up, down, mut builder) = (Condition::Running, Condition::Progressing("exited".to_owned()), ReportBuilder::default());
