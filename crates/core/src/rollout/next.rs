@@ -186,7 +186,10 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
         only_shard = changing().min();
     }
     let failed: Vec<_> = state.failed_versions_of(&rollout.class).map(|(_, failed)| failed).collect();
-    waiting.sort_by_cached_key(|(id, _)| !failed.iter().any(|failed| failed.is_unready(*id)));
+    let was_broken = |id: TenantId| failed.iter().any(|failed| failed.is_unready(id));
+    waiting.sort_by_cached_key(|(id, _)| !was_broken(*id));
+    // Tenants that a failed version has broken try the next one before healthy tenants do.
+    let mut repairs = members().any(|(id, member)| matches!(member.status, MemberStatus::Changing { .. }) && was_broken(id));
     let (mut steps, mut moving) = (Vec::new(), 0);
     for (id, member) in waiting {
         let has_turn = |place: Option<(ClusterId, _)>| {
@@ -204,7 +207,8 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
         let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
         match delay(state, &tenant) {
             Some(Delay::Moves) => moving += 1,
-            None if has_turn(place) => {
+            None if has_turn(place) && (!repairs || rollout.is_undo || was_broken(id)) => {
+                repairs |= was_broken(id);
                 steps.push(change(state, rollout, member, &tenant));
                 if let Some(place) = place.filter(|_| reports_readiness(state, &tenant)) {
                     *busy.entry(place.0).or_default() += 1;

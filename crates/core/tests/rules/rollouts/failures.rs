@@ -42,6 +42,7 @@ fn a_failed_version_needs_a_retry_after_an_abort_an_undo_or_another_rollout() {
         |fleet| {
             start(fleet, "3", cohorts("100%"));
             all_ready(fleet, "3");
+            all_ready(fleet, "3");
         },
     ];
     for end in endings {
@@ -113,7 +114,9 @@ fn a_corrected_version_goes_first_to_the_broken_tenants_whatever_the_cohorts_are
         let (mut fleet, canary) = stopped();
         add(&mut fleet, TenantSpec { owner: owner("staff"), ..spec("own") }, "c0");
         start(&mut fleet, "3", cohorts(&format!("{first},100%")));
-        assert!(having(&fleet, "3").contains(&canary) && having(&fleet, "3").len() == 2, "{first}");
+        assert_eq!(having(&fleet, "3"), [canary], "{first}");
+        all_ready(&mut fleet, "3");
+        assert_eq!(having(&fleet, "3").len(), 2, "{first}");
     }
 }
 
@@ -121,9 +124,8 @@ fn a_corrected_version_goes_first_to_the_broken_tenants_whatever_the_cohorts_are
 fn a_version_that_does_not_repair_the_broken_tenants_stops() {
     let (mut fleet, canary) = stopped();
     start(&mut fleet, "3", RolloutOptions::default());
-    having(&fleet, "3").iter().filter(|tenant| **tenant != canary).for_each(|tenant| report_ready(&mut fleet, tenant, "3"));
     pass(&mut fleet, 600);
-    assert_eq!((having(&fleet, "3").len(), state(&fleet)), (2, RolloutState::Stopped));
+    assert_eq!((having(&fleet, "3"), state(&fleet)), (vec![canary], RolloutState::Stopped));
 }
 
 #[test]
