@@ -56,6 +56,14 @@ pub struct Trouble {
     pub since: Timestamp,
 }
 
+impl Trouble {
+    /// The class that a tenant has, and the class that the backup has for it, if this is a [`crate::reconcile::undone_class_change`].
+    pub(crate) fn undone_class_change(&self) -> Option<(&str, &str)> {
+        let (has, rest) = self.why.strip_prefix("it got ")?.split_once(" after the restored backup, which has ")?;
+        Some((has, rest.split_once(": ")?.0))
+    }
+}
+
 /// What agents have reported about a tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantFacts {

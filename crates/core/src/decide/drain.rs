@@ -15,6 +15,7 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
 use crate::migration::{AbortCause, MoveOptions, Stage, avoided_targets, recent_obstacles, settled_place};
+use crate::observed::TroubleKind;
 use crate::plan::{MoveState, RunState};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
@@ -69,7 +70,11 @@ impl WorkingCopy {
                 }
                 let Some(binding) = settled_place(state, &tenant).filter(|binding| binding.cluster == cluster) else { continue };
                 let is_free = pass.counts.check_source(cluster, binding.shard).is_ok() && state.queued_move(tenant.id).is_none();
-                if is_free && self.moves.may_be_tried(tenant.id, pass.now) && !was_just_aborted(state, &tenant, pass.now) {
+                if is_free
+                    && held_by_trouble(state, &tenant).is_none()
+                    && self.moves.may_be_tried(tenant.id, pass.now)
+                    && !was_just_aborted(state, &tenant, pass.now)
+                {
                     self.try_to_begin(pass, &tenant, None, options.clone());
                 }
             }
@@ -112,6 +117,12 @@ impl WorkingCopy {
             Err(why) => Err(why),
         }
     }
+}
+
+/// The trouble of a tenant, if its agent would refuse every move because of it.
+fn held_by_trouble(state: &State, tenant: &Tenant) -> Option<String> {
+    let trouble = state.trouble_of(tenant.id)?;
+    (trouble.kind == TroubleKind::VolumeLost || trouble.undone_class_change().is_some()).then(|| trouble.why.clone())
 }
 
 /// Whether a tenant has recently stayed in its cluster after an abort, or has returned to it. What an operator did before the drain began
@@ -165,7 +176,7 @@ pub fn forecast_drain_by(
         };
         match tenant.phase {
             _ if tenant.old_copy_in(cluster).is_some() => forecast.moved += 1,
-            _ if is_here && let Some(what) = class_obstacle(&tenant).or_else(reported) => {
+            _ if is_here && let Some(what) = class_obstacle(&tenant).or_else(|| held_by_trouble(state, &tenant)).or_else(reported) => {
                 forecast.stuck.push(Stuck { why: refused(&tenant, &what), tenant });
             }
             _ if is_here && was_just_aborted(state, &tenant, state.time()) => {

@@ -69,14 +69,14 @@ pub(crate) fn avoided_targets<'a>(state: &'a State, class: &'a Name) -> impl Ite
     }))
 }
 
-/// Whether a tenant is down in its soak time, and no change of its spec explains that.
+/// Whether a tenant is down in its soak time, and neither a change of its spec nor a restore explains that.
 pub(crate) fn is_down_after_move(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
     let lasts = |trouble: &Trouble| {
         trouble.kind == TroubleKind::Blocked || trouble.kind == TroubleKind::Waits && now.since(trouble.since) >= LONGEST_RESTART
     };
     matches!(tenant.phase, Phase::Moving(moving) if moving.stage == Stage::Soak && !moving.is_return)
         && tenant.spec.desired == Desired::Running
-        && state.trouble_of(tenant.id).is_some_and(lasts)
+        && state.trouble_of(tenant.id).is_some_and(|trouble| lasts(trouble) && trouble.undone_class_change().is_none())
         && state.migration_of(tenant.id).is_some_and(|record| !was_changed_in(state, tenant, record))
 }
 

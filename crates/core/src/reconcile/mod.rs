@@ -36,7 +36,6 @@ use crate::time::{Millis, Timestamp};
 
 pub use disks::{DiskSeen, DiskStep, DisksSeen, Sharers, disk_step, may_bind_disks, sharers_of};
 pub use memory::Memory;
-pub(crate) use restore_guard::read_undone_class_change;
 pub use restore_guard::{ClassMark, undone_class_change};
 pub use seen::{ClusterSeen, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 pub use step::{Action, Condition, ORPHAN_IN_TARGET, Step, UNFINISHED_COPY, finds_orphan, recorded_by_claim, volume_being_deleted};

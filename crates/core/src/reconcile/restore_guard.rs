@@ -43,7 +43,7 @@ impl std::fmt::Display for ClassMark {
 
 /// A message for people if a restore has undone a change of the tenant's class version. The next change of the version ends this state.
 ///
-/// The placement service reads this message from agents of all versions with `read_undone_class_change`, so its wording up to the colon must stay.
+/// The placement service reads this message from agents of all versions with `Trouble::undone_class_change`, so its wording up to the colon must stay.
 #[must_use]
 pub fn undone_class_change(wanted: &TenantIntent, seen: &TenantSeen) -> Option<String> {
     let mark = seen.class_mark.as_ref().filter(|mark| mark.set_at > wanted.restore.class_set_at)?;
@@ -51,12 +51,6 @@ pub fn undone_class_change(wanted: &TenantIntent, seen: &TenantSeen) -> Option<S
     let how = if seen.stopped { "stopped" } else { "as it is" };
     (*has != restored)
         .then(|| format!("it got {has} after the restored backup, which has {restored}: it stays {how} until you give it {has} again"))
-}
-
-/// The class that a tenant has, and the class that the backup has for it, if `why` is a message of [`undone_class_change`].
-pub(crate) fn read_undone_class_change(why: &str) -> Option<(&str, &str)> {
-    let (has, rest) = why.strip_prefix("it got ")?.split_once(" after the restored backup, which has ")?;
-    Some((has, rest.split_once(": ")?.0))
 }
 
 /// The condition of a tenant that should run, but must be left as it is; `None` for any other tenant.

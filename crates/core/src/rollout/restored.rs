@@ -7,7 +7,6 @@ use super::{MemberStatus, Rollout, has_failed};
 use crate::command::{Kind, Rejection};
 use crate::id::Name;
 use crate::observed::Trouble;
-use crate::reconcile::read_undone_class_change;
 use crate::state::State;
 use crate::tenant::Tenant;
 
@@ -72,7 +71,7 @@ pub(super) fn check_not_diverged(state: &State, tenant: &Tenant, version: &str) 
 /// The class and version that a tenant keeps against its record. If the record has got another version since the agent's report, the agent
 /// will apply that version.
 fn kept_class<'a>(trouble: Option<&'a Trouble>, tenant: &Tenant) -> Option<&'a str> {
-    let (has, restored) = read_undone_class_change(&trouble?.why)?;
+    let (has, restored) = trouble?.undone_class_change()?;
     (restored.split_once('@') == Some((tenant.spec.class.as_str(), &tenant.spec.version))).then_some(has)
 }
 
@@ -80,7 +79,7 @@ fn kept_class<'a>(trouble: Option<&'a Trouble>, tenant: &Tenant) -> Option<&'a s
 fn diverged<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = Diverged> + 'a {
     let facts = (state.incarnation().0 > 0).then(|| state.records.tenant_facts.iter()).into_iter().flatten();
     facts.filter_map(move |(id, facts)| {
-        read_undone_class_change(&facts.trouble.as_ref()?.why)?;
+        facts.trouble.as_ref()?.undone_class_change()?;
         let tenant = state.tenant_by_id(*id).filter(|tenant| tenant.spec.class == *class && !tenant.phase.is_deleted())?;
         Some(Diverged { has: kept_class(facts.trouble.as_ref(), &tenant)?.to_owned(), tenant })
     })

@@ -128,6 +128,7 @@ fn a_target_is_avoided_while_a_tenant_is_down_there_after_its_move() {
     assert_eq!(report(1, Some((TroubleKind::Waits, "a pod restarts"))), None);
     assert!(report(30, Some((TroubleKind::Waits, "a pod keeps crashing"))).is_some_and(|why| why.contains("tenant b is not ready")));
     assert_eq!(report(1, None), None);
+    assert_eq!(report(1, Some((TroubleKind::Blocked, "it got shop@2 after the restored backup, which has shop@1: it stays"))), None);
 }
 
 #[test]
@@ -142,5 +143,17 @@ fn a_tenant_that_its_target_blocks_returns_before_its_time_is_over() {
             fleet.settle();
             assert_eq!(stage_of(&fleet, "a"), Some(stage));
         }
+    }
+}
+
+#[test]
+fn a_drain_names_a_tenant_that_no_agent_would_move() {
+    let restored = "it got shop@2 after the restored backup, which has shop@1: it stays";
+    for (kind, why) in [(TroubleKind::VolumeLost, "volume data is gone"), (TroubleKind::Blocked, restored)] {
+        let mut fleet = fleet_with(&[("d", "c0")]);
+        fleet.report_facts("d", &[], Some((kind, why)));
+        fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
+        act(&mut fleet);
+        assert!(stage_of(&fleet, "d").is_none() && why_d_stays(&fleet).is_some_and(|stays| stays.contains(why)));
     }
 }
