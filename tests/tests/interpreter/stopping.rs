@@ -389,6 +389,11 @@ async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_le
         agent.until_condition(&with, &Condition::Running).await?;
         assert_eq!(jobs.get("seed").await?.spec.and_then(|spec| spec.completions), Some(completions));
         assert!(agent.kube.observe(&with)?.is_version_unproven, "no controller has ended the Job");
+        // The Job stays as it is if the record is deleted.
+        maps.delete("roadstead-record", &kube::api::DeleteParams::default()).await?;
+        agent.step_until("the record is written again", &with, || async { Ok(maps.get_opt("roadstead-record").await?.is_some()) }).await?;
+        agent.until_condition(&with, &Condition::Running).await?;
+        assert_eq!(jobs.get("seed").await?.spec.and_then(|spec| spec.completions), Some(completions));
         agent.step_until("the Job is pruned", &without, || async { Ok(jobs.get_opt("seed").await?.is_none()) }).await?;
         agent.until_condition(&without, &Condition::Running).await?;
     }

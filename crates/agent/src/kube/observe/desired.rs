@@ -43,7 +43,7 @@ pub(crate) fn desired_body<'a>(
         keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
     }
     if manifest.id.kind == "Job"
-        && ns.recorded().is_some_and(|record| record.skips(manifest))
+        && is_skipped(cluster, ns, manifest)
         && let Some(spec) = body.to_mut()["spec"].as_object_mut()
     {
         spec.insert("completions".to_owned(), 0.into());
@@ -51,6 +51,14 @@ pub(crate) fn desired_body<'a>(
         spec.retain(|field, _| field != "successPolicy" && field != "maxFailedIndexes");
     }
     body
+}
+
+/// Whether a Job must not run. If the record was deleted, only the Job itself shows this. The completions of an `Indexed` Job can change, so
+/// its class may have set them to zero.
+fn is_skipped(cluster: &ClusterState, ns: &NamespaceState, job: &Manifest) -> bool {
+    let was_skipped = |live: &LiveObject| live.managed.to_value()["spec"]["completions"] == 0;
+    ns.recorded().is_some_and(|record| record.skips(job))
+        || job.body["spec"]["completionMode"] != "Indexed" && cluster.object(ns, &job.id).is_some_and(was_skipped)
 }
 
 /// Returns the number and the total bytes of detached claims. The class has dropped the volumes of these claims, but the tenant keeps the
