@@ -90,7 +90,7 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     if !verdicts.is_empty() || !is_running || progress.is_in_doubt() && !rollout.is_undo {
         return verdicts;
     }
-    let (steps, moving) = change_members(state, rollout);
+    let (steps, moving) = change_members(state, rollout, now);
     // Leave moving members behind only if another member has shown that the version works.
     let left_behind = if progress.all.ready > 0 { moving } else { 0 };
     if !steps.is_empty() || progress.begun.waiting > left_behind || !progress.is_settled(now) {
@@ -172,7 +172,7 @@ fn leave_out(state: &State, rollout: &Rollout, id: TenantId, member: &Member) ->
 }
 
 /// The steps for waiting members of the cohorts that have begun, and the number of such members that move.
-fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
+fn change_members(state: &State, rollout: &Rollout, now: Timestamp) -> (Vec<RolloutStep>, u32) {
     let members = || state.members_of(&rollout.class);
     let mut waiting: Vec<_> =
         members().filter(|(_, member)| member.status == MemberStatus::Waiting && member.cohort <= rollout.cohort).collect();
@@ -188,8 +188,13 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
     let failed: Vec<_> = state.failed_versions_of(&rollout.class).map(|(_, failed)| failed).collect();
     let was_broken = |id: TenantId| failed.iter().any(|failed| failed.is_unready(id));
     waiting.sort_by_cached_key(|(id, _)| !was_broken(*id));
-    // Tenants that a failed version has broken try the next one before healthy tenants do.
-    let mut repairs = members().any(|(id, member)| matches!(member.status, MemberStatus::Changing { .. }) && was_broken(id));
+    // Healthy tenants wait for those that a failed version has broken, and for the canaries of a replaced roll-out. Only these have got the
+    // version ahead of their cohort.
+    let mut is_on_trial = members().any(|(id, member)| match member.status {
+        MemberStatus::Changing { was_troubled, .. } => was_broken(id) || member.cohort > rollout.cohort && !was_troubled,
+        MemberStatus::Ready { since } => member.cohort > rollout.cohort && now < since.after(rollout.options.soak),
+        MemberStatus::Waiting | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_) => false,
+    });
     let (mut steps, mut moving) = (Vec::new(), 0);
     for (id, member) in waiting {
         let has_turn = |place: Option<(ClusterId, _)>| {
@@ -207,8 +212,8 @@ fn change_members(state: &State, rollout: &Rollout) -> (Vec<RolloutStep>, u32) {
         let place = tenant.phase.binding().map(|binding| (binding.cluster, binding.shard));
         match delay(state, &tenant) {
             Some(Delay::Moves) => moving += 1,
-            None if has_turn(place) && (!repairs || rollout.is_undo || was_broken(id)) => {
-                repairs |= was_broken(id);
+            None if has_turn(place) && (!is_on_trial || rollout.is_undo || was_broken(id)) => {
+                is_on_trial |= was_broken(id);
                 steps.push(change(state, rollout, member, &tenant));
                 if let Some(place) = place.filter(|_| reports_readiness(state, &tenant)) {
                     *busy.entry(place.0).or_default() += 1;

@@ -202,8 +202,8 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
         }
         RolloutState::Running
             if progress.soaked_at.max(progress.canaries_soaked_at) > now
-                && progress.begun.waiting == 0
-                && rollout.options.soak > Millis(0) =>
+                && rollout.options.soak > Millis(0)
+                && (progress.begun.waiting == 0 || first_delay(state, rollout).is_none()) =>
         {
             format!("the tenants must stay ready for {}{}", rollout.options.soak, first_relapse(state, rollout, now))
         }

@@ -234,6 +234,21 @@ fn an_abort_and_a_new_start_do_not_skip_the_soak_time_of_the_canary() {
 }
 
 #[test]
+fn a_wider_first_cohort_waits_for_the_canary_of_an_aborted_rollout() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("25%,100%"));
+    fleet.must(control(RolloutControl::Abort));
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("75%,100%") });
+    let mut broken = fleet.clone();
+    pass(&mut broken, 600);
+    assert_eq!((having(&broken, "2").len(), state(&broken)), (1, RolloutState::Stopped));
+    all_ready(&mut fleet, "2");
+    assert_eq!(having(&fleet, "2").len(), 1);
+    pass(&mut fleet, 60);
+    assert_eq!(having(&fleet, "2").len(), 3);
+}
+
+#[test]
 fn a_canary_that_breaks_after_its_rollout_is_done_keeps_the_version_from_further_tenants() {
     let mut fleet = fleet_of(4);
     start(&mut fleet, "2", cohorts("25%"));
