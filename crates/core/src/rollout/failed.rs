@@ -85,6 +85,14 @@ pub fn troubled_with(state: &State, class: &Name, version: &str) -> impl Iterato
     troubled.filter_map(|(id, _)| state.tenant_by_id(id)).filter(move |tenant| has_version(tenant, class, version))
 }
 
+/// A tenant that the latest roll-out of a class, an undo, has returned, and that has a trouble.
+#[must_use]
+pub fn troubled_after_undo(state: &State, class: &Name) -> Option<Tenant> {
+    let undo = state.rollout_of(class.as_str()).filter(|latest| latest.is_undo)?;
+    let mut troubled = state.members_of(class).filter(|(id, _)| has_trouble(state, *id)).filter_map(|(id, _)| state.tenant_by_id(id));
+    troubled.find(|tenant| undo.has_changed(state, tenant) && !tenant.phase.is_deleted())
+}
+
 fn has_version(tenant: &Tenant, class: &Name, version: &str) -> bool {
     tenant.spec.class == *class && tenant.spec.version == version && !tenant.phase.is_deleted()
 }

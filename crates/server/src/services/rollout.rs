@@ -13,7 +13,7 @@ use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
     MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, diverged_from, has_failed,
-    later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_canary, troubled_with,
+    later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_after_undo, troubled_canary, troubled_with,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Tenant, TenantSpec};
@@ -79,7 +79,7 @@ impl Rollouts {
             let need = need_for(&chosen_in, &start, may_have_failed);
             if matches!(need, Need::Nothing) {
                 check_records_hold(&chosen_in, &start)?;
-                check_version_runs(&chosen_in, &start)?;
+                if start.is_undo { check_returned_run(&chosen_in, &start.class) } else { check_version_runs(&chosen_in, &start) }?;
             }
             Ok((need, Box::new(start)))
         };
@@ -162,7 +162,7 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     let Start { class, version, options, .. } = start;
     let troubled: Vec<Tenant> = troubled_with(state, class, version).collect();
     let canary = troubled_canary(state, class, version);
-    let Some(name) = troubled.first().or(canary.as_ref()).filter(|_| !start.is_undo).map(|tenant| &tenant.spec.name) else { return Ok(()) };
+    let Some(name) = troubled.first().or(canary.as_ref()).map(|tenant| &tenant.spec.name) else { return Ok(()) };
     let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
     let extent = if canary.is_some() {
         "no tenant runs well with it".to_owned()
@@ -173,6 +173,16 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     };
     let problem = format!(
         "no tenant is left to change, but tenant {name} has or had a trouble with version {version}, and {extent}; see `roadstead events {name}`"
+    );
+    Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
+}
+
+/// Rejects a repeated undo if a tenant that it has returned has a trouble now.
+fn check_returned_run(state: &State, class: &Name) -> Result<(), ApiError> {
+    let Some(Tenant { spec, .. }) = troubled_after_undo(state, class) else { return Ok(()) };
+    let (name, version) = (spec.name, spec.version);
+    let problem = format!(
+        "no tenant has to return, but tenant {name} has a trouble since it returned to version {version}; see `roadstead events {name}`"
     );
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
 }

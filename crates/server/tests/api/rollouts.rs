@@ -154,6 +154,14 @@ async fn only_an_undo_or_an_explicit_update_brings_the_old_version_back() {
     trial.until_version("anvils", "1.0.0").await;
     trial.rollouts.undo_rollout(undo(false)).await.unwrap();
     assert_eq!(trial.read().await.unwrap().state(), State::Running, "a second undo lets the first one go on");
+
+    trial.report_running("anvils", "1.0.0").await;
+    until("the undo ends", || async { trial.read().await.ok().filter(|rollout| rollout.state() == State::Done) }).await;
+    assert_eq!(trial.rollouts.undo_rollout(undo(false)).await.unwrap().into_inner().rollout, None);
+    let trouble = Some(v1::Trouble { kind: v1::trouble::Kind::Waits.into(), why: "a pod crashes".into(), ..Default::default() });
+    trial.report("anvils", "1.0.0", v1::SeenTenant { trouble, ..Default::default() }).await;
+    let refusal = trial.rollouts.undo_rollout(undo(false)).await.unwrap_err();
+    assert!(refusal.message().contains("anvils has a trouble since it returned to version 1.0.0"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
