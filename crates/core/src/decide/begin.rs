@@ -476,7 +476,9 @@ pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, R
         Phase::Moving(moving) if moving.deletion.is_none() && moving.stage == Stage::Soak => refused(
             "its last move is in the soak time; end that with `roadstead migration finish`, or return with `roadstead migration back`",
         ),
-        Phase::Moving(moving) if moving.deletion.is_none() => refused("it moves already"),
+        Phase::Moving(moving) if moving.deletion.is_none() => {
+            refused("it moves already; wait for that move, or end it with `roadstead migration abort`")
+        }
         phase if phase.is_purged() && state.level() >= FeatureLevel::COMPLETE_DRAINS => {
             refused("it has been deleted, and is being removed")
         }
@@ -484,6 +486,12 @@ pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, R
             refused("it has been deleted; undelete it first")
         }
     }
+}
+
+/// The trouble of a tenant, if its agent would refuse every move because of it. Only an operator's `move` tries it anyway.
+pub(crate) fn held_by_trouble(state: &State, tenant: &Tenant) -> Option<String> {
+    let trouble = state.trouble_of(tenant.id)?;
+    (state.has_lost_volume(tenant.id) || trouble.undone_class_change().is_some()).then(|| trouble.why.clone())
 }
 
 pub(super) fn refused(tenant: &Tenant, problem: &str) -> Rejection {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::WorkingCopy;
-use super::begin::{Pass, check_movable, refused};
+use super::begin::{Pass, check_movable, held_by_trouble, refused};
 use super::group::{Members, queued_group};
 use crate::apply::check_stop;
 use crate::command::Rejection;
@@ -15,7 +15,6 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, TenantId};
 use crate::maintenance::{Closed, Schedule, closed_clusters};
 use crate::migration::{AbortCause, MoveOptions, Stage, avoided_targets, recent_obstacles, settled_place};
-use crate::observed::TroubleKind;
 use crate::plan::{MoveState, RunState};
 use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
 use crate::state::State;
@@ -117,12 +116,6 @@ impl WorkingCopy {
             Err(why) => Err(why),
         }
     }
-}
-
-/// The trouble of a tenant, if its agent would refuse every move because of it.
-fn held_by_trouble(state: &State, tenant: &Tenant) -> Option<String> {
-    let trouble = state.trouble_of(tenant.id)?;
-    (trouble.kind == TroubleKind::VolumeLost || trouble.undone_class_change().is_some()).then(|| trouble.why.clone())
 }
 
 /// Whether a tenant has recently stayed in its cluster after an abort, or has returned to it. What an operator did before the drain began

@@ -58,8 +58,8 @@ use crate::tenant::Tenant;
 use crate::time::Timestamp;
 
 pub use admission::{explain_admission, headroom_to_keep};
-pub(crate) use begin::check_movable;
 pub use begin::{QueueReport, QueuedBecause};
+pub(crate) use begin::{check_movable, held_by_trouble};
 pub use clean_up::report_interval;
 pub use drain::{DrainForecast, Stuck, closed_windows_of_drain, forecast_drain, forecast_drain_by, plans_before_drain};
 pub use initiative::{Contacts, leader_principal};

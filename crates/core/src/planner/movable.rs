@@ -4,7 +4,7 @@ use super::proposal::StayReason;
 use super::task::Task;
 use crate::apply::loses_volume_if_stopped;
 use crate::command::Rejection;
-use crate::decide::{check_movable, volume_bytes};
+use crate::decide::{check_movable, held_by_trouble, volume_bytes};
 use crate::history::EventKind;
 use crate::id::{ClusterId, ShardId};
 use crate::migration::{Moving, Side, Stage, blocked_targets, predicted_restart, recent_obstacles};
@@ -80,7 +80,7 @@ fn why_it_stays(task: &Task<'_>, tenant: &Tenant, at: Binding, last_move: Option
         return Some(StayReason::Obstacle("one of its volumes is being deleted, and a stop would destroy it".to_owned()));
     }
     let reported = || reported.map(|what| format!("{what} (found at the last attempt to move it)"));
-    if let Some(what) = (task.snapshot.obstacle)(tenant).or_else(reported) {
+    if let Some(what) = (task.snapshot.obstacle)(tenant).or_else(|| held_by_trouble(task.state, tenant)).or_else(reported) {
         return Some(StayReason::Obstacle(what));
     }
     let until = last_move?.after(task.budget.rest);

@@ -147,11 +147,12 @@ fn a_tenant_that_its_target_blocks_returns_before_its_time_is_over() {
 }
 
 #[test]
-fn a_drain_names_a_tenant_that_no_agent_would_move() {
+fn a_drain_and_a_plan_leave_a_tenant_that_no_agent_would_move() {
     let restored = "it got shop@2 after the restored backup, which has shop@1: it stays";
     for (kind, why) in [(TroubleKind::VolumeLost, "volume data is gone"), (TroubleKind::Blocked, restored)] {
         let mut fleet = fleet_with(&[("d", "c0")]);
         fleet.report_facts("d", &[], Some((kind, why)));
+        assert_eq!(made(&fleet, Purpose::Drain { cluster: name("c0") }).moves, []);
         fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
         act(&mut fleet);
         assert!(stage_of(&fleet, "d").is_none() && why_d_stays(&fleet).is_some_and(|stays| stays.contains(why)));

@@ -6,7 +6,7 @@ use super::draft::{Draft, Limits, REPORT_DELAY, could_take, pattern};
 use super::{MAX_WAITING, buy};
 use crate::command::FeatureLevel;
 use crate::decide::WorkingCopy;
-use crate::decide::begin::{check_movable, close};
+use crate::decide::begin::{check_movable, close, held_by_trouble};
 use crate::group::{Trial, as_one_tenant, groups_of, may_have_companions};
 use crate::history::EventKind;
 use crate::id::{Name, TenantId};
@@ -152,7 +152,7 @@ fn needs_only_room(state: &State, tenant: &Tenant, way: Option<Way>) -> bool {
     };
     takes_part
         && !has_target
-        && !state.has_lost_volume(tenant.id)
+        && held_by_trouble(state, tenant).is_none()
         && way.unwrap_or_else(|| way_of_next_move(state, tenant)) != Way::Reattach
         && !is_obstructed()
 }
