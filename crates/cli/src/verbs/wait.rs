@@ -217,13 +217,19 @@ async fn until(
     let begun = Instant::now();
     let mut waiting: BTreeSet<String> = names.iter().cloned().collect();
     let mut warnings = Warnings::default();
+    let mut clusters = None;
     while !waiting.is_empty() {
+        if clusters.as_deref().is_none_or(|clusters: &[v1::Cluster]| clusters.iter().any(is_unheard)) {
+            // A certificate that may not list clusters relies on the tenant's status.
+            clusters = Some(client.clusters(false).await.unwrap_or_default());
+        }
         let mut why = Vec::new();
         for (name, tenant) in read_tenants(client, &waiting).await? {
             if let Some(tenant) = &tenant {
                 warnings.print_new(client, tenant).await;
             }
-            match reached(&name, tenant.as_ref()) {
+            let is_heard = || tenant.as_ref().map_or(Ok(()), |tenant| check_heard(tenant, clusters.as_deref().unwrap_or_default()));
+            match reached(&name, tenant.as_ref()).and_then(|()| is_heard()) {
                 Ok(()) => drop(waiting.remove(&name)),
                 Err(reason) => why.push(reason),
             }
@@ -234,6 +240,21 @@ async fn until(
         if !waiting.is_empty() {
             tokio::time::sleep(POLL).await;
         }
+    }
+    Ok(())
+}
+
+/// Whether the present leader has had no report from a cluster's agent. The cluster counts as silent only after the policy's `silentAfter`.
+fn is_unheard(cluster: &v1::Cluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| status.has_agent && !status.silent && status.last_contact.is_none())
+}
+
+/// Checks that the phase `Running` of a tenant is not older than the leader's term.
+fn check_heard(tenant: &v1::Tenant, clusters: &[v1::Cluster]) -> Result<(), String> {
+    let running = tenant.status.as_ref().filter(|status| status.phase() == v1::Phase::Running);
+    let Some(cluster) = running.and_then(|status| status.binding.as_ref()).map(|binding| &binding.cluster) else { return Ok(()) };
+    if clusters.iter().any(|known| known.name == *cluster && is_unheard(known)) {
+        return Err(format!("{} may not run: the agent of {cluster} has not reported to the present leader yet", tenant.name));
     }
     Ok(())
 }
@@ -291,6 +312,18 @@ mod tests {
         };
         assert_eq!(check_state("a", Some(&tenant(false))), Ok(()));
         assert!(check_state("a", Some(&tenant(true))).is_err_and(|why| why.contains("restored backup")));
+    }
+
+    #[test]
+    fn a_running_tenant_ends_no_wait_until_its_agent_has_reported_to_the_leader() {
+        let binding = Some(v1::Binding { cluster: "b".to_owned(), ..Default::default() });
+        let status = Some(v1::TenantStatus { phase: v1::Phase::Running.into(), binding, ..Default::default() });
+        let tenant = v1::Tenant { status, ..Default::default() };
+        let check = |name: &str, last_contact| {
+            let status = Some(v1::ClusterStatus { has_agent: true, last_contact, ..Default::default() });
+            check_heard(&tenant, &[v1::Cluster { name: name.to_owned(), status, ..Default::default() }]).is_ok()
+        };
+        assert_eq!([check("b", None), check("b", Some(v1::Contact::default())), check("a", None)], [false, true, true]);
     }
 
     #[tokio::test(start_paused = true)]
