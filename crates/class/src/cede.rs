@@ -27,6 +27,16 @@ pub fn selects_item(step: &str, item: &Value) -> bool {
     step.strip_prefix('[').and_then(|step| step.strip_suffix(']')).is_some_and(|name| name == "*" || item["name"] == name)
 }
 
+/// Whether `value` has the field that a ceded path names, or one of them.
+#[must_use]
+pub fn has_field(value: &Value, path: &[String]) -> bool {
+    let Some((step, rest)) = path.split_first() else { return !value.is_null() };
+    match value.as_array() {
+        Some(items) => items.iter().any(|item| selects_item(step, item) && has_field(item, rest)),
+        None => has_field(&value[step], rest),
+    }
+}
+
 /// Sets a ceded field of `body` to its value in `managed`, because an apply without the field would delete it. Removes the field if
 /// `managed` lacks it. A new item of a list stays as rendered.
 pub fn cede(body: &mut Value, path: &[String], managed: &Value) {

@@ -58,7 +58,7 @@ mod change;
 pub mod import;
 
 pub use budget::{IN_USE_FACTOR, MAX_RENDERED_BYTES, MAX_WORK_BYTES, VALUE_BYTES};
-pub use cede::{adjusted_paths, cede, selects_item};
+pub use cede::{adjusted_paths, cede, has_field, selects_item};
 pub use change::check_change;
 pub use check::{check, is_unreachable, notes, warnings};
 pub use cidr::parse_cidr;

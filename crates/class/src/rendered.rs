@@ -81,14 +81,20 @@ impl SecretPlan {
     }
 }
 
-/// A field that another controller manages, for example an autoscaler. Roadstead sets the field when it creates the object, and ignores the
-/// field afterwards.
+/// A field that another controller manages, for example an autoscaler. Roadstead sets the field when it creates the object or a version
+/// begins to cede it, and ignores the field afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CededField {
     /// Kind and name.
     pub object: String,
     /// Path in the object, for example `["spec", "replicas"]`. For items of lists, see [`crate::selects_item`].
     pub path: Vec<String>,
+}
+
+impl std::fmt::Display for CededField {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.object, self.path.join("."))
+    }
 }
 
 /// A command inside a workload's pod.

@@ -378,6 +378,37 @@ async fn ceded_resources_that_outgrow_the_quota_are_replaced_before_it_shrinks()
 }
 
 #[tokio::test]
+async fn an_undo_restores_the_ceded_fields_that_the_undone_version_has_set() -> Result<()> {
+    const HOME: &str = "undone";
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    let mut job = tenant(80, HOME, Role::Run);
+    let paths = [&["spec", "replicas"][..], &["spec", "template", "spec", "containers", "[*]", "image"]];
+    let fields = paths.map(|path| CededField { object: "Deployment/web".to_owned(), path: path.iter().map(ToString::to_string).collect() });
+    let deployments: Api<Deployment> = Api::namespaced(world.client(), HOME);
+    let versions = [
+        (true, ("one", 2), ("one", 2)),
+        (false, ("two", 1), ("two", 1)),
+        (true, ("one", 2), ("one", 2)),
+        (true, ("three", 3), ("one", 2)),
+        (false, ("four", 4), ("four", 4)),
+        (true, ("one", 2), ("one", 4)),
+    ];
+    for (cedes, (image, replicas), expected) in versions {
+        let mut web = deployment(HOME, 80);
+        web.body["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image);
+        web.body["spec"]["replicas"] = json!(replicas);
+        world.change(&mut job, |rendered| {
+            rendered.ceded = if cedes { fields.to_vec() } else { Vec::new() };
+            rendered.parts.insert(Part::Workloads, vec![web]);
+        });
+        world.until_reason(&job, "Deployment/web: ").await?;
+        let spec = json!(deployments.get("web").await?)["spec"].take();
+        assert_eq!(json!([spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]]), json!(expected), "after {image}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_pod_below_a_partition_keeps_its_config_map() -> Result<()> {
     const HOME: &str = "partition";
     let world = World::start(Options { controllers: false, ..Options::default() }).await?;

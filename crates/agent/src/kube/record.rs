@@ -65,6 +65,9 @@ pub(crate) struct Record {
     /// The class versions that the tenant has left, in the order in which it last left them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier: Vec<EarlierVersion>,
+    /// The fields that were ceded when the workloads were last applied, as [`ceded_fields`]. Earlier agents have not recorded them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ceded: Option<BTreeSet<String>>,
 }
 
 /// A class version that a tenant has left.
@@ -173,6 +176,11 @@ pub(crate) fn job_key(job: &Manifest) -> String {
     format!("{}/{}", job.id.name, &blake3::hash(job.body["spec"]["template"].to_string().as_bytes()).to_hex()[..16])
 }
 
+/// The ceded fields of a rendering, as in `Deployment/web:spec.replicas`.
+pub(crate) fn ceded_fields(rendered: &Rendered) -> BTreeSet<String> {
+    rendered.ceded.iter().map(ToString::to_string).collect()
+}
+
 /// The rendered Jobs that need not run again after they have completed. A Job whose role allows writes may create objects, which do not move.
 pub(crate) fn skippable_jobs(rendered: &Rendered) -> Vec<&Manifest> {
     let all: Vec<&Manifest> = rendered.manifests().collect();
@@ -250,6 +258,7 @@ impl Record {
             let generated = matches!(plan.source, roadstead_class::SecretSource::Generate { .. });
             record.secrets.entry(plan.manifest.id.name.clone()).or_default().generated |= generated;
         }
+        record.ceded.get_or_insert_with(|| ceded_fields(rendered));
         record
     }
 

@@ -21,6 +21,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::managed_fields::{has_stop_fields, is_kept_by_stop};
+use crate::kube::observe::differences::awaits_first_value;
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt};
 
@@ -45,7 +46,8 @@ impl TenantWork<'_> {
         let key = format!("sent-{}", copy.migration);
         let before = stored.remove(&key).unwrap_or_default();
         let mut values = before.clone();
-        for Manifest { id, body } in rendered.part(Part::Workloads).filter(|manifest| rendered.ceded_of(&manifest.id).next().is_some()) {
+        for manifest in rendered.part(Part::Workloads).filter(|manifest| rendered.ceded_of(&manifest.id).next().is_some()) {
+            let Manifest { id, body } = manifest;
             let (_, api) = self.writer.api(id, &self.namespace)?;
             let Some(object) = call_opt(&id.to_string(), api.get(&id.name)).await? else { continue };
             let managed = object.metadata.managed_fields.as_deref().unwrap_or_default();
@@ -59,6 +61,14 @@ impl TenantWork<'_> {
                     noted.as_ref().filter(|_| field.path.len() == 2).or(before.get(&id.to_string())).unwrap_or(body),
                 );
             }
+            // A stopped tenant may have got a version that is not applied yet.
+            self.read(|cluster| {
+                let ns = cluster.namespaces.get(&self.namespace)?;
+                let live = cluster.object(ns, id)?;
+                let fields = rendered.ceded_of(id).filter(|field| awaits_first_value(ns, manifest, field, live));
+                fields.for_each(|field| cede(&mut found, &field.path, body));
+                Some(())
+            });
             values.insert(id.to_string(), found);
         }
         let text = json!(values).to_string();
@@ -81,6 +91,7 @@ impl TenantWork<'_> {
         let Some(values) = self.stored_fields().await?.remove(RECEIVED) else { return Ok(()) };
         let rendered = self.rendered()?;
         self.update_record(true).await?;
+        self.record_ceded(true).await?;
         for manifest in rendered.part(Part::Workloads) {
             match self.put_with(rendered, manifest, &values).await {
                 Err(Failed::Refused(_)) => {

@@ -34,6 +34,7 @@ impl TenantWork<'_> {
         }
         self.update_record(part == Part::Workloads).await?;
         if part == Part::Workloads {
+            self.record_ceded(false).await?;
             self.prune_early(rendered).await?;
         }
         let mut held = None;
@@ -51,6 +52,9 @@ impl TenantWork<'_> {
         }
         if let Some(why) = held {
             return Err(errors::retry(why));
+        }
+        if part == Part::Workloads {
+            self.record_ceded(true).await?;
         }
         let is_waiting = |manifest: &Manifest| self.live(&manifest.id).is_none_or(|live| live.not_ready.is_some());
         if in_sync && !rendered.part(part).any(is_waiting) {

@@ -112,6 +112,14 @@ impl TenantWork<'_> {
         if record == known { Ok(()) } else { self.write_record(&record).await }
     }
 
+    /// Records which fields are ceded. Until the workloads are applied, only those stay that the present version cedes too.
+    pub(super) async fn record_ceded(&self, is_applied: bool) -> Result<(), Failed> {
+        let (known, mut ceded) = (self.read_record().await?, record::ceded_fields(self.rendered()?));
+        let Some(before) = &known.ceded else { return Ok(()) };
+        ceded.retain(|field| is_applied || before.contains(field));
+        if ceded == *before { Ok(()) } else { self.write_record(&Record { ceded: Some(ceded), ..known }).await }
+    }
+
     /// Keeps a return to an earlier class version, as in an undo, from running its completed Jobs again over the tenant's data.
     fn note_version(&self, record: &mut Record) -> Result<(), Failed> {
         let (rendered, class) = (self.rendered()?, self.desired.intent.class_version());

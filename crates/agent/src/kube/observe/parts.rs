@@ -15,6 +15,7 @@ use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::Drift;
 use crate::kube::object::{Extra, LiveObject, secrets};
+use crate::kube::record::ceded_fields;
 use crate::kube::store::{Confirmed, RESULT_VALID, Served};
 
 /// What the comparison of a part has found so far.
@@ -145,10 +146,14 @@ impl Comparison<'_> {
         old_pods::prunable(self.cluster, self.ns, part, rendered).next().is_some()
     }
 
-    /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod or the version is missing in it.
+    /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod, the version or
+    /// its ceded fields are missing in it.
     fn is_record_outdated(&self, desired: &DesiredTenant, rendered: &Rendered) -> bool {
         let Some(record) = &self.ns.record else { return true };
         if !is_vanished_recorded(self.cluster, self.ns) || record.lacks_version(&desired.intent.class_version(), rendered) {
+            return true;
+        }
+        if record.ceded.as_ref().is_some_and(|ceded| *ceded != ceded_fields(rendered)) {
             return true;
         }
         let objects = rendered.parts.values().flatten().all(|manifest| record.objects.iter().any(|object| object.is(&manifest.id)));
