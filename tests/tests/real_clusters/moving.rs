@@ -52,6 +52,8 @@ async fn tenants_move_with_all_their_data_and_run_in_one_cluster_at_a_time() -> 
         site.cluster.import_postgres()?;
     }
     let (mut red, mut blue) = tokio::try_join!(Cloud::start(red, &disks, 96 << 20), Cloud::start(blue, &disks, 64 << 20))?;
+    blue.site.cluster.kubectl(&["create", "-f", &document("moving/keys.yaml")])?;
+    blue.site.cluster.kubectl(&["wait", "--for=condition=Established", "--timeout=300s", "crd/keys.vault.example"])?;
     let mut relay = Relay::start(&group, SocketAddr::new(red.site.cluster.plane().address().ip(), free_address()?.port()))?;
     for Cloud { site, .. } in [&mut red, &mut blue] {
         // `join` must find the kubelets' folder by itself.

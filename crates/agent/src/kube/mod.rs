@@ -15,6 +15,7 @@
 //! | `secret_key` | stores the key for the secrets that callers give to tenants |
 //! | `actions` | creates, changes, stops and deletes a tenant's objects |
 //! | `copies` | copies the volumes of tenants that move to another cluster |
+//! | `custom_kinds` | finds the custom kinds that a namespace can hold |
 //! | `obstacles` | finds what prevents a move, before anything is copied |
 
 mod client;
@@ -31,6 +32,7 @@ mod fence;
 mod secret_key;
 mod actions;
 pub mod copies;
+mod custom_kinds;
 mod obstacles;
 #[cfg(test)]
 mod tests;
@@ -48,6 +50,8 @@ use roadstead_seal::ClusterKey;
 use tokio::sync::watch::{self, Receiver};
 use tokio::task::JoinSet;
 use tracing::warn;
+
+pub use self::custom_kinds::custom_kinds;
 
 use self::actions::{StopTimers, TenantWork, Writer, is_stop_over};
 pub use self::client::{client, client_through, retrying_client};

@@ -80,6 +80,14 @@ impl KubeCluster {
         Ok(())
     }
 
+    /// The custom kinds that the cluster serves in namespaces.
+    ///
+    /// # Errors
+    /// Errors of the API server.
+    pub async fn custom_kinds(&self) -> Result<Vec<ApiResource>, Failure> {
+        roadstead_agent::kube::custom_kinds(&self.client).await.map_err(|error| failed("look for custom kinds", &error))
+    }
+
     async fn find(&self, api_version: &str, kind: &str) -> Result<Option<(ApiResource, Scope)>, Failure> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         match pinned_kind(&self.client, &GroupVersionKind::gvk(group, version, kind)).await {

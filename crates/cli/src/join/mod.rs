@@ -111,6 +111,8 @@ pub struct AgentSpec {
     pub runs_commands: bool,
     /// Rights from an earlier `join` that the named classes do not need, but that the agent keeps.
     pub kept_rights: Vec<rights::Rule>,
+    /// The custom kinds that the cluster serves in namespaces. Empty if the cluster was not asked.
+    pub custom_kinds: Vec<kube::api::ApiResource>,
     /// The agent's certificate for the placement service.
     pub certificate: Certificate,
     /// Whether classes may have `podSecurity: privileged`.
@@ -123,8 +125,22 @@ impl AgentSpec {
     pub fn new(cluster: String, settings: AgentSettings, needed: ClassNeeds, certificate: Certificate) -> Self {
         let AgentSettings { cluster: _, image, servers, certificate_secret: _, privileged, site, capacity, behaviour, moves } = settings;
         let ClassNeeds { kinds, runs_commands, known: _, storage_kinds: _, notes: _ } = needed;
-        let (image, kept_rights) = (image.unwrap_or_else(|| IMAGE.to_owned()), Vec::new());
-        Self { cluster, image, servers, site, capacity, behaviour, moves, kinds, runs_commands, kept_rights, certificate, privileged }
+        let (image, kept_rights, custom_kinds) = (image.unwrap_or_else(|| IMAGE.to_owned()), Vec::new(), Vec::new());
+        Self {
+            cluster,
+            image,
+            servers,
+            site,
+            capacity,
+            behaviour,
+            moves,
+            kinds,
+            runs_commands,
+            kept_rights,
+            custom_kinds,
+            certificate,
+            privileged,
+        }
     }
 
     /// All manifests in the order of their creation: the policies that limit the agent's account, then the account's rights, then the pods.
@@ -199,6 +215,7 @@ pub(crate) mod tests {
             kinds: BTreeMap::new(),
             runs_commands: false,
             kept_rights: Vec::new(),
+            custom_kinds: Vec::new(),
             certificate: Certificate::Secret("given".to_owned()),
             privileged: false,
         }

@@ -162,6 +162,10 @@ impl<'a> RuleInputs<'a> {
 pub fn manifests(agent: &AgentSpec) -> Vec<Value> {
     let mut everywhere = rules(&RuleInputs::of(agent));
     everywhere.extend(agent.kept_rights.iter().cloned());
+    for kinds in agent.custom_kinds.chunk_by(|a, b| a.group == b.group).filter(|_| agent.moves.is_allowed()) {
+        let plurals: Vec<&str> = kinds.iter().map(|kind| kind.plural.as_str()).collect();
+        everywhere.push(rule(&kinds[0].group, &plurals, &["list"], "naming the objects that a move does not copy"));
+    }
     let own = [
         rule("coordination.k8s.io", &["leases"], &["get", "create", "update", "patch"], "which of the two replicas is active"),
         rule("", &["configmaps"], &["get", "create", "update", "patch"], "the newest generation that was acted on"),

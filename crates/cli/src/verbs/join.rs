@@ -198,6 +198,7 @@ impl Join {
         match kube {
             Some(kube) => {
                 agent.kept_rights = self.kept_rights(&kube, &agent, known).await?;
+                agent.custom_kinds = kube.custom_kinds().await?;
                 write(&kube, &agent, self.dry_run).await
             }
             None => self.print(&agent),

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
 use kube::Api;
-use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, PostParams};
 use roadstead_class::RECORD_CONFIG_MAP;
 use roadstead_tests::cli;
 use roadstead_tests::group::Group;
@@ -48,12 +48,13 @@ pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -
         ensure!(requested == (64 << 20).to_string().as_str() || requested == "64Mi", "the target's claim {volume} requests {requested}");
     }
     secrets.create(&PostParams::default(), &serde_json::from_value(json!({"metadata": {"name": "late"}}))?).await?;
+    let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("vault.example", "v1", "Key"));
+    let keys = Api::<DynamicObject>::namespaced_with(home.site.client.clone(), &home.site.namespace_of(TENANT).await?, &kind);
+    keys.create(&PostParams::default(), &DynamicObject::new("late", &kind)).await?;
     cli::run(group, 1, &["migration", "switch", TENANT])?;
     arrives(&stages, home, away).await?;
-    ensure!(
-        cli::run(group, 1, &["events", TENANT])?.contains("Secret/late"),
-        "an object that was created just before the stop is not named"
-    );
+    let events = cli::run(group, 1, &["events", TENANT])?;
+    ensure!(events.contains("copied: Key/late, Secret/late"), "objects that were created just before the stop are not named: {events}");
     secrets.delete("late", &DeleteParams::default()).await?;
     until_job_has(away, 0).await?;
     let nodes: BTreeSet<String> = nodes_by_claim(&away.site.pods_of(TENANT).await?).into_values().collect();

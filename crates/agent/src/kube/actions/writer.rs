@@ -14,14 +14,11 @@ use crate::interpreter::Failed;
 use crate::kube::Drift;
 use crate::kube::errors::{self, REQUEST_TIMEOUT};
 use crate::kube::object::LiveObject;
-use crate::kube::object::managed_fields::{MANAGER, STOP_MANAGER};
+use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER};
 use crate::kube::object::secrets::SlimSecret;
 use crate::kube::requests::{api, call_opt};
 use crate::kube::store::{KindId, Store};
 use crate::notices::Notices;
-
-/// Prefix of the field managers that `kubectl` uses, such as `kubectl-edit` and `kubectl-client-side-apply`.
-const KUBECTL: &str = "kubectl";
 
 /// What the actions of all tenants share.
 pub(crate) struct Writer {

@@ -5,7 +5,7 @@
 //!   (in the quota), `guard` (whether a target may write).
 //! - Pods: `pods` (starts and ends them), `mounter` (keeps the right pods running), `keeper` (removes the pods of ended copies).
 //! - Copying: `totals` (one result for all volumes), `connection` (orders for a mover), `stream` (one volume), `exchange` (the list of volumes),
-//!   `left_behind` (objects that do not move), `rounds` (one side of a copy).
+//!   `listing` and `left_behind` (objects that do not move), `rounds` (one side of a copy).
 
 pub(crate) mod volumes;
 mod layout;
@@ -14,6 +14,7 @@ pub mod manifests;
 pub(crate) mod room;
 mod guard;
 mod left_behind;
+mod listing;
 mod pods;
 mod mounter;
 mod keeper;

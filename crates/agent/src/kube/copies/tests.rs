@@ -292,6 +292,8 @@ fn secrets_and_config_maps_that_were_created_by_hand_are_named() {
     let note = |objects: &[_]| left_behind::note(objects.iter().map(|(kind, metadata)| (*kind, metadata)), &rendered, &record);
     assert!(note(&objects).unwrap().ends_with("not copied: Secret/by-hand, ConfigMap/tls, Secret/of-db"));
     assert_eq!(note(&objects[1..4]), None);
+    let with_owner = [("Widget", from_value(json!({"name": "w"})).unwrap()), objects[2].clone()];
+    assert!(note(&with_owner).unwrap().ends_with("not copied: Widget/w, Secret/of-operator"));
 }
 
 #[test]
@@ -304,6 +306,23 @@ fn keys_that_others_have_added_are_named_unless_they_move() {
     let secrets = ["texts", "db"].map(|name| from_value(json!({"name": name, "managedFields": managed})).unwrap());
     let note = left_behind::added_keys(secrets.iter().map(|secret| ("Secret", secret)), &record);
     assert!(note.unwrap().ends_with("not copied: added of Secret/texts"));
+}
+
+#[test]
+fn a_cron_job_that_was_suspended_by_hand_is_named_unless_the_field_is_ceded() {
+    let id = roadstead_class::ObjectId { api_version: "batch/v1".to_owned(), kind: "CronJob".to_owned(), name: "night".to_owned() };
+    let manifests = vec![roadstead_class::Manifest { id, body: json!({}) }];
+    let mut rendered = Rendered { parts: [(roadstead_core::reconcile::Part::Workloads, manifests)].into(), ..Rendered::default() };
+    let fields = json!({"f:spec": {"f:suspend": {}}, "f:metadata": {"f:labels": {"f:team": {}}}});
+    let note = |manager: &str, rendered: &Rendered| {
+        let job = json!({"name": "night", "managedFields": [{"manager": manager, "fieldsV1": fields}]});
+        left_behind::edited_fields([("CronJob", &from_value(job).unwrap())].into_iter(), rendered)
+    };
+    assert!(note("kubectl-patch", &rendered).unwrap().ends_with(": CronJob/night:metadata.labels.team, CronJob/night:spec.suspend"));
+    assert_eq!(note(crate::kube::object::managed_fields::STOP_MANAGER, &rendered), None);
+    rendered.ceded =
+        vec![roadstead_class::CededField { object: "CronJob/night".to_owned(), path: ["spec", "suspend"].map(str::to_owned).into() }];
+    assert_eq!(note("a-controller", &rendered), None);
 }
 
 #[test]

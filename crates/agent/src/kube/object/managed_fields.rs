@@ -15,6 +15,8 @@ pub(crate) const MANAGER: &str = "roadstead";
 /// The field manager for the fields that keep a stopped tenant's workloads at zero replicas. The fields are released when the tenant runs
 /// again.
 pub(crate) const STOP_MANAGER: &str = "roadstead-rest";
+/// Prefix of the field managers that `kubectl` uses, such as `kubectl-edit` and `kubectl-client-side-apply`.
+pub(crate) const KUBECTL: &str = "kubectl";
 
 /// Fields that Roadstead manages, as a tree.
 #[derive(Clone, Debug, PartialEq)]
