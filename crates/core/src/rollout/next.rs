@@ -188,11 +188,11 @@ fn change_members(state: &State, rollout: &Rollout, now: Timestamp) -> (Vec<Roll
     let failed: Vec<_> = state.failed_versions_of(&rollout.class).map(|(_, failed)| failed).collect();
     let was_broken = |id: TenantId| failed.iter().any(|failed| failed.is_unready(id));
     waiting.sort_by_cached_key(|(id, _)| !was_broken(*id));
-    // Healthy tenants wait for those that a failed version has broken, and for the canaries of a replaced roll-out. Only these have got the
-    // version ahead of their cohort.
+    // Healthy tenants wait for those that a failed version has broken, and for the canaries of a replaced roll-out.
+    let is_taken_over = |member: &Member, since| member.cohort > rollout.cohort || since < rollout.started_at;
     let mut is_on_trial = members().any(|(id, member)| match member.status {
-        MemberStatus::Changing { was_troubled, .. } => was_broken(id) || member.cohort > rollout.cohort && !was_troubled,
-        MemberStatus::Ready { since } => member.cohort > rollout.cohort && now < since.after(rollout.options.soak),
+        MemberStatus::Changing { since, was_troubled } => was_broken(id) || is_taken_over(member, since) && !was_troubled,
+        MemberStatus::Ready { since } => is_taken_over(member, since) && now < since.after(rollout.options.soak),
         MemberStatus::Waiting | MemberStatus::Unverified | MemberStatus::Failed { .. } | MemberStatus::Skipped(_) => false,
     });
     let (mut steps, mut moving) = (Vec::new(), 0);

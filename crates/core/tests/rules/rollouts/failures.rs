@@ -238,6 +238,10 @@ fn a_wider_first_cohort_waits_for_the_canary_of_an_aborted_rollout() {
     let mut fleet = fleet_of(4);
     start(&mut fleet, "2", cohorts("25%,100%"));
     fleet.must(control(RolloutControl::Abort));
+    let mut single = fleet.clone();
+    pass(&mut single, 3);
+    start(&mut single, "2", cohorts("100%"));
+    assert_eq!(having(&single, "2").len(), 1);
     start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("75%,100%") });
     let mut broken = fleet.clone();
     pass(&mut broken, 600);
