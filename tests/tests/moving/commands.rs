@@ -121,6 +121,8 @@ async fn a_closed_window_holds_the_migration_that_get_and_describe_show(world: &
         says(&world.run(&["describe", "migration", "anvils"])?, &["Soak since", "migration back anvils"])
     })
     .await?;
+    let refusal = world.run(&["delete", "cluster", FIRST]).err().context("a cluster with old volumes was deleted")?;
+    says(&refusal.to_string(), &["with only an old copy: 1"])?;
     world.run(&["migration", "finish", "anvils"])?;
     until_settled(world, &["anvils"], SECOND).await
 }

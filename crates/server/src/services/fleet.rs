@@ -76,6 +76,7 @@ impl Fleet {
             all += 1;
             match tenant.phase {
                 _ if tenant.old_copy_in(cluster.id).is_some() => moved += 1,
+                Phase::Moving(moving) if moving.stage.is_switched() && moving.source.cluster == cluster.id => moved += 1,
                 Phase::Retained { .. } | Phase::Releasing { purge: false, .. } => retained += 1,
                 Phase::Purging { .. } | Phase::Releasing { purge: true, .. } => leaving += 1,
                 Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) => {}
