@@ -86,6 +86,7 @@ pub(crate) use rollout::{check_rollout_control, member_becoming_idle, member_bec
 pub(crate) use rollout_start::{check_rollout_start, check_rollout_stop};
 pub(crate) use secret::{check_secret, has_news_about_secrets};
 pub(crate) use shared_storage::awaits_choice;
+pub use stops::keep_endangered_tenants_running;
 pub(crate) use stops::{check_abort, check_stop, loses_volume_if_stopped};
 pub(crate) use tenant::{check_adopt, check_quota_with, check_undelete, check_update, find_tenant};
 

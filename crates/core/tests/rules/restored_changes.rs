@@ -14,7 +14,7 @@ use roadstead_core::reconcile::{
 use roadstead_core::request::Ask;
 use roadstead_core::request::ObservedPhase::Running;
 use roadstead_core::rollout::{RolloutAsk, RolloutControl, RolloutOptions, diverged_from, left_by_restore, select, select_undo};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::tenant::{Desired, TenantSpec};
 
 use super::common::*;
 use super::moving_fleet::OPTIONS;
@@ -238,4 +238,17 @@ fn a_change_that_the_backup_contains_or_that_was_undone_blocks_nothing() {
     for seen in [claimed(&fleet, behind.class_mark.as_ref()), behind] {
         assert!(actions(&restored_and_reported(&backup), &seen).contains(&Action::Put(Part::Workloads)));
     }
+}
+
+#[test]
+fn a_restore_does_not_hibernate_a_tenant_whose_volume_is_being_deleted() {
+    let mut group = fleet_with(&[("a", "c0"), ("b", "c0")]);
+    let mut backup = group.clone();
+    for tenant in ["a", "b"] {
+        let spec = TenantSpec { desired: Desired::Hibernated, ..backup.tenant(tenant).spec };
+        backup.must(Ask::UpdateTenant { spec: Box::new(spec), expected: None });
+    }
+    group.report_facts("a", &[], Some((TroubleKind::VolumeDeleting, "volume data is being deleted")));
+    let restored = restore_into(&group, &backup);
+    assert_eq!(["a", "b"].map(|tenant| restored.tenant(tenant).spec.desired), [Desired::Running, Desired::Hibernated]);
 }
