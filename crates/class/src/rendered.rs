@@ -179,9 +179,13 @@ pub struct Rendered {
 /// A container without a probe is ready even if it exits at once, so it proves to work only by running for this time.
 const TIME_WITHOUT_PROBE: Millis = Millis::from_secs(8);
 
-/// Whether all containers of these workloads have probes. Local processes that stand for no container have none.
+/// Whether all containers and sidecars of these workloads have probes. Local processes that stand for no container have none.
 pub(crate) fn has_probes<'a>(workloads: impl Iterator<Item = &'a Value>, has_processes: bool) -> bool {
-    let mut containers = workloads.filter_map(|body| body["spec"]["template"]["spec"]["containers"].as_array()).flatten().peekable();
+    let running = |body: &'a Value| {
+        let list = |name: &str| body["spec"]["template"]["spec"][name].as_array().into_iter().flatten();
+        list("containers").chain(list("initContainers").filter(|container| container["restartPolicy"] == "Always"))
+    };
+    let mut containers = workloads.flat_map(running).peekable();
     let has_only_processes = containers.peek().is_none() && has_processes;
     !has_only_processes && containers.all(|container| container["readinessProbe"].is_object() || container["startupProbe"].is_object())
 }
@@ -222,5 +226,22 @@ impl Rendered {
         let secrets = self.secrets.iter().map(|secret| &secret.manifest);
         let bounds = std::iter::once(&self.namespace).chain(part(Part::Bounds));
         bounds.chain(part(Part::Secrets)).chain(secrets).chain(self.volumes.values()).chain(part(Part::Workloads)).chain(part(Part::Routes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::has_probes;
+
+    #[test]
+    fn a_sidecar_needs_a_probe_but_an_init_container_does_not() {
+        let with = |init| {
+            let body = json!({"spec": {"template": {"spec": {"containers": [{"readinessProbe": {}}], "initContainers": [init]}}}});
+            has_probes([&body].into_iter(), false)
+        };
+        assert!(with(json!({})) && with(json!({"restartPolicy": "Always", "startupProbe": {}})));
+        assert!(!with(json!({"restartPolicy": "Always"})));
     }
 }
