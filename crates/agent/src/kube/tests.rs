@@ -301,6 +301,19 @@ fn a_pod_on_a_cordoned_node_holds_a_stop_back_if_it_has_volumes_or_no_other_node
 }
 
 #[test]
+fn a_finalizer_holds_a_stop_back_if_the_next_pod_needs_the_same_name() {
+    let obstacle = |kind: &str| {
+        let owners = json!([{"apiVersion": "apps/v1", "kind": kind, "name": "db", "uid": "u", "controller": true}]);
+        let pod = json!({"metadata": {"ownerReferences": owners, "finalizers": ["example.com/hold"]}, "status": {"phase": "Running"}});
+        let mut ns = NamespaceState::default();
+        ns.pods.insert("db-0".into(), SlimPod::of(&serde_json::from_value(pod).unwrap()));
+        super::observe::old_pods::with_finalizer(&ns)
+    };
+    assert!(obstacle("StatefulSet").unwrap().starts_with("pod db-0 has the finalizer example.com/hold"));
+    assert_eq!(obstacle("ReplicaSet"), None);
+}
+
+#[test]
 fn a_vanished_pod_blocks_the_stop_until_its_node_is_back_or_deleted_and_the_record_is_updated() {
     let (mut cluster, mut ns) = (ClusterState::default(), NamespaceState::default());
     let pod = VanishedPod { pod: "db-0".to_owned(), node: "far".to_owned() };

@@ -17,7 +17,7 @@ pub(super) fn refusal(cluster: &ClusterState, namespace: &str, tenant: TenantId,
     if !ns.object.as_ref().is_some_and(|object| object.receiving) {
         return Some("the tenant was started here in this epoch".to_owned());
     }
-    if let Some((name, _)) = ns.pods.iter().find(|(_, pod)| !pod.is_named_holder) {
+    if let Some((name, _)) = ns.pods.iter().find(|(_, pod)| !pod.is_named_holder && !pod.lingers) {
         return Some(format!("pod {name} exists"));
     }
     match stop_blocker(cluster, ns)? {

@@ -256,6 +256,7 @@ fn only_volumes_that_the_tenant_has_not_used_receive_data() {
     };
     let receiving = || json!({crate::kube::observe::namespace::RECEIVING: "true"});
     assert_eq!(refusal(receiving(), 0, Some(SlimPod { is_named_holder: true, ..SlimPod::default() })), None);
+    assert_eq!(refusal(receiving(), 0, Some(SlimPod { lingers: true, ..SlimPod::default() })), None);
     assert!(refusal(json!({}), 0, None).unwrap().contains("was started here"));
     assert!(refusal(receiving(), 1, None).unwrap().contains("is not claimed"));
     assert_eq!(refusal(receiving(), 0, pod("n1", true, false)).unwrap(), "pod db exists");

@@ -17,6 +17,8 @@ pub(crate) struct SlimPod {
     pub(crate) deleting: bool,
     /// Whether the pod's node has ended all containers and has removed the pod, but a finalizer keeps it in the API.
     pub(crate) lingers: bool,
+    /// The first finalizer of a StatefulSet's pod. The pod's successor has the same name, so it must wait for the finalizer.
+    pub(crate) finalizer: Option<Box<str>>,
     /// Whether the pod was deleted, and a container has ended by SIGKILL.
     pub(crate) killed: bool,
     /// Whether the pod's phase is `Running`, so its volumes are mounted.
@@ -50,6 +52,7 @@ impl SlimPod {
             succeeded: phase == Some("Succeeded"),
             deleting: pod.metadata.deletion_timestamp.is_some(),
             lingers: lingers(pod),
+            finalizer: pod.finalizers().first().filter(|_| owner(pod).starts_with("StatefulSet/")).map(|name| name.as_str().into()),
             killed: pod.metadata.deletion_timestamp.is_some() && pod.status.iter().flat_map(containers).any(is_killed),
             started: phase == Some("Running"),
             grace_seconds: grace_seconds(pod),

@@ -113,6 +113,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.stop_obstacle = foreign_work(cluster, ns).map(|work| work.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     seen.stop_obstacle = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::on_cordoned_node(cluster, ns));
+    seen.stop_obstacle = seen.stop_obstacle.take().or_else(|| old_pods::with_finalizer(ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     seen.warning = seen.warning.take().or_else(|| Some(jobs::failed_runs(cluster, ns, rendered?).next()?.why));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);

@@ -1,5 +1,5 @@
 //! Finds what Kubernetes does not replace in time, or not at all: pods and objects of an earlier class version or run, and pods on a
-//! cordoned node.
+//! cordoned node or with a finalizer.
 
 use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales, uses_claim};
 use roadstead_core::reconcile::Part;
@@ -96,6 +96,13 @@ pub(crate) fn on_cordoned_node(cluster: &ClusterState, ns: &NamespaceState) -> O
         let node = pod.node.as_deref().filter(|node| cluster.is_cordoned(node) && (!pod.claims.is_empty() || !has_open_node()))?;
         Some(format!("pod {name} runs on the cordoned node {node}, and may find no node if the move fails; run `kubectl uncordon {node}`"))
     })
+}
+
+/// Names a serving pod of a StatefulSet that a finalizer might keep after a stop, so that no pod could take its place.
+pub(crate) fn with_finalizer(ns: &NamespaceState) -> Option<String> {
+    let mut serving = ns.pods.iter().filter(|(_, pod)| pod.has_running_containers());
+    let (name, finalizer) = serving.find_map(|(name, pod)| Some((name, pod.finalizer.as_ref()?)))?;
+    Some(format!("pod {name} has the finalizer {finalizer}; if the move fails, the pod cannot start again until that is removed"))
 }
 
 /// The objects that are no longer rendered, and could keep the rendered workloads from ever becoming ready: Jobs and CronJobs that still work
