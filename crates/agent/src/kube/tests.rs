@@ -301,6 +301,21 @@ fn a_pod_on_a_cordoned_node_holds_a_stop_back_if_it_has_volumes_or_no_other_node
 }
 
 #[test]
+fn a_workload_that_is_not_ready_serves_while_one_of_its_pods_is() {
+    let kind = Kind { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned() };
+    let object = serde_json::from_value(json!({"metadata": {"name": "web"}, "spec": {"replicas": 2}})).unwrap();
+    let live = super::object::LiveObject::of(&kind, object, &store().names);
+    let id = roadstead_class::ObjectId { api_version: kind.api_version, kind: kind.kind, name: "web".to_owned() };
+    let serves = |owner: &str, trouble: Option<&str>| {
+        let mut ns = NamespaceState::default();
+        ns.pods.insert("web-1".into(), SlimPod { started: true, trouble: trouble.map(Box::from), ..pod(owner, "node", false) });
+        super::observe::old_pods::is_serving(&ns, &id, &live)
+    };
+    assert!(serves("Deployment/web", None));
+    assert!(!serves("Deployment/web", Some("it is not ready")) && !serves("Deployment/other", None));
+}
+
+#[test]
 fn a_finalizer_holds_a_stop_back_if_the_next_pod_needs_the_same_name() {
     let obstacle = |kind: &str| {
         let owners = json!([{"apiVersion": "apps/v1", "kind": kind, "name": "db", "uid": "u", "controller": true}]);

@@ -13,10 +13,9 @@ use serde_json::{Value, json};
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors;
-use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
-use crate::kube::observe::old_pods::holding_volumes;
+use crate::kube::observe::old_pods::{holding_volumes, is_serving};
 use crate::kube::observe::switching::{includes, may_leave_pods};
 use crate::kube::preflight::admission::{self, Admission};
 use crate::kube::preflight::nodes::Needs;
@@ -53,7 +52,8 @@ impl TenantWork<'_> {
         let old = self.live(id).filter(|_| id.kind == "Service" && body["spec"]["clusterIP"] != "None")?.managed.to_value();
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
         let stale = self.stale(Part::Workloads, rendered);
-        let is_renamed = stale.iter().any(|(id, live)| scales(&id.kind) && is_serving(live) && loses(&live.managed.to_value()));
+        let serves = |id, live| self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| is_serving(ns, id, live)));
+        let is_renamed = stale.iter().any(|(id, live)| scales(&id.kind) && serves(id, live) && loses(&live.managed.to_value()));
         let may_leave = may_leave_pods(&old, body);
         let mut selected = rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && selects(body, &workload.body));
         let awaited = selected.find(|workload| {
@@ -71,7 +71,7 @@ impl TenantWork<'_> {
         self.read(|cluster| {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return false };
             let Some(live) = cluster.object(ns, &workload.id) else { return false };
-            live.is_replacing_pods || (is_serving(live) && check_object(cluster, ns, workload, rendered, live).is_err())
+            live.is_replacing_pods || (is_serving(ns, &workload.id, live) && check_object(cluster, ns, workload, rendered, live).is_err())
         })
     }
 
@@ -86,9 +86,14 @@ impl TenantWork<'_> {
         {
             return Ok(Vec::new());
         }
-        let is_handing_over = holding_volumes(&cluster, ns, rendered).iter().any(|(_, live)| live.is_some_and(is_serving));
+        let is_handing_over =
+            holding_volumes(&cluster, ns, rendered).iter().any(|(id, live)| live.is_some_and(|live| is_serving(ns, id, live)));
         let replaces = |manifest: &&Manifest| match cluster.object(ns, &manifest.id) {
-            Some(live) => is_serving(live) && ends_pods_first(manifest) && check_object(&cluster, ns, manifest, rendered, live).is_err(),
+            Some(live) => {
+                is_serving(ns, &manifest.id, live)
+                    && ends_pods_first(manifest)
+                    && check_object(&cluster, ns, manifest, rendered, live).is_err()
+            }
             None => is_handing_over,
         };
         Ok(workloads().filter(replaces).map(|manifest| (manifest, body_to_apply(&cluster, ns, rendered, manifest))).collect())
@@ -136,10 +141,6 @@ impl TenantWork<'_> {
         let Admission::Refused(_) = admission else { return Ok(true) };
         Ok(!matches!(admission::of_workload(&self.writer.client, &self.namespace, &old).await, Admission::Refused(_)))
     }
-}
-
-fn is_serving(live: &LiveObject) -> bool {
-    live.not_ready.is_none() && live.wants_pods && !live.held_stopped
 }
 
 /// Whether a Service selects the pods of a workload.

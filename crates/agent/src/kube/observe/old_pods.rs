@@ -6,6 +6,7 @@ use roadstead_core::reconcile::Part;
 
 use super::ownership::may_delete;
 use crate::kube::object::LiveObject;
+use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// How the API server's message begins when it refuses a pod because of a ResourceQuota.
@@ -77,14 +78,20 @@ pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
     Some(format!("{id}: no pod has the present template, because of its updateStrategy; delete a pod, or lower the partition"))
 }
 
+/// Whether a workload has a ready pod. Its other pods may be sick, or belong to an update that has failed.
+pub(crate) fn is_serving(ns: &NamespaceState, id: &ObjectId, live: &LiveObject) -> bool {
+    let is_ready = |pod: &SlimPod| pod.has_running_containers() && pod.trouble.is_none() && *pod.owner == id.to_string();
+    live.wants_pods && !live.held_stopped && (live.not_ready.is_none() || ns.pods.values().any(is_ready))
+}
+
 /// Names a workload that serves the tenant with pods of an earlier configuration, while the present one has not proved to work.
 pub(super) fn still_serving(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
     let holds = |id: &ObjectId, test: fn(&LiveObject) -> bool| cluster.object(ns, id).is_some_and(test);
     let mut own = rendered.part(Part::Workloads).map(|manifest| &manifest.id);
     let mut stale = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered));
     let updated = own.find(|id| holds(id, |live| live.is_replacing_pods || live.keeps_old_pods)).cloned();
-    let serves = |live: &LiveObject| !live.held_stopped && !live.controlled && live.not_ready.is_none();
-    let id = updated.or_else(|| stale.find(|id| scales(&id.kind) && holds(id, serves)))?;
+    let serves = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.controlled && is_serving(ns, id, live));
+    let id = updated.or_else(|| stale.find(|id| scales(&id.kind) && serves(id)))?;
     Some(format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"))
 }
 
