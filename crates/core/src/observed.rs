@@ -56,7 +56,17 @@ pub struct Trouble {
     pub since: Timestamp,
 }
 
+/// How agents of all versions begin the trouble `Blocked` of a tenant that has waited for too long.
+pub(crate) const NOT_READY_WITHIN: &str = "not ready within";
+
 impl Trouble {
+    /// Whether the tenant waits for its pods or processes, or has waited for too long. A tenant may serve its clients with any other trouble,
+    /// and also while a Job fails.
+    pub(crate) fn is_about_serving_pods(&self) -> bool {
+        let waits = self.kind == TroubleKind::Waits || self.kind == TroubleKind::Blocked && self.why.starts_with(NOT_READY_WITHIN);
+        waits && !self.why.contains("Job/")
+    }
+
     /// The class that a tenant has, and the class that the backup has for it, if this is a [`crate::reconcile::undone_class_change`].
     pub(crate) fn undone_class_change(&self) -> Option<(&str, &str)> {
         let (has, rest) = self.why.strip_prefix("it got ")?.split_once(" after the restored backup, which has ")?;

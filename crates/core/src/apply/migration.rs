@@ -12,8 +12,8 @@ use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    lost_detached, may_have_lost_source, needs_old_volumes, settled_place, source_awaits_start, source_waits_for_old_copy, starts_late,
-    was_changed_in, why_source_is_needed,
+    lost_detached, may_have_lost_source, may_return_from_soak, needs_old_volumes, settled_place, source_awaits_start,
+    source_waits_for_old_copy, was_changed_in, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
@@ -92,7 +92,7 @@ impl Applier<'_> {
         let (mut moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
         if step == Step::Return && moving.stage == Stage::Soak && self.state.level() >= FeatureLevel::LATE_STARTS {
             // The tenant is down, so it returns without rounds, as after a first start.
-            moving.stage = starts_late(self.state, &tenant).then_some(Stage::Activate).ok_or(Rejection::Stale)?;
+            moving.stage = may_return_from_soak(self.state, &tenant).then_some(Stage::Activate).ok_or(Rejection::Stale)?;
         }
         if record.id != migration || check(&moving, &record, tenant.spec.desired, self.time(), step).is_err() {
             return Err(Rejection::Stale);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::move_counts::{MoveCounts, Route};
 use super::next_step;
 use crate::id::{ClusterId, ShardId, TenantId};
-use crate::migration::{Moving, Stage, Turn, Waits, old_copies_due, starts_late};
+use crate::migration::{Moving, Stage, Turn, Waits, may_return_from_soak, old_copies_due};
 use crate::plan::Run;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -121,7 +121,7 @@ impl Moves {
         let record = if soaks { state.migration_of(id) } else { None };
         let soak_end = record.map(|record| record.stage_since.after(record.soak()));
         self.soaking.set(id, soak_end.into_iter().chain(after.and_then(|after| old_copies_due(state, after))).min());
-        if (moving.is_some() && !soaks) || after.is_some_and(|after| starts_late(state, after)) {
+        if (moving.is_some() && !soaks) || after.is_some_and(|after| may_return_from_soak(state, after)) {
             self.active.insert(id);
         } else {
             self.active.remove(&id);

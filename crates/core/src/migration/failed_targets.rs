@@ -52,7 +52,7 @@ pub(crate) fn failed_targets<'a>(state: &'a State, class: &'a Name) -> impl Iter
     })
 }
 
-/// [`failed_targets`], and the clusters in which a tenant of the class is down soon after its move. Such a tenant does not return by itself,
+/// [`failed_targets`], and the clusters in which a tenant of the class is down soon after its move. Such a tenant returns late or never,
 /// so one of them closes the cluster.
 pub(crate) fn avoided_targets<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = (ClusterId, String)> + 'a {
     let recent = state.migrations().filter(|(_, record)| state.time().since(record.stage_since) < OBSTACLE_LASTS);

@@ -1,10 +1,13 @@
 //! A tenant that is hibernated or deleted reaches the stage `Soak` without a start in its target. If it is started later, the same rules
 //! hold as in the stage `Activate`: the source keeps its volumes, and the tenant returns if it does not become ready.
 //!
+//! A tenant that was ready in its target, and fails there soon afterwards, returns in the same way.
+//!
 //! A tenant that is stopped, or moves on, while its start fails cannot return by itself. Its old volumes then stay until it has been ready.
 
 use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits};
 use crate::command::FeatureLevel;
+use crate::history::{EventKind, TenantEvent};
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
@@ -12,6 +15,8 @@ use crate::time::{Millis, Timestamp};
 
 /// Long enough for an agent to repeat a refused action a few times.
 const BLOCKED_FOR: Millis = Millis::from_secs(15);
+/// A failure this soon after a move is put down to the target.
+const TRIAL: Millis = Millis::from_secs(600);
 
 /// The migration of a tenant that is switched, and has a source to return to.
 fn with_way_back<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
@@ -30,9 +35,23 @@ fn starting<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migrat
         .filter(|(moving, record)| should_run && !moving.is_running() && record.id.incarnation == state.incarnation())
 }
 
-/// Whether a tenant was stopped in its soak time, should run again, and is not ready yet.
-pub(crate) fn starts_late(state: &State, tenant: &Tenant) -> bool {
-    starting(state, tenant).is_some_and(|(moving, _)| moving.stage == Stage::Soak)
+/// Like [`with_way_back`], for a tenant that was ready, and whose pods have failed within [`TRIAL`] without a change.
+fn failing<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
+    let trouble = state.trouble_of(tenant.id).filter(|trouble| trouble.is_about_serving_pods())?;
+    let (moving, record) = with_way_back(state, tenant)?;
+    // A wait becomes a new trouble when the time to start has passed.
+    let waited = if trouble.kind == TroubleKind::Blocked { record.time_to_start() } else { Millis(0) };
+    let is_early = trouble.since < record.stage_since.after(TRIAL).after(waited) && record.id.incarnation == state.incarnation();
+    let is_change =
+        |event: &TenantEvent| matches!(event.kind, EventKind::SpecChanged(_) | EventKind::SecretSet(_) | EventKind::SecretDeleted(_));
+    let is_unchanged = || !state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && is_change(event));
+    let should_run = !tenant.phase.is_deleted() && tenant.spec.desired == Desired::Running;
+    (moving.stage == Stage::Soak && is_early && should_run && record.may_return_by_itself() && is_unchanged()).then_some((moving, record))
+}
+
+/// Whether a tenant in its soak time returns unless it becomes ready: it was stopped and should run again, or has failed soon after its move.
+pub(crate) fn may_return_from_soak(state: &State, tenant: &Tenant) -> bool {
+    starting(state, tenant).or_else(|| failing(state, tenant)).is_some_and(|(moving, _)| moving.stage == Stage::Soak)
 }
 
 /// Whether a tenant should run in its target, and has a trouble instead of being ready.
@@ -70,18 +89,19 @@ pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp
     with_way_back(state, tenant).is_some_and(|(_, record)| awaits_start(state, tenant, record.soak_end, now))
 }
 
-/// The next step of a tenant that [`starts_late`].
+/// The next step of a tenant that [`may_return_from_soak`]; `None` if the usual rules of the soak time apply.
 pub(crate) fn after_late_start(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
-    let (moving, record) = starting(state, tenant).filter(|(moving, _)| moving.stage == Stage::Soak)?;
+    let (moving, record) = starting(state, tenant).or_else(|| failing(state, tenant)).filter(|(moving, _)| moving.stage == Stage::Soak)?;
     // Agents report a tenant that has waited for too long as blocked, unless it runs briefly in between.
     let is_overdue = state.trouble_of(tenant.id).is_some_and(|trouble| {
         trouble.kind == TroubleKind::Blocked || (trouble.kind == TroubleKind::Waits && now.since(trouble.since) > record.time_to_start())
     });
     // A drain may have reported the source as empty, so its nodes may be gone at any time.
     let is_cordoned = state.cluster_by_id(moving.source.cluster).is_some_and(|source| source.spec.is_closed());
-    Some(match (is_overdue, is_cordoned) {
-        (false, _) => Err(Missing::Running.into()),
-        (true, true) => Err(Waits::ReturnToCordoned),
-        (true, false) => Ok(Step::Return),
-    })
+    match (is_overdue, is_cordoned) {
+        (true, false) => Some(Ok(Step::Return)),
+        _ if moving.is_running() => None,
+        (false, _) => Some(Err(Missing::Running.into())),
+        (true, true) => Some(Err(Waits::ReturnToCordoned)),
+    }
 }

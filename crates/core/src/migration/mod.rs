@@ -44,7 +44,7 @@ pub(crate) use findings::{StoredFindings, known_findings};
 pub(crate) use last_copy::may_have_lost_source;
 pub use last_copy::{abort_loses_data, detached_loss};
 pub(crate) use last_copy::{lost_detached, mounts_lost_volume, partly_copied, rescued_by};
-pub(crate) use late_start::{after_late_start, has_failed_start, is_start_blocked, source_awaits_start, starts_late};
+pub(crate) use late_start::{after_late_start, has_failed_start, is_start_blocked, may_return_from_soak, source_awaits_start};
 pub(crate) use loss::surviving_copies;
 pub use next::{Situation, Waits, next};
 pub(crate) use observe::{ClaimedVolumes, DataClaim, Sighting};

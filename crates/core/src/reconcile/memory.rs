@@ -11,6 +11,7 @@ use super::rollout_limit::RolloutLimit;
 use super::{Condition, Limits, Step};
 use crate::id::{ShardId, TenantId};
 use crate::intent::TenantIntent;
+use crate::observed::NOT_READY_WITHIN;
 use crate::time::{Millis, Timestamp};
 
 /// The memory of one agent.
@@ -83,7 +84,7 @@ impl Memory {
     pub fn with_deadline(&self, id: TenantId, condition: Condition, within: Millis, now: Timestamp) -> Condition {
         match (condition, self.unready.get(&id)) {
             (Condition::Progressing(why), Some((_, since))) if now.since(*since) >= within => {
-                Condition::Late(format!("not ready within {within}: {why}"))
+                Condition::Late(format!("{NOT_READY_WITHIN} {within}: {why}"))
             }
             (condition, _) => condition,
         }

@@ -171,6 +171,7 @@ fn the_old_copy_of_a_failed_start_stays_when_the_tenant_moves_on() {
 #[test]
 fn the_source_keeps_its_volumes_while_the_tenant_is_not_ready_in_its_target() {
     let mut fleet = at_stage(Stage::Soak);
+    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
     fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod crashes")));
     assert_eq!(pass(&mut fleet, 3600), Stage::Soak);
     assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
@@ -195,4 +196,25 @@ fn a_tenant_that_has_lost_a_volume_in_its_target_waits_for_a_revert_instead_of_r
     fleet.report_facts("a", &[], Some((TroubleKind::VolumeLost, "volume data is gone")));
     assert_eq!(pass(&mut fleet, 601), Stage::Activate);
     assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::LostData)));
+}
+
+#[test]
+fn a_tenant_whose_pods_fail_soon_after_its_move_returns() {
+    let after = |ready_for: u64, (kind, why): (TroubleKind, &str), meanwhile: fn(&mut Fleet)| {
+        let mut fleet = moving_fleet(roadstead_core::migration::MoveOptions::default());
+        advance_to(&mut fleet, Stage::Soak);
+        meanwhile(&mut fleet);
+        pass(&mut fleet, ready_for);
+        fleet.report_facts("a", &[], Some((kind, why)));
+        [pass(&mut fleet, 1), pass(&mut fleet, 601)]
+    };
+    let (crash, stays) = ((TroubleKind::Waits, "pod db-0 keeps restarting"), [Stage::Soak; 2]);
+    assert_eq!(after(60, crash, |_| {}), [Stage::Soak, Stage::Quiesce]);
+    assert_eq!(after(660, (TroubleKind::Blocked, "not ready within 10m: no pod is ready"), |_| {}), [Stage::Quiesce; 2]);
+    assert_eq!(after(601, crash, |_| {}), stays);
+    assert_eq!(after(60, (TroubleKind::Blocked, "spec.replicas is owned by `scaler`"), |_| {}), stays);
+    assert_eq!(after(60, (TroubleKind::Waits, "Job/night-1: its pod has failed"), |_| {}), stays);
+    assert_eq!(after(60, crash, |fleet| drop(fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true }))), stays);
+    let change = |fleet: &mut Fleet| drop(fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("a").spec })));
+    assert_eq!(after(60, crash, change), stays);
 }
