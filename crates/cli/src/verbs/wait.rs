@@ -267,7 +267,7 @@ fn timed_out(waiting: usize, all: usize, aim: &str, why: Vec<String>) -> Failure
 }
 
 /// Reads tenants by name. A tenant that does not exist is `None`.
-async fn read_tenants(client: &Client, names: &BTreeSet<String>) -> Result<Vec<(String, Option<v1::Tenant>)>, Failure> {
+pub(super) async fn read_tenants(client: &Client, names: &BTreeSet<String>) -> Result<Vec<(String, Option<v1::Tenant>)>, Failure> {
     if names.len() > MANY {
         let mut all: BTreeMap<String, v1::Tenant> =
             client.tenants("", false, usize::MAX).await?.into_iter().map(|tenant| (tenant.name.clone(), tenant)).collect();

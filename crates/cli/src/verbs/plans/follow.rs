@@ -12,7 +12,7 @@ use super::text::{kind_of, state_of, status_line, tenants};
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{bars, out, print_note};
-use crate::verbs::wait::SETTLE_TIME;
+use crate::verbs::wait::{SETTLE_TIME, read_tenants};
 
 /// How often the plan is read. The service checks all waiting moves each time.
 const READ_EVERY: Duration = Duration::from_secs(1);
@@ -42,6 +42,7 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
             Ok(plan) => plan,
             Err(failure) => break Err(failure.hint(format!("the plan goes on; follow it with `roadstead plan apply {name} --watch`"))),
         };
+        let is_first = news.status.is_none();
         let lines = news.since_last_time(&plan, Instant::now());
         match &bar {
             _ if is_silent => {}
@@ -52,6 +53,9 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
             None => out(&lines),
         }
         if matches!(state_of(&plan), v1::PlanState::Done | v1::PlanState::Aborted) {
+            if is_first && !is_silent {
+                warn_of_departures(client, &plan).await;
+            }
             break Ok(plan);
         }
         if deadline.is_some_and(|deadline| Instant::now() > deadline) {
@@ -117,6 +121,17 @@ pub(super) async fn until_started(
         plan = client.plan(&plan.name).await?;
     }
     Ok(plan)
+}
+
+/// Names the moved tenants that have left their targets again, for a command that finds its plan ended.
+async fn warn_of_departures(client: &Client, plan: &v1::Plan) {
+    let done = plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done);
+    let targets: BTreeMap<&String, &String> = done.map(|planned| (&planned.tenant, &planned.target)).collect();
+    let found = read_tenants(client, &targets.keys().map(|name| (*name).clone()).collect()).await.unwrap_or_default();
+    let places = found.into_iter().filter_map(|(name, tenant)| Some((name, tenant?.status?.binding?.cluster)));
+    for (name, cluster) in places.filter(|(name, cluster)| targets[name] != cluster).take(MAX_LINES) {
+        print_note!("warning: tenant/{name} has left {} since, and is in {cluster} now", targets[&name]);
+    }
 }
 
 /// Names the moved tenants that are not ready in their targets.
