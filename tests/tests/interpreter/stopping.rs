@@ -423,6 +423,10 @@ async fn a_completed_job_runs_again_in_a_later_version_but_not_after_an_undo() -
         world.step_until("the Job has completed", &with, || async { Ok(!world.kube.observe(&with)?.is_version_unproven) }).await?;
         world.step_until("the Job is pruned", &without, || async { Ok(jobs.get_opt("seed").await?.is_none()) }).await?;
         world.until_condition(&without, &Condition::Running).await?;
+        // An operator accepts a changed secret.
+        let maps = Api::<ConfigMap>::namespaced(world.client(), HOME);
+        maps.delete("roadstead-record", &kube::api::DeleteParams::default()).await?;
+        world.step_until("the record is back", &without, || async { Ok(maps.get_opt("roadstead-record").await?.is_some()) }).await?;
     }
     Ok(())
 }

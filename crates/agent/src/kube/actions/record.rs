@@ -26,7 +26,10 @@ impl TenantWork<'_> {
             }
             // A new record is `whole` if the tenant has no volumes yet, or if this process has created the namespace.
             let whole = ns.is_new || !has_volumes(cluster, ns, self.desired);
-            let planned = Record { whole, ..ns.recorded().cloned().unwrap_or_default() };
+            let mut planned = Record { whole, ..ns.recorded().cloned().unwrap_or_default() };
+            if let Some(Record { skipped_jobs, class, earlier, ceded, .. }) = ns.deleted_record.as_deref().cloned() {
+                planned = Record { skipped_jobs, class, earlier, ceded, ..planned };
+            }
             (planned, ns.is_new || ns.objects.values().all(BTreeMap::is_empty))
         });
         if is_certain {

@@ -278,7 +278,7 @@ impl Store {
         }
         if kind == NAMESPACE {
             let before = ns.object.take().and_then(|object| object.tenant);
-            ns.record = None;
+            (ns.record, ns.deleted_record) = (None, None);
             ns.is_new = false;
             ns.applied.clear();
             return self.tenant_changed(cluster, name, before, None);
@@ -287,7 +287,7 @@ impl Store {
             objects.remove(name);
         }
         if name == record::NAME && is_config_map {
-            ns.record = None;
+            ns.deleted_record = ns.record.take().map(Box::new).or(ns.deleted_record.take());
         }
         self.namespace_changed(cluster, namespace);
     }

@@ -91,6 +91,8 @@ pub(crate) struct NamespaceState {
     pub(crate) has_no_pods: bool,
     /// The record in the namespace's ConfigMap.
     pub(crate) record: Option<Record>,
+    /// The record that was last deleted. Operators delete it to accept a changed secret, which must not make Jobs run again.
+    pub(crate) deleted_record: Option<Box<Record>>,
     /// Whether this process has created the namespace, and has not written the ConfigMap with the record yet. In that case, the agent knows
     /// all objects in the namespace without the record.
     pub(crate) is_new: bool,
