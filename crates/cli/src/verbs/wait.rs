@@ -90,7 +90,9 @@ fn check_state(name: &str, found: Option<&v1::Tenant>) -> Result<(), String> {
         (None, Some(_)) => "the agent of its cluster has not reported the desired state yet",
         (None, None) => &status.reason,
     };
-    Err(format!("{name} is {}: {why}", status::phase_column(tenant)))
+    let soaking = status.r#move.as_ref().filter(|it| it.stage() == v1::MigrationStage::Soak && status.trouble.is_some());
+    let way_back = soaking.map(|it| format!("; `roadstead migration back {name}` returns it to {}", it.source)).unwrap_or_default();
+    Err(format!("{name} is {}: {why}{way_back}", status::phase_column(tenant)))
 }
 
 /// Waits until changes of existing tenants are carried out. The phase does not show this: a tenant keeps running during a change, and its

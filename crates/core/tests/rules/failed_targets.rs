@@ -147,6 +147,17 @@ fn a_tenant_that_its_target_blocks_returns_before_its_time_is_over() {
 }
 
 #[test]
+fn a_tenant_that_fails_after_its_move_returns_to_a_cordoned_cluster_that_still_has_tenants() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+    move_to_c1(&mut fleet, "a");
+    carry(&mut fleet, "a", Stage::Soak);
+    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod crashes")));
+    pass(&mut fleet, 601);
+    assert_eq!(stage_of(&fleet, "a"), Some(Stage::Quiesce));
+}
+
+#[test]
 fn a_drain_and_a_plan_leave_a_tenant_that_no_agent_would_move() {
     let restored = "it got shop@2 after the restored backup, which has shop@1: it stays";
     for (kind, why) in [(TroubleKind::VolumeLost, "volume data is gone"), (TroubleKind::Blocked, restored)] {

@@ -89,7 +89,7 @@ fn the_soak_time_ends_when_the_tenant_is_ready_or_an_operator_ends_it() {
 }
 
 #[test]
-fn only_an_operator_returns_a_tenant_to_a_cordoned_cluster() {
+fn only_an_operator_returns_a_tenant_to_a_cordoned_cluster_without_tenants() {
     let mut fleet = restarted(false);
     fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
     assert_eq!(pass(&mut fleet, 601), Stage::Soak);
