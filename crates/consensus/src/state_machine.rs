@@ -164,8 +164,7 @@ impl StateMachine {
             Ok(mut state) => {
                 // The backup may come from a log that is longer than the log of this group.
                 state.continue_log_after(index - 1);
-                state.add_clusters_created_since(&self.state);
-                roadstead_core::apply::keep_endangered_tenants_running(&mut state, &self.state);
+                roadstead_core::apply::take_over(&mut state, &self.state);
                 self.state = state;
                 (self.apply_batch(index, batch), Effect::StateReplaced)
             }

@@ -105,8 +105,8 @@ impl FeatureLevel {
     pub const RESTORED_DRAINS: Self = Self(12);
     /// After a restore, a new tenant waits while an orphan has its name.
     pub const NAMED_ORPHANS: Self = Self(12);
-    /// A restore does not hibernate a tenant whose volume is being deleted.
-    pub const ENDANGERED_TENANTS: Self = Self(12);
+    /// A restore does not hibernate a tenant whose volume is being deleted, and forgets no failure of a version.
+    pub const KEPT_BY_RESTORES: Self = Self(12);
 }
 
 /// The level of the first release.

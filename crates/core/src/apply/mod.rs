@@ -20,6 +20,7 @@ mod tenant;
 mod misplaced;
 mod events;
 mod report;
+mod replaced;
 mod restored;
 mod restored_orders;
 mod observed;
@@ -79,6 +80,7 @@ pub(crate) use notices::{changes_short_volumes, check_notices};
 pub(crate) use observed::{check_details, check_entry, check_growth, check_observation, check_volumes, facts_after};
 pub(crate) use old_copies::{check_room_beside_copies, old_copy_ending};
 pub(crate) use plan::check_plans_supported;
+pub use replaced::take_over;
 pub(crate) use report::{check_uid, has_later_epoch, is_restoring, may_be_adopted};
 pub(crate) use restored::{has_moved, moving_after};
 pub(crate) use restored_orders::ends_wait_for_orders;
@@ -86,7 +88,6 @@ pub(crate) use rollout::{check_rollout_control, member_becoming_idle, member_bec
 pub(crate) use rollout_start::{check_rollout_start, check_rollout_stop};
 pub(crate) use secret::{check_secret, has_news_about_secrets};
 pub(crate) use shared_storage::awaits_choice;
-pub use stops::keep_endangered_tenants_running;
 pub(crate) use stops::{check_abort, check_stop, loses_volume_if_stopped};
 pub(crate) use tenant::{check_adopt, check_quota_with, check_undelete, check_update, find_tenant};
 

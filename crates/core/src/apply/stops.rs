@@ -1,15 +1,13 @@
 //! Stops that destroy a volume. A volume whose deletion was accepted exists only as long as the tenant's pods use it, so stopping the tenant
 //! needs a confirmation from the caller.
 
-use std::sync::Arc;
-
 use super::in_use;
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::migration::{abort_loses_data, may_have_lost_source};
 use crate::observed::{Trouble, TroubleKind};
 use crate::occupancy::{Role, place_in};
 use crate::state::State;
-use crate::tenant::{Desired, Phase, Tenant, TenantSpec};
+use crate::tenant::{Phase, Tenant};
 
 /// Rejects a request that would stop a tenant and thereby destroy one of its volumes.
 pub(crate) fn check_stop(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
@@ -40,19 +38,6 @@ pub(crate) fn check_abort(state: &State, tenant: &Tenant) -> Result<(), Rejectio
 /// Whether a tenant runs, or should run, and would lose a volume if it was stopped now.
 pub(crate) fn loses_volume_if_stopped(state: &State, tenant: &Tenant) -> bool {
     risk(state, tenant).is_some()
-}
-
-/// Lets a tenant run on that a backup has as hibernated, if the state that the backup replaces knows that a stop would destroy a volume.
-pub fn keep_endangered_tenants_running(backup: &mut State, replaced: &State) {
-    let troubled = replaced.records.tenant_facts.iter().filter(|(_, facts)| facts.trouble.is_some());
-    let endangered = troubled.filter_map(|(id, _)| replaced.tenant_by_id(*id)).filter(|now| loses_volume_if_stopped(replaced, now));
-    for now in endangered.filter(|_| replaced.level() >= FeatureLevel::ENDANGERED_TENANTS) {
-        let Some((before, history)) = backup.tenants.get(now.id).map(|packed| (packed.tenant(), packed.history())) else { continue };
-        if before.spec.name == now.spec.name && before.spec.desired != Desired::Running {
-            let spec = TenantSpec { desired: Desired::Running, ..before.spec.clone() };
-            backup.put_tenant(Some(&before), &Arc::new(Tenant { spec, ..before.clone() }), &history);
-        }
-    }
 }
 
 /// The reported trouble that names the volume which a stop would destroy; `None` if no volume is at risk.

@@ -135,7 +135,7 @@ fn was_stopped_in_trouble(state: &State, tenant: &Tenant) -> bool {
 }
 
 /// The versions of a class that have failed.
-pub(super) fn failed_versions(state: &State, class: &Name) -> BTreeMap<String, FailedVersion> {
+pub(crate) fn failed_versions(state: &State, class: &Name) -> BTreeMap<String, FailedVersion> {
     let stored = state.failed_versions_of(class).map(|(version, failed)| (version.to_owned(), failed.clone()));
     let latest = state.rollout_of(class.as_str()).filter(|latest| has_failed(state, class, &latest.version));
     stored.chain(latest.map(|latest| (latest.version.clone(), FailedVersion::of(state, latest)))).collect()

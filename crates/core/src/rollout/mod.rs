@@ -34,7 +34,7 @@ pub use record::{RolledOut, Rollout, RolloutState, Skip, is_stopped_by_move, lat
 pub use restored::{Diverged, diverged_from, left_by_restore};
 pub use select::{MAX_LISTED, MAX_MEMBERS, select, select_undo, select_with_retry};
 
-pub(crate) use failed::is_broken;
+pub(crate) use failed::{failed_versions, is_broken};
 pub(crate) use next::{Silences, holds_repair_back, holds_rollout_back, next_steps};
 pub(crate) use progress::soaking_members;
 pub(crate) use record::{UntriedVersion, fingerprint, has_trouble, is_troubled, reports_readiness, silent_cluster};

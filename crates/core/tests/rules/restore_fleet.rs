@@ -14,8 +14,7 @@ use super::plan_fleet::id_of;
 /// The fleet after `backup` has replaced the state of `group`.
 pub(super) fn restore_into(group: &Fleet, backup: &Fleet) -> Fleet {
     let mut fleet = Fleet { state: copy_of(&backup.state), time: group.time.max(backup.time), ..backup.clone() };
-    fleet.state.add_clusters_created_since(&group.state);
-    roadstead_core::apply::keep_endangered_tenants_running(&mut fleet.state, &group.state);
+    roadstead_core::apply::take_over(&mut fleet.state, &group.state);
     fleet.working = WorkingCopy::new(&fleet.state);
     fleet.command(Command::Incarnate { incarnation: Incarnation(backup.state.incarnation().0 + 1) });
     fleet

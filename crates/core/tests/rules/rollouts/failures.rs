@@ -253,6 +253,12 @@ fn a_wider_first_cohort_waits_for_the_canary_of_an_aborted_rollout() {
 }
 
 #[test]
+fn a_restore_does_not_forget_that_a_version_has_failed() {
+    let restored = crate::restore_fleet::restore_into(&stopped().0, &fleet_of(4));
+    assert!(roadstead_core::rollout::has_failed(&restored.state, &name("shop"), "2"));
+}
+
+#[test]
 fn a_canary_that_breaks_after_its_rollout_is_done_keeps_the_version_from_further_tenants() {
     let mut fleet = fleet_of(4);
     start(&mut fleet, "2", cohorts("25%"));

@@ -1,0 +1,44 @@
+//! What a backup takes over from the state that it replaces, so that a restore does no harm that the group knows how to avoid.
+
+use std::sync::Arc;
+
+use super::loses_volume_if_stopped;
+use crate::command::FeatureLevel;
+use crate::rollout::failed_versions;
+use crate::state::State;
+use crate::tenant::{Desired, Tenant, TenantSpec};
+
+/// Changes a backup before it replaces the state of a group.
+pub fn take_over(backup: &mut State, replaced: &State) {
+    backup.add_clusters_created_since(replaced);
+    if replaced.level() >= FeatureLevel::KEPT_BY_RESTORES {
+        keep_endangered_tenants_running(backup, replaced);
+        keep_failed_versions(backup, replaced);
+    }
+}
+
+/// Lets a tenant run on that the backup has as hibernated, if a stop would destroy one of its volumes.
+fn keep_endangered_tenants_running(backup: &mut State, replaced: &State) {
+    let troubled = replaced.records.tenant_facts.iter().filter(|(_, facts)| facts.trouble.is_some());
+    for now in troubled.filter_map(|(id, _)| replaced.tenant_by_id(*id)).filter(|now| loses_volume_if_stopped(replaced, now)) {
+        let Some((before, history)) = backup.tenants.get(now.id).map(|packed| (packed.tenant(), packed.history())) else { continue };
+        if before.spec.name == now.spec.name && before.spec.desired != Desired::Running {
+            let spec = TenantSpec { desired: Desired::Running, ..before.spec.clone() };
+            backup.put_tenant(Some(&before), &Arc::new(Tenant { spec, ..before.clone() }), &history);
+        }
+    }
+}
+
+/// Keeps a repeated roll-out from giving a failed version to further tenants. A roll-out that the backup has in progress is paused instead.
+fn keep_failed_versions(backup: &mut State, replaced: &State) {
+    for class in
+        replaced.rollouts().map(|latest| &latest.class).filter(|_| backup.level() >= FeatureLevel::FAILED_VERSIONS).collect::<Vec<_>>()
+    {
+        for (version, failed) in failed_versions(replaced, class) {
+            let is_in_progress = backup.rollout_of(class.as_str()).is_some_and(|it| it.version == version && !it.state.has_ended());
+            if backup.class(class.as_str(), &version).is_some() && !is_in_progress {
+                backup.records.failed_versions.insert((class.clone(), version), Arc::new(failed));
+            }
+        }
+    }
+}
