@@ -90,7 +90,7 @@ impl WholeCluster {
             command.arg(format!("--cluster-dns={}", claim.address())).arg("--cluster-domain=cluster.local");
             dns = Some(serve_dns(claim.address().into(), plane.client().await?).await?);
         }
-        let kubelet = start_kubelet(&claim, &plane, name, command, &kubelet_folder(&folder))?;
+        let kubelet = start_kubelet(&claim, &plane, name, command, &kubelet_folder(&folder)).await?;
         let cluster = Self { _dns: dns, added: Vec::new(), kubelet, containerd, plane, name: name.to_owned(), claim };
         cluster.add_storage_class().await?;
         cluster.wait_until_the_node_is_ready(name, cluster.node()).await?;
@@ -110,7 +110,8 @@ impl WholeCluster {
         command.args([kubelet_folder(&claim.folder()), self.kubelet_folder(), installed("containerd")?]);
         let containerd = start_containerd(&claim, command)?;
         import_images(&claim.folder(), &containerd).await?;
-        let kubelet = start_kubelet(&claim, &self.plane, name, bound_beside(&containerd, &part("kubelet")?), &self.kubelet_folder())?;
+        let kubelet =
+            start_kubelet(&claim, &self.plane, name, bound_beside(&containerd, &part("kubelet")?), &self.kubelet_folder()).await?;
         self.wait_until_the_node_is_ready(name, [&kubelet, &containerd]).await?;
         self.added.push(AddedNode { _kubelet: kubelet, containerd, name: name.to_owned(), claim });
         Ok(())
@@ -393,7 +394,7 @@ fn libraries(program: &Path) -> Result<Vec<String>> {
     Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
 }
 
-fn start_kubelet(claim: &Claim, plane: &ControlPlane, name: &str, mut command: Command, root: &Path) -> Result<Process> {
+async fn start_kubelet(claim: &Claim, plane: &ControlPlane, name: &str, mut command: Command, root: &Path) -> Result<Process> {
     let folder = claim.folder();
     let kubeconfig = plane.kubeconfig_as(&format!("system:node:{name}"), &["system:nodes"])?;
     let config = json!({
@@ -422,5 +423,20 @@ fn start_kubelet(claim: &Claim, plane: &ControlPlane, name: &str, mut command: C
         .arg(format!("--cert-dir={}", folder.join("kubelet-certificates").display()))
         .arg(format!("--node-ip={}", claim.address()))
         .arg(format!("--hostname-override={name}"));
-    start("kubelet", command, &folder)
+    // All kubelets of a machine replace one socket, for device plugins. If two do that at the same time, one of them ends.
+    loop {
+        let mut attempt = Command::new(command.get_program());
+        attempt.args(command.get_args());
+        let (kubelet, log) = (start("kubelet", attempt, &folder)?, folder.join("kubelet.log"));
+        let has_socket = until("the kubelet has its socket", || async {
+            let text = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
+            let is_taken = text.contains("device-plugins/kubelet.sock: bind: address already in use");
+            ensure!(is_taken || text.contains("Starting Kubelet Plugin Manager"), "{}", kubelet.log_tail());
+            Ok(!is_taken)
+        });
+        if has_socket.await? {
+            return Ok(kubelet);
+        }
+        std::fs::remove_file(&log)?;
+    }
 }
