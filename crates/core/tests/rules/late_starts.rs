@@ -214,7 +214,7 @@ fn a_tenant_whose_pods_fail_soon_after_its_move_returns() {
     assert_eq!(after(601, crash, |_| {}), stays);
     assert_eq!(after(60, (TroubleKind::Blocked, "spec.replicas is owned by `scaler`"), |_| {}), stays);
     assert_eq!(after(60, (TroubleKind::Waits, "Job/night-1: its pod has failed"), |_| {}), stays);
-    assert_eq!(after(60, crash, |fleet| drop(fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true }))), stays);
-    let change = |fleet: &mut Fleet| drop(fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("a").spec })));
+    assert_eq!(after(60, crash, |fleet| _ = fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true })), stays);
+    let change = |fleet: &mut Fleet| _ = fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("a").spec }));
     assert_eq!(after(60, crash, change), stays);
 }
