@@ -198,6 +198,12 @@ impl Rendered {
         if has_probes(workloads.map(|manifest| &manifest.body), !self.local.is_empty()) {
             return Millis(0);
         }
+        self.time_without_probe()
+    }
+
+    /// [`Self::time_to_prove`] where a probe is missing, or is not run.
+    #[must_use]
+    pub fn time_without_probe(&self) -> Millis {
         self.ready_within.map_or(TIME_WITHOUT_PROBE, |within| TIME_WITHOUT_PROBE.min(Millis(within.0 / 2)))
     }
 

@@ -56,7 +56,8 @@ impl TenantReport {
         let trouble = trouble.map(|(kind, why)| (kind, truncate_why(&why)));
         let ready_for = waits.ready.get(&intent.id).map(|ready| now.since(ready.since)).unwrap_or_default();
         // The placement service counts a running tenant as ready with its version only if the report names that version.
-        let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove;
+        let is_unproven =
+            seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove.max(seen.time_to_prove_version);
         // After a restore, a tenant that is left as it is runs with whatever version it had.
         let hides_version = if *condition == Condition::Running { is_unproven } else { observed == Some(ObservedPhase::Running) };
         // The first `Running` in a target rules the automatic return out. A tenant that was stopped first starts in its soak time.
