@@ -169,8 +169,10 @@ fn immutable_changes(before: &Manifest, after: &Manifest) -> Vec<String> {
             report(path);
         }
     }
-    if may_be_immutable(&after.id) && before.body.get("immutable") == Some(&Value::Bool(true)) {
-        for path in WITH_IMMUTABLE.1 {
+    // Data that changes as the object becomes immutable could not be changed back for the pods that have read it.
+    let is_fixed = |path: &&str| before.body["immutable"] == true || after.body["immutable"] == true && *path != "/immutable";
+    if may_be_immutable(&after.id) {
+        for path in WITH_IMMUTABLE.1.into_iter().filter(is_fixed) {
             if before.body.pointer(path) != after.body.pointer(path) {
                 report(path);
             }
@@ -342,6 +344,8 @@ mod tests {
                 assert_eq!(problems("v1", kind, &immutable(true), &json!({"immutable": true, path: {}})), [problem(path)]);
                 assert_eq!(problems("v1", kind, &immutable(true), &immutable(false)), [problem("immutable")]);
                 assert_eq!(problems("v1", kind, &immutable(false), &json!({path: {}})), Vec::<String>::new());
+                assert_eq!(problems("v1", kind, &immutable(false), &json!({"immutable": true, path: {}})), [problem(path)]);
+                assert_eq!(problems("v1", kind, &immutable(false), &immutable(true)), Vec::<String>::new());
             }
         }
     }

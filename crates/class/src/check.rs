@@ -28,7 +28,7 @@ use crate::secrets;
 use crate::services;
 use crate::site::{Site, TrafficEntry};
 use crate::units::bytes_for_people;
-use crate::volume_use::{Shared, check_replicas, find_shared, overlapping_updates};
+use crate::volume_use::{Shared, check_replicas, find_hidden, find_shared, overlapping_updates, unmounted};
 
 /// Maximum number of examples. The whole class is rendered with each example.
 pub(crate) const MAX_EXAMPLES: usize = 16;
@@ -72,6 +72,7 @@ pub fn check(class: &Class) -> Vec<Finding> {
                 pods::check(class, &rendered, &mut findings);
                 requests(class, sample, &rendered, &mut excess, &mut findings);
                 find_shared(class, &sample.name, &rendered, &mut shared);
+                find_hidden(&rendered, false, &mut findings);
                 check_replicas(class, &sample.name, &rendered, &mut findings);
                 first.compare(&rendered, "values", &mut findings);
                 if index == 0 {
@@ -104,6 +105,8 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     let Some(rendered) = rendered else { return Vec::new() };
     let mut findings =
         Findings([overlapping_updates(class, &rendered), unresolved(class, &rendered).warnings, foreign_braces(class)].concat());
+    find_hidden(&rendered, true, &mut findings);
+    unmounted(class, &rendered).into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
     secrets::warnings(&class.template.secrets, &mut findings);
     operator_volumes::warnings(class, &rendered, &mut findings);
     interpreted_values::warnings(class, &mut findings);

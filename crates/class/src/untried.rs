@@ -8,7 +8,7 @@ use crate::class::Class;
 use crate::fields::containers;
 use crate::finding::Findings;
 use crate::kinds;
-use crate::manifests::{ON_CHANGE, OnChange};
+use crate::manifests::{ON_CHANGE, OnChange, at};
 use crate::references::{Reference, Usage, of_pod};
 use crate::rendered::{Manifest, Rendered, SecretPlan, SecretSource};
 
@@ -29,6 +29,7 @@ pub(crate) fn check_change(old: Version<'_>, new: Version<'_>, findings: &mut Fi
                        version";
         findings.add("spec.cede", format!("{}: {problem}", workload.id));
     }
+    check_jobs(old, new, findings);
     for workload in new.1.manifests().filter(keeps_pods) {
         let pod = &workload.body["spec"]["template"]["spec"];
         let mut refuse = |field, what: &str, advice: &str| {
@@ -43,6 +44,22 @@ pub(crate) fn check_change(old: Version<'_>, new: Version<'_>, findings: &mut Fi
         if let Some((name, _)) = unlimited.filter(|_| new.default_memory_limit() < old.default_memory_limit()) {
             let advice = format!("give the container its own limit, or {CHANGE_TEMPLATE}");
             refuse("spec.requests.largestPod.memory", &format!("the default memory limit of container {name}"), &advice);
+        }
+    }
+}
+
+/// Checks the ConfigMaps that only Jobs of the old version use. Such a Job has completed, and does not run again.
+fn check_jobs(old: Version<'_>, new: Version<'_>, findings: &mut Findings) {
+    let is_kept_job = |workload: &Manifest| workload.id.kind == "Job" && old.object("Job", &workload.id.name).is_some();
+    let pods = || new.1.manifests().filter_map(|it| Some((it, &at(&it.body, kinds::pod_template(&it.id.kind)?)?["spec"])));
+    for (job, pod) in pods().filter(|(workload, _)| is_kept_job(workload)) {
+        for used in of_pod(pod).into_iter().filter(|used| used.kind == "ConfigMap" && old.content(used) != new.content(used)) {
+            let reads = |pod: &Value| of_pod(pod).into_iter().any(|other| (other.kind, other.name) == (used.kind, used.name));
+            if pods().all(|(other, pod)| is_kept_job(other) || !reads(pod)) && new.on_change(&used) != Some(Some(OnChange::Ignore)) {
+                let advice = format!("give the Job another name, or the ConfigMap the annotation {}: ignore", ON_CHANGE.0);
+                findings
+                    .add("spec.manifests", format!("ConfigMap/{} would change, but {} would not run again: {advice}", used.name, job.id));
+            }
         }
     }
 }

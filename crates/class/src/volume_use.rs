@@ -8,6 +8,7 @@ use roadstead_core::id::Name;
 use serde_json::Value;
 
 use crate::class::Class;
+use crate::fields::{containers, list, text};
 use crate::finding::{Finding, Findings};
 use crate::kinds;
 use crate::manifests::at;
@@ -127,6 +128,43 @@ pub(crate) fn overlapping_updates(class: &Class, rendered: &Rendered) -> Vec<Fin
         }
     }
     found
+}
+
+/// Finds pods whose `emptyDir` has the name of a volume, so that their writes do not reach that volume. With `is_used`, names only the
+/// volumes that other pods use; without it, only the others.
+pub(crate) fn find_hidden(rendered: &Rendered, is_used: bool, findings: &mut Findings) {
+    for manifest in rendered.manifests() {
+        let Some(template) = kinds::pod_template(&manifest.id.kind).and_then(|path| at(&manifest.body, path)) else { continue };
+        // A volume without a source is an `emptyDir`, too.
+        let is_scratch = |volume: &&Value| volume.as_object().is_some_and(|fields| fields.len() == 1 || fields.contains_key("emptyDir"));
+        for name in list(&template["spec"], "volumes").filter(is_scratch).map(|volume| text(volume, "/name")) {
+            if rendered.volumes.contains_key(name) && rendered.manifests().any(|user| uses_claim(user, name)) == is_used {
+                let problem = "hides the class's volume with this name, and loses its files at each restart and move: remove or rename it";
+                findings.add("spec.manifests", format!("{}: the emptyDir {name} {problem}", manifest.id));
+            }
+        }
+    }
+}
+
+/// Warns of volumes that no container mounts. A custom resource may start pods that do.
+pub(crate) fn unmounted(class: &Class, rendered: &Rendered) -> Vec<Finding> {
+    let pods = || rendered.manifests().filter_map(|it| Some((it, at(&it.body, kinds::pod_template(&it.id.kind)?)?.get("spec")?)));
+    if pods().next().is_none() || class.objects.iter().any(|object| kinds::is_custom_resource(&object.api_version)) {
+        return Vec::new();
+    }
+    let mounts = |pod: &Value, name: &str| {
+        let mut used = containers(pod).flat_map(|(_, it)| list(it, "volumeMounts").chain(list(it, "volumeDevices")));
+        used.any(|mount| mount["name"] == name)
+    };
+    let is_mounted = |volume: &Name| match class.replicas_of(volume) {
+        Some(replicas) => pods().any(|(workload, pod)| workload.id.name == replicas.stateful_set && mounts(pod, &replicas.name)),
+        None => pods().any(|(_, pod)| {
+            list(pod, "volumes").any(|own| own["persistentVolumeClaim"]["claimName"] == volume.as_str() && mounts(pod, text(own, "/name")))
+        }),
+    };
+    let problem = "no container mounts this volume, and a container's own files are lost at each restart and move: add it to volumeMounts";
+    let unused = class.volumes.iter().filter(|volume| !is_mounted(&volume.name));
+    unused.map(|volume| Finding { field: class.volume_field(&volume.name), problem: problem.to_owned() }).collect()
 }
 
 /// Whether the pods of a workload use a claim, by its name or as the claim of a replica.

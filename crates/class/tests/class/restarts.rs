@@ -113,3 +113,14 @@ fn a_version_cannot_change_only_a_ceded_image() {
     assert!(found(ceding(), &second)[0].problem.starts_with("Deployment/web: only ceded fields"));
     assert_eq!([found(roomy(), &second), found(ceding(), &first)], [[], []]);
 }
+
+#[test]
+fn a_version_that_changes_only_the_config_map_of_a_job_must_rename_the_job() {
+    let job = reader("Job") + "      restartPolicy: Never\n";
+    let class = |job: &str, theme: &str| class_of(roomy(), &format!("{job}{}", config_map("settings", "{}", theme))).unwrap();
+    let found = check_change(&class(&job, "plain"), &class(&job, "dark"));
+    assert!(found[0].problem.starts_with("ConfigMap/settings would change, but Job/web would not run again"), "{found:?}");
+    assert_eq!(check_change(&class(&job, "plain"), &class(&job.replace("name: web", "name: next"), "dark")), []);
+    let shared = format!("{job}---\n{}", reader("Deployment"));
+    assert_eq!(check_change(&class(&shared, "plain"), &class(&shared, "dark")), []);
+}

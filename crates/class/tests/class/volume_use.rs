@@ -38,6 +38,21 @@ fn workloads_that_share_a_volume_are_refused() {
 }
 
 #[test]
+fn a_volume_that_gets_no_writes_is_reported() {
+    let warned = |manifests: &str| warnings(&class_of(with_data(), manifests).unwrap()).iter().map(ToString::to_string).collect::<String>();
+    let hiding =
+        mounting("StatefulSet", "cache", "").replace("      containers:", "      volumes: [{name: data, emptyDir: {}}]\n      containers:");
+    let hidden = "spec.manifests: StatefulSet/cache: the emptyDir data hides the class's volume with this name, and loses its files at each \
+                  restart and move: remove or rename it";
+    refused(with_data(), &hiding, hidden);
+    let user = mounting("StatefulSet", "db", "");
+    let both = format!("{user}\n---\n{hiding}");
+    assert_eq!((problems(with_data(), &both), warned(&both).as_str()), (Vec::new(), hidden));
+    assert!(warned(&workload("StatefulSet", "")).starts_with("spec.volumes[0]: no container mounts this volume"));
+    assert_eq!(warned(&user), "");
+}
+
+#[test]
 fn pods_on_the_same_node_can_share_a_volume() {
     let beside = |app: &str| {
         let term = format!("{{topologyKey: kubernetes.io/hostname, labelSelector: {{matchLabels: {{app: {app}}}}}}}");
@@ -151,7 +166,7 @@ fn an_update_that_does_not_release_the_volume_first_gives_a_warning() {
         ]
     );
     assert_eq!(warned("strategy: {type: Recreate}"), Vec::<String>::new());
-    let class = class_of(with_data(), &workload("Deployment", "")).unwrap();
+    let class = class_of(with_data(), &format!("{}\n---\n{}", workload("Deployment", ""), mounting("StatefulSet", "db", ""))).unwrap();
     assert_eq!(warnings(&class), [], "it uses no volume");
 }
 
@@ -165,7 +180,8 @@ fn per_replica(count: u32, fields: &str) -> (Value, String) {
 fn each_replica_has_a_volume_of_its_own() {
     let (spec, manifests) = per_replica(3, "replicas: 3");
     let class = class_of(spec, &manifests).unwrap();
-    assert_eq!((check(&class), warnings(&class)), (Vec::new(), Vec::new()));
+    let warned: Vec<String> = warnings(&class).into_iter().map(|finding| finding.field).collect();
+    assert_eq!((check(&class), warned), (Vec::new(), vec!["spec.volumes[0]".to_owned()]), "only the volume `log` is not mounted");
     let rendered = render(&class, &tenant(&class, &json!({})), &site()).unwrap();
     let claims: Vec<&str> = rendered.volumes.keys().map(|name| name.as_str()).collect();
     assert_eq!(claims, ["data-search-0", "data-search-1", "data-search-2", "log"]);
