@@ -1,5 +1,6 @@
 //! Begins a roll-out, and keeps what the roll-out that it replaces has found out.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::rollout::rollout_in_progress;
@@ -7,7 +8,8 @@ use super::{Applier, CommandResult, in_use, invalid, not_found};
 use crate::command::{FeatureLevel, Kind, Rejection};
 use crate::id::TenantId;
 use crate::rollout::{
-    FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed, troubled_canary,
+    FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed, troubled_after_undo,
+    troubled_canary, troubled_with,
 };
 use crate::sabotage::{self, Fault};
 use crate::state::State;
@@ -19,7 +21,8 @@ impl Applier<'_> {
             check_rollout_stop(self.state, start, is_retry)?;
         }
         check_rollout_start(self.state, start)?;
-        let unready = unready_members(self.state, start);
+        let mut unready = unready_members(self.state, start);
+        unready.extend(troubled_tenants(self.state, start, is_retry, &unready));
         if let Some(latest) = self.state.rollout_of(start.class.as_str()).cloned() {
             let is_given_up = if latest.version == start.version { start.is_undo } else { has_only_unready(self.state, &latest) };
             self.record_failure(&latest, is_given_up);
@@ -85,7 +88,7 @@ fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, Rolle
     };
     let latest = state.rollout_of(start.class.as_str()).filter(is_continued);
     let Some(latest) = latest.filter(|_| state.level() >= FeatureLevel::FAILED_VERSIONS) else { return Vec::new() };
-    let cohort = u8::try_from(start.options.cohorts.len().saturating_sub(1)).unwrap_or(u8::MAX);
+    let cohort = last_cohort(start);
     let unready = state.members_of(&start.class).filter_map(|(id, member)| {
         let status = match &member.status {
             MemberStatus::Changing { .. } => member.status.clone(),
@@ -97,6 +100,32 @@ fn unready_members(state: &State, start: &Start) -> Vec<(TenantId, Member, Rolle
         Some((id, Member { cohort, status, relapse: None, ..member.clone() }, rolled.clone()))
     });
     unready.collect()
+}
+
+/// The further tenants that have a trouble with what a retry or a repeated undo should give them. They are listed as failed, so that the
+/// command does not succeed while they are down.
+fn troubled_tenants(
+    state: &State,
+    start: &Start,
+    is_retry: bool,
+    taken: &[(TenantId, Member, RolledOut)],
+) -> Vec<(TenantId, Member, RolledOut)> {
+    let undo = state.rollout_of(start.class.as_str()).filter(|latest| latest.is_undo && start.is_undo && latest.version == start.version);
+    let found: Vec<Tenant> = match undo {
+        _ if state.level() < FeatureLevel::FAILED_VERSIONS => Vec::new(),
+        Some(_) => troubled_after_undo(state, &start.class).collect(),
+        None => troubled_with(state, &start.class, &start.version).filter(|_| is_retry).collect(),
+    };
+    let members: BTreeSet<TenantId> = taken.iter().map(|(id, ..)| *id).chain(start.members.iter().map(|chosen| chosen.id)).collect();
+    let failed = found.into_iter().filter(|tenant| !members.contains(&tenant.id)).filter_map(|Tenant { id, .. }| {
+        let status = MemberStatus::Failed { why: state.trouble_of(id)?.why.clone(), counts: false };
+        Some((id, Member { cohort: last_cohort(start), place: None, checked: 0, status, relapse: None }, state.rolled_out(id)?.clone()))
+    });
+    failed.collect()
+}
+
+fn last_cohort(start: &Start) -> u8 {
+    u8::try_from(start.options.cohorts.len().saturating_sub(1)).unwrap_or(u8::MAX)
 }
 
 /// Rejects a roll-out that would pass a stop: a failure of its version, or an operator's abort of the same roll-out.

@@ -23,7 +23,7 @@ use crate::tenant::{Desired, Tenant};
 pub enum FailedVersion {
     /// The first shape.
     V1 {
-        /// The tenants that got the version from its last roll-out, and were not ready with it.
+        /// The tenants that got the version from a roll-out, and were not ready with it.
         unready: BTreeSet<TenantId>,
     },
 }
@@ -49,7 +49,9 @@ impl FailedVersion {
         // A changed tenant that is deleted before it is ready leaves the roll-out, and may be undeleted.
         let has_left = |id| state.member_of(&rollout.class, id).is_none_or(|member| matches!(member.status, MemberStatus::Skipped(_)));
         let left = state.all_rolled_out().filter(|(id, rolled)| rolled.by == rollout.id && has_left(*id)).map(|(id, _)| id);
-        Self::V1 { unready: unready.map(|(id, _)| id).chain(left).collect() }
+        // An earlier roll-out of the same version may have broken tenants, too.
+        let earlier = troubled_with(state, &rollout.class, &rollout.version).map(|tenant| tenant.id);
+        Self::V1 { unready: unready.map(|(id, _)| id).chain(left).chain(earlier).collect() }
     }
 }
 
@@ -85,12 +87,11 @@ pub fn troubled_with(state: &State, class: &Name, version: &str) -> impl Iterato
     troubled.filter_map(|(id, _)| state.tenant_by_id(id)).filter(move |tenant| has_version(tenant, class, version))
 }
 
-/// A tenant that the latest roll-out of a class, an undo, has returned, and that has a trouble.
-#[must_use]
-pub fn troubled_after_undo(state: &State, class: &Name) -> Option<Tenant> {
-    let undo = state.rollout_of(class.as_str()).filter(|latest| latest.is_undo)?;
-    let mut troubled = state.members_of(class).filter(|(id, _)| has_trouble(state, *id)).filter_map(|(id, _)| state.tenant_by_id(id));
-    troubled.find(|tenant| undo.has_changed(state, tenant) && !tenant.phase.is_deleted())
+/// The tenants that the latest roll-out of a class, an undo, has returned, and that have a trouble.
+pub fn troubled_after_undo(state: &State, class: &Name) -> impl Iterator<Item = Tenant> {
+    let undo = state.rollout_of(class.as_str()).filter(|latest| latest.is_undo);
+    let troubled = state.members_of(class).filter(|(id, _)| has_trouble(state, *id)).filter_map(|(id, _)| state.tenant_by_id(id));
+    troubled.filter(move |tenant| undo.is_some_and(|undo| undo.has_changed(state, tenant)) && !tenant.phase.is_deleted())
 }
 
 fn has_version(tenant: &Tenant, class: &Name, version: &str) -> bool {

@@ -96,6 +96,10 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     if !steps.is_empty() || progress.begun.waiting > left_behind || !progress.is_settled(now) {
         return steps;
     }
+    let starting = troubled_starts(state, rollout);
+    if starting.len() > progress.max_failing.saturating_sub(progress.failing) as usize {
+        return starting.into_iter().take(MAX_STEPS).map(RolloutStep::Await).collect();
+    }
     if usize::from(rollout.cohort) + 1 < rollout.options.cohorts.len() {
         let is_unverified = |id| state.member_of(&rollout.class, id).is_some_and(|member| member.status == MemberStatus::Unverified);
         return match evidence(state, rollout, now) {
@@ -109,10 +113,23 @@ pub(crate) fn next_steps(state: &State, rollout: &Rollout, progress: &Progress, 
     if progress.all.waiting > 0 { Vec::new() } else { vec![RolloutStep::Finish] }
 }
 
+/// The unverified members that were woken or placed since, and are not ready. In a large class, some tenant is always starting, so the
+/// roll-out waits for them only if their failure would stop it.
+fn troubled_starts(state: &State, rollout: &Rollout) -> Vec<TenantId> {
+    let unverified = state.members_of(&rollout.class).filter(|(_, member)| member.status == MemberStatus::Unverified);
+    let troubled =
+        unverified.map(|(id, _)| id).filter(|id| state.level() >= FeatureLevel::FAILED_VERSIONS && is_troubled(state.trouble_of(*id)));
+    let starts = |tenant: Tenant| !tenant.phase.is_deleted() && reports_readiness(state, &tenant) && rollout.has_changed(state, &tenant);
+    troubled.filter(|id| state.tenant_by_id(*id).is_some_and(starts)).collect()
+}
+
 /// The step for a changed member; `None` if it is ready, or the roll-out keeps waiting for it.
 fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), silences: &Silences, now: Timestamp) -> Option<RolloutStep> {
+    let is_paused = matches!(rollout.state, RolloutState::Paused | RolloutState::Restored);
     let since = match member.status {
         MemberStatus::Changing { since, .. } => Some(since),
+        // The failure must still count when a pause ends, even if the tenant is deleted or edited meanwhile.
+        MemberStatus::Failed { counts: true, .. } if is_paused && state.tenant_by_id(id).is_some() => return None,
         MemberStatus::Failed { .. } => None,
         // Another version removes this record. Testing the record first saves reading most tenants.
         MemberStatus::Ready { .. } if state.rolled_out(id).is_none_or(|rolled| rolled.by != rollout.id) => {

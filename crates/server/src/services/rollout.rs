@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::rollout_service_server::RolloutService;
+use roadstead_class::Class;
 use roadstead_core::class::MAX_VERSION_LEN;
 use roadstead_core::command::{FeatureLevel, Kind, Outcome, Rejection};
 use roadstead_core::id::Name;
@@ -80,6 +81,9 @@ impl Rollouts {
             if matches!(need, Need::Nothing) {
                 check_records_hold(&chosen_in, &start)?;
                 if start.is_undo { check_returned_run(&chosen_in, &start.class) } else { check_version_runs(&chosen_in, &start) }?;
+            }
+            if matches!(need, Need::New) && !start.is_undo && !may_have_failed {
+                check_before_widening(&chosen_in, &start)?;
             }
             Ok((need, Box::new(start)))
         };
@@ -177,9 +181,28 @@ fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
 }
 
+/// Rejects a roll-out if too many tenants have got troubles with its version since they were ready. The new roll-out takes over only the
+/// members that it knows to be unready.
+fn check_before_widening(state: &State, Start { class, version, options, .. }: &Start) -> Result<(), ApiError> {
+    let is_latest = state.rollout_of(class.as_str()).is_some_and(|latest| latest.version == *version && !latest.is_undo);
+    let is_known = |tenant: &Tenant| {
+        let status = state.member_of(class, tenant.id).map(|member| &member.status);
+        is_latest && matches!(status, Some(MemberStatus::Failed { .. } | MemberStatus::Changing { .. }))
+    };
+    let troubled: Vec<Tenant> = troubled_with(state, class, version).filter(|tenant| !is_known(tenant)).collect();
+    let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
+    let Some(name) = troubled.first().map(|tenant| &tenant.spec.name).filter(|_| troubled.len() > allowed as usize) else { return Ok(()) };
+    let problem = format!(
+        "too many tenants have a trouble with version {version}: {} (--max-failing allows {allowed}); see `roadstead events {name}`, or \
+         give the version to further tenants with --retry",
+        troubled.len()
+    );
+    Err(refused(state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }))
+}
+
 /// Rejects a repeated undo if a tenant that it has returned has a trouble now.
 fn check_returned_run(state: &State, class: &Name) -> Result<(), ApiError> {
-    let Some(Tenant { spec, .. }) = troubled_after_undo(state, class) else { return Ok(()) };
+    let Some(Tenant { spec, .. }) = troubled_after_undo(state, class).next() else { return Ok(()) };
     let (name, version) = (spec.name, spec.version);
     let problem = format!(
         "no tenant has to return, but tenant {name} has a trouble since it returned to version {version}; see `roadstead events {name}`"
@@ -253,6 +276,19 @@ fn refusal_of_values(state: &State) -> impl FnMut(&TenantSpec) -> Option<String>
     }
 }
 
+/// Like [`refusal_of_values`], for a version that would take the routes of a tenant's hostnames away.
+fn refusal_of_hostnames(state: &State) -> impl FnMut(&TenantSpec) -> Option<String> + '_ {
+    let mut known = BTreeMap::new();
+    move |spec| {
+        let mut is_unreachable = |spec: &TenantSpec| {
+            let parsed = || Class::parse(state.class(spec.class.as_str(), &spec.version)?).ok();
+            *known.entry(spec.version.clone()).or_insert_with(|| parsed().is_some_and(|class| roadstead_class::is_unreachable(&class)))
+        };
+        let loses_routes = !spec.hostnames.is_empty() && is_unreachable(spec) && !is_unreachable(&state.tenant(spec.name.as_str())?.spec);
+        loses_routes.then(|| "its hostnames would get no route, because the version has no spec.network.expose".to_owned())
+    }
+}
+
 /// Marks an update so that it may bring back a version that a roll-out has replaced. Below the feature level, there is no such version.
 pub(super) fn with_override(level: FeatureLevel, ask: Ask) -> Ask {
     if level >= FeatureLevel::ROLLOUTS { Ask::Rollout(RolloutAsk::Override(Box::new(ask))) } else { ask }
@@ -318,7 +354,9 @@ impl RolloutService for Rollouts {
             let empty = Start { class, version, is_undo: false, options, members: Vec::new() };
             let checked = empty.check(state, may_have_failed);
             let start = checked.and_then(|()| {
-                select_with_retry(state, &empty.class, &empty.version, empty.options, may_have_failed, refusal_of_values(state))
+                let (mut of_values, mut of_hostnames) = (refusal_of_values(state), refusal_of_hostnames(state));
+                let refusal = |spec: &TenantSpec| of_values(spec).or_else(|| of_hostnames(spec));
+                select_with_retry(state, &empty.class, &empty.version, empty.options, may_have_failed, refusal)
             });
             start.map_err(|rejection| refused(state, &rejection))
         };

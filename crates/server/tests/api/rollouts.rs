@@ -184,4 +184,8 @@ async fn a_repeated_rollout_fails_while_more_tenants_have_troubles_than_it_allow
     tolerant.options.as_mut().unwrap().max_failing = Some(v1::FailureLimit { limit: Some(v1::failure_limit::Limit::Tenants(1)) });
     let answer = trial.rollouts.start_rollout(tolerant).await.unwrap().into_inner();
     assert!(answer.rollout.is_none() && answer.warning.contains("are in trouble: 1"), "{answer:?}");
+
+    trial.world.place("cogs", "acme").await;
+    let refusal = trial.rollouts.start_rollout(start()).await.unwrap_err();
+    assert!(refusal.message().contains("to further tenants with --retry"), "{refusal}");
 }

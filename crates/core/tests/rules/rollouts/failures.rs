@@ -2,6 +2,7 @@
 
 use super::*;
 use roadstead_core::rollout::{has_failed, left_by_undo};
+use roadstead_core::tenant::Desired;
 
 /// A fleet of twelve tenants in which version 2 has stopped at its canary, and the canary's name.
 fn stopped() -> (Fleet, String) {
@@ -302,4 +303,49 @@ fn an_undo_that_has_not_begun_names_the_deleted_canary() {
     fleet.must(control(RolloutControl::Abort));
     let undo = roadstead_core::rollout::Rollout { is_undo: true, ..fleet.state.rollout_of("shop").expect("a roll-out").clone() };
     assert_eq!(left_by_undo(&fleet.state, &undo), [fleet.tenant(&canary)]);
+}
+
+#[test]
+fn a_retry_and_a_repeated_undo_list_the_tenants_that_are_down_with_their_version() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", cohorts("50%"));
+    all_ready(&mut fleet, "2");
+    let first = having(&fleet, "2").remove(0);
+    block(&mut fleet, &first);
+    fleet.must(retry_request(&fleet, "2", cohorts("100%")));
+    pass(&mut fleet, 1);
+    assert_eq!(counts(&fleet), Counts { changing: 1, failed: 1, ..Counts::default() });
+    undo(&mut fleet);
+    all_ready(&mut fleet, "1");
+    let again = select_undo(&fleet.state, fleet.state.rollout_of("shop").expect("a roll-out"), |_| None);
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(again))));
+    assert!(matches!(status(&fleet, &first), MemberStatus::Failed { .. }));
+}
+
+#[test]
+fn a_tenant_that_is_woken_in_the_soak_time_and_keeps_crashing_stops_the_rollout() {
+    let mut fleet = fleet_of(1);
+    add(&mut fleet, spec("late"), "c0");
+    fleet.must(edit(&fleet, "late", |spec| spec.desired = Desired::Hibernated));
+    start(&mut fleet, "2", RolloutOptions { soak: Millis::from_secs(60), ..cohorts("100%") });
+    having(&fleet, "2").iter().filter(|tenant| *tenant != "late").for_each(|tenant| report_ready(&mut fleet, tenant, "2"));
+    fleet.must(edit(&fleet, "late", |spec| spec.desired = Desired::Running));
+    fleet.report_facts("late", &[], Some((TroubleKind::Waits, "a pod crashes")));
+    pass(&mut fleet, 100);
+    pass(&mut fleet, 100);
+    assert_eq!((state(&fleet), counts(&fleet).changing), (RolloutState::Running, 1));
+    pass(&mut fleet, 600);
+    assert_eq!(state(&fleet), RolloutState::Stopped);
+}
+
+#[test]
+fn the_deletion_of_a_failed_tenant_does_not_hide_its_failure_from_a_paused_rollout() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    fleet.must(control(RolloutControl::Pause));
+    let canary = having(&fleet, "2").remove(0);
+    block(&mut fleet, &canary);
+    fleet.must(Ask::ReleaseTenant { name: name(&canary), purge: false, expected: None });
+    pass(&mut fleet, 1);
+    assert_eq!(counts(&fleet).failed, 1);
 }

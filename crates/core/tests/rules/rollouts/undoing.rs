@@ -25,7 +25,7 @@ fn an_undo_returns_each_tenant_to_its_own_version_and_leaves_other_tenants_alone
     block(&mut fleet, "t1");
     assert_eq!((counts(&fleet).failed, state(&fleet)), (1, RolloutState::Done), "an undo does not stop");
     undo(&mut fleet);
-    assert_eq!(counts(&fleet).total(), 0, "a second undo does not roll out again");
+    assert_eq!(counts(&fleet), Counts { failed: 1, ..Counts::default() }, "a second undo changes no tenant, and still lists the failure");
 }
 
 #[test]
