@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::State;
 use crate::cluster::Cluster;
+use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Incarnation, Revision, TenantId};
 
 /// The incarnation in which the service waits for the list of all rented clusters.
@@ -40,7 +41,15 @@ impl State {
         for cluster in replaced.clusters.values() {
             let spec = &cluster.spec;
             let same_uid = |known: &Arc<Cluster>| !spec.uid.is_empty() && known.spec.uid == spec.uid;
-            if self.cluster_ids.contains_key(&spec.name) || self.clusters.values().any(same_uid) {
+            if self.clusters.values().any(same_uid) {
+                continue;
+            }
+            if let Some(mut known) = self.cluster(spec.name.as_str()).map(|known| Cluster::clone(known)) {
+                // The cluster was built again. With the UID of the backup, all reports of its agent would be refused.
+                if !spec.uid.is_empty() && replaced.level() >= FeatureLevel::FAILED_VERSIONS {
+                    known.spec.uid.clone_from(&spec.uid);
+                    self.put_cluster(Arc::new(known));
+                }
                 continue;
             }
             if let (None, Some(pool)) = (self.pools.get(&spec.pool), replaced.pools.get(&spec.pool)) {

@@ -142,3 +142,13 @@ fn a_restore_keeps_clusters_that_are_newer_than_the_backup_and_waits_for_them() 
     assert!(matches!(restored.refused(place(spec("b"))), Rejection::Fenced { waiting: 2 }));
     restored.check();
 }
+
+#[test]
+fn a_restore_keeps_the_uid_of_a_cluster_that_was_built_again() {
+    let mut now = Fleet::at_newest_level();
+    let mut backup = now.state.clone();
+    now.must(Ask::DeleteCluster { name: name("c0"), forget: false });
+    now.must(Ask::PutCluster { spec: Box::new(ClusterSpec { uid: "again".to_owned(), ..cluster("c0", 5) }), expected: None });
+    backup.add_clusters_created_since(&now.state);
+    assert_eq!(backup.clusters().map(|cluster| cluster.spec.uid.as_str()).collect::<Vec<_>>(), ["again", "uid-c1"]);
+}
