@@ -22,6 +22,17 @@ pub fn remove_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
+/// A mount point below a folder, as the kernel writes it. A deletion would descend into it.
+pub(super) fn mount_inside(folder: &Path) -> Option<String> {
+    let start = format!("{}/", folder.canonicalize().ok()?.display()).replace('\\', "\\134").replace(' ', "\\040");
+    let mounts = fs::read("/proc/self/mountinfo").ok()?;
+    String::from_utf8_lossy(&mounts)
+        .lines()
+        .filter_map(|line| line.split(' ').nth(4))
+        .find(|point| point.starts_with(&start))
+        .map(str::to_owned)
+}
+
 /// Clears the flags "append-only" and "immutable" of a file or folder. An entry that cannot be opened is left as it is.
 fn clear_flags(path: &Path) -> io::Result<()> {
     let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
@@ -72,6 +83,13 @@ mod tests {
         }
         remove_folder(&top).unwrap();
         assert!(!top.exists());
+    }
+
+    #[test]
+    fn only_a_mount_below_a_folder_is_inside_it() {
+        let root = tempfile::tempdir().unwrap();
+        assert_eq!(mount_inside(root.path()), None);
+        assert!(mount_inside(Path::new("/dev")).is_some_and(|point| point.starts_with("/dev/")));
     }
 
     #[test]

@@ -174,10 +174,14 @@ impl LocalInterpreter {
 
     /// Ends all processes of all tenants. The next agent starts them again.
     pub fn stop_all(&self) {
+        const STOPPING_THREADS: usize = 64;
         let tenants: Vec<_> = lock(&self.tenants).values().cloned().collect();
-        for tenant in tenants {
-            lock(&tenant).end_processes();
-        }
+        // Each tenant may use up its grace period.
+        std::thread::scope(|scope| {
+            for some in tenants.chunks(tenants.len().div_ceil(STOPPING_THREADS).max(1)) {
+                scope.spawn(move || some.iter().for_each(|tenant| lock(tenant).end_processes()));
+            }
+        });
     }
 
     fn tenant(&self, desired: &DesiredTenant) -> Arc<Mutex<Tenant>> {
@@ -225,7 +229,7 @@ impl LocalInterpreter {
         let changed = change(&mut next, &mut known)?;
         if next != before {
             let bytes = serde_json::to_vec_pretty(&next).map_err(|error| Failed::Refused(error.to_string()))?;
-            write_whole(&self.folder.join(CLUSTER_FILE), &bytes).map_err(failed)?;
+            record::write_with_spare(&self.folder.join(CLUSTER_FILE), &bytes).map_err(failed)?;
         }
         *cluster = known;
         Ok(changed)
@@ -418,7 +422,7 @@ impl Interpreter for LocalInterpreter {
             Side::Source => Source::start(settings).await.map(LocalCopier::Source),
             Side::Target => Target::start(settings).await.map(LocalCopier::Target),
         };
-        started.map(|side| FolderCopier { cluster: self.clone(), side }).map_err(|error| match error.outlook() {
+        started.map(|side| FolderCopier { own_link: None, cluster: self.clone(), side }).map_err(|error| match error.outlook() {
             roadstead_mover::Outlook::Passing => Failed::Transient { why: error.to_string(), retry_after: None },
             _ => Failed::Refused(error.to_string()),
         })

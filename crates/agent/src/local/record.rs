@@ -13,8 +13,6 @@ use super::process::{Identity, Process, Program};
 
 /// Name of the file.
 pub(super) const FILE: &str = "tenant.json";
-/// A file that holds space for the next record, so that a tenant can still be stopped and handed over when its disk is full.
-const SPARE_FILE: &str = "tenant.spare";
 /// Enough for a record with long command lines.
 const SPARE_BYTES: usize = 16 << 10;
 
@@ -56,6 +54,8 @@ impl Started {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
+    /// The processes in the order in which they end when the agent itself ends, each with its grace period.
+    pub(super) stop_order: Vec<(String, std::time::Duration)>,
     /// The tenant's id in 16 hexadecimal digits.
     pub(super) tenant: String,
     /// Incarnation and index of the epoch in which the tenant was acted on last.
@@ -102,16 +102,22 @@ impl Record {
     }
 
     pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
-        let (bytes, spare) = (serde_json::to_vec_pretty(self).map_err(io::Error::other)?, folder.join(SPARE_FILE));
-        match write_whole(&folder.join(FILE), &bytes) {
-            Err(error) if is_full(&error) && std::fs::remove_file(&spare).is_ok() => write_whole(&folder.join(FILE), &bytes)?,
-            result => result?,
-        }
-        if !spare.metadata().is_ok_and(|found| found.len() == SPARE_BYTES as u64) {
-            let _as_much_as_fits = std::fs::write(spare, vec![b' '; SPARE_BYTES]);
-        }
-        Ok(())
+        write_with_spare(&folder.join(FILE), &serde_json::to_vec_pretty(self).map_err(io::Error::other)?)
     }
+}
+
+/// Like [`write_whole`]. A second file holds space for the next write, so that tenants can still be stopped, handed over and deleted when
+/// their disk is full.
+pub(super) fn write_with_spare(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let spare = path.with_extension("spare");
+    match write_whole(path, bytes) {
+        Err(error) if is_full(&error) && std::fs::remove_file(&spare).is_ok() => write_whole(path, bytes)?,
+        result => result?,
+    }
+    if !spare.metadata().is_ok_and(|found| found.len() == SPARE_BYTES as u64) {
+        let _as_much_as_fits = std::fs::write(spare, vec![b' '; SPARE_BYTES]);
+    }
+    Ok(())
 }
 
 /// Whether a write has failed for lack of space.

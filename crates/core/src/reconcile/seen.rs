@@ -112,8 +112,6 @@ pub struct TenantSeen {
     pub is_scaled_to_zero: bool,
     /// How long the tenant must be ready to prove that a new version or cluster works. Zero if probes decide when its containers are ready.
     pub time_to_prove: Millis,
-    /// The least time for which a new version must be ready, if the interpreter runs no probes.
-    pub time_to_prove_version: Millis,
     /// Why a move should not stop the tenant, as a message for people: a pod would not end, or pods of an earlier configuration serve the
     /// tenant while the present one has not proved to work.
     pub stop_obstacle: Option<String>,

@@ -56,8 +56,7 @@ impl TenantReport {
         let trouble = trouble.map(|(kind, why)| (kind, truncate_why(&why)));
         let ready_for = waits.ready.get(&intent.id).map(|ready| now.since(ready.since)).unwrap_or_default();
         // The placement service counts a running tenant as ready with its version only if the report names that version.
-        let is_unproven =
-            seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove.max(seen.time_to_prove_version);
+        let is_unproven = seen.is_version_unproven || seen.class_mark.is_some() && ready_for < seen.time_to_prove;
         // After a restore, a tenant that is left as it is runs with whatever version it had.
         let hides_version = if *condition == Condition::Running { is_unproven } else { observed == Some(ObservedPhase::Running) };
         // The first `Running` in a target rules the automatic return out. A tenant that was stopped first starts in its soak time.
@@ -215,7 +214,7 @@ fn trouble(status: &TenantStatus<'_>, cluster: &str, accepted: Option<&Trouble>,
     let trouble = match &status.condition {
         Condition::Running => restart.or_else(|| status.seen.warning.clone().map(|why| (TroubleKind::Warning, why))),
         // Without this warning, a roll-out could give a hibernated tenant an older version than its data has.
-        Condition::Stopped if status.intent.copy.is_none() => {
+        Condition::Stopped if status.intent.copy.as_ref().is_none_or(|copy| (copy.side, copy.stage) == (Side::Target, Stage::Soak)) => {
             reconcile::undone_class_change(status.intent, status.seen).map(|why| (TroubleKind::Warning, why))
         }
         Condition::Stopped | Condition::Absent => None,

@@ -13,10 +13,10 @@ use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::reconcile::{ClassMark, Part, recorded_by_claim};
 use roadstead_mover::VolumePath;
 
-use super::{IDENTITIES, STOP_WITHIN, Tenant, VOLUME_FILE, VOLUME_PREFIX, folder_identity, log, routes};
+use super::{IDENTITIES, Tenant, VOLUME_FILE, VOLUME_PREFIX, folder_identity, log, routes};
 use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed};
-use crate::local::folders::make_writable;
+use crate::local::folders::{make_writable, mount_inside};
 use crate::local::process::{Process, Program};
 use crate::local::record::{self, Record, Started, Volume, write_whole};
 use crate::local::{remove_folder, secrets};
@@ -156,6 +156,7 @@ impl Tenant {
 
     fn put_workloads(&mut self, desired: &DesiredTenant, rendered: &Rendered) -> Result<(), Failed> {
         let result = self.change_processes(self.programs(&desired.intent, rendered), rendered);
+        self.note_stop_order(rendered);
         // The processes are recorded even after a failure, because a later agent only adopts recorded processes.
         self.record.workloads = Some(self.processes.iter().map(|(name, process)| (name.clone(), Started::of(process))).collect());
         self.save().and(result)
@@ -292,12 +293,25 @@ impl Tenant {
         self.save().map(|()| late)
     }
 
+    /// Notes how [`Self::end_processes`] ends the processes: as [`Self::stop`] does.
+    fn note_stop_order(&mut self, rendered: &Rendered) {
+        let steps = rendered.stop_steps.iter().filter_map(|step| if let StopStep::Scale(it) = step { it.split_once('/') } else { None });
+        let names = steps.map(|(_, name)| name).chain(self.processes.keys().map(String::as_str));
+        self.record.stop_order = names.map(|name| (name.to_owned(), grace_period(rendered, name))).collect();
+    }
+
     /// Ends all processes but keeps them in the record, so that the next agent starts them again.
     pub(in crate::local) fn end_processes(&mut self) {
-        for (name, process) in &mut self.processes {
-            let _killed_if_late = process.stop(STOP_WITHIN, &log(&self.folder, name));
+        let others: Vec<_> = self.processes.keys().map(|name| (name.clone(), GRACE_PERIOD)).collect();
+        for (name, within) in self.record.stop_order.clone().into_iter().chain(others) {
+            if self
+                .processes
+                .remove(&name)
+                .is_some_and(|mut it| it.stop(within, &log(&self.folder, &name)).is_ok_and(|is_killed| is_killed))
+            {
+                tracing::warn!(tenant = self.folder_name(), process = name, "a process was killed after its grace period");
+            }
         }
-        self.processes.clear();
     }
 
     /// Deletes the folder. After a failure, the rest of the folder still belongs to the tenant, and the next attempt deletes the rest.
@@ -307,6 +321,9 @@ impl Tenant {
         self.check_owner(intent)?;
         if !self.processes.is_empty() {
             return Err(Failed::Refused("the tenant's processes still run".to_owned()));
+        }
+        if let Some(mount) = self.record.volumes.keys().find_map(|name| mount_inside(&self.volume(name))) {
+            return Err(Failed::Refused(format!("another file system is mounted at {mount}, and would be emptied; unmount it")));
         }
         let delete = || -> io::Result<()> {
             self.deletion_order()?.iter().try_for_each(|path| remove(path))?;

@@ -66,7 +66,12 @@ impl Tenant {
     pub(in crate::local) fn check_generated_secrets(&self, desired: &DesiredTenant) -> Result<(), Failed> {
         let plans = desired.rendered.as_ref().map_or(&[][..], |rendered| &rendered.secrets);
         let generated = self.with_new_generated_keys(plans).unwrap_or_else(|| self.generated_keys());
-        let Some(name) = generated.keys().find(|name| self.record.secrets.contains(name) && !self.secret(name).is_dir()) else {
+        let lacks_key = |name: &String| {
+            let mut own = plans.iter().filter(|plan| plan.manifest.id.name == *name);
+            own.any(|plan| matches!(&plan.source, SecretSource::Generate { keys } if !super::execute::has_keys(&self.secret(name), keys)))
+        };
+        let is_lost = |name: &&String| self.record.secrets.contains(name) && (!self.secret(name).is_dir() || lacks_key(name));
+        let Some(name) = generated.keys().find(is_lost) else {
             return Ok(());
         };
         let is_dropped = plans.iter().all(|plan| plan.manifest.id.name != *name);

@@ -11,7 +11,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource};
 use roadstead_core::intent::TenantIntent;
@@ -26,8 +26,6 @@ const VOLUME_FILE: &str = ".roadstead-volume";
 const IDENTITIES: &str = "identities";
 /// In a copy, the name of a volume's folder is this text and the volume's name.
 pub(super) const VOLUME_PREFIX: &str = "volumes/";
-/// How long processes may take to end when the agent itself ends.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 /// A tenant's folder and processes.
 #[derive(Debug)]
@@ -140,6 +138,11 @@ impl Tenant {
         let recorded = || fs::read_to_string(self.folder.join(IDENTITIES).join(name)).ok();
         fs::read_to_string(self.volume(name).join(VOLUME_FILE)).is_ok_and(|uid| uid.trim() == volume.uid)
             || folder_identity(&self.volume(name)).is_some_and(|identity| recorded() == Some(identity))
+    }
+
+    /// The folder that has all volumes.
+    pub(super) fn volumes_folder(&self) -> PathBuf {
+        self.folder.join(VOLUME_PREFIX)
     }
 
     /// Whether the folder is empty, apart from the temporary file of a record that was never completed.

@@ -63,8 +63,9 @@ impl Tenant {
             warning,
             restarts,
             rendering: rendered.map(|rendered| BuildHasherDefault::<DefaultHasher>::default().hash_one(&rendered.digest)),
-            time_to_prove: rendered.map(Rendered::time_to_prove).unwrap_or_default(),
-            time_to_prove_version: rendered.filter(|it| !it.local.is_empty()).map(Rendered::time_without_probe).unwrap_or_default(),
+            time_to_prove: rendered
+                .map(|it| if it.local.is_empty() { it.time_to_prove() } else { it.time_without_probe() })
+                .unwrap_or_default(),
             ..TenantSeen::default()
         }
     }

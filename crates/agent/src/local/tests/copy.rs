@@ -57,7 +57,8 @@ async fn a_source_that_has_lost_a_generated_secret_sends_no_round() {
     let folder = tempfile::tempdir().unwrap();
     let from = LocalInterpreter::open(folder.path(), "from", Capacity::default()).unwrap();
     let id = ObjectId { api_version: "v1".to_owned(), kind: "Secret".to_owned(), name: "db".to_owned() };
-    let (manifest, source) = (Manifest { id, body: serde_json::json!({}) }, SecretSource::Generate { keys: BTreeMap::new() });
+    let (manifest, source) =
+        (Manifest { id, body: serde_json::json!({}) }, SecretSource::Generate { keys: [("password".to_owned(), 16)].into() });
     let secrets = vec![SecretPlan { manifest, source, texts: BTreeMap::new(), restart_on_change: false }];
     let sends = DesiredTenant { rendered: Ok(Arc::new(Rendered { secrets, ..Rendered::default() })), ..desired(Role::Run) };
     create(&from, &sends, &["data"]).await;
@@ -67,7 +68,10 @@ async fn a_source_that_has_lost_a_generated_secret_sends_no_round() {
     let (identity, peer) = (Identity::new(&key).unwrap(), Identity::new(&key).unwrap().fingerprint());
     let part = CopyPart { side: Side::Source, key, identity, peer, peer_address: "127.0.0.1:0".to_owned() };
     let mut source = from.start_copy(&sends, part).await.unwrap();
-    std::fs::remove_dir_all(folder.path().join("tenants/acme-0000000000000007/secrets/db")).unwrap();
-    let error = source.round(&sends, Round { number: 1, is_final: false }).await.unwrap_err();
-    assert!(format!("{error:?}").contains("the generated secret db is lost"), "{error:?}");
+    let secret = folder.path().join("tenants/acme-0000000000000007/secrets/db");
+    for path in [secret.join("password"), secret] {
+        std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)).unwrap();
+        let error = source.round(&sends, Round { number: 1, is_final: false }).await.unwrap_err();
+        assert!(format!("{error:?}").contains("the generated secret db is lost"), "{error:?}");
+    }
 }

@@ -376,9 +376,7 @@ fn a_container_without_a_probe_proves_a_new_version_only_after_it_has_run_for_so
     let mut builder = ReportBuilder::default();
     for (seconds, restarts, digest) in [(0, 0, ""), (7, 1, ""), (14, 1, ""), (15, 1, "c1a55")] {
         let restarts = [("pod web".to_owned(), restarts)].into();
-        let mut seen = TenantSeen { class_mark: class_mark.clone(), restarts, ..seen.clone() };
-        // Each of the two times holds the proof back by itself.
-        *if seconds == 7 { &mut seen.time_to_prove_version } else { &mut seen.time_to_prove } = Millis::from_secs(8);
+        let seen = TenantSeen { class_mark: class_mark.clone(), restarts, time_to_prove: Millis::from_secs(8), ..seen.clone() };
         let now = cluster(&facts, std::slice::from_ref(&intent), vec![status(&intent, &seen, &Condition::Running)]);
         let report = builder.build(&ClusterStatus { time: Timestamp(seconds * 1000), ..now }, false).expect("no report was accepted");
         assert_eq!(report.tenants[0].class_digest, digest, "after {seconds} s");
