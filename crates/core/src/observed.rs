@@ -58,6 +58,8 @@ pub struct Trouble {
 
 /// How agents of all versions begin the trouble `Blocked` of a tenant that has waited for too long.
 pub(crate) const NOT_READY_WITHIN: &str = "not ready within";
+/// Part of the trouble of a tenant in its soak time that might not stop, or not start again.
+pub const RISKY_STOP: &str = "a stop would be risky";
 
 impl Trouble {
     /// Whether the tenant waits for its pods or processes, or has waited for too long. A tenant may serve its clients with any other trouble,

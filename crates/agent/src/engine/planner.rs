@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use roadstead_core::id::{Revision, ShardId, TenantId};
 use roadstead_core::intent::ClusterIntent;
-use roadstead_core::reconcile::{Action, ClusterSeen, Condition, Limits, Memory, Round, Step, reconcile};
+use roadstead_core::reconcile::{Action, ClusterSeen, Condition, DEFAULT_READY_WITHIN, Limits, Memory, Round, Step, reconcile};
 use roadstead_core::time::{Millis, Timestamp};
 use tracing::{debug, info, warn};
 
 use crate::interpreter::{Failed, RecentRemovals};
-
-/// How long a tenant may take to become ready if its class sets no limit. Pulling images can take minutes.
-const DEFAULT_READY_WITHIN: Millis = Millis::from_secs(600);
 
 /// The last decisions, and the state for the next decisions.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::{Applier, Change, CommandResult};
 use crate::command::{FeatureLevel, Placement, Rejection};
 use crate::group::{GroupCommand, GroupMove, MAX_GROUP, MoveGroup, Trial, moved_with};
 use crate::id::{ClusterId, TenantId};
-use crate::migration::{AbortCause, Control, MoveOptions, RequestedMove, settled_place};
+use crate::migration::{AbortCause, Control, Migration, MoveOptions, RequestedMove, settled_place};
 use crate::shared_storage::Way;
 use crate::tenant::{Phase, Tenant};
 
@@ -110,7 +110,12 @@ impl Applier<'_> {
     /// Sends the other members of a group back with a tenant that has not become ready in its target. It may need them in its source too.
     pub(super) fn return_companions(&mut self, tenant: &Tenant) {
         for other in moved_with(self.state, tenant) {
-            let _stays_if_it_cannot_return = self.control_migration(&other.spec.name, Control::Back, false);
+            // A member that cannot return stays. The others wait for no window, because the group is apart until they have returned.
+            if self.control_migration(&other.spec.name, Control::Back, false).is_ok()
+                && let Some(record) = self.state.migration_of(other.id).filter(|_| self.state.level() >= FeatureLevel::LATE_STARTS)
+            {
+                self.keep_migration(other.id, Migration { is_switch_requested: true, ..record.clone() });
+            }
         }
     }
 

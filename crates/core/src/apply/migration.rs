@@ -119,6 +119,10 @@ impl Applier<'_> {
         if step == Step::Quiesce && !record.is_switch_requested && self.state.paused_plan_of(id).is_some() {
             return Err(Rejection::Stale);
         }
+        // Two stops may have been proposed at once.
+        if step == Step::Quiesce && matches!(proof_before_stop(self.state, id, self.time()), Some(Proof::Awaited(_))) {
+            return Err(Rejection::Stale);
+        }
         if step == Step::RollBack && abort_loses_data(self.state, &tenant) {
             return Err(Rejection::Stale);
         }

@@ -9,7 +9,7 @@ use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits};
 use crate::command::FeatureLevel;
 use crate::history::{EventKind, TenantEvent};
 use crate::id::ClusterId;
-use crate::observed::TroubleKind;
+use crate::observed::{RISKY_STOP, TroubleKind};
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
@@ -38,7 +38,7 @@ fn starting<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migrat
 
 /// Like [`with_way_back`], for a tenant that was ready, and whose pods have failed within [`TRIAL`] without a change.
 fn failing<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
-    let trouble = state.trouble_of(tenant.id).filter(|trouble| trouble.is_about_serving_pods())?;
+    let trouble = state.trouble_of(tenant.id).filter(|trouble| trouble.is_about_serving_pods() && !trouble.why.contains(RISKY_STOP))?;
     let (moving, record) = with_way_back(state, tenant)?;
     // A wait becomes a new trouble when the time to start has passed.
     let waited = if trouble.kind == TroubleKind::Blocked { record.time_to_start() } else { Millis(0) };

@@ -8,7 +8,7 @@ use crate::id::{ClusterId, Name, TenantId};
 use crate::migration::Stage;
 use crate::observed::TroubleKind;
 use crate::state::State;
-use crate::tenant::{Desired, Phase};
+use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 
 /// How long a canary runs before another tenant is stopped. A tenant that crashes soon after each start has a lasting trouble by then.
@@ -34,8 +34,18 @@ pub(crate) fn proof_before_stop(state: &State, id: TenantId, now: Timestamp) -> 
     let is_exempt = stored.plan.moves.get(*index as usize)?.is_canary || state.migration_of(id)?.is_switch_requested;
     (!is_exempt).then(|| match proof(state, &stored.plan, run) {
         Proof::Given => on_trial(state, &stored.plan, now).map_or(Proof::Given, Proof::Awaited),
+        Proof::Missing => stopped_before(state, &stored.plan, id).map_or(Proof::Missing, Proof::Awaited),
         other => other,
     })
+}
+
+/// Another running tenant of a plan that its move has stopped, and that is not ready in its target yet. Members of a group stop together.
+fn stopped_before(state: &State, plan: &Plan, id: TenantId) -> Option<Name> {
+    let is_running = |tenant: &Tenant| tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted();
+    state.tenant_by_id(id).filter(is_running)?;
+    let is_stopped = |it: &Tenant| matches!(it.phase, Phase::Moving(moving) if (Stage::Quiesce..=Stage::Activate).contains(&moving.stage));
+    let mut others = plan.moves.iter().filter_map(|planned| state.tenant_by_id(planned.id)).filter(|it| is_running(it) && is_stopped(it));
+    others.find(|other| other.id != id && state.companions_of(id).all(|companion| companion.id != other.id)).map(|other| other.spec.name)
 }
 
 /// A canary that runs in its target, but for less than [`TRIAL`] and less than its soak time.

@@ -14,6 +14,9 @@ use crate::intent::TenantIntent;
 use crate::observed::NOT_READY_WITHIN;
 use crate::time::{Millis, Timestamp};
 
+/// How long a tenant may take to become ready if its class sets no limit. Pulling images can take minutes.
+pub const DEFAULT_READY_WITHIN: Millis = Millis::from_secs(600);
+
 /// The memory of one agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {

@@ -35,7 +35,7 @@ use crate::request::ObservedPhase;
 use crate::time::{Millis, Timestamp};
 
 pub use disks::{DiskSeen, DiskStep, DisksSeen, Sharers, disk_step, may_bind_disks, sharers_of};
-pub use memory::Memory;
+pub use memory::{DEFAULT_READY_WITHIN, Memory};
 pub use restore_guard::{ClassMark, undone_class_change};
 pub use seen::{ClusterSeen, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 pub use step::{Action, Condition, ORPHAN_IN_TARGET, Step, UNFINISHED_COPY, finds_orphan, recorded_by_claim, volume_being_deleted};

@@ -3,8 +3,8 @@
 use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::command::Command;
-use roadstead_core::decide::{forecast_drain, is_migration_in_trouble};
-use roadstead_core::migration::{MoveOptions, Stage};
+use roadstead_core::decide::{forecast_drain, is_migration_in_trouble, next_step};
+use roadstead_core::migration::{MoveOptions, Stage, Waits};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
 use roadstead_core::request::Ask;
@@ -168,4 +168,20 @@ fn a_drain_and_a_plan_leave_a_tenant_that_no_agent_would_move() {
         act(&mut fleet);
         assert!(stage_of(&fleet, "d").is_none() && why_d_stays(&fleet).is_some_and(|stays| stays.contains(why)));
     }
+}
+
+#[test]
+fn a_planned_move_that_is_copying_waits_while_another_tenant_is_down_in_its_target() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+    let plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1")]);
+    apply(&mut fleet, plan);
+    carry(&mut fleet, "a", Stage::Soak);
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod crashes")));
+    pass(&mut fleet, 30);
+    carry(&mut fleet, "b", Stage::Quiesce);
+    let step = next_step(&fleet.state, &fleet.tenant("b"), fleet.time);
+    assert!(matches!(&step, Some(Err(Waits::CannotStart(why))) if why.contains("tenant a is not ready")), "{step:?}");
+    fleet.report_facts("a", &[], None);
+    pass(&mut fleet, 1);
+    assert_eq!(stage_of(&fleet, "b"), Some(Stage::Quiesce));
 }

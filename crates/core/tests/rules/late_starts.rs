@@ -213,6 +213,7 @@ fn a_tenant_whose_pods_fail_soon_after_its_move_returns() {
     assert_eq!(after(660, (TroubleKind::Blocked, "not ready within 10m: no pod is ready"), |_| {}), [Stage::Quiesce; 2]);
     assert_eq!(after(601, crash, |_| {}), stays);
     assert_eq!(after(60, (TroubleKind::Blocked, "spec.replicas is owned by `scaler`"), |_| {}), stays);
+    assert_eq!(after(60, (TroubleKind::Waits, "no new pod is ready; a stop would be risky: old pods serve"), |_| {}), stays);
     assert_eq!(after(60, (TroubleKind::Waits, "Job/night-1: its pod has failed"), |_| {}), stays);
     assert_eq!(after(60, crash, |fleet| _ = fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true })), stays);
     let change = |fleet: &mut Fleet| _ = fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("a").spec }));

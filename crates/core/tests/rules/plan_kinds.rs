@@ -154,6 +154,26 @@ fn a_canary_that_fails_during_the_other_copies_keeps_their_tenants_from_being_st
 }
 
 #[test]
+fn copies_that_lose_their_canary_stop_their_tenants_one_at_a_time() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
+    let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);
+    plan.moves[0].is_canary = true;
+    plan.moves[1..].iter_mut().for_each(|planned| planned.wave = 1);
+    apply(&mut fleet, plan);
+    carry(&mut fleet, "a", Stage::Soak);
+    act(&mut fleet);
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "it crashes")));
+    for tenant in ["b", "c"] {
+        carry(&mut fleet, tenant, Stage::Quiesce);
+        assert_eq!(stage_of(&fleet, tenant), Some(Stage::PreCopy));
+    }
+    let spec = Box::new(TenantSpec { desired: roadstead_core::tenant::Desired::Hibernated, ..spec("a") });
+    fleet.must(Ask::UpdateTenant { spec, expected: None });
+    act(&mut fleet);
+    assert_eq!(["b", "c"].map(|tenant| stage_of(&fleet, tenant)), [Some(Stage::Quiesce), Some(Stage::PreCopy)]);
+}
+
+#[test]
 fn no_other_tenant_is_stopped_in_the_first_minute_of_a_canary() {
     for (seconds, stage) in [(50, Stage::PreCopy), (61, Stage::Quiesce)] {
         let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
