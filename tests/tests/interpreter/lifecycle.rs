@@ -504,6 +504,7 @@ async fn with_drift_report_manual_edits_are_reported_and_not_repaired() -> Resul
     // An agent that only reports still applies a new version of the class, which also repairs manual edits.
     services.delete("web", &DeleteParams::default()).await?;
     reporting.until_reason(&job, &left("Service/web does not exist")).await?;
+    maps.patch("settings", &by_hand, &Patch::Merge(json!({"data": {"requests": "7"}}))).await?;
     world.change(&mut job, |rendered| {
         rendered.parts.get_mut(&Part::Workloads).expect("there are workloads")[0].body["data"]["requests"] = json!("2");
     });

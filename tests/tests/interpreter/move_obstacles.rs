@@ -113,6 +113,13 @@ async fn check_pods(world: &World, relay: &str) -> Result<()> {
     world.create("scheduling.k8s.io", "v1", "PriorityClass", &json!({"metadata": {"name": "gold"}, "value": 10})).await?;
     world.create("", "v1", "Node", &json!({"metadata": {"name": "other", "labels": {"pool": "batch"}}})).await?;
     finds(world, &tenant, &["no node would take the pods of Deployment/web"]).await?;
+    let mut nightly = tenant.clone();
+    world.change(&mut nightly, |rendered| {
+        let workload = &mut rendered.parts.entry(Part::Workloads).or_default()[0];
+        workload.body["spec"] = json!({"jobTemplate": {"spec": {"template": workload.body["spec"]["template"]}}});
+        (workload.id.api_version, workload.id.kind) = ("batch/v1".to_owned(), "CronJob".to_owned());
+    });
+    finds(world, &nightly, &["no node would take the pods of CronJob/web"]).await?;
     // An autoscaler may add a node that matches.
     let maps: Api<ConfigMap> = Api::namespaced(world.client(), "kube-system");
     maps.create(&PostParams::default(), &from_value(json!({"metadata": {"name": "cluster-autoscaler-status"}}))?).await?;

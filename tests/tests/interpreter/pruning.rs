@@ -282,12 +282,24 @@ async fn a_stopped_object_whose_name_returns_with_other_immutable_fields_is_repl
     assert_eq!([&web["spec"]["selector"]["matchLabels"]["app"], &settings["data"]["version"]], ["three"; 2]);
     assert_eq!(claims.get("data").await?.metadata.uid, claim);
 
+    // An immutable ConfigMap is replaced while the tenant runs, as an undo needs it.
+    world.change(&mut job, |rendered| rendered.parts.entry(Part::Workloads).or_default()[1].body["immutable"] = false.into());
+    let maps = Api::<ConfigMap>::namespaced(world.client(), HOME);
+    let is_mutable = || async { Ok(maps.get_opt("settings").await?.is_some_and(|map| map.immutable != Some(true))) };
+    world.step_until("the ConfigMap is replaced", &job, is_mutable).await?;
+    world.until_reason(&job, "Deployment/web: 0 of 2 pods are ready").await?;
+
     // A new strategy needs no new object, although the API server refuses it in a plain apply.
     let deployments = Api::<Deployment>::namespaced(world.client(), HOME);
-    for strategy in ["Recreate", "RollingUpdate", "Recreate"] {
+    for strategy in [Some("Recreate"), Some("RollingUpdate"), Some("Recreate"), None] {
         world.change(&mut job, |rendered| {
-            rendered.parts.entry(Part::Workloads).or_default()[0].body["spec"]["strategy"] = json!({"type": strategy});
+            let spec = &mut rendered.parts.entry(Part::Workloads).or_default()[0].body["spec"];
+            match strategy {
+                Some(strategy) => spec["strategy"] = json!({"type": strategy}),
+                None => _ = spec.as_object_mut().map(|spec| spec.remove("strategy")),
+            }
         });
+        let strategy = strategy.unwrap_or("RollingUpdate");
         let diffs = world.kube.diff(&job).await?;
         ensure!(diffs.len() == 1 && diffs[0].change() == Change::Changed, "{diffs:?}");
         let has_strategy = || async { Ok(json!(deployments.get("web").await?)["spec"]["strategy"]["type"] == strategy) };
@@ -404,6 +416,10 @@ async fn an_undo_restores_the_ceded_fields_that_the_undone_version_has_set() -> 
         world.until_reason(&job, "Deployment/web: ").await?;
         let spec = json!(deployments.get("web").await?)["spec"].take();
         assert_eq!(json!([spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]]), json!(expected), "after {image}");
+        if image == "three" {
+            let scaler = PatchParams { field_manager: Some("scaler".to_owned()), ..PatchParams::default() };
+            deployments.patch("web", &scaler, &Patch::Merge(json!({"spec": {"replicas": 7}}))).await?;
+        }
     }
     Ok(())
 }

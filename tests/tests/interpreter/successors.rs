@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Service, ServiceAccount};
-use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
@@ -139,6 +139,35 @@ async fn a_service_and_its_network_policy_leave_the_old_pods_only_when_the_new_o
         world.until_condition(&version, &Condition::Running).await?;
         leads_to(&new).await?;
         old = new;
+    }
+    a_route_leaves_a_renamed_service_only_when_the_new_pods_are_ready(&world).await
+}
+
+async fn a_route_leaves_a_renamed_service_only_when_the_new_pods_are_ready(world: &World) -> Result<()> {
+    let (deployments, routes) = (Api::<Deployment>::namespaced(world.client(), HOME), Api::<Ingress>::namespaced(world.client(), HOME));
+    let backend =
+        async || anyhow::Ok(json!(routes.get("tenant").await?.spec)["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"].take());
+    let opened = async || {
+        let policy = Api::<NetworkPolicy>::namespaced(world.client(), HOME).get("open-1").await?;
+        anyhow::Ok(json!(policy.spec)["podSelector"]["matchLabels"]["app"].take())
+    };
+    for (before, name) in [(None, "first"), (Some("first"), "second")] {
+        let mut version = served_by(world, name, &json!({"app": name}), 80);
+        let paths = json!([{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}]);
+        let route = json!({"spec": {"rules": [{"host": "shop.example", "http": {"paths": paths}}]}});
+        world.change(&mut version, |rendered| {
+            let service = &mut rendered.parts.entry(Part::Workloads).or_default()[0];
+            (service.id.name, service.body["metadata"]["name"]) = (name.to_owned(), name.into());
+            rendered.parts.insert(Part::Routes, vec![manifest(HOME, 2, "networking.k8s.io/v1", "Ingress", "tenant", route)]);
+        });
+        world.step_until("the Deployment is applied", &version, || async { Ok(deployments.get_opt(name).await?.is_some()) }).await?;
+        world.step(&version).await?;
+        if let Some(before) = before {
+            assert_eq!([backend().await?, opened().await?], [before; 2]);
+        }
+        ready(&deployments, name, 2).await?;
+        world.until_condition(&version, &Condition::Running).await?;
+        assert_eq!([backend().await?, opened().await?], [name; 2]);
     }
     Ok(())
 }

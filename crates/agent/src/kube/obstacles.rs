@@ -16,7 +16,7 @@ use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::actions::{TenantWork, Writer};
 use super::copies::manifests::{self, MOVER_NAMESPACE};
@@ -53,10 +53,8 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
     if copy.side == Side::Target {
         checks.push(missing_kinds(writer, rendered).await);
         checks.push(Ok(missing_templates(writer, desired, rendered)));
-        for workload in
-            rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && workload.body["spec"]["replicas"] != 0)
-        {
-            checks.push(start_problem(writer, settings, desired, workload).await);
+        for workload in starting_workloads(writer, desired, copy, rendered) {
+            checks.push(start_problem(writer, settings, desired, &workload).await);
         }
     }
     // A dry run needs the tenant's namespace, which exists once the copy has begun.
@@ -159,6 +157,30 @@ async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Re
         }
     }
     Ok(found)
+}
+
+/// The workloads that will start pods in the target. A CronJob has the body of its Jobs.
+fn starting_workloads(writer: &Writer, desired: &DesiredTenant, copy: &CopyIntent, rendered: &Rendered) -> Vec<Manifest> {
+    let cluster = writer.store.read();
+    // Only the copy tells the target which Jobs have completed.
+    let ns = cluster.namespaces.get(&namespace_of(desired)).filter(|_| copy.stage != Stage::Reserve);
+    let will_run = |job: &Manifest| {
+        ns.is_some_and(|ns| {
+            ns.recorded().is_some_and(|record| !record.skips(job)) && cluster.object(ns, &job.id).is_none_or(|it| !it.is_complete())
+        })
+    };
+    let starting = |workload: &Manifest| {
+        let (kind, spec) = (workload.id.kind.as_str(), &workload.body["spec"]);
+        let body = match kind {
+            _ if spec["replicas"] == 0 || spec["suspend"] == true => return None,
+            "CronJob" => {
+                json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": workload.body["metadata"], "spec": spec["jobTemplate"]["spec"]})
+            }
+            _ => (scales(kind) || kind == "Job" && will_run(workload)).then(|| workload.body.clone())?,
+        };
+        Some(Manifest { id: workload.id.clone(), body })
+    };
+    rendered.part(Part::Workloads).filter_map(starting).collect()
 }
 
 /// Why the pods of a workload could not start in this cluster.

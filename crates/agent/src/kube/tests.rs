@@ -301,6 +301,19 @@ fn a_pod_on_a_cordoned_node_holds_a_stop_back_if_it_has_volumes_or_no_other_node
 }
 
 #[test]
+fn a_taint_holds_a_stop_back_unless_the_pod_tolerates_it_or_the_node_is_ailing() {
+    let is_held = |taint: &str, tolerated: &str| {
+        let (mut cluster, mut ns) = (ClusterState::default(), NamespaceState::default());
+        cluster.taints.insert("node".to_owned(), vec![taint.to_owned()]);
+        ns.pods
+            .insert("db-0".into(), SlimPod { started: true, tolerated: [tolerated.into()].into(), ..pod("StatefulSet/db", "node", false) });
+        super::observe::old_pods::on_cordoned_node(&cluster, &ns).is_some()
+    };
+    assert!(is_held("repair", "gpu"));
+    assert!(!is_held("repair", "repair") && !is_held("repair", "") && !is_held("node.kubernetes.io/disk-pressure", "gpu"));
+}
+
+#[test]
 fn a_workload_that_is_not_ready_serves_while_one_of_its_pods_is() {
     let kind = Kind { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned() };
     let object = serde_json::from_value(json!({"metadata": {"name": "web"}, "spec": {"replicas": 2}})).unwrap();

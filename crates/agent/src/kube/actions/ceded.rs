@@ -91,7 +91,7 @@ impl TenantWork<'_> {
         let Some(values) = self.stored_fields().await?.remove(RECEIVED) else { return Ok(()) };
         let rendered = self.rendered()?;
         self.update_record(true).await?;
-        self.record_ceded(true).await?;
+        self.record_ceded().await?;
         for manifest in rendered.part(Part::Workloads) {
             match self.put_with(rendered, manifest, &values).await {
                 Err(Failed::Refused(_)) => {

@@ -112,7 +112,7 @@ impl TenantWork<'_> {
     }
 
     /// Sends a write to the API server as a dry run. Returns `None` if nothing would change.
-    async fn dry_run(&self, id: &ObjectId, body: &Value) -> Result<Option<ObjectDiff>, Failed> {
+    pub(super) async fn dry_run(&self, id: &ObjectId, body: &Value) -> Result<Option<ObjectDiff>, Failed> {
         let existing = match self.get(id).await {
             Ok(existing) => existing,
             Err(Failed::Refused(why)) => return Ok(Some(refused(id, String::new(), why))),

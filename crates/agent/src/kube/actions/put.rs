@@ -7,11 +7,13 @@ use serde_json::{Value, json};
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::object::managed_fields::{MANAGER, STOP_MANAGER, has_stop_fields};
+use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER, has_stop_fields};
+use crate::kube::object::rolling_update::Replace;
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::object::{READ_BY_ANNOTATION, version};
-use crate::kube::observe::differences::{apply_hash, body_to_apply, check_object, part_hash, pod_to_replace};
+use crate::kube::observe::differences::{apply_hash, body_to_apply, check_object, is_starting, part_hash};
 use crate::kube::observe::namespace::{namespace_body, namespace_differs};
+use crate::kube::observe::old_pods::pod_to_replace;
 use crate::kube::observe::repairs::is_repair;
 use crate::kube::observe::switching::opens;
 use crate::kube::observe::unread::note_before_change;
@@ -34,7 +36,6 @@ impl TenantWork<'_> {
         }
         self.update_record(part == Part::Workloads).await?;
         if part == Part::Workloads {
-            self.record_ceded(false).await?;
             self.prune_early(rendered).await?;
         }
         let mut held = None;
@@ -47,14 +48,15 @@ impl TenantWork<'_> {
                 in_sync = false;
                 self.open_new_pods(rendered, manifest).await?;
             }
-            self.replace_blocking_pod(manifest).await?;
+            self.record_ceded_of(rendered, &manifest.id).await?;
+            in_sync &= !self.replace_blocking_pod(rendered, &manifest.id).await?;
             self.end_stuck_run(&manifest.id).await?;
         }
         if let Some(why) = held {
             return Err(errors::retry(why));
         }
         if part == Part::Workloads {
-            self.record_ceded(true).await?;
+            self.record_ceded().await?;
         }
         let is_waiting = |manifest: &Manifest| self.live(&manifest.id).is_none_or(|live| live.not_ready.is_some());
         if in_sync && !rendered.part(part).any(is_waiting) {
@@ -63,7 +65,8 @@ impl TenantWork<'_> {
         if self.writer.drift == Drift::Report {
             let hash =
                 self.read(|cluster| Some(part_hash(cluster, cluster.namespaces.get(&self.namespace)?, self.desired, rendered, part)));
-            self.record_match(part, hash).await?;
+            // An apply may leave more to do. Only a pass that finds nothing proves a match.
+            self.record_match(part, hash.filter(|_| in_sync)).await?;
         }
         if part == Part::Workloads {
             self.writer.stop_timers.remove(self.desired.intent.id);
@@ -79,18 +82,22 @@ impl TenantWork<'_> {
         Ok(())
     }
 
-    /// Deletes a pod that blocks the update of a StatefulSet. The controller creates the pod again, with the same volumes.
-    async fn replace_blocking_pod(&self, manifest: &Manifest) -> Result<(), Failed> {
-        let id = &manifest.id;
+    /// Ends the [`pod_to_replace`] of a workload. The pod is created again, with the same volumes. Returns whether there was one.
+    async fn replace_blocking_pod(&self, rendered: &Rendered, id: &ObjectId) -> Result<bool, Failed> {
         let found = self.read(|cluster| {
             let ns = cluster.namespaces.get(&self.namespace)?;
-            pod_to_replace(ns, id, cluster.object(ns, id)?).map(|(name, pod)| (name.to_owned(), pod.clone()))
+            let live = cluster.object(ns, id)?;
+            pod_to_replace(cluster, ns, rendered, id, live)
+                .map(|(name, pod, replace)| (name.to_owned(), pod.clone(), replace, live.clone()))
         });
-        let Some((name, pod)) = found else { return Ok(()) };
-        self.delete_pod(&name, pod.uid.into()).await?;
+        let Some((name, pod, replace, live)) = found else { return Ok(false) };
+        match replace {
+            Replace::Pod => self.delete_pod(&name, pod.uid.into()).await?,
+            Replace::StatefulSet => self.writer.delete(id, &self.namespace, &live).await?,
+        }
         let what = format!("{id}: a pod of an earlier version blocked the update, and was replaced ({})", pod.trouble.unwrap_or_default());
         self.writer.notices.add_repair(&self.desired.intent, &what);
-        Ok(())
+        Ok(true)
     }
 
     /// Notes which pods have started with the data of an object that is about to change. A repair restores the data that they have.
@@ -110,6 +117,11 @@ impl TenantWork<'_> {
         let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let (_, api) = self.writer.api(id, &self.namespace)?;
         call_opt(&id.to_string(), api.patch(&id.name, &params, &Patch::Merge(patch))).await.map(drop)
+    }
+
+    /// Whether an agent that only reports manual changes has recorded a match. It then applies objects only for a change of the tenant.
+    fn has_ever_matched(&self) -> bool {
+        self.read(|cluster| cluster.namespaces.get(&self.namespace).and_then(|ns| ns.recorded()).is_some_and(|it| !it.in_step.is_empty()))
     }
 
     /// Applies an object if it differs from its rendering. Returns whether the object was applied.
@@ -137,7 +149,12 @@ impl TenantWork<'_> {
             self.merge(&manifest.id, patch).await?;
         }
         self.note_readers(rendered, &manifest.id).await?;
-        let mut object = self.writer.apply(&manifest.id, &self.namespace, &body, MANAGER).await?;
+        // A field that another manager has set must keep neither a stopped tenant down, nor an undo from the object.
+        let starts =
+            self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| is_starting(cluster, ns, self.desired, rendered)));
+        let takes_all = starts || !self.unceded(rendered, &manifest.id).is_empty();
+        let may_take = |other: &str| takes_all || self.writer.may_take(other) || other.starts_with(KUBECTL) && self.has_ever_matched();
+        let mut object = self.writer.apply_taking(&manifest.id, &self.namespace, &body, MANAGER, may_take).await?;
         if is_held && has_stop_fields(object.metadata.managed_fields.as_deref().unwrap_or_default()) {
             // An empty apply releases the fields that kept the object scaled down.
             let nothing =

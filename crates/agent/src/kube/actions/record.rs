@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_class::{ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
 
 use super::work::TenantWork;
@@ -115,12 +116,29 @@ impl TenantWork<'_> {
         if record == known { Ok(()) } else { self.write_record(&record).await }
     }
 
-    /// Records which fields are ceded. Until the workloads are applied, only those stay that the present version cedes too.
-    pub(super) async fn record_ceded(&self, is_applied: bool) -> Result<(), Failed> {
-        let (known, mut ceded) = (self.read_record().await?, record::ceded_fields(self.rendered()?));
-        let Some(before) = &known.ceded else { return Ok(()) };
-        ceded.retain(|field| is_applied || before.contains(field));
-        if ceded == *before { Ok(()) } else { self.write_record(&Record { ceded: Some(ceded), ..known }).await }
+    /// Records the ceded fields of the present version, when all its workloads are applied.
+    pub(super) async fn record_ceded(&self) -> Result<(), Failed> {
+        let (known, ceded) = (self.read_record().await?, Some(record::ceded_fields(self.rendered()?)));
+        if known.ceded.is_none() || known.ceded == ceded { Ok(()) } else { self.write_record(&Record { ceded, ..known }).await }
+    }
+
+    /// The fields of an object that an earlier version has ceded, and the present one does not.
+    pub(super) fn unceded(&self, rendered: &Rendered, id: &ObjectId) -> Vec<String> {
+        let before = self.read(|cluster| cluster.namespaces.get(&self.namespace)?.recorded()?.ceded.clone());
+        let (ceded, start) = (record::ceded_fields(rendered), format!("{id}:"));
+        before.into_iter().flatten().filter(|field| field.starts_with(&start) && !ceded.contains(field)).collect()
+    }
+
+    /// Records the ceded fields of one object that was just applied. Later objects of the version may never be applied.
+    pub(super) async fn record_ceded_of(&self, rendered: &Rendered, id: &ObjectId) -> Result<(), Failed> {
+        let before = self.read(|cluster| cluster.namespaces.get(&self.namespace)?.recorded()?.ceded.clone());
+        let (own, dropped) = (|| rendered.ceded_of(id).map(ToString::to_string), self.unceded(rendered, id));
+        if before.is_none_or(|before| dropped.is_empty() && own().all(|field| before.contains(&field))) {
+            return Ok(());
+        }
+        let mut record = self.read_record().await?;
+        record.ceded = record.ceded.map(|ceded| ceded.into_iter().filter(|field| !dropped.contains(field)).chain(own()).collect());
+        self.write_record(&record).await
     }
 
     /// Keeps a return to an earlier class version, as in an undo, from running its completed Jobs again over the tenant's data.

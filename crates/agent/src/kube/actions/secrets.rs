@@ -37,6 +37,10 @@ impl TenantWork<'_> {
                     continue;
                 }
                 SecretSource::Copy { from } => {
+                    let name = &plan.manifest.id.name;
+                    if self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| generated_hash(ns, name).is_some())) {
+                        return Err(Failed::Refused(format!("the copy would overwrite the generated secret {name}: give it another name")));
+                    }
                     let TemplateSecret { data, of_type, .. } = self.template(from, &plan.manifest.id.name).await?;
                     self.delete_if_type_changed(plan, &of_type).await?;
                     secrets::body(plan, data, Some(&of_type))

@@ -110,8 +110,8 @@ impl TenantWork<'_> {
         self.record_match(Part::Workloads, None).await?;
         self.record_vanished().await?;
         let workloads = self.existing(Part::Workloads);
-        // Autoscalers are deleted first, because they would scale the workloads up again.
-        for (id, live) in workloads.iter().filter(|(id, _)| id.kind == "HorizontalPodAutoscaler") {
+        // These come first: an autoscaler would scale a workload up again, and a Job could fail for good when its database stops.
+        for (id, live) in workloads.iter().filter(|(id, _)| matches!(id.kind.as_str(), "HorizontalPodAutoscaler" | "Job")) {
             self.stop_object(id, live).await?;
         }
         for (id, live) in workloads.iter().filter(|(id, live)| may_have_runs(id, live)) {

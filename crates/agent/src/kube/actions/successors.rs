@@ -5,6 +5,7 @@
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use roadstead_api::v1::object_diff::Change;
 use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
 use roadstead_core::intent::VolumeIntent;
 use roadstead_core::reconcile::Part;
@@ -16,7 +17,7 @@ use crate::kube::errors;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::old_pods::{holding_volumes, is_serving};
-use crate::kube::observe::switching::{includes, may_leave_pods};
+use crate::kube::observe::switching::{may_leave_pods, selects};
 use crate::kube::preflight::admission::{self, Admission};
 use crate::kube::preflight::nodes::Needs;
 use crate::kube::preflight::storage;
@@ -29,7 +30,11 @@ impl TenantWork<'_> {
             let (id, client) = (&manifest.id, &self.writer.client);
             let admission = admission::of_workload(client, &self.namespace, &body).await;
             let keeps = |why: String| format!("{id} keeps its old pods, because {why}");
-            let failed = if let Admission::Refused(why) = &admission {
+            // The old workload of a hand-over is stopped before the API server sees its successor.
+            let tried = if self.live(id).is_none() { self.dry_run(id, &body).await? } else { None };
+            let failed = if let Some(refusal) = tried.filter(|diff| diff.change() == Change::Refused) {
+                Failed::Refused(keeps(format!("the cluster would refuse it: {}", refusal.note)))
+            } else if let Admission::Refused(why) = &admission {
                 Failed::Refused(keeps(format!("the cluster would refuse the new ones: {why}")))
             } else if let Some(why) = self.unavailable_volume(manifest).await? {
                 Failed::Refused(keeps(format!("the new ones would lack {why}")))
@@ -65,13 +70,17 @@ impl TenantWork<'_> {
 
     /// Whether a rolling update of a workload is due or under way, in which the old pods serve until new ones are ready.
     fn has_old_pods_beside_new(&self, rendered: &Rendered, workload: &Manifest) -> bool {
-        if workload.id.kind != "Deployment" || ends_pods_first(workload) {
+        if workload.body["spec"]["strategy"]["type"] == "Recreate" {
             return false;
         }
         self.read(|cluster| {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return false };
             let Some(live) = cluster.object(ns, &workload.id) else { return false };
-            live.is_replacing_pods || (is_serving(ns, &workload.id, live) && check_object(cluster, ns, workload, rendered, live).is_err())
+            let is_due = is_serving(ns, &workload.id, live) && check_object(cluster, ns, workload, rendered, live).is_err();
+            let Some(update) = &live.rolling_update else { return is_due || live.is_replacing_pods };
+            // A StatefulSet has no spare pod, so the Service must follow before the last old pod ends.
+            let mut ready = ns.pods.values().filter(|pod| *pod.owner == workload.id.to_string() && pod.trouble.is_none()).peekable();
+            is_due || ready.peek().is_some() && ready.all(|pod| update.is_old(pod))
         })
     }
 
@@ -143,17 +152,14 @@ impl TenantWork<'_> {
     }
 }
 
-/// Whether a Service selects the pods of a workload.
-fn selects(service: &Value, workload: &Value) -> bool {
-    includes(&workload["spec"]["template"]["metadata"]["labels"], &service["spec"]["selector"])
-}
-
 fn ends_pods_first(workload: &Manifest) -> bool {
     let spec = &workload.body["spec"];
     let has_no_surge = [json!(0), json!("0%")].contains(&spec["strategy"]["rollingUpdate"]["maxSurge"]);
     if workload.id.kind == "StatefulSet" {
         spec["updateStrategy"]["type"] != "OnDelete"
     } else {
-        spec["strategy"]["type"] == "Recreate" || has_no_surge
+        let unavailable = &spec["strategy"]["rollingUpdate"]["maxUnavailable"];
+        let ends_all = *unavailable == "100%" || unavailable.as_u64().is_some_and(|pods| pods >= spec["replicas"].as_u64().unwrap_or(1));
+        spec["strategy"]["type"] == "Recreate" || has_no_surge || ends_all
     }
 }

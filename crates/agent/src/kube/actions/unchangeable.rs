@@ -12,6 +12,7 @@ use tracing::info;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors::{self, REQUEST_TIMEOUT};
+use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::ownership::may_delete;
@@ -36,7 +37,9 @@ impl TenantWork<'_> {
         }
         for manifest in self.rendered()?.part(part) {
             let id = &manifest.id;
-            let Some(live) = self.live(id).filter(|live| may_delete(id, live) && live.stopped && (live.held_stopped || !had_pods)) else {
+            // Pods keep what they have read of an immutable ConfigMap, which an undo must be able to take back.
+            let is_unused = |live: &LiveObject| live.stopped && (live.held_stopped || !had_pods) || id.kind == "ConfigMap";
+            let Some(live) = self.live(id).filter(|live| may_delete(id, live) && is_unused(live)) else {
                 continue;
             };
             if self.is_unchangeable(manifest).await? {

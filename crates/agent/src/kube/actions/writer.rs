@@ -48,6 +48,18 @@ impl Writer {
 
     /// Applies an object. Afterwards `manager` owns exactly the fields in `body`.
     pub(crate) async fn apply(&self, id: &ObjectId, namespace: &str, body: &Value, manager: &str) -> Result<DynamicObject, Failed> {
+        self.apply_taking(id, namespace, body, manager, |other| self.may_take(other)).await
+    }
+
+    /// Like [`Self::apply`]. `may_take` decides from which other managers fields are taken.
+    pub(crate) async fn apply_taking(
+        &self,
+        id: &ObjectId,
+        namespace: &str,
+        body: &Value,
+        manager: &str,
+        may_take: impl Fn(&str) -> bool,
+    ) -> Result<DynamicObject, Failed> {
         let (kind, api) = self.api(id, namespace)?;
         let what = id.to_string();
         let mut params = PatchParams::apply(manager).validation_strict();
@@ -62,7 +74,7 @@ impl Writer {
             if others.is_empty() {
                 return Err(errors::retry(format!("{what}: it changed meanwhile: {}", status.message)));
             }
-            if !others.iter().all(|(manager, _)| self.may_take(manager)) {
+            if !others.iter().all(|(manager, _)| may_take(manager)) {
                 return Err(Failed::Refused(errors::owned_by_others(&what, &others)));
             }
             params.force = true;

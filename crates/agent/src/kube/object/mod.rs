@@ -72,6 +72,8 @@ pub(crate) struct LiveObject {
     pub(crate) pods: Option<(u64, PodSize)>,
     /// Whether new pods may get an earlier template: a Deployment is paused, or a StatefulSet has a partition.
     pub(crate) may_start_old_pods: bool,
+    /// Whether a workload has a strategy other than rolling updates.
+    pub(crate) has_other_strategy: bool,
     /// See [`ready::is_replacing_pods`].
     pub(crate) is_replacing_pods: bool,
     /// The value of [`READ_BY_ANNOTATION`].
@@ -160,6 +162,7 @@ impl LiveObject {
                 "StatefulSet" => rolling_update::has_partition(&live),
                 _ => false,
             },
+            has_other_strategy: strategy::has_other(&kind.kind, &live),
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
             read_by: live["metadata"]["annotations"][READ_BY_ANNOTATION].as_str().map(Box::from),
             extra,

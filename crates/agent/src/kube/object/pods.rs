@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
 use kube::ResourceExt;
 
-use crate::kube::copies::manifests::{HOLDER, MOVES_LABEL};
+use crate::kube::copies::manifests::{CORDON_TAINT, HOLDER, MOVES_LABEL};
 
 /// Facts about a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub(crate) struct SlimPod {
     /// Names of the claims that the pod uses.
     pub(crate) claims: Box<[Box<str>]>,
     pub(crate) node: Option<Box<str>>,
+    /// The keys of the taints that the pod tolerates, apart from those about a node's condition. An empty key stands for all.
+    pub(crate) tolerated: Box<[Box<str>]>,
     /// The pod's controller, as in `Deployment/web`; empty if there is none.
     pub(crate) owner: Box<str>,
     /// Why the pod is not ready, for operators.
@@ -38,6 +40,10 @@ pub(crate) struct SlimPod {
     pub(crate) revision: Box<str>,
     /// Whether the pod cannot be scheduled, or a container does not start or keeps ending. False for a pod that only starts slowly.
     pub(crate) cannot_start: bool,
+    /// Since when the pod has not been ready, in Unix seconds by its node's clock.
+    pub(crate) unready_since: Option<i64>,
+    /// Whether the pod was ready with the containers that run now, and is not any more. Such a pod is not starting.
+    pub(crate) has_lost_readiness: bool,
     /// How often the containers have restarted. Always 0 for the pods of Jobs and of moves, which do not serve the tenant's clients.
     pub(crate) restarts: u32,
 }
@@ -46,6 +52,7 @@ impl SlimPod {
     pub(crate) fn of(pod: &Pod) -> Self {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let tolerations = pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten());
         Self {
             uid: pod.metadata.uid.as_deref().unwrap_or_default().into(),
             ended: matches!(phase, Some("Succeeded" | "Failed")),
@@ -59,18 +66,49 @@ impl SlimPod {
             is_named_holder: pod.labels().contains_key(MOVES_LABEL) && pod.name_any().starts_with(HOLDER),
             claims: volumes.filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str().into())).collect(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).map(Box::from),
+            tolerated: tolerations
+                .map(|it| it.key.as_deref().unwrap_or_default())
+                .filter(|key| !is_about_condition(key))
+                .map(Box::from)
+                .collect(),
             owner: owner(pod).into(),
             trouble: trouble(pod).map(Box::from),
             revision: pod.labels().get("controller-revision-hash").map_or("", String::as_str).into(),
             cannot_start: pod.status.as_ref().is_some_and(cannot_start),
+            unready_since: pod.status.as_ref().and_then(unready_since),
+            has_lost_readiness: pod.status.as_ref().is_some_and(has_lost_readiness),
             restarts: restarts(pod),
         }
+    }
+
+    /// Whether an init container runs.
+    pub(crate) fn is_initializing(&self) -> bool {
+        !self.started && !self.deleting && self.grace_seconds.is_some()
+    }
+
+    pub(crate) fn is_of_scaled_workload(&self) -> bool {
+        self.owner.split_once('/').is_some_and(|(kind, _)| roadstead_class::scales(kind))
+    }
+
+    /// Whether a taint of an operator keeps the pod's successor off a node.
+    pub(crate) fn is_repelled_by(&self, key: &str) -> bool {
+        !is_about_condition(key) && self.tolerated.iter().all(|own| !own.is_empty() && **own != *key)
+    }
+
+    /// Whether the pod has been unready since `time` or longer, in Unix seconds.
+    pub(crate) fn is_overdue(&self, time: i64) -> bool {
+        self.unready_since.is_some_and(|since| since <= time)
     }
 
     /// Whether the pod's containers run. A pod whose container keeps exiting has the phase `Running`, too.
     pub(crate) fn has_running_containers(&self) -> bool {
         self.started && !self.deleting && !self.cannot_start
     }
+}
+
+/// Whether Kubernetes itself sets a taint, for a node that is unready or under pressure.
+fn is_about_condition(taint: &str) -> bool {
+    taint.starts_with("node.kubernetes.io/") && taint != CORDON_TAINT
 }
 
 /// Returns the pod's controller. A Deployment controls its pods through a ReplicaSet, whose name is the Deployment's name with the hash of
@@ -164,6 +202,21 @@ fn cannot_start(status: &PodStatus) -> bool {
         || status.conditions.iter().flatten().any(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
 }
 
+/// Goes by `ContainersReady`, which only the node sets: a pod on a node that does not answer may be healthy.
+fn unready_since(status: &PodStatus) -> Option<i64> {
+    let condition = status.conditions.iter().flatten().find(|it| it.type_ == "ContainersReady" && it.status == "False")?;
+    Some(condition.last_transition_time.as_ref()?.0.as_second())
+}
+
+fn has_lost_readiness(status: &PodStatus) -> bool {
+    /// A node may note that a container is unready a moment after it has started it again.
+    const SECONDS_TO_NOTE: i64 = 2;
+    let started = |container: &ContainerStatus| Some(container.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0.as_second());
+    let last_start =
+        status.container_statuses.iter().flatten().map(started).collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
+    last_start.zip(unready_since(status)).is_some_and(|(start, since)| since > start + SECONDS_TO_NOTE)
+}
+
 /// Why a container does not start or keeps ending.
 fn stuck(container: &ContainerStatus) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
@@ -203,6 +256,18 @@ mod tests {
             "status": status,
         });
         SlimPod::of(&serde_json::from_value(pod).unwrap())
+    }
+
+    #[test]
+    fn a_pod_has_lost_its_readiness_only_if_it_became_unready_after_its_start() {
+        let unready_since = |time: &str| {
+            let state = json!({"running": {"startedAt": "2026-01-01T10:00:05Z"}});
+            let container = json!({"name": "db", "image": "db", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+            let condition = json!({"type": "ContainersReady", "status": "False", "lastTransitionTime": format!("2026-01-01T{time}Z")});
+            pod(json!({"phase": "Running", "conditions": [condition], "containerStatuses": [container]}))
+        };
+        assert!(unready_since("10:00:15").has_lost_readiness);
+        assert!(!unready_since("10:00:00").has_lost_readiness && unready_since("10:00:00").unready_since.is_some());
     }
 
     #[test]

@@ -128,8 +128,8 @@ fn stateful_set(live: &Value) -> Option<String> {
         return None;
     }
     let to_update = wanted - number(&strategy["rollingUpdate"]["partition"], 0).min(wanted);
-    let done = status["currentRevision"] == status["updateRevision"];
-    let updated = if done { wanted } else { number(&status["updatedReplicas"], 0) };
+    // Equal revisions prove nothing: they are also equal while an undo replaces the pods of an unfinished update.
+    let updated = number(&status["updatedReplicas"], 0);
     (updated < to_update).then(|| format!("{updated} of {to_update} pods have the new version"))
 }
 

@@ -1,4 +1,4 @@
-//! Changes a workload from rolling updates to another strategy.
+//! Changes a workload from rolling updates to another strategy, and back.
 //!
 //! The API server has filled in the settings of the rolling update. No manager owns them, so an apply keeps them, and the API server then
 //! refuses them together with the new strategy.
@@ -8,13 +8,28 @@ use serde_json::Value;
 
 use super::LiveObject;
 
-/// The field of `spec` that has the strategy, if a manifest ends the rolling updates of an existing workload.
+/// The field of `spec` that has a workload's strategy, and the strategy other than rolling updates.
+fn other_strategy(kind: &str) -> Option<(&'static str, &'static str)> {
+    match kind {
+        "Deployment" => Some(("strategy", "Recreate")),
+        "StatefulSet" => Some(("updateStrategy", "OnDelete")),
+        _ => None,
+    }
+}
+
+pub(super) fn has_other(kind: &str, body: &Value) -> bool {
+    other_strategy(kind).is_some_and(|(field, other)| body["spec"][field]["type"] == other)
+}
+
+/// The field of the strategy, if a manifest ends the rolling updates of an existing workload.
 pub(crate) fn ended_rolling_update(manifest: &Manifest, live: &LiveObject) -> Option<&'static str> {
-    let (field, other) = match manifest.id.kind.as_str() {
-        "Deployment" => ("strategy", "Recreate"),
-        "StatefulSet" => ("updateStrategy", "OnDelete"),
-        _ => return None,
-    };
-    let has_other = |body: &Value| body["spec"][field]["type"] == other;
-    (has_other(&manifest.body) && !has_other(&live.managed.to_value())).then_some(field)
+    let (kind, (field, _)) = (&manifest.id.kind, other_strategy(&manifest.id.kind)?);
+    (has_other(kind, &manifest.body) && !has_other(kind, &live.managed.to_value())).then_some(field)
+}
+
+/// The field of the strategy, if a manifest no longer names the other strategy that the agent has set. The patch that set it owns it too, so
+/// an apply without a strategy would keep it.
+pub(crate) fn dropped(manifest: &Manifest, live: &LiveObject) -> Option<&'static str> {
+    let (kind, (field, _)) = (&manifest.id.kind, other_strategy(&manifest.id.kind).filter(|_| live.has_other_strategy)?);
+    (manifest.body["spec"][field]["type"].is_null() && has_other(kind, &live.managed.to_value())).then_some(field)
 }

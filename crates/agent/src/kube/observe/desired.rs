@@ -9,14 +9,14 @@ use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
 use super::differences::check_object;
-use super::switching::keep_open_for_service;
+use super::switching::{keep_backend, keep_open_for_service};
 use super::unescaped::kept_body;
 use super::{old_pods, quota_fit};
 use crate::kube::copies::room::Room;
 use crate::kube::object::Extra;
 use crate::kube::object::LiveObject;
 use crate::kube::object::compare::nano;
-use crate::kube::object::secrets;
+use crate::kube::object::{secrets, strategy};
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The number of billionths in a whole unit.
@@ -41,6 +41,12 @@ pub(crate) fn desired_body<'a>(
     }
     if manifest.id.kind == "NetworkPolicy" {
         keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
+    }
+    if matches!(manifest.id.kind.as_str(), "Ingress" | "HTTPRoute") {
+        keep_backend(&mut body, cluster, ns, rendered, &manifest.id);
+    }
+    if let Some(field) = cluster.object(ns, &manifest.id).and_then(|live| strategy::dropped(manifest, live)) {
+        body.to_mut()["spec"][field]["type"] = "RollingUpdate".into();
     }
     if manifest.id.kind == "Job"
         && is_skipped(cluster, ns, manifest)

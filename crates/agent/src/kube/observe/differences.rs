@@ -1,6 +1,7 @@
 //! Checks whether existing objects match their rendering.
 
-use roadstead_class::{CededField, EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, adjusted_paths, cede, has_field};
+use roadstead_class::{CededField, EPOCH_LABEL, Manifest, Rendered, SecretPlan, SecretSource, adjusted_paths, cede, has_field};
+use roadstead_core::intent::Role;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -9,7 +10,6 @@ use super::namespace::namespace_body;
 use super::quota_fit::must_shrink;
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::compare::{Ceded, matches_rendering};
-use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secrets::{self, SlimSecret};
 use crate::kube::object::{Extra, LiveObject, secret_texts};
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -54,6 +54,12 @@ pub(crate) fn body_to_apply(cluster: &ClusterState, ns: &NamespaceState, rendere
     body
 }
 
+/// Whether a tenant should run, and the agent still holds one of its workloads stopped.
+pub(crate) fn is_starting(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant, rendered: &Rendered) -> bool {
+    let is_held = |it: &Manifest| roadstead_class::scales(&it.id.kind) && cluster.object(ns, &it.id).is_some_and(|live| live.held_stopped);
+    desired.intent.role == Role::Run && rendered.part(Part::Workloads).any(is_held)
+}
+
 /// Identifies what an apply asks for. The desired body can change without a new rendering, for example when an update ends.
 pub(crate) fn apply_hash(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, manifest: &Manifest) -> blake3::Hash {
     blake3::hash(format!("{}{}", rendered.digest, desired_body(cluster, ns, rendered, manifest)).as_bytes())
@@ -76,14 +82,6 @@ pub(crate) fn check_object(
     ceded.extend(adjusted.iter().map(Vec::as_slice));
     matches_rendering(&body, &live.managed, Ceded::new(&ceded)).map_err(|difference| difference.to_string())?;
     if live.held_stopped { Err("the fields that keep it stopped".to_owned()) } else { Ok(()) }
-}
-
-/// Returns a pod that blocks the update of a StatefulSet and should be deleted, with its name.
-pub(crate) fn pod_to_replace<'a>(ns: &'a NamespaceState, id: &ObjectId, live: &LiveObject) -> Option<(&'a str, &'a SlimPod)> {
-    let update = live.rolling_update.as_ref().filter(|_| live.not_ready.is_some())?;
-    let workload = id.to_string();
-    let pods = || ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload);
-    pods().find(|(_, pod)| update.should_replace(pod, pods().map(|(_, other)| other))).map(|(name, pod)| (&**name, pod))
 }
 
 /// Whether a secret differs from its plan. Generated values are not compared.

@@ -1,9 +1,12 @@
 //! Judges Jobs and the runs of CronJobs by their pods. Kubernetes calls a Job failed only after minutes, or never if its pod cannot start,
 //! and the status of a CronJob shows no failure at all.
 
+use std::ops::Range;
+
 use roadstead_class::{ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
 
+use super::old_pods;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -18,10 +21,11 @@ pub(super) fn failing_job(ns: &NamespaceState, job: &str) -> Option<String> {
 }
 
 /// The CronJob of a Job, and the Job's scheduled time in Unix seconds. The name of such a Job ends in that time, in minutes.
-fn as_run(job: &str) -> Option<(&str, i64)> {
-    // A short number is part of another Job's own name.
-    let (cron_job, minutes) = job.strip_prefix("Job/")?.rsplit_once('-').filter(|(_, number)| number.len() == 8)?;
-    Some((cron_job, minutes.parse::<i64>().ok()? * 60))
+pub(super) fn as_run(job: &str) -> Option<(&str, i64)> {
+    /// From the year 2019 on. Other numbers, such as a date or Unix seconds, are part of another Job's own name.
+    const MINUTES: Range<i64> = 26_000_000..100_000_000;
+    let (cron_job, minutes) = job.strip_prefix("Job/")?.rsplit_once('-')?;
+    Some((cron_job, minutes.parse::<i64>().ok().filter(|minutes| MINUTES.contains(minutes))? * 60))
 }
 
 /// Updates [`NamespaceState::failed_runs`] after a change of a pod.
@@ -88,6 +92,16 @@ pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, changed
     unstarted.filter(is_earlier).find(|job| failing_job(ns, job).is_some())?.strip_prefix("Job/")
 }
 
+/// Names a run from before its CronJob's last change that is still active long after that change. It may hang, or be a long backup.
+pub(super) fn long_old_run(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    rendered.part(Part::Workloads).map(|manifest| &manifest.id).filter(|id| id.kind == "CronJob").find_map(|id| {
+        let changed_at = Some(cluster.object(ns, id)?.changed_at).filter(|time| *time <= old_pods::overdue(rendered))?;
+        let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == id.name && scheduled < changed_at);
+        let job = ns.pods.values().filter(|pod| !pod.ended && !pod.deleting).map(|pod| &*pod.owner).find(is_earlier)?;
+        Some(format!("{job} began before the last change of {id}, and keeps later runs from starting; if it hangs, delete it"))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,6 +114,12 @@ mod tests {
         assert_eq!(failing_job(&ns, "Job/setup").as_deref(), Some("Job/setup: pod a has failed"));
         ns.pods.insert("b".into(), running);
         assert_eq!(failing_job(&ns, "Job/setup"), None);
+    }
+
+    #[test]
+    fn a_job_that_was_started_by_hand_is_no_scheduled_run() {
+        assert_eq!(as_run("Job/backup-30000000"), Some(("backup", 1_800_000_000)));
+        assert_eq!(["Job/backup-1", "Job/backup-20261229", "Job/backup-1800000000"].map(as_run), [None; 3]);
     }
 
     #[test]

@@ -30,6 +30,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use roadstead_class::{ObjectId, Rendered, SecretPlan, SecretSource, scales};
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::intent::{Role, VolumeIntent};
+use roadstead_core::migration::{Side, Stage};
+use roadstead_core::observed::RISKY_STOP;
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
 use self::namespace::observe_namespace;
@@ -105,27 +107,38 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
     let unread = rendered.and_then(|rendered| unread::warning(cluster, ns, rendered));
-    seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered)).or_else(|| unread.clone());
+    seen.warning =
+        rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered, |live| live.keeps_old_pods)).or_else(|| unread.clone());
     let workloads = || rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|manifest| &manifest.id);
     let is_active = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.stopped);
     seen.is_version_unproven = seen.warning.is_some() || workloads().any(|id| id.kind == "Job" && is_active(id));
     seen.is_scaled_to_zero = rendered.is_some_and(|rendered| is_scaled_to_zero(cluster, ns, rendered));
     seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.stop_obstacle = foreign_work(cluster, ns).map(|work| work.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
-    seen.stop_obstacle = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::on_cordoned_node(cluster, ns));
-    seen.stop_obstacle = seen.stop_obstacle.take().or_else(|| old_pods::with_finalizer(ns));
+    // A cordoned node may be the very cause of a failure, so it holds no automatic return back.
+    let risk = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::with_finalizer(ns));
+    seen.stop_obstacle = risk.clone().or_else(|| old_pods::on_cordoned_node(cluster, ns));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     seen.warning = seen.warning.take().or_else(|| Some(jobs::failed_runs(cluster, ns, rendered?).next()?.why));
+    seen.warning = seen.warning.take().or_else(|| old_pods::scaled_down(cluster, ns, rendered?));
+    seen.warning = seen.warning.take().or_else(|| jobs::long_old_run(cluster, ns, rendered?));
     let existing = |plan: &SecretPlan| given::existing(cluster, ns, plan);
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
     seen.warning = seen.warning.take().or_else(|| unescaped::warning(cluster, ns, rendered?));
     seen.warning = seen.warning.take().or_else(|| routes::missing_https(cluster, ns, rendered?).or(rendered?.warnings.first().cloned()));
+    seen.warning = seen.warning.take().or_else(|| old_pods::warning(cluster, ns, rendered?, |live| live.keeps_any_old_pod));
     for part in Part::ALL {
         let part_seen = match rendered {
             Some(rendered) => comparison.part(desired, rendered, part),
             None => comparison.unrendered(desired, part),
         };
         seen.parts.insert(part, part_seen);
+    }
+    if let (Some(PartSeen::Waits(why)), Some(obstacle)) = (seen.parts.get_mut(&Part::Workloads), risk)
+        && desired.intent.is_at(Side::Target, Stage::Soak)
+        && ns.pods.values().any(|pod| pod.has_running_containers() && pod.trouble.is_none() && pod.is_of_scaled_workload())
+    {
+        *why = format!("{why}; {RISKY_STOP}: {obstacle}");
     }
     // A tenant that has lost a volume or secret is stopped even if its role is `Run`.
     let is_lost = || {

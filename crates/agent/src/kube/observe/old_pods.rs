@@ -2,11 +2,14 @@
 //! cordoned node or with a finalizer.
 
 use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales, uses_claim};
-use roadstead_core::reconcile::Part;
+use roadstead_core::reconcile::{DEFAULT_READY_WITHIN, Part};
 
 use super::ownership::may_delete;
+use super::unread;
+use crate::kube::copies::manifests::CORDON_TAINT;
 use crate::kube::object::LiveObject;
 use crate::kube::object::pods::SlimPod;
+use crate::kube::object::rolling_update::Replace;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// How the API server's message begins when it refuses a pod because of a ResourceQuota.
@@ -52,6 +55,42 @@ pub(crate) fn holding_quota<'a>(cluster: &'a ClusterState, ns: &'a NamespaceStat
     stale.filter_map(running).collect()
 }
 
+/// The latest time at which a start began that has used up the class's `ready.within`, in Unix seconds.
+pub(super) fn overdue(rendered: &Rendered) -> i64 {
+    jiff::Timestamp::now().as_second().saturating_sub_unsigned(rendered.ready_within.unwrap_or(DEFAULT_READY_WITHIN).0 / 1000)
+}
+
+/// An unready pod of an earlier version that Kubernetes does not replace, with its name. Either it blocks the update of a StatefulSet, or
+/// only the data that it has read at its start has changed.
+pub(crate) fn pod_to_replace<'a>(
+    cluster: &ClusterState,
+    ns: &'a NamespaceState,
+    rendered: &Rendered,
+    id: &ObjectId,
+    live: &LiveObject,
+) -> Option<(&'a str, &'a SlimPod, Replace)> {
+    let workload = (scales(&id.kind) && live.not_ready.is_some() && !live.deleting).then(|| id.to_string())?;
+    let pods = || ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload);
+    let all: Vec<&SlimPod> = pods().map(|(_, pod)| pod).collect();
+    let overdue = overdue(rendered);
+    let has_old_data = |pod: &SlimPod| unread::has_old_data(cluster, ns, rendered, pod);
+    let is_next = |pod: &SlimPod| {
+        pod.is_overdue(overdue) && has_old_data(pod) && all.iter().all(|other| other.trouble.is_none() || has_old_data(other))
+    };
+    pods().find_map(|(name, pod)| {
+        let blocking = live.rolling_update.as_ref().and_then(|update| update.remedy(name, pod, &all, overdue));
+        Some((&**name, pod, blocking.or_else(|| is_next(pod).then_some(Replace::Pod))?))
+    })
+}
+
+/// Advice for operators if a pod blocks an update and the agent does not replace that pod.
+pub(super) fn advice(ns: &NamespaceState, workload: &str, live: &LiveObject) -> Option<String> {
+    let update = live.rolling_update.as_ref()?;
+    let (name, _) = ns.pods.iter().find(|(_, pod)| *pod.owner == *workload && update.waits_for(pod))?;
+    let remedy = if update.is_kept_by_partition(name) { "lower the partition and delete it" } else { "delete it" };
+    Some(format!("; pod {name} has an old version: if it never gets ready, {remedy}"))
+}
+
 /// Whether a StatefulSet keeps a pod of an earlier template.
 pub(super) fn are_kept(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
     rendered.part(Part::Workloads).any(|manifest| cluster.object(ns, &manifest.id).is_some_and(|live| live.keeps_any_old_pod))
@@ -69,13 +108,26 @@ pub(crate) fn prunable<'a>(
     unneeded.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live)).map(|live| (id, live)))
 }
 
-/// Names a StatefulSet that keeps all its pods with an earlier template.
-pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
-    let id = rendered
-        .part(Part::Workloads)
-        .map(|manifest| &manifest.id)
-        .find(|id| cluster.object(ns, id).is_some_and(|live| live.keeps_old_pods))?;
-    Some(format!("{id}: no pod has the present template, because of its updateStrategy; delete a pod, or lower the partition"))
+/// Names a pod that a StatefulSet keeps with an earlier template. Only the StatefulSets for which `keeps` holds count.
+pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, keeps: fn(&LiveObject) -> bool) -> Option<String> {
+    rendered.part(Part::Workloads).find_map(|Manifest { id, .. }| {
+        let update = cluster.object(ns, id).filter(|live| keeps(live))?.rolling_update.as_ref()?;
+        let (name, _) =
+            ns.pods.iter().filter(|(_, pod)| *pod.owner == id.to_string() && update.is_old(pod)).max_by_key(|(name, _)| *name)?;
+        let remedy = if update.is_kept_by_partition(name) { "lower the partition" } else { "delete that pod" };
+        Some(format!("{id}: pod {name} does not have the present template, because of the updateStrategy; {remedy}"))
+    })
+}
+
+/// Names a workload that someone else has scaled to zero, and whose class names no replicas that the agent could restore.
+pub(super) fn scaled_down(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    let is_down = |Manifest { id, body }: &&Manifest| {
+        let is_ceded = || rendered.ceded_of(id).any(|field| field.path == ["spec", "replicas"]);
+        let is_zero = cluster.object(ns, id).is_some_and(|live| !live.wants_pods && !live.held_stopped);
+        scales(&id.kind) && body["spec"]["replicas"].is_null() && is_zero && !is_ceded()
+    };
+    let id = &rendered.part(Part::Workloads).find(is_down)?.id;
+    Some(format!("{id} was scaled to zero by hand, and its class names no replicas; scale it up again"))
 }
 
 /// Whether a workload has a ready pod. Its other pods may be sick, or belong to an update that has failed.
@@ -95,13 +147,19 @@ pub(super) fn still_serving(cluster: &ClusterState, ns: &NamespaceState, rendere
     Some(format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"))
 }
 
-/// Names a serving pod that might get no node again after a stop: its node is cordoned, and its volumes may be bound to that node, or all
-/// other nodes are cordoned too.
+/// Names a serving pod that might get no node again after a stop: its node is cordoned or tainted, and its volumes may be bound to that node,
+/// or all other nodes repel it too.
 pub(crate) fn on_cordoned_node(cluster: &ClusterState, ns: &NamespaceState) -> Option<String> {
-    let has_open_node = || cluster.nodes.keys().any(|node| !cluster.is_cordoned(node));
     ns.pods.iter().filter(|(_, pod)| pod.has_running_containers() && !pod.is_named_holder).find_map(|(name, pod)| {
-        let node = pod.node.as_deref().filter(|node| cluster.is_cordoned(node) && (!pod.claims.is_empty() || !has_open_node()))?;
-        Some(format!("pod {name} runs on the cordoned node {node}, and may find no node if the move fails; run `kubectl uncordon {node}`"))
+        let taint_of = |node: &str| cluster.taints.get(node)?.iter().find(|key| pod.is_repelled_by(key));
+        let node = pod.node.as_deref()?;
+        let taint = taint_of(node).filter(|_| !pod.claims.is_empty() || cluster.nodes.keys().all(|node| taint_of(node).is_some()))?;
+        let (state, remedy) = if taint == CORDON_TAINT {
+            ("cordoned", format!("uncordon {node}"))
+        } else {
+            ("tainted", format!("taint node {node} {taint}-"))
+        };
+        Some(format!("pod {name} runs on the {state} node {node}, and may find no node if the move fails; run `kubectl {remedy}`"))
     })
 }
 
@@ -113,12 +171,12 @@ pub(crate) fn with_finalizer(ns: &NamespaceState) -> Option<String> {
 }
 
 /// The objects that are no longer rendered, and could keep the rendered workloads from ever becoming ready: Jobs and CronJobs that still work
-/// on the tenant's data, and ConfigMaps and Secrets that new pods would read although they are optional.
+/// on the tenant's data, autoscalers, and ConfigMaps and Secrets that new pods would read although they are optional.
 pub(crate) fn in_the_way<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<(ObjectId, &'a LiveObject)> {
     let stale =
         ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered).chain(record.stale(Part::Secrets, rendered)));
     let harms = |id: &ObjectId, live: &LiveObject| match id.kind.as_str() {
-        "Job" | "CronJob" => !live.stopped,
+        "Job" | "CronJob" | "HorizontalPodAutoscaler" => !live.stopped,
         _ => rendered.part(Part::Workloads).any(|workload| reads_if_present(workload, id)),
     };
     stale.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live) && harms(&id, live)).map(|live| (id, live))).collect()

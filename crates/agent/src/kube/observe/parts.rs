@@ -6,7 +6,7 @@ use roadstead_core::intent::Role;
 use roadstead_core::migration::Stage;
 use roadstead_core::reconcile::{Part, PartSeen};
 
-use super::differences::{apply_hash, check_object, kept_copy, part_hash, pod_to_replace, secret_differs};
+use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_hash, secret_differs};
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, was_generated};
 use super::stop_blockers::is_vanished_recorded;
@@ -14,7 +14,7 @@ use super::{Comparison, given, jobs, old_pods};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::Drift;
-use crate::kube::object::{Extra, LiveObject, secrets};
+use crate::kube::object::{Extra, secrets};
 use crate::kube::record::ceded_fields;
 use crate::kube::store::{Confirmed, RESULT_VALID, Served};
 
@@ -84,7 +84,7 @@ impl Comparison<'_> {
         found.differs |= part == Part::Workloads && !old_pods::in_the_way(self.cluster, self.ns, rendered).is_empty();
         let only_reports = self.drift == Drift::Report && part != Part::Secrets && !manifests.is_empty();
         let matched_before = only_reports && self.matched_before(desired, rendered, part);
-        if let Some(what) = found.first.as_ref().filter(|_| matched_before) {
+        if let Some(what) = found.first.as_ref().filter(|_| matched_before && !is_starting(self.cluster, self.ns, desired, rendered)) {
             return PartSeen::Blocked(format!("changed by hand, and not repaired (--on-drift report): {what}"));
         }
         if found.existing == 0 && wanted > 0 || wanted == 0 && part == Part::Routes && desired.intent.role != Role::Run {
@@ -280,11 +280,11 @@ impl Comparison<'_> {
             found.differs = true;
             found.first.get_or_insert_with(|| format!("{id}: {difference}"));
         }
-        found.differs |= self.ns.unapplied.contains(id) || pod_to_replace(self.ns, id, live).is_some();
+        found.differs |= self.ns.unapplied.contains(id) || old_pods::pod_to_replace(self.cluster, self.ns, rendered, id, live).is_some();
         found.differs |= jobs::stuck_run(self.ns, id, live.changed_at).is_some();
         if let Some(why) = live.not_ready.as_deref().filter(|_| found.waits.is_none()) {
             let pods = self.why_no_pods(&id.to_string()).map(|why| format!("; {why}")).unwrap_or_default();
-            let advice = self.advice_for_old_pod(&id.to_string(), live).unwrap_or_default();
+            let advice = old_pods::advice(self.ns, &id.to_string(), live).unwrap_or_default();
             found.waits = Some(format!("{id}: {why}{pods}{advice}"));
         }
         if id.kind == "StatefulSet" && !live.stopped && found.waits.is_none() {
@@ -300,13 +300,6 @@ impl Comparison<'_> {
     fn only_ending_pod(&self, workload: &str) -> Option<&str> {
         let pods = || self.ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload);
         pods().next().filter(|_| pods().all(|(_, pod)| pod.deleting)).and_then(|(_, pod)| pod.trouble.as_deref())
-    }
-
-    /// Advice for operators if a pod blocks an update and the agent will not replace that pod.
-    fn advice_for_old_pod(&self, workload: &str, live: &LiveObject) -> Option<String> {
-        let update = live.rolling_update.as_ref()?;
-        let (name, _) = self.ns.pods.iter().find(|(_, pod)| *pod.owner == *workload && update.waits_for(pod))?;
-        Some(format!("; pod {name} has an old version: if it never gets ready, delete it"))
     }
 
     /// Why the pods of a workload do not run.

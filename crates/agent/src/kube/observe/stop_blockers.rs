@@ -7,6 +7,7 @@ use std::fmt;
 use roadstead_class::is_custom_resource;
 use roadstead_core::migration::{Side, Stage};
 
+use super::jobs::as_run;
 use super::namespace::namespace_of;
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::pods::SlimPod;
@@ -137,7 +138,8 @@ pub(crate) fn foreign_work<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState
     // The operator of a custom resource may create workloads, and end them in a step of `quiesce`.
     let knows_all = ns.recorded().is_some() && !workloads().any(|object| is_custom_resource(&object.api_version));
     let is_own = |kind: &str, name: &str| {
-        let cron_job = name.rsplit_once('-').filter(|(_, time)| kind == "Job" && time.parse::<u64>().is_ok()).map(|(of, _)| of);
+        let object = format!("{kind}/{name}");
+        let cron_job = as_run(&object).map(|(of, _)| of);
         workloads().any(|own| (own.kind == kind && own.name == name) || (own.kind == "CronJob" && Some(own.name.as_str()) == cron_job))
     };
     let mut running = ns.pods.iter().filter(|(_, pod)| !pod.ended && !pod.deleting && !pod.is_named_holder);

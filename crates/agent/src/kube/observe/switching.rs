@@ -1,12 +1,14 @@
-//! Compares where Services and network policies lead. An update may keep a Service with its old pods for a while, and the policy that opens
-//! these pods must stay with them.
+//! Compares where routes, Services and network policies lead. An update may keep a Service with its old pods for a while, or a route with
+//! its old Service, and the policy that opens these pods must stay with them.
 
 use std::borrow::Cow;
 
-use roadstead_class::{Manifest, Rendered};
+use roadstead_class::{Manifest, ObjectId, Rendered, scales};
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
+use super::differences::check_object;
+use super::old_pods::is_serving;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The fields of a network policy that are rendered from a Service: the labels of the pods, and their port.
@@ -26,13 +28,60 @@ pub(super) fn keep_open_for_service(
     let live = |manifest: &Manifest| cluster.object(ns, &manifest.id).map(|live| live.managed.to_value());
     let Some(old) = live(policy).filter(|old| TARGET.iter().any(|field| old.pointer(field) != policy.body.pointer(field))) else { return };
     let mut services = rendered.part(Part::Workloads).filter(|service| service.id.kind == "Service" && opens(&policy.body, &service.body));
-    if services.any(|service| live(service).is_some_and(|service| opens(&old, &service) && !opens(&policy.body, &service))) {
+    let is_left_out = |service: &Value| opens(&old, service) && !opens(&policy.body, service);
+    let is_open_for = |service: &Manifest| {
+        let outgoing = outgoing_services(cluster, ns, rendered, service).into_iter().map(|(_, service)| service);
+        live(service).into_iter().chain(outgoing).any(|service| is_left_out(&service))
+    };
+    if services.any(is_open_for) {
         for field in TARGET {
             if let Some((new, old)) = body.to_mut().pointer_mut(field).zip(old.pointer(field)) {
                 new.clone_from(old);
             }
         }
     }
+}
+
+/// Keeps the backend of an existing route while it is one of the [`outgoing_services`]. The hostnames change at once.
+pub(super) fn keep_backend(body: &mut Cow<'_, Value>, cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, route: &ObjectId) {
+    let in_rule = if route.kind == "Ingress" { "/http/paths/0/backend/service" } else { "/backendRefs/0" };
+    let backend = |route: &Value| route["spec"]["rules"][0].pointer(in_rule).cloned();
+    // The forwarder is no Service of the class, and takes over at once.
+    let Some(new) = backend(body) else { return };
+    let successor = rendered.part(Part::Workloads).filter(|it| it.id.kind == "Service" && new["name"] == it.id.name);
+    let outgoing: Vec<_> = successor.flat_map(|successor| outgoing_services(cluster, ns, rendered, successor)).collect();
+    let old = cluster.object(ns, route).filter(|_| !outgoing.is_empty()).and_then(|live| backend(&live.managed.to_value()));
+    if let Some(old) = old.filter(|old| outgoing.iter().any(|(id, _)| old["name"] == id.name)) {
+        let rules = body.to_mut()["spec"]["rules"].as_array_mut().into_iter().flatten();
+        rules.filter_map(|rule| rule.pointer_mut(in_rule)).for_each(|new| new.clone_from(&old));
+    }
+}
+
+/// The Services that are no longer rendered and still lead to a ready pod, while the pods of their `successor` are not ready.
+fn outgoing_services(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, successor: &Manifest) -> Vec<(ObjectId, Value)> {
+    let stale: Vec<ObjectId> = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).collect();
+    let own = || rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
+    let is_ready = |it: &Manifest| {
+        cluster.object(ns, &it.id).is_some_and(|live| live.not_ready.is_none() && check_object(cluster, ns, it, rendered, live).is_ok())
+    };
+    if stale.is_empty() || own().filter(|workload| selects(&successor.body, &workload.body)).all(is_ready) {
+        return Vec::new();
+    }
+    let serves = |service: &Value| {
+        let mut workloads = own().map(|manifest| &manifest.id).chain(stale.iter().filter(|id| scales(&id.kind)));
+        workloads
+            .any(|id| cluster.object(ns, id).is_some_and(|live| is_serving(ns, id, live) && selects(service, &live.managed.to_value())))
+    };
+    let services = stale.iter().filter(|id| id.kind == "Service");
+    services
+        .filter_map(|id| Some((id.clone(), cluster.object(ns, id)?.managed.to_value())))
+        .filter(|(_, service)| serves(service))
+        .collect()
+}
+
+/// Whether a Service selects the pods of a workload.
+pub(crate) fn selects(service: &Value, workload: &Value) -> bool {
+    includes(&workload["spec"]["template"]["metadata"]["labels"], &service["spec"]["selector"])
 }
 
 /// Whether a network policy opens a port of all pods that a Service selects.
@@ -47,7 +96,7 @@ pub(crate) fn may_leave_pods(old: &Value, new: &Value) -> bool {
 }
 
 /// Whether `labels` has all labels of a selector. False if there is no selector.
-pub(crate) fn includes(labels: &Value, selector: &Value) -> bool {
+fn includes(labels: &Value, selector: &Value) -> bool {
     selector.as_object().is_some_and(|selector| selector.iter().all(|(key, value)| labels[key] == *value))
 }
 

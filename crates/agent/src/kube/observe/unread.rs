@@ -12,6 +12,7 @@ use roadstead_core::reconcile::Part;
 use serde_json::json;
 
 use crate::kube::object::LiveObject;
+use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// What the pods of one workload would get from one object if they started now.
@@ -32,8 +33,8 @@ impl Reading {
             let entries: BTreeMap<_, _> =
                 managed["data"].as_object().into_iter().flatten().filter(|(key, _)| reads_at_start(manifest, id, key)).collect();
             let workload = manifest.id.to_string();
-            let pods = ns.pods.values().filter(|pod| pod.has_running_containers() && *pod.owner == *workload);
-            let pods: Vec<String> = pods.map(|pod| format!("{}/{}", pod.uid, pod.restarts)).collect();
+            let pods = ns.pods.values().filter(|pod| (pod.has_running_containers() || pod.is_initializing()) && *pod.owner == *workload);
+            let pods: Vec<String> = pods.map(reader).collect();
             let hash = || blake3::hash(json!(entries).to_string().as_bytes()).to_hex()[..16].to_owned();
             // A workload that reads all keys is affected by the first key that comes, and by the last that goes.
             let reads = !entries.is_empty() || reads_at_start(manifest, id, "");
@@ -44,10 +45,36 @@ impl Reading {
 
     /// The workload's hash in the object's annotation, if the annotation names all its pods.
     fn noted_hash<'a>(&self, live: &'a LiveObject) -> Option<&'a str> {
+        self.hash_of(&self.pods, live)
+    }
+
+    fn hash_of<'a>(&self, pods: &[String], live: &'a LiveObject) -> Option<&'a str> {
         let line = live.read_by.as_deref()?.lines().find_map(|line| line.strip_prefix(&self.workload)?.strip_prefix(' '))?;
         let (hash, noted) = line.split_once(' ')?;
-        self.pods.iter().all(|pod| noted.split(' ').any(|noted| noted == pod)).then_some(hash)
+        pods.iter().all(|pod| noted.split(' ').any(|noted| noted == pod)).then_some(hash)
     }
+}
+
+fn reader(pod: &SlimPod) -> String {
+    format!("{}/{}", pod.uid, pod.restarts)
+}
+
+/// The objects that have a note.
+fn noted<'a>(
+    cluster: &'a ClusterState,
+    ns: &'a NamespaceState,
+    rendered: &'a Rendered,
+) -> impl Iterator<Item = (&'a ObjectId, &'a LiveObject)> {
+    let objects = rendered.part(Part::Workloads).chain(rendered.secrets.iter().map(|plan| &plan.manifest));
+    objects.filter_map(|Manifest { id, .. }| Some((id, cluster.object(ns, id).filter(|live| live.read_by.is_some())?)))
+}
+
+/// Whether a pod has started with data that has changed since.
+pub(super) fn has_old_data(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, pod: &SlimPod) -> bool {
+    noted(cluster, ns, rendered).any(|(id, live)| {
+        let is_old = |it: &Reading| it.workload == *pod.owner && it.hash_of(&[reader(pod)], live).is_some_and(|noted| noted != it.hash);
+        Reading::all(ns, rendered, id, live).iter().any(is_old)
+    })
 }
 
 /// The annotation that an object needs before it is changed; `None` if it needs no new one.
@@ -59,9 +86,7 @@ pub(crate) fn note_before_change(ns: &NamespaceState, rendered: &Rendered, id: &
 
 /// Names an object whose present data no running pod of some workload has read.
 pub(crate) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
-    let secrets = rendered.secrets.iter().map(|plan| &plan.manifest);
-    rendered.part(Part::Workloads).chain(secrets).find_map(|Manifest { id, .. }| {
-        let live = cluster.object(ns, id).filter(|live| live.read_by.is_some())?;
+    noted(cluster, ns, rendered).find_map(|(id, live)| {
         let is_unread = |reading: &Reading| reading.noted_hash(live).is_some_and(|noted| noted != reading.hash);
         let workload = Reading::all(ns, rendered, id, live).into_iter().find(is_unread)?.workload;
         Some(format!(

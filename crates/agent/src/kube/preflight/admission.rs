@@ -23,7 +23,7 @@ pub(crate) enum Admission {
     Unknown,
 }
 
-/// Tries the pod of a Deployment or StatefulSet.
+/// Tries the pod of a Deployment, StatefulSet or Job.
 pub(crate) async fn of_workload(client: &Client, namespace: &str, workload: &Value) -> Admission {
     of_pod(client, namespace, pod_of(workload)).await
 }
@@ -62,7 +62,7 @@ fn pod_of(workload: &Value) -> Value {
     (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
     pod["metadata"]["generateName"] = format!("{name}-").into();
     pod["metadata"]["ownerReferences"] =
-        json!([{"apiVersion": "apps/v1", "kind": workload["kind"], "name": name, "uid": ANY_UID, "controller": true}]);
+        json!([{"apiVersion": workload["apiVersion"], "kind": workload["kind"], "name": name, "uid": ANY_UID, "controller": true}]);
     let claimed =
         |claim: &Value| json!({"name": claim["metadata"]["name"], "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}});
     let claims = workload["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten().map(claimed);

@@ -11,7 +11,7 @@ use roadstead_core::reconcile::{ClassMark, TenantSeen};
 use super::lookup::LookupResults;
 use super::unapplied::Unapplied;
 use crate::kube::Kind;
-use crate::kube::copies::manifests::{CORDON_TAINT, HOLDER_ANNOTATION};
+use crate::kube::copies::manifests::HOLDER_ANNOTATION;
 use crate::kube::copies::room::{ROOM_ANNOTATION, Room};
 use crate::kube::disks::marks::MarkedDisk;
 use crate::kube::object::labels::{parse_epoch, parse_tenant};
@@ -216,11 +216,6 @@ impl ClusterState {
         let exact = self.kinds.iter().position(|known| known.kind.kind == kind && known.kind.api_version == api_version);
         let same = |known: &KindState| known.kind.kind == kind && api_group(&known.kind.api_version) == api_group(api_version);
         exact.or_else(|| self.kinds.iter().position(|known| same(known) && known.served != Served::Missing))
-    }
-
-    /// Whether `kubectl cordon` keeps new pods off a node.
-    pub(crate) fn is_cordoned(&self, node: &str) -> bool {
-        self.taints.get(node).is_some_and(|keys| keys.iter().any(|key| key == CORDON_TAINT))
     }
 
     /// Finds an object in a namespace.
