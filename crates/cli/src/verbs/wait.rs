@@ -1,7 +1,8 @@
 //! `--wait`: returns when tenants have reached their desired state.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
 use roadstead_api::v1;
@@ -49,17 +50,43 @@ pub async fn until_running(client: &Client, names: &[String], timeout: Duration)
 pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
     let begun = Instant::now();
     until_running(client, names, timeout).await?;
-    let others = unproven(client, &names.iter().filter(|name| !changed.contains(*name)).cloned().collect()).await?;
-    let waiting = changed.iter().map(|name| (name.clone(), None)).chain(others.into_iter().map(|name| (name, Some(Instant::now()))));
-    until_steady(client, waiting.collect(), timeout.saturating_sub(begun.elapsed())).await
+    let others = read_tenants(client, &names.iter().filter(|name| !changed.contains(*name)).cloned().collect()).await?;
+    let others: Vec<v1::Tenant> = others.into_iter().filter_map(|(_, tenant)| tenant).collect();
+    let unproven = unproven(client, &others).await.into_iter().map(|name| (name, Some(Instant::now())));
+    let changed = changed.iter().cloned().chain(just_changed(client, others).await).map(|name| (name, None));
+    until_steady(client, unproven.chain(changed).collect(), timeout.saturating_sub(begun.elapsed())).await
+}
+
+/// The running tenants that were changed too recently for their status to show a failure, for example by the same command before.
+async fn just_changed(client: &Client, mut tenants: Vec<v1::Tenant>) -> Vec<String> {
+    tenants.retain(|tenant| status::shown_phase(tenant) == status::RUNNING);
+    tenants.sort_by_key(|tenant| Reverse(tenant.revision.map(|revision| (revision.incarnation, revision.index))));
+    let is_recent_change = |event: &v1::TenantEvent| {
+        let time = event.time.and_then(|time| SystemTime::try_from(time).ok());
+        ["updated", "undeleted"].contains(&event.kind.as_str()) && time.is_some_and(|time| time + 2 * SETTLE_TIME > SystemTime::now())
+    };
+    let is_changed = async |tenant: &v1::Tenant| {
+        let request = v1::ListTenantEventsRequest { name: tenant.name.clone() };
+        let answer = send!(client, &format!("read the events of tenant/{}", tenant.name), placement, list_tenant_events, request);
+        answer.is_ok_and(|answer| answer.events.iter().any(is_recent_change)).then(|| tenant.name.clone())
+    };
+    let mut found = Vec::new();
+    for newest in tenants.chunks(MANY) {
+        let known = found.len();
+        found.extend(futures::future::join_all(newest.iter().map(|tenant| is_changed(tenant))).await.into_iter().flatten());
+        if found.len() == known {
+            break;
+        }
+    }
+    found
 }
 
 /// The tenants whose class has a Job or a container without a probe, or cannot be read with this certificate.
-async fn unproven(client: &Client, names: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
+async fn unproven(client: &Client, tenants: &[v1::Tenant]) -> Vec<String> {
     let mut by_class = BTreeMap::<ClassRef, Vec<String>>::new();
-    for (name, tenant) in read_tenants(client, names).await? {
-        let spec = tenant.and_then(|tenant| tenant.spec).unwrap_or_default();
-        by_class.entry(ClassRef { name: spec.class, version: spec.version }).or_default().push(name);
+    for tenant in tenants {
+        let spec = tenant.spec.clone().unwrap_or_default();
+        by_class.entry(ClassRef { name: spec.class, version: spec.version }).or_default().push(tenant.name.clone());
     }
     let mut found = Vec::new();
     for (class, names) in by_class {
@@ -67,7 +94,7 @@ async fn unproven(client: &Client, names: &BTreeSet<String>) -> Result<Vec<Strin
             found.extend(names);
         }
     }
-    Ok(found)
+    found
 }
 
 /// Checks that a tenant has its desired state.

@@ -1,6 +1,6 @@
 //! `--wait` and `--watch`: follow moves until the tenants run in their new clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,8 @@ use crate::apply::put::send;
 use crate::client::{Client, Services};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::out;
-use crate::verbs::wait::until_running;
+use crate::output::status;
+use crate::verbs::wait::{read_tenants, until_running};
 
 /// How often moves are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -100,8 +101,9 @@ pub(super) async fn until_moved(
 ) -> (Vec<v1::Migration>, Result<(), Failure>) {
     let (mut latest, mut failures) = (BTreeMap::new(), Vec::new());
     let mut open: Vec<String> = begun.iter().map(|migration| migration.tenant.clone()).collect();
-    // A repeated command finds these moves done. Their tenants may have broken since, or their clusters become silent.
-    let done: Vec<String> = begun.iter().filter(|migration| is_done(migration)).map(|migration| migration.tenant.clone()).collect();
+    // The moves that are done before the last read, as in a repeated command. Their tenants may have broken since, or their clusters become silent.
+    let mut done: BTreeSet<String> =
+        begun.iter().filter(|migration| is_done(migration)).map(|migration| migration.tenant.clone()).collect();
     latest.extend(begun.into_iter().map(|migration| (migration.tenant.clone(), migration)));
     while !open.is_empty() {
         let found = match read_all(client, &open).await {
@@ -146,6 +148,9 @@ pub(super) async fn until_moved(
             }
         }
         open = still_open;
+        if !open.is_empty() {
+            done.extend(latest.values().filter(|last| is_done(last)).map(|last| last.tenant.clone()));
+        }
         let now: Vec<v1::Migration> = latest.values().cloned().collect();
         display.show(&now, &format!("{} of {} tenants have moved", now.len() - open.len() - failures.len(), now.len()));
         if let Some(waiting) = open.first().filter(|_| deadline.is_some_and(|deadline| Instant::now() > deadline)) {
@@ -164,7 +169,11 @@ pub(super) async fn until_moved(
     display.finish();
     // A return ends even if the tenant never becomes ready, and a tenant may break after its move.
     let doubtful = || latest.values().filter(|last| last.unready || done.contains(&last.tenant));
-    let unready: Vec<String> = doubtful().map(|last| last.tenant.clone()).collect();
+    let found = read_tenants(client, &doubtful().map(|last| last.tenant.clone()).collect()).await;
+    let is_deleted = |tenant: &Option<v1::Tenant>| tenant.as_ref().is_none_or(|tenant| status::deletion(tenant).is_some());
+    // One of several tenants may be deleted while the others move.
+    let kept = found.map_err(|failure| failures.push(failure)).into_iter().flatten().filter(|(_, it)| latest.len() == 1 || !is_deleted(it));
+    let unready: Vec<String> = kept.map(|(name, _)| name).collect();
     if failures.is_empty() && !unready.is_empty() {
         let left = deadline.map_or(Duration::ZERO, |deadline| deadline.saturating_duration_since(Instant::now()));
         failures.extend(until_running(client, &unready, left).await.err());
@@ -177,7 +186,7 @@ pub(super) async fn until_moved(
     (latest.into_values().collect(), failures.into_iter().reduce(joined).map_or(Ok(()), Err))
 }
 
-fn is_done(migration: &v1::Migration) -> bool {
+pub(super) fn is_done(migration: &v1::Migration) -> bool {
     matches!(migration.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup)
 }
 

@@ -4,9 +4,9 @@ use clap::Args;
 use roadstead_api::v1;
 
 use super::document::bytes_and_price;
-use super::follow::{Display, until_moved};
+use super::follow::{Display, is_done, until_moved};
 use crate::apply::put::send;
-use crate::client::{Connection, Services, request_id};
+use crate::client::{Client, Connection, Services, request_id};
 use crate::failure::Failure;
 use crate::output::{out, print_note};
 
@@ -42,7 +42,7 @@ impl Rebalance {
             out(
                 "no tenant would move: no cluster is above its high-water mark, or the tenants of such clusters fit nowhere else or are moving\n",
             );
-            return Ok(());
+            return if self.watch { follow_earlier_moves(&client).await } else { Ok(()) };
         }
         for planned in &moves {
             out(&format!("tenant/{}: {}\n", planned.tenant, planned.why));
@@ -66,4 +66,19 @@ impl Rebalance {
         });
         until_moved(&client, begun.collect(), &mut Display::new(true, false), None).await.1
     }
+}
+
+/// Follows the unfinished moves out of clusters above their mark, which an interrupted command may have begun. Held moves wait for an operator.
+async fn follow_earlier_moves(client: &Client) -> Result<(), Failure> {
+    let clusters = client.clusters(false).await?;
+    let is_crowded =
+        |it: &v1::Cluster| it.status.as_ref().zip(it.spec.as_ref()).is_some_and(|(status, spec)| status.tenants > spec.high_water);
+    let mut open = client.migrations("", false).await?;
+    open.retain(|it| {
+        clusters.iter().any(|cluster| cluster.name == it.source && is_crowded(cluster))
+            && it.stage() != v1::MigrationStage::RollBack
+            && !is_done(it)
+    });
+    open.retain(|it| !it.options.as_ref().is_some_and(|options| options.hold));
+    until_moved(client, open, &mut Display::new(true, false), None).await.1
 }

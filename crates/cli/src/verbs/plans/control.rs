@@ -6,7 +6,7 @@ use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 
-use super::follow::{check_emptiness, follow, until_started, until_stopped, verdict, warn_of_troubles};
+use super::follow::{check_emptiness, check_moved, follow, until_started, until_stopped, verdict};
 use super::read::print;
 use super::{plan_name, text};
 use crate::client::{Client, Connection};
@@ -104,16 +104,16 @@ impl Apply {
             Err(failure) => return Err(failure),
         }
         let mut ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
-        ended = until_started(&client, ended, deadline, require_empty).await?;
+        ended = until_started(&client, ended, deadline).await?;
         if require_empty {
             ended = until_stopped(&client, ended, deadline).await?;
         }
         if !control.is_for_people() {
             print(&ended, control.output)?;
         }
-        warn_of_troubles(&ended);
+        let moved = check_moved(&ended);
         verdict(&ended)?;
-        check_emptiness(&ended, require_empty)
+        check_emptiness(&ended, require_empty).and(moved)
     }
 }
 

@@ -53,10 +53,7 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
             None => out(&lines),
         }
         if matches!(state_of(&plan), v1::PlanState::Done | v1::PlanState::Aborted) {
-            if is_first && !is_silent {
-                warn_of_departures(client, &plan).await;
-            }
-            break Ok(plan);
+            break check_departures(client, &plan, !is_first).await.map(|()| plan);
         }
         if deadline.is_some_and(|deadline| Instant::now() > deadline) {
             let failure = Failure::new(Exit::Unavailable, format!("the time is up; {}", status_line(&plan)));
@@ -89,13 +86,8 @@ pub(super) async fn until_stopped(client: &Client, mut plan: v1::Plan, deadline:
 }
 
 /// Reads a failover that is done until each of its tenants cannot start, or has run for [`SETTLE_TIME`]: a tenant may crash just after its
-/// start. Fails at the `deadline` only with `require_empty`.
-pub(super) async fn until_started(
-    client: &Client,
-    mut plan: v1::Plan,
-    deadline: Option<Instant>,
-    require_empty: bool,
-) -> Result<v1::Plan, Failure> {
+/// start.
+pub(super) async fn until_started(client: &Client, mut plan: v1::Plan, deadline: Option<Instant>) -> Result<v1::Plan, Failure> {
     let (mut printed, mut started_at) = (0, Instant::now());
     while kind_of(&plan) == v1::PlanKind::Failover && state_of(&plan) == v1::PlanState::Done {
         let v1::PlanStatus { starting, unforeseen, .. } = plan.status.clone().unwrap_or_default();
@@ -106,7 +98,7 @@ pub(super) async fn until_started(
             if std::mem::replace(&mut printed, starting) != starting {
                 print_note!("{wait}");
             }
-            if is_late && require_empty {
+            if is_late {
                 let failure = Failure::new(Exit::Unavailable, format!("the time is up; {wait}"));
                 return Err(failure.hint("run this command again to go on waiting"));
             }
@@ -123,22 +115,39 @@ pub(super) async fn until_started(
     Ok(plan)
 }
 
-/// Names the moved tenants that have left their targets again, for a command that finds its plan ended.
-async fn warn_of_departures(client: &Client, plan: &v1::Plan) {
+/// Names the moved tenants that have left their targets again. Fails if the command `has_watched` the plan, and a tenant is back where it
+/// came from. [`check_emptiness`] decides that for a plan that empties a place.
+async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -> Result<(), Failure> {
     let done = plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done);
-    let targets: BTreeMap<&String, &String> = done.map(|planned| (&planned.tenant, &planned.target)).collect();
-    let found = read_tenants(client, &targets.keys().map(|name| (*name).clone()).collect()).await.unwrap_or_default();
-    let places = found.into_iter().filter_map(|(name, tenant)| Some((name, tenant?.status?.binding?.cluster)));
-    for (name, cluster) in places.filter(|(name, cluster)| targets[name] != cluster).take(MAX_LINES) {
-        print_note!("warning: tenant/{name} has left {} since, and is in {cluster} now", targets[&name]);
+    let moves: BTreeMap<&String, &v1::PlanMove> = done.map(|planned| (&planned.tenant, planned)).collect();
+    let found = read_tenants(client, &moves.keys().map(|name| (*name).clone()).collect()).await.unwrap_or_default();
+    let places = found.into_iter().filter_map(|(name, tenant)| {
+        let (planned, status) = (moves[&name], tenant?.status?);
+        let returns = status.r#move.is_some_and(|it| it.target == planned.source && it.stage() != v1::MigrationStage::RollBack);
+        Some((planned, if returns { planned.source.clone() } else { status.binding?.cluster }))
+    });
+    let departed: Vec<_> = places.filter(|(planned, cluster)| planned.target != *cluster).collect();
+    for (v1::PlanMove { tenant, target, .. }, cluster) in departed.iter().take(MAX_LINES) {
+        print_note!("warning: tenant/{tenant} does not stay in {target}: its place is {cluster} now");
+    }
+    let decides = has_watched && state_of(plan) == v1::PlanState::Done && plan.status.as_ref().is_some_and(|it| it.remaining.is_none());
+    match departed.iter().find(|(planned, cluster)| decides && planned.source == *cluster) {
+        Some((v1::PlanMove { tenant, .. }, cluster)) => {
+            Err(Failure::failed(format!("tenant/{tenant} returns to {cluster}")).hint(format!("see why: roadstead events {tenant}")))
+        }
+        None => Ok(()),
     }
 }
 
-/// Names the moved tenants that are not ready in their targets.
-pub(super) fn warn_of_troubles(plan: &v1::Plan) {
-    let troubled = plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done && !planned.detail.is_empty());
-    for v1::PlanMove { tenant, target, detail, .. } in troubled.take(MAX_LINES) {
+/// Names the moved tenants that are not ready in their targets, and fails if there is one.
+pub(super) fn check_moved(plan: &v1::Plan) -> Result<(), Failure> {
+    let troubled = || plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done && !planned.detail.is_empty());
+    for v1::PlanMove { tenant, target, detail, .. } in troubled().take(MAX_LINES) {
         print_note!("warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead migration back {tenant}` returns it");
+    }
+    match troubled().count() {
+        0 => Ok(()),
+        count => Err(Failure::failed(format!("moved tenants that are not ready: {count}")).hint("keep their old clusters until they are")),
     }
 }
 
