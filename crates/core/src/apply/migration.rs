@@ -12,7 +12,7 @@ use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    lost_detached, may_have_lost_source, may_return_from_soak, needs_old_volumes, settled_place, source_awaits_start,
+    doubt_about_target, lost_detached, may_have_lost_source, may_return_from_soak, needs_old_volumes, settled_place, source_awaits_start,
     source_waits_for_old_copy, was_changed_in, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
@@ -120,7 +120,8 @@ impl Applier<'_> {
             return Err(Rejection::Stale);
         }
         // Two stops may have been proposed at once.
-        if step == Step::Quiesce && matches!(proof_before_stop(self.state, id, self.time()), Some(Proof::Awaited(_))) {
+        let is_awaited = || matches!(proof_before_stop(self.state, id, self.time()), Some(Proof::Awaited(_)));
+        if step == Step::Quiesce && (is_awaited() || doubt_about_target(self.state, &tenant, self.time()).is_some()) {
             return Err(Rejection::Stale);
         }
         if step == Step::RollBack && abort_loses_data(self.state, &tenant) {

@@ -3,11 +3,10 @@
 use super::{Contacts, WorkingCopy};
 use crate::apply;
 use crate::command::Command;
-use crate::command::FeatureLevel;
 use crate::group::moved_with;
 use crate::maintenance::Schedule;
 use crate::migration::{
-    Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, after_late_start, avoided_targets, detached_loss,
+    Missing, Moving, Side, Situation, Stage, Step, Waits, abort_loses_data, after_late_start, detached_loss, doubt_about_target,
     has_lost_data, is_down_after_move, is_overdue, is_start_blocked, may_return_from_soak, needs_old_volumes, next, next_old_copy_step,
     partly_copied, source_awaits_start, source_waits_for_old_copy, troubles,
 };
@@ -17,7 +16,7 @@ use crate::rollout::{has_trouble, holds_repair_back, holds_rollout_back};
 use crate::secret::are_readable_in;
 use crate::shared_storage::volume_plan;
 use crate::state::State;
-use crate::tenant::{Desired, Phase, Tenant};
+use crate::tenant::{Phase, Tenant};
 use crate::time::Timestamp;
 
 impl WorkingCopy {
@@ -105,7 +104,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
         Some(Proof::Given | Proof::Missing) | None => step,
     };
     let step = (step == Ok(Step::Quiesce))
-        .then(|| down_in_target(state, tenant, &moving))
+        .then(|| doubt_about_target(state, tenant, now))
         .flatten()
         .map_or(step, |why| Err(Waits::CannotStart(why)));
     let is_forbidden = || apply::why_target_is_forbidden(state, tenant, &moving).is_some();
@@ -138,15 +137,6 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
     }
     let lacks_secrets = step == Ok(Step::Copy) && !are_readable_in(state, tenant.id, moving.target.cluster);
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })
-}
-
-/// Why a drain or plan should not stop a running tenant: another tenant of its class has failed in the target since this copy began.
-fn down_in_target(state: &State, tenant: &Tenant, moving: &Moving) -> Option<String> {
-    let record = state.migration_of(tenant.id).filter(|_| state.level() >= FeatureLevel::LATE_STARTS)?;
-    let is_unattended = state.planned_move(tenant.id).is_some() || state.drains().any(|(cluster, _)| cluster == moving.source.cluster);
-    let is_exempt = moving.is_return || record.is_switch_requested || tenant.spec.desired != Desired::Running;
-    let mut avoided = (is_unattended && !is_exempt).then(|| avoided_targets(state, &tenant.spec.class))?;
-    avoided.find(|(cluster, _)| *cluster == moving.target.cluster).map(|(_, why)| why)
 }
 
 /// Whether a tenant's migration has a trouble, is overdue, or waits for something that an operator must repair or decide. A queued move is

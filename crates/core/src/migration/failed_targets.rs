@@ -1,10 +1,11 @@
 //! Clusters in which moved tenants of a class did not start, although they run in their sources. Every further attempt would be another
-//! outage, so drains and plans send no tenant of that class there. Requires [`crate::command::FeatureLevel::LATE_STARTS`].
+//! outage, so drains and plans send no tenant of that class there. Requires [`FeatureLevel::LATE_STARTS`].
 
 use serde::{Deserialize, Serialize};
 
 use super::abort::OBSTACLE_LASTS;
 use super::{Migration, Stage};
+use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Name};
 use crate::observed::{Trouble, TroubleKind};
@@ -14,6 +15,8 @@ use crate::time::{Millis, Timestamp};
 
 /// A tenant that is not ready for a shorter time may only be restarting a pod.
 const LONGEST_RESTART: Millis = Millis::from_secs(20);
+/// How long a tenant runs in a target that has failed before, until the next one may follow.
+const TRIAL: Millis = Millis::from_secs(60);
 
 /// The last tenants of one class that have returned from one cluster, since a move of that class into the cluster last succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +70,36 @@ pub(crate) fn avoided_targets<'a>(state: &'a State, class: &'a Name) -> impl Ite
         );
         Some((cluster.id, why))
     }))
+}
+
+/// Why a drain or plan should not stop a running tenant yet. Another tenant of its class is down in the target, or returns from there. After
+/// such a return, one tenant at a time tries the target.
+pub(crate) fn doubt_about_target(state: &State, tenant: &Tenant, now: Timestamp) -> Option<String> {
+    let (Phase::Moving(own), record) = (tenant.phase, state.migration_of(tenant.id)?) else { return None };
+    let is_drained = || state.drains().any(|(cluster, drain)| cluster == own.source.cluster && !drain.is_stopped);
+    let is_exempt = own.is_return || record.is_switch_requested || tenant.spec.desired != Desired::Running;
+    if is_exempt || state.level() < FeatureLevel::LATE_STARTS || !(state.planned_move(tenant.id).is_some() || is_drained()) {
+        return None;
+    }
+    let (class, target) = (&tenant.spec.class, own.target.cluster);
+    let has_failed = last_failed_start(state, &(target, class.clone())).is_some();
+    let recent = state.migrations().filter(|(id, record)| *id != tenant.id && now.since(record.stage_since) < OBSTACLE_LASTS);
+    recent.filter_map(|(id, record)| Some((state.tenant_by_id(id)?, record))).find_map(|(other, record)| {
+        let Phase::Moving(moving) = other.phase else { return None };
+        let is_like = other.spec.class == *class && other.spec.desired == Desired::Running && !other.phase.is_deleted();
+        let is_stopped = (Stage::Quiesce..=Stage::Activate).contains(&moving.stage);
+        let is_on_trial = is_stopped || moving.stage == Stage::Soak && now.since(record.stage_since) < TRIAL;
+        let what = match (moving.is_return, moving.target.cluster == target) {
+            _ if !is_like => return None,
+            (true, false) if moving.source.cluster == target && is_stopped && record.is_rescue(&moving) => "returns from the target",
+            (false, true) if is_down_after_move(state, &other, now) => "is not ready in the target",
+            (false, true) if has_failed && is_on_trial && state.companions_of(tenant.id).all(|it| it.id != other.id) => {
+                "tries the target first, after a failure there"
+            }
+            _ => return None,
+        };
+        Some(format!("tenant {} of its class {what}", other.spec.name))
+    })
 }
 
 /// Whether a tenant is down in its soak time, and neither a change of its spec nor a restore explains that.

@@ -180,8 +180,27 @@ fn a_planned_move_that_is_copying_waits_while_another_tenant_is_down_in_its_targ
     pass(&mut fleet, 30);
     carry(&mut fleet, "b", Stage::Quiesce);
     let step = next_step(&fleet.state, &fleet.tenant("b"), fleet.time);
-    assert!(matches!(&step, Some(Err(Waits::CannotStart(why))) if why.contains("tenant a is not ready")), "{step:?}");
+    assert!(matches!(&step, Some(Err(Waits::CannotStart(why))) if why.contains("tenant a of its class is not ready")), "{step:?}");
     fleet.report_facts("a", &[], None);
     pass(&mut fleet, 1);
     assert_eq!(stage_of(&fleet, "b"), Some(Stage::Quiesce));
+}
+
+#[test]
+fn after_a_return_the_waiting_moves_try_the_target_one_at_a_time() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
+    let plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);
+    apply(&mut fleet, plan);
+    carry(&mut fleet, "a", Stage::Soak);
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod crashes")));
+    pass(&mut fleet, 30);
+    for tenant in ["b", "c"] {
+        carry(&mut fleet, tenant, Stage::Quiesce);
+    }
+    let stages = |fleet: &Fleet| ["a", "b", "c"].map(|tenant| stage_of(fleet, tenant));
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, "not ready within 1m: a pod crashes")));
+    fleet.settle();
+    assert_eq!(stages(&fleet), [Stage::Quiesce, Stage::PreCopy, Stage::PreCopy].map(Some));
+    carry(&mut fleet, "a", Stage::Soak);
+    assert_eq!(stages(&fleet), [Stage::Soak, Stage::Quiesce, Stage::PreCopy].map(Some));
 }
