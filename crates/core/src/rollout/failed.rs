@@ -16,7 +16,8 @@ use crate::id::{Name, TenantId};
 use crate::observed::TroubleKind;
 use crate::spec_change::SpecChange;
 use crate::state::State;
-use crate::tenant::{Desired, Tenant};
+use crate::tenant::{Desired, Phase, Tenant};
+use crate::time::Millis;
 
 /// The record of a version that has failed. It is removed when an operator retries the version, or deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +86,19 @@ fn failing_after_abort(state: &State, rollout: &Rollout) -> u32 {
 pub fn troubled_with(state: &State, class: &Name, version: &str) -> impl Iterator<Item = Tenant> {
     let troubled = state.all_rolled_out().filter(|(id, _)| has_trouble(state, *id));
     troubled.filter_map(|(id, _)| state.tenant_by_id(id)).filter(move |tenant| has_version(tenant, class, version))
+}
+
+/// Like [`troubled_with`], wherever the tenants have the version from. Those that have never run count only when their trouble lasts. This
+/// reads every tenant.
+#[must_use]
+pub fn all_troubled_with(state: &State, class: &Name, version: &str) -> Vec<Tenant> {
+    const TIME_TO_START: Millis = Millis::from_secs(20);
+    let is_starting = |tenant: &Tenant| {
+        let is_new = state.rolled_out(tenant.id).is_none() && matches!(tenant.phase, Phase::Bound { running: false, .. });
+        is_new
+            && state.trouble_of(tenant.id).is_some_and(|it| it.kind == TroubleKind::Waits && state.time().since(it.since) < TIME_TO_START)
+    };
+    state.tenants_after(None).filter(|it| has_version(it, class, version) && has_trouble(state, it.id) && !is_starting(it)).collect()
 }
 
 /// The tenants that the latest roll-out of a class, an undo, has returned, and that have a trouble.

@@ -25,7 +25,7 @@ pub use command::{
     Chosen, IdleReport, ReadyReport, ReadyTenant, RolloutAsk, RolloutCommand, RolloutControl, RolloutRetry, RolloutStep, Start,
 };
 pub use evidence::{Evidence, evidence};
-pub use failed::{FailedVersion, has_failed, left_by_undo, troubled_after_undo, troubled_canary, troubled_with};
+pub use failed::{FailedVersion, all_troubled_with, has_failed, left_by_undo, troubled_after_undo, troubled_canary, troubled_with};
 pub use member::{Member, MemberStatus, Relapse};
 pub use next::{Delay, MAX_CHANGING_PER_CLUSTER, delay, move_wait};
 pub use options::{BasisPoints, Cohort, FailureLimit, MAX_COHORTS, RolloutOptions};

@@ -13,8 +13,9 @@ use roadstead_core::command::{FeatureLevel, Kind, Outcome, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
-    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, diverged_from, has_failed,
-    later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_after_undo, troubled_canary, troubled_with,
+    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, all_troubled_with,
+    diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_after_undo,
+    troubled_canary,
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Tenant, TenantSpec};
@@ -164,7 +165,7 @@ fn check_records_hold(state: &State, start: &Start) -> Result<(), ApiError> {
 /// pipeline must not take that for a success.
 fn check_version_runs(state: &State, start: &Start) -> Result<(), ApiError> {
     let Start { class, version, options, .. } = start;
-    let troubled: Vec<Tenant> = troubled_with(state, class, version).collect();
+    let troubled: Vec<Tenant> = all_troubled_with(state, class, version);
     let canary = troubled_canary(state, class, version);
     let Some(name) = troubled.first().or(canary.as_ref()).map(|tenant| &tenant.spec.name) else { return Ok(()) };
     let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
@@ -189,7 +190,7 @@ fn check_before_widening(state: &State, Start { class, version, options, .. }: &
         let status = state.member_of(class, tenant.id).map(|member| &member.status);
         is_latest && matches!(status, Some(MemberStatus::Failed { .. } | MemberStatus::Changing { .. }))
     };
-    let troubled: Vec<Tenant> = troubled_with(state, class, version).filter(|tenant| !is_known(tenant)).collect();
+    let troubled: Vec<Tenant> = all_troubled_with(state, class, version).into_iter().filter(|tenant| !is_known(tenant)).collect();
     let allowed = options.max_failing.among(state.class_use(class.as_str(), version));
     let Some(name) = troubled.first().map(|tenant| &tenant.spec.name).filter(|_| troubled.len() > allowed as usize) else { return Ok(()) };
     let problem = format!(
@@ -218,7 +219,7 @@ fn warnings(state: &State, class: &Name, version: &str) -> String {
 
 /// The warning for a roll-out with nothing to do, if tenants are not ready with its version; otherwise empty.
 fn trouble_warning(state: &State, class: &Name, version: &str) -> String {
-    let troubled = troubled_with(state, class, version).count();
+    let troubled = all_troubled_with(state, class, version).len();
     if troubled == 0 {
         return String::new();
     }
