@@ -263,7 +263,7 @@ impl Apply {
         let name = |identity: &String| identity.strip_prefix("tenant/").map(str::to_owned);
         let all: Vec<String> = accepted.keys().filter_map(name).collect();
         let changed = accepted.keys().filter(|identity| accepted[*identity] == Difference::Configured).filter_map(name).collect();
-        super::wait::until_settled(client, &all, &changed, self.connection.timeout.saturating_sub(begun.elapsed())).await
+        super::wait::until_settled_as_is(client, &all, &changed, self.connection.timeout.saturating_sub(begun.elapsed())).await
     }
 }
 

@@ -191,8 +191,9 @@ impl Undelete {
         if !self.wait {
             return undeleted;
         }
-        undeleted
-            .and(super::wait::until_settled(&client, &present, &restored, self.connection.timeout.saturating_sub(begun.elapsed())).await)
+        undeleted.and(
+            super::wait::until_settled_as_is(&client, &present, &restored, self.connection.timeout.saturating_sub(begun.elapsed())).await,
+        )
     }
 }
 

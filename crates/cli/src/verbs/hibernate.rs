@@ -117,10 +117,14 @@ impl DesiredChange {
         if self.wait && !self.dry_run {
             let names: Vec<String> = answered.iter().map(|tenant| tenant.name.clone()).collect();
             // A tenant that is still starting has the phase of a stopped one. Only a trouble shows that its stop has not ended.
-            let was_starting = |it: &v1::Tenant| {
-                changed.contains(&it.name) && it.status.as_ref().is_some_and(|status| status.phase() == v1::Phase::Placed)
-            };
-            if is_stopped(desired) && answered.iter().any(was_starting) {
+            let is_placed = |it: &&v1::Tenant| is_stopped(desired) && it.status.as_ref().is_some_and(|it| it.phase() == v1::Phase::Placed);
+            let mut was_starting = false;
+            for v1::Tenant { name, .. } in answered.iter().filter(is_placed) {
+                was_starting = was_starting
+                    || changed.contains(name)
+                    || super::wait::age_of_change(&client, name).await.is_some_and(|age| age < super::wait::SETTLE_TIME);
+            }
+            if was_starting {
                 tokio::time::sleep(super::wait::SETTLE_TIME.min(self.connection.timeout)).await;
             }
             // The phase alone does not show that a tenant is awake: it stays `Running` if the tenant is woken before its agent has stopped

@@ -106,7 +106,7 @@ impl Place {
         }
         if self.wait && !self.dry_run {
             let left = self.connection.timeout.saturating_sub(begun.elapsed());
-            super::wait::until_settled(&client, std::slice::from_ref(&name), &Default::default(), left).await?;
+            super::wait::until_settled_as_is(&client, std::slice::from_ref(&name), &Default::default(), left).await?;
         }
         Ok(())
     }

@@ -29,6 +29,10 @@ const ASKED_AT_A_TIME: usize = 4;
 /// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
 /// and the report arrives within 2 s.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
+/// How long a moved tenant may take to become ready again. The service counts it as down after 20 s.
+pub(super) const TIME_TO_RECOVER: Duration = Duration::from_secs(25);
+/// How long a change may be unknown to an agent whose cluster does not count as silent yet, with the default policy.
+const UNSEEN_FOR: Duration = Duration::from_secs(75);
 /// Why a tenant's status proves nothing after a restore.
 const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
 /// Describes the desired state in the message of a time-out.
@@ -57,18 +61,29 @@ pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet
     until_steady(client, unproven.chain(changed).collect(), timeout.saturating_sub(begun.elapsed())).await
 }
 
+/// Like [`until_settled`], for the specs that the tenants have now.
+///
+/// # Errors
+/// Also if another command has changed a tenant's version, values or desired state meanwhile.
+pub async fn until_settled_as_is(client: &Client, names: &[String], changed: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
+    let specs = async || {
+        let found = read_tenants(client, &names.iter().cloned().collect()).await?.into_iter();
+        let essence = |spec: v1::TenantSpec| (spec.class, spec.version, spec.values_json, spec.desired);
+        Ok::<_, Failure>(found.map(|(name, tenant)| (name, tenant.and_then(|it| it.spec).map(essence))).collect::<Vec<_>>())
+    };
+    let before = specs().await?;
+    until_settled(client, names, changed, timeout).await?;
+    let Some(((name, _), _)) = before.into_iter().zip(specs().await?).find(|(before, after)| before != after) else { return Ok(()) };
+    Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(format!("`roadstead events {name}` shows how")))
+}
+
 /// The running tenants that were changed too recently for their status to show a failure, for example by the same command before.
 async fn just_changed(client: &Client, mut tenants: Vec<v1::Tenant>) -> Vec<String> {
     tenants.retain(|tenant| status::shown_phase(tenant) == status::RUNNING);
     tenants.sort_by_key(|tenant| Reverse(tenant.revision.map(|revision| (revision.incarnation, revision.index))));
-    let is_recent_change = |event: &v1::TenantEvent| {
-        let time = event.time.and_then(|time| SystemTime::try_from(time).ok());
-        ["updated", "undeleted"].contains(&event.kind.as_str()) && time.is_some_and(|time| time + 2 * SETTLE_TIME > SystemTime::now())
-    };
     let is_changed = async |tenant: &v1::Tenant| {
-        let request = v1::ListTenantEventsRequest { name: tenant.name.clone() };
-        let answer = send!(client, &format!("read the events of tenant/{}", tenant.name), placement, list_tenant_events, request);
-        answer.is_ok_and(|answer| answer.events.iter().any(is_recent_change)).then(|| tenant.name.clone())
+        let age = age_of_change(client, &tenant.name).await.filter(|age| *age < UNSEEN_FOR)?;
+        (age < 2 * SETTLE_TIME || check_carried_out(client, &tenant.name).await.is_err()).then(|| tenant.name.clone())
     };
     let mut found = Vec::new();
     for newest in tenants.chunks(MANY) {
@@ -79,6 +94,14 @@ async fn just_changed(client: &Client, mut tenants: Vec<v1::Tenant>) -> Vec<Stri
         }
     }
     found
+}
+
+/// The time since the last change of a tenant's spec or secrets; `None` if it is unknown.
+pub(super) async fn age_of_change(client: &Client, name: &str) -> Option<Duration> {
+    let request = v1::ListTenantEventsRequest { name: name.to_owned() };
+    let events = send!(client, &format!("read the events of tenant/{name}"), placement, list_tenant_events, request).ok()?.events;
+    let change = events.iter().rfind(|event| ["updated", "undeleted", "secret-set", "secret-deleted"].contains(&event.kind.as_str()))?;
+    Some(SystemTime::try_from(change.time?).ok()?.elapsed().unwrap_or_default())
 }
 
 /// The tenants whose class has a Job or a container without a probe, or cannot be read with this certificate.
@@ -208,6 +231,28 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
         [one] => Err(format!("{} still differs", one.object)),
         [first, more @ ..] => Err(format!("{} and {} more objects still differ", first.object, more.len())),
     }
+}
+
+/// Watches moved tenants for [`TIME_TO_RECOVER`] at most, while they have troubles.
+///
+/// # Errors
+/// The service counts one of them as down after its move.
+pub(super) async fn check_moved_run(client: &Client, mut names: BTreeSet<String>) -> Result<(), Failure> {
+    let begun = Instant::now();
+    while !names.is_empty() && begun.elapsed() < TIME_TO_RECOVER {
+        let trouble = |tenant: Option<v1::Tenant>| tenant?.status?.trouble.filter(|it| it.kind() != v1::trouble::Kind::Warning);
+        names = read_tenants(client, &names).await?.into_iter().filter_map(|(name, tenant)| trouble(tenant).map(|_| name)).collect();
+        if names.is_empty() {
+            break;
+        }
+        if let Some(down) = client.migrations("", false).await?.iter().find(|it| it.in_trouble && names.contains(&it.tenant)) {
+            let v1::Migration { tenant, source, target, .. } = down;
+            let hint = format!("keep {source} until it is; `roadstead migration back {tenant}` returns it");
+            return Err(Failure::failed(format!("tenant/{tenant} is not ready in {target}")).hint(hint));
+        }
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+    Ok(())
 }
 
 /// Waits until all deleted tenants are stopped or removed.

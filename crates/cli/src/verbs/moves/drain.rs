@@ -162,13 +162,13 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
             display.finish();
             out(&summary(&drain));
             out(&stuck(&drain));
-            let troubled = || migrations.iter().filter(|it| it.in_trouble && it.stage() == v1::MigrationStage::Soak);
-            for moved in troubled().take(MAX_LISTED) {
+            for moved in migrations.iter().filter(|it| it.in_trouble && it.stage() == v1::MigrationStage::Soak).take(MAX_LISTED) {
                 print_note!("warning: tenant/{} has moved to {}, but {}", moved.tenant, moved.target, moved.waits_for);
             }
             if drain.stuck + awaited == 0 {
-                let needed = troubled().next().map(|it| format!("keep cluster/{name}: tenant/{} may have to return", it.tenant));
-                return orphan_warning(name, drain.orphans).or(needed).map_or(Ok(()), |warning| Err(Failure::failed(warning)));
+                let moved = migrations.iter().filter(|it| it.stage() == v1::MigrationStage::Soak).map(|it| it.tenant.clone());
+                crate::verbs::wait::check_moved_run(client, moved.collect()).await?;
+                return orphan_warning(name, drain.orphans).map_or(Ok(()), |warning| Err(Failure::failed(warning)));
             }
             let hint = if drain.stopped {
                 format!("the drain is stopped; continue it with `roadstead drain {name} --watch`")

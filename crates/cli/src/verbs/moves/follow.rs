@@ -15,7 +15,7 @@ use crate::client::{Client, Services};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::out;
 use crate::output::status;
-use crate::verbs::wait::{read_tenants, until_running};
+use crate::verbs::wait::{TIME_TO_RECOVER, read_tenants, until_running};
 
 /// How often moves are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -131,6 +131,9 @@ pub(super) async fn until_moved(
                             .hint(hint),
                     );
                 }
+                Some(now) if ![&known.target, ""].contains(&now.target.as_str()) && !known.target.is_empty() => {
+                    failures.push(went_on(&name, &known.target, &now.target));
+                }
                 Some(now) => {
                     if !is_done(&now) {
                         still_open.push(name.clone());
@@ -175,11 +178,15 @@ pub(super) async fn until_moved(
     let kept = found.map_err(|failure| failures.push(failure)).into_iter().flatten().filter(|(_, it)| latest.len() == 1 || !is_deleted(it));
     let unready: Vec<String> = kept.map(|(name, _)| name).collect();
     if failures.is_empty() && !unready.is_empty() {
-        let left = deadline.map_or(Duration::ZERO, |deadline| deadline.saturating_duration_since(Instant::now()));
+        let left = deadline.map_or(if done.is_empty() { Duration::ZERO } else { TIME_TO_RECOVER }, |deadline| {
+            deadline.saturating_duration_since(Instant::now())
+        });
         failures.extend(until_running(client, &unready, left).await.err());
         for last in doubtful() {
             if is_in(client, &last.tenant, &last.source).await {
                 failures.push(stayed(client, last).await);
+            } else if let Some(now) = read(client, &last.tenant).await.ok().filter(|now| now.target != last.target) {
+                failures.push(went_on(&last.tenant, &last.target, &now.target));
             }
         }
     }
@@ -188,6 +195,10 @@ pub(super) async fn until_moved(
 
 pub(super) fn is_done(migration: &v1::Migration) -> bool {
     matches!(migration.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup)
+}
+
+fn went_on(name: &str, wanted: &str, other: &str) -> Failure {
+    Failure::failed(format!("tenant/{name} moves to {other} instead of {wanted}")).hint(format!("see why: roadstead events {name}"))
 }
 
 async fn stayed(client: &Client, migration: &v1::Migration) -> Failure {

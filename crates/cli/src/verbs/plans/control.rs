@@ -111,7 +111,7 @@ impl Apply {
         if !control.is_for_people() {
             print(&ended, control.output)?;
         }
-        let moved = check_moved(&ended);
+        let moved = check_moved(&client, &ended).await;
         verdict(&ended)?;
         check_emptiness(&ended, require_empty).and(moved)
     }

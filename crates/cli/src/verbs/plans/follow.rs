@@ -12,7 +12,7 @@ use super::text::{kind_of, state_of, status_line, tenants};
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{bars, out, print_note};
-use crate::verbs::wait::{SETTLE_TIME, read_tenants};
+use crate::verbs::wait::{SETTLE_TIME, check_moved_run, read_tenants};
 
 /// How often the plan is read. The service checks all waiting moves each time.
 const READ_EVERY: Duration = Duration::from_secs(1);
@@ -139,16 +139,13 @@ async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -
     }
 }
 
-/// Names the moved tenants that are not ready in their targets, and fails if there is one.
-pub(super) fn check_moved(plan: &v1::Plan) -> Result<(), Failure> {
+/// Names the moved tenants that are not ready in their targets, and fails if one stays down.
+pub(super) async fn check_moved(client: &Client, plan: &v1::Plan) -> Result<(), Failure> {
     let troubled = || plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done && !planned.detail.is_empty());
     for v1::PlanMove { tenant, target, detail, .. } in troubled().take(MAX_LINES) {
         print_note!("warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead migration back {tenant}` returns it");
     }
-    match troubled().count() {
-        0 => Ok(()),
-        count => Err(Failure::failed(format!("moved tenants that are not ready: {count}")).hint("keep their old clusters until they are")),
-    }
+    check_moved_run(client, troubled().map(|planned| planned.tenant.clone()).collect()).await
 }
 
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
