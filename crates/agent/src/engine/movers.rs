@@ -114,7 +114,7 @@ impl Movers {
                 state: MoverState::default(),
                 findings: Findings::default(),
                 failures: Failures::default(),
-                checked_digest: None,
+                checked: None,
                 volumes: None,
                 progress: CopyProgress::default(),
                 sender: self.sender.clone(),
@@ -209,8 +209,8 @@ struct Mover<I> {
     volumes: Option<Vec<VolumeFacts>>,
     progress: CopyProgress,
     failures: Failures,
-    /// The digest of the last rendering for which the target has found no obstacle.
-    checked_digest: Option<String>,
+    /// The digest of the last rendering for which the target has found no obstacle, and when.
+    checked: Option<(String, tokio::time::Instant)>,
     sender: mpsc::UnboundedSender<Update>,
 }
 
@@ -356,13 +356,14 @@ impl<I: Interpreter> Mover<I> {
         self.publish();
     }
 
-    /// Checks each new rendering of the tenant, until the target has no obstacle for it.
+    /// Checks whether the target could start the tenant. Both the tenant and the cluster may change during the copy.
     async fn check_target(&mut self) -> Result<(), Failed> {
+        const VALID_FOR: std::time::Duration = std::time::Duration::from_secs(4);
         let tenant = self.tenant.borrow().clone();
         let digest = tenant.rendered.as_ref().ok().map(|rendered| rendered.digest.clone());
-        if digest.is_none() || digest != self.checked_digest {
+        if self.checked.as_ref().is_none_or(|(checked, at)| digest.as_ref() != Some(checked) || at.elapsed() > VALID_FOR) {
             let found = move_check::target_obstacle(&self.interpreter, &tenant).await?;
-            self.checked_digest = digest.filter(|_| found.is_none());
+            self.checked = digest.filter(|_| found.is_none()).map(|digest| (digest, tokio::time::Instant::now()));
             self.state.check.obstacles = Vec::from_iter(found);
         }
         Ok(())

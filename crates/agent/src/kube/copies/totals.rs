@@ -71,7 +71,8 @@ impl Meter {
         let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
         change(streams.entry(stream.to_owned()).or_default());
         let mut total = Progress { stage: Stage::Send, ..Progress::default() };
-        for progress in streams.values() {
+        // The secrets arrive even if no volume can be mounted, and must not pass for the progress of a copy.
+        for progress in streams.iter().filter(|(name, _)| *name != SECRETS).map(|(_, progress)| progress) {
             total.bytes_done += progress.bytes_done;
             total.bytes_left += progress.bytes_left;
             total.bytes_per_second += progress.bytes_per_second;

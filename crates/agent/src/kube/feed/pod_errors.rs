@@ -43,7 +43,7 @@ pub(crate) async fn run(client: Client, store: Arc<Store>) {
     }
 }
 
-/// Namespace, kind and name of unready StatefulSets, Jobs and DaemonSets of tenants. Skips a workload if one of its pods reports a problem.
+/// Namespace, kind and name of unready StatefulSets, Jobs and DaemonSets of tenants, and of Jobs without pods. Skips a workload if one of its pods reports a problem.
 fn without_pods(store: &Store, read: &HashMap<(String, String), Instant>) -> Vec<(String, String, String)> {
     let cluster = store.read();
     let mut found = Vec::new();
@@ -53,10 +53,11 @@ fn without_pods(store: &Store, read: &HashMap<(String, String), Instant>) -> Vec
             if !matches!(kind.as_str(), "StatefulSet" | "Job" | "DaemonSet") {
                 continue;
             }
-            for (name, _) in objects.iter().filter(|(_, live)| live.not_ready.is_some()) {
+            for (name, live) in objects.iter().filter(|(_, live)| live.not_ready.is_some() || kind == "Job" && !live.stopped) {
                 let workload = format!("{kind}/{name}");
-                let has_trouble = ns.pods.values().any(|pod| *pod.owner == *workload && pod.trouble.is_some());
-                if !has_trouble && !read.contains_key(&(namespace.clone(), workload)) && found.len() < MAX_WORKLOADS {
+                let is_explained =
+                    ns.pods.values().any(|pod| *pod.owner == *workload && (pod.trouble.is_some() || live.not_ready.is_none()));
+                if !is_explained && !read.contains_key(&(namespace.clone(), workload)) && found.len() < MAX_WORKLOADS {
                     found.push((namespace.clone(), kind.clone(), name.to_string()));
                 }
             }

@@ -64,6 +64,8 @@ pub(crate) struct LiveObject {
     pub(crate) changed_at: i64,
     /// When a run of a CronJob last succeeded, in the same unit.
     pub(crate) succeeded_at: i64,
+    /// When the last run of a CronJob was scheduled, and whether a run is active.
+    pub(crate) last_run: Option<(i64, bool)>,
     /// See [`rolling_update::keeps_old_pods`].
     pub(crate) keeps_old_pods: bool,
     /// See [`rolling_update::keeps_any_old_pod`].
@@ -134,7 +136,7 @@ impl LiveObject {
             _ => Extra::Nothing,
         };
         let own = entries.iter().filter(|entry| entry.manager.as_deref() == Some(managed_fields::MANAGER));
-        let succeeded = live["status"]["lastSuccessfulTime"].as_str().and_then(|time| time.parse().ok());
+        let time_of = |field: &str| live["status"][field].as_str()?.parse().ok().map(jiff::Timestamp::as_second);
         let owners = object.metadata.owner_references.iter().flatten();
         Self {
             version: version(object.metadata.resource_version.as_deref()),
@@ -153,7 +155,8 @@ impl LiveObject {
             stopped: ready::is_stopped(&kind.kind, &live) || forwarder::is_deployment(&kind.kind, &live),
             rolling_update: (kind.kind == "StatefulSet").then(|| RollingUpdate::of(&live)).flatten().map(Box::new),
             changed_at: own.filter_map(|entry| Some(entry.time.as_ref()?.0.as_second())).max().unwrap_or(0),
-            succeeded_at: succeeded.map_or(0, jiff::Timestamp::as_second),
+            succeeded_at: time_of("lastSuccessfulTime").unwrap_or(0),
+            last_run: time_of("lastScheduleTime").map(|time| (time, live["status"]["active"][0].is_object())),
             keeps_old_pods: kind.kind == "StatefulSet" && rolling_update::keeps_old_pods(&live),
             keeps_any_old_pod: kind.kind == "StatefulSet" && rolling_update::keeps_any_old_pod(&live),
             pods: scales(&kind.kind).then(|| pods_of(&live)),

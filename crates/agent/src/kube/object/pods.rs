@@ -9,6 +9,8 @@ use crate::kube::copies::manifests::{CORDON_TAINT, HOLDER, MOVES_LABEL};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SlimPod {
     pub(crate) uid: Box<str>,
+    /// In Unix seconds.
+    pub(crate) created_at: i64,
     /// Whether all containers have ended and will not restart. The pod still exists until it is deleted.
     pub(crate) ended: bool,
     /// Whether the pod has succeeded. Only the pod's node reports a success, so the containers have certainly ended.
@@ -55,6 +57,7 @@ impl SlimPod {
         let tolerations = pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten());
         Self {
             uid: pod.metadata.uid.as_deref().unwrap_or_default().into(),
+            created_at: pod.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second()),
             ended: matches!(phase, Some("Succeeded" | "Failed")),
             succeeded: phase == Some("Succeeded"),
             deleting: pod.metadata.deletion_timestamp.is_some(),

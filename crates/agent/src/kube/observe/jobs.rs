@@ -20,6 +20,11 @@ pub(super) fn failing_job(ns: &NamespaceState, job: &str) -> Option<String> {
     pods_of(ns, job).all(|pod| pod.cannot_start || pod.ended && !pod.succeeded).then(|| format!("{job}: {why}"))
 }
 
+/// Why a Job that should run gets no pod.
+pub(super) fn refused_job(ns: &NamespaceState, job: &str) -> Option<String> {
+    ns.pod_errors.get(job).filter(|_| ns.pods.values().all(|pod| *pod.owner != *job)).map(|why| format!("{job}: {why}"))
+}
+
 /// The CronJob of a Job, and the Job's scheduled time in Unix seconds. The name of such a Job ends in that time, in minutes.
 pub(super) fn as_run(job: &str) -> Option<(&str, i64)> {
     /// From the year 2019 on. Other numbers, such as a date or Unix seconds, are part of another Job's own name.
@@ -69,6 +74,19 @@ fn failed_run(ns: &NamespaceState, cron_job: &str, times: Times) -> Option<Faile
     (*scheduled > times.changed.max(succeeded) && !is_retried).then(|| FailedRun { why: why.clone(), refutes_version })
 }
 
+/// The last run of a CronJob, if it has not succeeded and has no pod that could show why. Kubernetes deletes the pod at a Job's deadline, and
+/// creates none that admission refuses.
+fn run_without_pod(ns: &NamespaceState, cron_job: &str, (scheduled, is_active): (i64, bool), times: Times, now: i64) -> Option<FailedRun> {
+    const SECONDS_TO_GET_POD: i64 = 30;
+    let job = format!("Job/{cron_job}-{}", scheduled / 60);
+    let is_over = !is_active || now - scheduled > SECONDS_TO_GET_POD;
+    let changed = times.version.max(times.changed);
+    (is_over && scheduled > changed.max(times.succeeded) && pods_of(ns, &job).next().is_none()).then(|| FailedRun {
+        why: format!("{job} has not succeeded, and has no pod; its events show why"),
+        refutes_version: times.succeeded < changed,
+    })
+}
+
 /// The [`failed_run`] of each CronJob of a tenant.
 pub(super) fn failed_runs<'a>(
     cluster: &'a ClusterState,
@@ -78,7 +96,8 @@ pub(super) fn failed_runs<'a>(
     rendered.part(Part::Workloads).filter(|manifest| manifest.id.kind == "CronJob").filter_map(move |manifest| {
         // The agent marks each new version in the namespace.
         let (live, version) = (cluster.object(ns, &manifest.id)?, ns.object.as_ref()?.live.changed_at);
-        failed_run(ns, &manifest.id.name, Times { changed: live.changed_at, succeeded: live.succeeded_at, version })
+        let (name, times) = (&manifest.id.name, Times { changed: live.changed_at, succeeded: live.succeeded_at, version });
+        failed_run(ns, name, times).or_else(|| run_without_pod(ns, name, live.last_run?, times, jiff::Timestamp::now().as_second()))
     })
 }
 
@@ -114,6 +133,17 @@ mod tests {
         assert_eq!(failing_job(&ns, "Job/setup").as_deref(), Some("Job/setup: pod a has failed"));
         ns.pods.insert("b".into(), running);
         assert_eq!(failing_job(&ns, "Job/setup"), None);
+    }
+
+    #[test]
+    fn a_run_without_a_pod_has_failed_once_it_is_over_or_late() {
+        let (ns, scheduled) = (NamespaceState::default(), 30_000_000 * 60);
+        let refutes = |is_active, succeeded: i64, age: i64| {
+            let times = Times { changed: scheduled - 100, succeeded: scheduled + succeeded, version: 0 };
+            run_without_pod(&ns, "backup", (scheduled, is_active), times, scheduled + age).map(|run| run.refutes_version)
+        };
+        assert_eq!([refutes(false, -200, 5), refutes(true, -200, 31), refutes(false, -50, 5)], [Some(true), Some(true), Some(false)]);
+        assert_eq!([refutes(true, -200, 5), refutes(false, 3, 31)], [None, None]);
     }
 
     #[test]

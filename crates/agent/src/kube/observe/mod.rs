@@ -27,7 +27,7 @@ mod parts;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use roadstead_class::{ObjectId, Rendered, SecretPlan, SecretSource, scales};
+use roadstead_class::{Manifest, Rendered, SecretPlan, SecretSource, scales};
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::intent::{Role, VolumeIntent};
 use roadstead_core::migration::{Side, Stage};
@@ -107,17 +107,20 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
     let unread = rendered.and_then(|rendered| unread::warning(cluster, ns, rendered));
-    seen.warning =
-        rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered, |live| live.keeps_old_pods)).or_else(|| unread.clone());
-    let workloads = || rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).map(|manifest| &manifest.id);
-    let is_active = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.stopped);
-    seen.is_version_unproven = seen.warning.is_some() || workloads().any(|id| id.kind == "Job" && is_active(id));
+    seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered, true)).or_else(|| unread.clone());
+    let mut jobs = rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).filter(|it| it.id.kind == "Job");
+    let is_open =
+        |job: &Manifest| job.body["spec"]["suspend"] != true && cluster.object(ns, &job.id).is_some_and(|live| !live.is_complete());
+    seen.is_version_unproven = seen.warning.is_some() || jobs.any(is_open);
     seen.is_scaled_to_zero = rendered.is_some_and(|rendered| is_scaled_to_zero(cluster, ns, rendered));
     seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.stop_obstacle = foreign_work(cluster, ns).map(|work| work.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
     // A cordoned node may be the very cause of a failure, so it holds no automatic return back.
     let risk = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::with_finalizer(ns));
     seen.stop_obstacle = risk.clone().or_else(|| old_pods::on_cordoned_node(cluster, ns));
+    let is_too_large = || rendered.is_some_and(|rendered| !stopped && quota_fit::is_scaled_beyond(cluster, ns, rendered));
+    let too_large = "its workloads are scaled beyond its quota, so one of them may get no pod at the next start";
+    seen.stop_obstacle = seen.stop_obstacle.take().or_else(|| is_too_large().then(|| too_large.to_owned()));
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     seen.warning = seen.warning.take().or_else(|| Some(jobs::failed_runs(cluster, ns, rendered?).next()?.why));
     seen.warning = seen.warning.take().or_else(|| old_pods::scaled_down(cluster, ns, rendered?));
@@ -126,7 +129,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     seen.warning = seen.warning.take().or_else(|| given_secrets::warning(&desired.intent, &rendered?.secrets, existing));
     seen.warning = seen.warning.take().or_else(|| unescaped::warning(cluster, ns, rendered?));
     seen.warning = seen.warning.take().or_else(|| routes::missing_https(cluster, ns, rendered?).or(rendered?.warnings.first().cloned()));
-    seen.warning = seen.warning.take().or_else(|| old_pods::warning(cluster, ns, rendered?, |live| live.keeps_any_old_pod));
+    seen.warning = seen.warning.take().or_else(|| old_pods::warning(cluster, ns, rendered?, false));
     for part in Part::ALL {
         let part_seen = match rendered {
             Some(rendered) => comparison.part(desired, rendered, part),

@@ -108,12 +108,18 @@ pub(crate) fn prunable<'a>(
     unneeded.filter_map(|id| cluster.object(ns, &id).filter(|live| may_delete(&id, live)).map(|live| (id, live)))
 }
 
-/// Names a pod that a StatefulSet keeps with an earlier template. Only the StatefulSets for which `keeps` holds count.
-pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, keeps: fn(&LiveObject) -> bool) -> Option<String> {
+/// Names a pod that a StatefulSet keeps with an earlier template. With `only_untried`, the pod counts only if it leaves the tenant's version
+/// unproven: see [`LiveObject::keeps_old_pods`]. An old pod that is younger than a new one shows an undo, too.
+pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, only_untried: bool) -> Option<String> {
     rendered.part(Part::Workloads).find_map(|Manifest { id, .. }| {
-        let update = cluster.object(ns, id).filter(|live| keeps(live))?.rolling_update.as_ref()?;
-        let (name, _) =
-            ns.pods.iter().filter(|(_, pod)| *pod.owner == id.to_string() && update.is_old(pod)).max_by_key(|(name, _)| *name)?;
+        let live = cluster.object(ns, id).filter(|live| live.keeps_any_old_pod)?;
+        let (update, workload) = (live.rolling_update.as_ref()?, id.to_string());
+        let pods = || ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload && !pod.deleting);
+        let is_undone = |name: &str, pod: &SlimPod| {
+            !update.is_kept_by_partition(name) && pods().any(|(_, new)| !update.is_old(new) && new.created_at < pod.created_at)
+        };
+        let counts = |name: &str, pod: &SlimPod| update.is_old(pod) && (!only_untried || live.keeps_old_pods || is_undone(name, pod));
+        let (name, _) = pods().filter(|(name, pod)| counts(name, pod)).max_by_key(|(name, _)| *name)?;
         let remedy = if update.is_kept_by_partition(name) { "lower the partition" } else { "delete that pod" };
         Some(format!("{id}: pod {name} does not have the present template, because of the updateStrategy; {remedy}"))
     })
@@ -124,10 +130,14 @@ pub(super) fn scaled_down(cluster: &ClusterState, ns: &NamespaceState, rendered:
     let is_down = |Manifest { id, body }: &&Manifest| {
         let is_ceded = || rendered.ceded_of(id).any(|field| field.path == ["spec", "replicas"]);
         let is_zero = cluster.object(ns, id).is_some_and(|live| !live.wants_pods && !live.held_stopped);
-        scales(&id.kind) && body["spec"]["replicas"].is_null() && is_zero && !is_ceded()
+        // Zero replicas turn an autoscaler off.
+        let scales_it =
+            |other: &Manifest| other.id.kind == "HorizontalPodAutoscaler" && other.body["spec"]["scaleTargetRef"]["name"] == id.name;
+        let has_autoscaler = || body["spec"]["replicas"] != 0 && rendered.part(Part::Workloads).any(scales_it);
+        scales(&id.kind) && is_zero && (has_autoscaler() || body["spec"]["replicas"].is_null() && !is_ceded())
     };
     let id = &rendered.part(Part::Workloads).find(is_down)?.id;
-    Some(format!("{id} was scaled to zero by hand, and its class names no replicas; scale it up again"))
+    Some(format!("{id} was scaled to zero by hand, and stays so; scale it up again"))
 }
 
 /// Whether a workload has a ready pod. Its other pods may be sick, or belong to an update that has failed.

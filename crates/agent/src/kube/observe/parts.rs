@@ -291,7 +291,7 @@ impl Comparison<'_> {
             found.waits = self.only_ending_pod(&id.to_string()).map(|why| format!("{id}: {why}"));
         }
         if id.kind == "Job" && !live.stopped && found.waits.is_none() {
-            found.waits = jobs::failing_job(self.ns, &id.to_string());
+            found.waits = jobs::failing_job(self.ns, &id.to_string()).or_else(|| jobs::refused_job(self.ns, &id.to_string()));
         }
         None
     }
