@@ -233,26 +233,27 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
     }
 }
 
-/// Watches moved tenants for [`TIME_TO_RECOVER`] at most, while they have troubles.
+/// Gives moved tenants that have a trouble, or whose cluster is silent, [`TIME_TO_RECOVER`].
 ///
 /// # Errors
-/// The service counts one of them as down after its move.
+/// One of them has not recovered, and no change since its move explains that.
 pub(super) async fn check_moved_run(client: &Client, mut names: BTreeSet<String>) -> Result<(), Failure> {
+    let is_doubtful = |tenant: &Option<v1::Tenant>| {
+        let status = tenant.as_ref().and_then(|tenant| tenant.status.as_ref());
+        status.is_some_and(|it| it.cluster_silent || it.trouble.as_ref().is_some_and(|it| it.kind() != v1::trouble::Kind::Warning))
+    };
     let begun = Instant::now();
-    while !names.is_empty() && begun.elapsed() < TIME_TO_RECOVER {
-        let trouble = |tenant: Option<v1::Tenant>| tenant?.status?.trouble.filter(|it| it.kind() != v1::trouble::Kind::Warning);
-        names = read_tenants(client, &names).await?.into_iter().filter_map(|(name, tenant)| trouble(tenant).map(|_| name)).collect();
+    while begun.elapsed() < TIME_TO_RECOVER {
+        names = read_tenants(client, &names).await?.into_iter().filter(|(_, tenant)| is_doubtful(tenant)).map(|(name, _)| name).collect();
         if names.is_empty() {
-            break;
-        }
-        if let Some(down) = client.migrations("", false).await?.iter().find(|it| it.in_trouble && names.contains(&it.tenant)) {
-            let v1::Migration { tenant, source, target, .. } = down;
-            let hint = format!("keep {source} until it is; `roadstead migration back {tenant}` returns it");
-            return Err(Failure::failed(format!("tenant/{tenant} is not ready in {target}")).hint(hint));
+            return Ok(());
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
-    Ok(())
+    let all = client.migrations("", false).await?;
+    let Some(down) = all.iter().find(|it| (it.in_trouble || it.unready || it.reverse) && names.contains(&it.tenant)) else { return Ok(()) };
+    let hint = format!("keep its old cluster; `roadstead describe migration {}` shows what to do", down.tenant);
+    Err(Failure::failed(format!("tenant/{} is not ready after its move", down.tenant)).hint(hint))
 }
 
 /// Waits until all deleted tenants are stopped or removed.

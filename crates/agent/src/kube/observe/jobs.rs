@@ -81,7 +81,9 @@ fn run_without_pod(ns: &NamespaceState, cron_job: &str, (scheduled, is_active): 
     let job = format!("Job/{cron_job}-{}", scheduled / 60);
     let is_over = !is_active || now - scheduled > SECONDS_TO_GET_POD;
     let changed = times.version.max(times.changed);
-    (is_over && scheduled > changed.max(times.succeeded) && pods_of(ns, &job).next().is_none()).then(|| FailedRun {
+    // A stop of the tenant deletes the active run.
+    let has_run_since = ns.pods.values().any(|pod| pod.is_of_scaled_workload() && pod.created_at < scheduled);
+    (is_over && has_run_since && scheduled > changed.max(times.succeeded) && pods_of(ns, &job).next().is_none()).then(|| FailedRun {
         why: format!("{job} has not succeeded, and has no pod; its events show why"),
         refutes_version: times.succeeded < changed,
     })
@@ -137,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_run_without_a_pod_has_failed_once_it_is_over_or_late() {
-        let (ns, scheduled) = (NamespaceState::default(), 30_000_000 * 60);
+        let (mut ns, scheduled) = (NamespaceState::default(), 30_000_000 * 60);
+        ns.pods.insert("web".into(), SlimPod { owner: "Deployment/web".into(), ..SlimPod::default() });
         let refutes = |is_active, succeeded: i64, age: i64| {
             let times = Times { changed: scheduled - 100, succeeded: scheduled + succeeded, version: 0 };
             run_without_pod(&ns, "backup", (scheduled, is_active), times, scheduled + age).map(|run| run.refutes_version)
