@@ -10,7 +10,7 @@ use crate::id::{ClusterId, Name};
 use crate::migration::{
     AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start, was_changed_in,
 };
-use crate::tenant::{Phase, Tenant};
+use crate::tenant::{Desired, Phase, Tenant};
 
 impl Applier<'_> {
     /// Call this after the tenant's trouble has changed.
@@ -37,6 +37,25 @@ impl Applier<'_> {
             records.insert(key, Arc::new(failed));
             self.end_moves_to_failed_target(left, class);
         }
+    }
+
+    /// Call this when a tenant begins to return by itself from `target`. The stopped tenants of its class there have not tried that cluster,
+    /// and keep their way back.
+    pub(super) fn keep_sources_of_stopped(&mut self, class: &Name, target: ClusterId) {
+        for id in self.state.tenants.of_cluster(target).collect::<Vec<_>>() {
+            let Some(tenant) = self.state.tenant_by_id(id).filter(|tenant| tenant.spec.class == *class) else { continue };
+            let has_arrived = |(moving, _): &(Moving, _)| moving.target.cluster == target && moving.stage <= Stage::Soak;
+            if let Some((moving, record)) = migration_of(self.state, &tenant).filter(has_arrived) {
+                self.keep_migration(id, self.awaiting_start(&tenant, &moving, record));
+            }
+        }
+    }
+
+    /// The record of a migration to a target in which the tenant's class has failed. It is unchanged unless the tenant is hibernated.
+    pub(super) fn awaiting_start(&self, tenant: &Tenant, moving: &Moving, record: Migration) -> Migration {
+        let is_untried = tenant.spec.desired != Desired::Running && !moving.is_return && record.soak_end == SoakEnd::OnTime;
+        let is_kept = is_untried && self.state.level() >= FeatureLevel::LATE_STARTS;
+        if is_kept { Migration { soak_end: SoakEnd::AfterStart, ..record } } else { record }
     }
 
     /// Ends the moves into a cluster that their class must avoid, unless their tenants are stopped already.

@@ -7,8 +7,9 @@ use super::abort::OBSTACLE_LASTS;
 use super::{Migration, Stage};
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
-use crate::id::{ClusterId, Name};
+use crate::id::{ClusterId, Name, TenantId};
 use crate::observed::{Trouble, TroubleKind};
+use crate::rollout::has_trouble;
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
@@ -73,33 +74,41 @@ pub(crate) fn avoided_targets<'a>(state: &'a State, class: &'a Name) -> impl Ite
 }
 
 /// Why a drain or plan should not stop a running tenant yet. Another tenant of its class is down in the target, or returns from there. After
-/// such a return, one tenant at a time tries the target.
+/// such a return, one tenant at a time tries the target, until one has run there for [`TRIAL`].
 pub(crate) fn doubt_about_target(state: &State, tenant: &Tenant, now: Timestamp) -> Option<String> {
     let (Phase::Moving(own), record) = (tenant.phase, state.migration_of(tenant.id)?) else { return None };
-    let is_drained = || state.drains().any(|(cluster, drain)| cluster == own.source.cluster && !drain.is_stopped);
+    let is_unattended = state.planned_move(tenant.id).is_some() || state.drains().any(|(cluster, _)| cluster == own.source.cluster);
     let is_exempt = own.is_return || record.is_switch_requested || tenant.spec.desired != Desired::Running;
-    if is_exempt || state.level() < FeatureLevel::LATE_STARTS || !(state.planned_move(tenant.id).is_some() || is_drained()) {
+    if is_exempt || !is_unattended || state.level() < FeatureLevel::LATE_STARTS || has_stopped_companion(state, tenant.id) {
         return None;
     }
-    let (class, target) = (&tenant.spec.class, own.target.cluster);
-    let has_failed = last_failed_start(state, &(target, class.clone())).is_some();
     let recent = state.migrations().filter(|(id, record)| *id != tenant.id && now.since(record.stage_since) < OBSTACLE_LASTS);
-    recent.filter_map(|(id, record)| Some((state.tenant_by_id(id)?, record))).find_map(|(other, record)| {
-        let Phase::Moving(moving) = other.phase else { return None };
-        let is_like = other.spec.class == *class && other.spec.desired == Desired::Running && !other.phase.is_deleted();
-        let is_stopped = (Stage::Quiesce..=Stage::Activate).contains(&moving.stage);
-        let is_on_trial = is_stopped || moving.stage == Stage::Soak && now.since(record.stage_since) < TRIAL;
-        let what = match (moving.is_return, moving.target.cluster == target) {
-            _ if !is_like => return None,
-            (true, false) if moving.source.cluster == target && is_stopped && record.is_rescue(&moving) => "returns from the target",
-            (false, true) if is_down_after_move(state, &other, now) => "is not ready in the target",
-            (false, true) if has_failed && is_on_trial && state.companions_of(tenant.id).all(|it| it.id != other.id) => {
-                "tries the target first, after a failure there"
+    let (mut failed_at, mut proved_at, mut trying) = (None, None, None);
+    for (other, record) in recent.filter_map(|(id, record)| Some((state.tenant_by_id(id)?, record))) {
+        let is_like = other.spec.class == tenant.spec.class && other.spec.desired == Desired::Running && !other.phase.is_deleted();
+        let (Phase::Moving(moving), true) = (other.phase, is_like) else { continue };
+        let doubt = |what: &str| Some(format!("tenant {} of its class {what}", other.spec.name));
+        let has_arrived = !moving.is_return && moving.target.cluster == own.target.cluster;
+        if record.is_rescue(&moving) && moving.source.cluster == own.target.cluster {
+            match moving.stage {
+                Stage::Quiesce | Stage::FinalCopy | Stage::Activate => return doubt("returns from the target"),
+                Stage::Soak => failed_at = failed_at.max(Some(record.stage_since)),
+                Stage::Reserve | Stage::PreCopy | Stage::Cleanup | Stage::RollBack => {}
             }
-            _ => return None,
-        };
-        Some(format!("tenant {} of its class {what}", other.spec.name))
-    })
+        } else if has_arrived && is_down_after_move(state, &other, now) {
+            return doubt("is not ready in the target");
+        } else if has_arrived && moving.stage == Stage::Soak && now.since(record.stage_since) >= TRIAL && !has_trouble(state, other.id) {
+            proved_at = proved_at.max(Some(record.stage_since));
+        } else if has_arrived && (Stage::Quiesce..=Stage::Soak).contains(&moving.stage) {
+            trying = doubt("tries the target first, after a failure there");
+        }
+    }
+    trying.filter(|_| failed_at > proved_at)
+}
+
+/// Whether a move has stopped another member of a tenant's group. The tenant must then follow at once.
+pub(crate) fn has_stopped_companion(state: &State, id: TenantId) -> bool {
+    state.companions_of(id).any(|other| matches!(other.phase, Phase::Moving(moving) if moving.stage > Stage::PreCopy))
 }
 
 /// Whether a tenant is down in its soak time, and neither a change of its spec nor a restore explains that.

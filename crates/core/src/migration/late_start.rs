@@ -8,7 +8,6 @@
 use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits};
 use crate::command::FeatureLevel;
 use crate::history::{EventKind, TenantEvent};
-use crate::id::ClusterId;
 use crate::observed::{RISKY_STOP, TroubleKind};
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
@@ -97,16 +96,6 @@ pub(crate) fn after_late_start(state: &State, tenant: &Tenant, now: Timestamp) -
     let is_overdue = state.trouble_of(tenant.id).is_some_and(|trouble| {
         trouble.kind == TroubleKind::Blocked || (trouble.kind == TroubleKind::Waits && now.since(trouble.since) > record.time_to_start())
     });
-    match (is_overdue, is_overdue && is_emptied(state, moving.source.cluster)) {
-        (true, false) => Some(Ok(Step::Return)),
-        _ if moving.is_running() => None,
-        (false, _) => Some(Err(Missing::Running.into())),
-        (true, true) => Some(Err(Waits::ReturnToCordoned)),
-    }
-}
-
-/// Whether a drain may have reported a cluster as empty, so that its nodes may be gone at any time.
-fn is_emptied(state: &State, cluster: ClusterId) -> bool {
-    let stays = |tenant: Tenant| !tenant.phase.is_deleted() && tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster);
-    state.cluster_by_id(cluster).is_some_and(|it| it.spec.is_closed()) && !state.tenants_of_cluster(cluster).any(stays)
+    // A cordon does not hold the return back, not even after a drain: the old volumes are kept for this case.
+    if is_overdue { Some(Ok(Step::Return)) } else { (!moving.is_running()).then(|| Err(Missing::Running.into())) }
 }

@@ -39,7 +39,8 @@ pub(crate) use abort::recent_obstacles;
 pub use check::{Missing, check};
 pub(crate) use check::{has_lost_data, needs_old_volumes};
 pub(crate) use failed_targets::{
-    FailedStarts, avoided_targets, doubt_about_target, failed_targets, is_down_after_move, last_failed_start, was_changed_in,
+    FailedStarts, avoided_targets, doubt_about_target, failed_targets, has_stopped_companion, is_down_after_move, last_failed_start,
+    was_changed_in,
 };
 pub use findings::{Findings, FindingsReport, MAX_DIFFERENCES, ObservedFindings, Outlook, bounded_differences, differences};
 pub(crate) use findings::{StoredFindings, known_findings};

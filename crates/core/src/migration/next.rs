@@ -80,14 +80,9 @@ pub enum Waits {
         "the tenant has lost a volume or secret in the target, or is about to, so the source keeps its copy; `roadstead migration back` rescues a volume that is being deleted, and `roadstead migration revert` replaces a lost one"
     )]
     LostData,
-    /// The tenant would return by itself if its source was open.
-    #[error(
-        "the tenant does not become ready in the target, and its source is cordoned; `roadstead migration back` returns it anyway, and `roadstead migration finish` deletes the old volumes"
-    )]
-    ReturnToCordoned,
     /// The tenant is not ready in its target, or was stopped after a start that failed ([`super::SoakEnd::AfterStart`]).
     #[error(
-        "the tenant has failed in the target and has not been ready since, so the source keeps its volumes; `roadstead migration back` returns it, and `roadstead migration finish` or a purge deletes them"
+        "the tenant, or while it was stopped another one of its class, has failed in the target, and it has not been ready since, so the source keeps its volumes; `roadstead migration back` returns it, and `roadstead migration finish` or a purge deletes them"
     )]
     FailedStart,
     /// The stop of a returning tenant does not end. The text is the tenant's trouble.
@@ -158,7 +153,6 @@ impl Waits {
             Self::Silent(_)
             | Self::Confirmation
             | Self::LostData
-            | Self::ReturnToCordoned
             | Self::FailedStart
             | Self::NotStopped(_)
             | Self::DetachedVolume(_)

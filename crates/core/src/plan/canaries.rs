@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{MoveState, Plan, PlannedMove, Run, Setback};
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name, TenantId};
-use crate::migration::Stage;
+use crate::migration::{Stage, has_stopped_companion};
 use crate::observed::TroubleKind;
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
@@ -42,10 +42,10 @@ pub(crate) fn proof_before_stop(state: &State, id: TenantId, now: Timestamp) -> 
 /// Another running tenant of a plan that its move has stopped, and that is not ready in its target yet. Members of a group stop together.
 fn stopped_before(state: &State, plan: &Plan, id: TenantId) -> Option<Name> {
     let is_running = |tenant: &Tenant| tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted();
-    state.tenant_by_id(id).filter(is_running)?;
+    state.tenant_by_id(id).filter(|tenant| is_running(tenant) && !has_stopped_companion(state, id))?;
     let is_stopped = |it: &Tenant| matches!(it.phase, Phase::Moving(moving) if (Stage::Quiesce..=Stage::Activate).contains(&moving.stage));
     let mut others = plan.moves.iter().filter_map(|planned| state.tenant_by_id(planned.id)).filter(|it| is_running(it) && is_stopped(it));
-    others.find(|other| other.id != id && state.companions_of(id).all(|companion| companion.id != other.id)).map(|other| other.spec.name)
+    others.find(|other| other.id != id).map(|other| other.spec.name)
 }
 
 /// A canary that runs in its target, but for less than [`TRIAL`] and less than its soak time.

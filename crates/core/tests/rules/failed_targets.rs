@@ -7,7 +7,7 @@ use roadstead_core::decide::{forecast_drain, is_migration_in_trouble, next_step}
 use roadstead_core::migration::{MoveOptions, Stage, Waits};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
-use roadstead_core::request::Ask;
+use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
 use roadstead_core::tenant::{Desired, TenantSpec};
 use roadstead_core::time::Millis;
 
@@ -203,4 +203,30 @@ fn after_a_return_the_waiting_moves_try_the_target_one_at_a_time() {
     assert_eq!(stages(&fleet), [Stage::Quiesce, Stage::PreCopy, Stage::PreCopy].map(Some));
     carry(&mut fleet, "a", Stage::Soak);
     assert_eq!(stages(&fleet), [Stage::Soak, Stage::Quiesce, Stage::PreCopy].map(Some));
+    carry(&mut fleet, "b", Stage::Soak);
+    assert_eq!(stage_of(&fleet, "c"), Some(Stage::PreCopy), "a tenant may crash soon after its start");
+    let step_after = |seconds| next_step(&fleet.state, &fleet.tenant("c"), fleet.time.after(Millis::from_secs(seconds)));
+    assert!(matches!(step_after(1), Some(Err(Waits::CannotStart(_)))));
+    assert!(!matches!(step_after(60), Some(Err(Waits::CannotStart(_)))));
+}
+
+#[test]
+fn a_hibernated_tenant_keeps_its_old_volumes_if_its_class_fails_in_its_target() {
+    for moves_first in [true, false] {
+        let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+        fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { desired: Desired::Hibernated, ..spec("b") }), expected: None });
+        for is_turn_of_b in [moves_first, !moves_first] {
+            if is_turn_of_b {
+                move_to_c1(&mut fleet, "b");
+                carry(&mut fleet, "b", Stage::Activate);
+                let (id, epoch) = (fleet.tenant("b").id, fleet.tenant("b").phase.binding().expect("bound").epoch);
+                fleet.must(Ask::Report(Box::new(report("c1", None, vec![ObservedTenant { id, epoch, phase: ObservedPhase::Stopped }]))));
+                fleet.settle();
+            } else {
+                fail_in_c1(&mut fleet, "a");
+            }
+        }
+        pass(&mut fleet, 2 * 86_400);
+        assert_eq!(next_step(&fleet.state, &fleet.tenant("b"), fleet.time), Some(Err(Waits::FailedStart)), "{moves_first}");
+    }
 }

@@ -89,14 +89,10 @@ fn the_soak_time_ends_when_the_tenant_is_ready_or_an_operator_ends_it() {
 }
 
 #[test]
-fn only_an_operator_returns_a_tenant_to_a_cordoned_cluster_without_tenants() {
+fn a_tenant_returns_to_a_cordoned_cluster_without_tenants() {
     let mut fleet = restarted(false);
     fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
-    assert_eq!(pass(&mut fleet, 601), Stage::Soak);
-    assert_eq!(next_step(&fleet.state, &fleet.tenant("a"), fleet.time), Some(Err(Waits::ReturnToCordoned)));
-    assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
-    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
-    assert!(moving(&fleet).is_return);
+    assert_eq!(pass(&mut fleet, 601), Stage::Quiesce);
 }
 
 #[test]
@@ -171,8 +167,7 @@ fn the_old_copy_of_a_failed_start_stays_when_the_tenant_moves_on() {
 #[test]
 fn the_source_keeps_its_volumes_while_the_tenant_is_not_ready_in_its_target() {
     let mut fleet = at_stage(Stage::Soak);
-    fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true });
-    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "a pod crashes")));
+    fleet.report_facts("a", &[], Some((TroubleKind::Waits, "Job/setup has failed")));
     assert_eq!(pass(&mut fleet, 3600), Stage::Soak);
     assert!(is_migration_in_trouble(&fleet.state, &fleet.tenant("a"), fleet.time));
     fleet.report_facts("a", &[], None);
@@ -215,7 +210,6 @@ fn a_tenant_whose_pods_fail_soon_after_its_move_returns() {
     assert_eq!(after(60, (TroubleKind::Blocked, "spec.replicas is owned by `scaler`"), |_| {}), stays);
     assert_eq!(after(60, (TroubleKind::Waits, "no new pod is ready; a stop would be risky: old pods serve"), |_| {}), stays);
     assert_eq!(after(60, (TroubleKind::Waits, "Job/night-1: its pod has failed"), |_| {}), stays);
-    assert_eq!(after(60, crash, |fleet| _ = fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: true })), stays);
     let change = |fleet: &mut Fleet| _ = fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("a").spec }));
     assert_eq!(after(60, crash, change), stays);
 }
