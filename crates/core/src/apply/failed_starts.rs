@@ -8,8 +8,9 @@ use super::migration::migration_of;
 use crate::command::FeatureLevel;
 use crate::id::{ClusterId, Name};
 use crate::migration::{
-    AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start, was_changed_in,
+    AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start, last_failed_start, was_changed_in,
 };
+use crate::plan::Run;
 use crate::tenant::{Desired, Phase, Tenant};
 
 impl Applier<'_> {
@@ -51,7 +52,23 @@ impl Applier<'_> {
         }
     }
 
-    /// The record of a migration to a target in which the tenant's class has failed. It is unchanged unless the tenant is hibernated.
+    /// Whether a stopped tenant's class has failed in a cluster, or an automatic plan sends the tenant to a cluster in which the class does
+    /// not run.
+    pub(super) fn is_target_in_doubt(&self, tenant: &Tenant, target: ClusterId) -> bool {
+        let (state, class) = (&*self.state, &tenant.spec.class);
+        let is_automatic = state.planned_move(tenant.id).and_then(|it| state.plan_run(it.plan.as_str())).is_some_and(Run::is_automatic);
+        let runs_there = |other: Tenant| {
+            let is_running = match other.phase {
+                Phase::Moving(moving) => moving.is_running(),
+                phase => matches!(phase, Phase::Bound { running: true, .. }),
+            };
+            other.spec.class == *class && is_running && other.phase.binding().is_some_and(|binding| binding.cluster == target)
+        };
+        let is_untried = || is_automatic && !state.tenants_of_cluster(target).any(runs_there);
+        tenant.spec.desired != Desired::Running && (last_failed_start(state, &(target, class.clone())).is_some() || is_untried())
+    }
+
+    /// The record of a migration to a target that is in doubt. It is unchanged unless the tenant is hibernated.
     pub(super) fn awaiting_start(&self, tenant: &Tenant, moving: &Moving, record: Migration) -> Migration {
         let is_untried = tenant.spec.desired != Desired::Running && !moving.is_return && record.soak_end == SoakEnd::OnTime;
         let is_kept = is_untried && self.state.level() >= FeatureLevel::LATE_STARTS;

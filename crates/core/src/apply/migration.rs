@@ -12,8 +12,8 @@ use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
 use crate::migration::{
     AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
     ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    doubt_about_target, last_failed_start, lost_detached, may_have_lost_source, may_return_from_soak, needs_old_volumes, settled_place,
-    source_awaits_start, source_waits_for_old_copy, was_changed_in, why_source_is_needed,
+    doubt_about_target, lost_detached, may_have_lost_source, may_return_from_soak, needs_old_volumes, settled_place, source_awaits_start,
+    source_waits_for_old_copy, was_changed_in, why_source_is_needed,
 };
 use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
 use crate::occupancy::{place_in, places};
@@ -157,7 +157,7 @@ impl Applier<'_> {
             self.return_companions(&tenant);
             self.keep_sources_of_stopped(&tenant.spec.class, moving.target.cluster);
         }
-        if step == Step::Activate && last_failed_start(self.state, &(moving.target.cluster, tenant.spec.class.clone())).is_some() {
+        if step == Step::Activate && self.is_target_in_doubt(&tenant, moving.target.cluster) {
             record = self.awaiting_start(&tenant, &moving, record);
         }
         self.take_step(tenant, moving, record, step, cause)

@@ -82,7 +82,7 @@ pub enum Waits {
     LostData,
     /// The tenant is not ready in its target, or was stopped after a start that failed ([`super::SoakEnd::AfterStart`]).
     #[error(
-        "the tenant, or while it was stopped another one of its class, has failed in the target, and it has not been ready since, so the source keeps its volumes; `roadstead migration back` returns it, and `roadstead migration finish` or a purge deletes them"
+        "the tenant has failed in the target, or is stopped and its class may not start there, so the source keeps its volumes; `roadstead migration back` returns it, and `roadstead migration finish` or a purge deletes them"
     )]
     FailedStart,
     /// The stop of a returning tenant does not end. The text is the tenant's trouble.

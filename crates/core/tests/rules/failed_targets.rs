@@ -4,7 +4,7 @@ use super::common::*;
 use super::plan_fleet::*;
 use roadstead_core::command::Command;
 use roadstead_core::decide::{forecast_drain, is_migration_in_trouble, next_step};
-use roadstead_core::migration::{MoveOptions, Stage, Waits};
+use roadstead_core::migration::{MoveOptions, Stage, Step, Waits};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
@@ -210,6 +210,31 @@ fn after_a_return_the_waiting_moves_try_the_target_one_at_a_time() {
     assert!(!matches!(step_after(60), Some(Err(Waits::CannotStart(_)))));
 }
 
+/// Carries the move of the hibernated tenant `b` to its soak time in `c1`.
+fn arrive_stopped(fleet: &mut Fleet) {
+    carry(fleet, "b", Stage::Activate);
+    let (id, epoch) = (fleet.tenant("b").id, fleet.tenant("b").phase.binding().expect("bound").epoch);
+    fleet.must(Ask::Report(Box::new(report("c1", None, vec![ObservedTenant { id, epoch, phase: ObservedPhase::Stopped }]))));
+    fleet.settle();
+}
+
+#[test]
+fn an_automatic_plan_keeps_the_old_volumes_of_a_hibernated_tenant_unless_its_class_runs_in_the_target() {
+    for has_peer in [false, true] {
+        let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+        move_to_c1(&mut fleet, "a");
+        carry(&mut fleet, "a", if has_peer { Stage::Soak } else { Stage::Reserve });
+        fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { desired: Desired::Hibernated, ..spec("b") }), expected: None });
+        set_rebalancer(&mut fleet, RebalancerMode::Apply);
+        let plan = Box::new(plan_of(&fleet, "p", &[("b", "c1")]));
+        fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
+        act(&mut fleet);
+        arrive_stopped(&mut fleet);
+        let later = next_step(&fleet.state, &fleet.tenant("b"), fleet.time.after(Millis::from_secs(2 * 86_400)));
+        assert_eq!(later, Some(if has_peer { Ok(Step::CleanUp) } else { Err(Waits::FailedStart) }));
+    }
+}
+
 #[test]
 fn a_hibernated_tenant_keeps_its_old_volumes_if_its_class_fails_in_its_target() {
     for moves_first in [true, false] {
@@ -218,10 +243,7 @@ fn a_hibernated_tenant_keeps_its_old_volumes_if_its_class_fails_in_its_target() 
         for is_turn_of_b in [moves_first, !moves_first] {
             if is_turn_of_b {
                 move_to_c1(&mut fleet, "b");
-                carry(&mut fleet, "b", Stage::Activate);
-                let (id, epoch) = (fleet.tenant("b").id, fleet.tenant("b").phase.binding().expect("bound").epoch);
-                fleet.must(Ask::Report(Box::new(report("c1", None, vec![ObservedTenant { id, epoch, phase: ObservedPhase::Stopped }]))));
-                fleet.settle();
+                arrive_stopped(&mut fleet);
             } else {
                 fail_in_c1(&mut fleet, "a");
             }
