@@ -294,7 +294,7 @@ fn a_pod_on_a_cordoned_node_holds_a_stop_back_if_it_has_volumes_or_no_other_node
         cluster.taints.extend(cordoned.iter().map(|node| ((*node).to_owned(), vec!["node.kubernetes.io/unschedulable".to_owned()])));
         let claims = claims.iter().map(|claim| Box::from(*claim)).collect();
         ns.pods.insert("db-0".into(), SlimPod { started: true, claims, ..pod("StatefulSet/db", "node", false) });
-        super::observe::old_pods::on_cordoned_node(&cluster, &ns).is_some()
+        super::observe::stop_risks::on_cordoned_node(&cluster, &ns).is_some()
     };
     assert!(is_held(&["data"], &["node"]) && is_held(&[], &["node", "other"]));
     assert!(!is_held(&["data"], &["other"]) && !is_held(&[], &["node"]));
@@ -307,7 +307,7 @@ fn a_taint_holds_a_stop_back_unless_the_pod_tolerates_it_or_the_node_is_ailing()
         cluster.taints.insert("node".to_owned(), vec![taint.to_owned()]);
         ns.pods
             .insert("db-0".into(), SlimPod { started: true, tolerated: [tolerated.into()].into(), ..pod("StatefulSet/db", "node", false) });
-        super::observe::old_pods::on_cordoned_node(&cluster, &ns).is_some()
+        super::observe::stop_risks::on_cordoned_node(&cluster, &ns).is_some()
     };
     assert!(is_held("repair", "gpu"));
     assert!(!is_held("repair", "repair") && !is_held("repair", "") && !is_held("node.kubernetes.io/disk-pressure", "gpu"));
@@ -335,7 +335,7 @@ fn a_finalizer_holds_a_stop_back_if_the_next_pod_needs_the_same_name() {
         let pod = json!({"metadata": {"ownerReferences": owners, "finalizers": ["example.com/hold"]}, "status": {"phase": "Running"}});
         let mut ns = NamespaceState::default();
         ns.pods.insert("db-0".into(), SlimPod::of(&serde_json::from_value(pod).unwrap()));
-        super::observe::old_pods::with_finalizer(&ns)
+        super::observe::stop_risks::with_finalizer(&ns)
     };
     assert!(obstacle("StatefulSet").unwrap().starts_with("pod db-0 has the finalizer example.com/hold"));
     assert_eq!(obstacle("ReplicaSet"), None);

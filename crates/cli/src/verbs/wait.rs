@@ -29,8 +29,6 @@ const ASKED_AT_A_TIME: usize = 4;
 /// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
 /// and the report arrives within 2 s.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
-/// How long a moved tenant may take to become ready again. The service counts it as down after 20 s.
-pub(super) const TIME_TO_RECOVER: Duration = Duration::from_secs(25);
 /// How long a change may be unknown to an agent whose cluster does not count as silent yet, with the default policy.
 const UNSEEN_FOR: Duration = Duration::from_secs(75);
 /// Why a tenant's status proves nothing after a restore.
@@ -88,7 +86,7 @@ async fn just_changed(client: &Client, mut tenants: Vec<v1::Tenant>) -> Vec<Stri
     let mut found = Vec::new();
     for newest in tenants.chunks(MANY) {
         let known = found.len();
-        found.extend(futures::future::join_all(newest.iter().map(|tenant| is_changed(tenant))).await.into_iter().flatten());
+        found.extend(futures::future::join_all(newest.iter().map(&is_changed)).await.into_iter().flatten());
         if found.len() == known {
             break;
         }
@@ -231,29 +229,6 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
         [one] => Err(format!("{} still differs", one.object)),
         [first, more @ ..] => Err(format!("{} and {} more objects still differ", first.object, more.len())),
     }
-}
-
-/// Gives moved tenants that have a trouble, or whose cluster is silent, [`TIME_TO_RECOVER`].
-///
-/// # Errors
-/// One of them has not recovered, and no change since its move explains that.
-pub(super) async fn check_moved_run(client: &Client, mut names: BTreeSet<String>) -> Result<(), Failure> {
-    let is_doubtful = |tenant: &Option<v1::Tenant>| {
-        let status = tenant.as_ref().and_then(|tenant| tenant.status.as_ref());
-        status.is_some_and(|it| it.cluster_silent || it.trouble.as_ref().is_some_and(|it| it.kind() != v1::trouble::Kind::Warning))
-    };
-    let begun = Instant::now();
-    while begun.elapsed() < TIME_TO_RECOVER {
-        names = read_tenants(client, &names).await?.into_iter().filter(|(_, tenant)| is_doubtful(tenant)).map(|(name, _)| name).collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        tokio::time::sleep(ASK_EVERY).await;
-    }
-    let all = client.migrations("", false).await?;
-    let Some(down) = all.iter().find(|it| (it.in_trouble || it.unready || it.reverse) && names.contains(&it.tenant)) else { return Ok(()) };
-    let hint = format!("keep its old cluster; `roadstead describe migration {}` shows what to do", down.tenant);
-    Err(Failure::failed(format!("tenant/{} is not ready after its move", down.tenant)).hint(hint))
 }
 
 /// Waits until all deleted tenants are stopped or removed.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use roadstead_class::{ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
 
-use super::old_pods;
+use super::failed_pods;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -116,7 +116,7 @@ pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, changed
 /// Names a run from before its CronJob's last change that is still active long after that change. It may hang, or be a long backup.
 pub(super) fn long_old_run(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
     rendered.part(Part::Workloads).map(|manifest| &manifest.id).filter(|id| id.kind == "CronJob").find_map(|id| {
-        let changed_at = Some(cluster.object(ns, id)?.changed_at).filter(|time| *time <= old_pods::overdue(rendered))?;
+        let changed_at = Some(cluster.object(ns, id)?.changed_at).filter(|time| *time <= failed_pods::overdue(rendered))?;
         let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == id.name && scheduled < changed_at);
         let job = ns.pods.values().filter(|pod| !pod.ended && !pod.deleting).map(|pod| &*pod.owner).find(is_earlier)?;
         Some(format!("{job} began before the last change of {id}, and keeps later runs from starting; if it hangs, delete it"))

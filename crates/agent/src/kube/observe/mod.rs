@@ -4,8 +4,8 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `switching`, `quota_fit`, `desired`
-//! (the desired objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`, `jobs`, `parts`,
-//! this module (the whole tenant).
+//! (the desired objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`,
+//! `failed_pods`, `stop_risks`, `jobs`, `parts`, this module (the whole tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
@@ -21,6 +21,8 @@ mod unescaped;
 pub(crate) mod unread;
 mod routes;
 pub(crate) mod old_pods;
+pub(crate) mod failed_pods;
+pub(crate) mod stop_risks;
 pub(crate) mod jobs;
 mod parts;
 
@@ -36,7 +38,7 @@ use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, Volum
 
 use self::namespace::observe_namespace;
 use self::ownership::was_created_for;
-use self::stop_blockers::{foreign_work, stop_blocker};
+use self::stop_blockers::stop_blocker;
 use super::Drift;
 use super::object::claim_size::ClaimSize;
 use super::object::{Extra, LiveObject};
@@ -106,21 +108,14 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         }
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
-    let unread = rendered.and_then(|rendered| unread::warning(cluster, ns, rendered));
-    seen.warning = rendered.and_then(|rendered| old_pods::warning(cluster, ns, rendered, true)).or_else(|| unread.clone());
+    seen.warning = rendered.and_then(|it| old_pods::warning(cluster, ns, it, true).or_else(|| unread::warning(cluster, ns, it)));
     let mut jobs = rendered.into_iter().flat_map(|rendered| rendered.part(Part::Workloads)).filter(|it| it.id.kind == "Job");
     let is_open =
         |job: &Manifest| job.body["spec"]["suspend"] != true && cluster.object(ns, &job.id).is_some_and(|live| !live.is_complete());
     seen.is_version_unproven = seen.warning.is_some() || jobs.any(is_open);
     seen.is_scaled_to_zero = rendered.is_some_and(|rendered| is_scaled_to_zero(cluster, ns, rendered));
     seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
-    seen.stop_obstacle = foreign_work(cluster, ns).map(|work| work.to_string()).or_else(|| old_pods::still_serving(cluster, ns, rendered?));
-    // A cordoned node may be the very cause of a failure, so it holds no automatic return back.
-    let risk = seen.stop_obstacle.take().or(unread).or_else(|| old_pods::with_finalizer(ns));
-    seen.stop_obstacle = risk.clone().or_else(|| old_pods::on_cordoned_node(cluster, ns));
-    let is_too_large = || rendered.is_some_and(|rendered| !stopped && quota_fit::is_scaled_beyond(cluster, ns, rendered));
-    let too_large = "its workloads are scaled beyond its quota, so one of them may get no pod at the next start";
-    seen.stop_obstacle = seen.stop_obstacle.take().or_else(|| is_too_large().then(|| too_large.to_owned()));
+    seen.stop_obstacle = stop_risks::of_move(cluster, ns, rendered, stopped);
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
     seen.warning = seen.warning.take().or_else(|| Some(jobs::failed_runs(cluster, ns, rendered?).next()?.why));
     seen.warning = seen.warning.take().or_else(|| old_pods::scaled_down(cluster, ns, rendered?));
@@ -137,9 +132,9 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         };
         seen.parts.insert(part, part_seen);
     }
-    if let (Some(PartSeen::Waits(why)), Some(obstacle)) = (seen.parts.get_mut(&Part::Workloads), risk)
+    if let Some(PartSeen::Waits(why)) = seen.parts.get_mut(&Part::Workloads)
         && desired.intent.is_at(Side::Target, Stage::Soak)
-        && ns.pods.values().any(|pod| pod.has_running_containers() && pod.trouble.is_none() && pod.is_of_scaled_workload())
+        && let Some(obstacle) = stop_risks::of_return(cluster, ns, rendered)
     {
         *why = format!("{why}; {RISKY_STOP}: {obstacle}");
     }

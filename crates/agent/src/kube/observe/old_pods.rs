@@ -1,15 +1,11 @@
-//! Finds what Kubernetes does not replace in time, or not at all: pods and objects of an earlier class version or run, and pods on a
-//! cordoned node or with a finalizer.
+//! Finds what Kubernetes does not replace in time, or not at all: pods and objects of an earlier class version or run.
 
 use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales, uses_claim};
-use roadstead_core::reconcile::{DEFAULT_READY_WITHIN, Part};
+use roadstead_core::reconcile::Part;
 
 use super::ownership::may_delete;
-use super::unread;
-use crate::kube::copies::manifests::CORDON_TAINT;
 use crate::kube::object::LiveObject;
 use crate::kube::object::pods::SlimPod;
-use crate::kube::object::rolling_update::Replace;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// How the API server's message begins when it refuses a pod because of a ResourceQuota.
@@ -53,42 +49,6 @@ pub(crate) fn holding_quota<'a>(cluster: &'a ClusterState, ns: &'a NamespaceStat
     let stale = record.into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).filter(|id| scales(&id.kind));
     let running = |id| cluster.object(ns, &id).filter(|live| !live.held_stopped && may_delete(&id, live)).map(|live| (id, Some(live)));
     stale.filter_map(running).collect()
-}
-
-/// The latest time at which a start began that has used up the class's `ready.within`, in Unix seconds.
-pub(super) fn overdue(rendered: &Rendered) -> i64 {
-    jiff::Timestamp::now().as_second().saturating_sub_unsigned(rendered.ready_within.unwrap_or(DEFAULT_READY_WITHIN).0 / 1000)
-}
-
-/// An unready pod of an earlier version that Kubernetes does not replace, with its name. Either it blocks the update of a StatefulSet, or
-/// only the data that it has read at its start has changed.
-pub(crate) fn pod_to_replace<'a>(
-    cluster: &ClusterState,
-    ns: &'a NamespaceState,
-    rendered: &Rendered,
-    id: &ObjectId,
-    live: &LiveObject,
-) -> Option<(&'a str, &'a SlimPod, Replace)> {
-    let workload = (scales(&id.kind) && live.not_ready.is_some() && !live.deleting).then(|| id.to_string())?;
-    let pods = || ns.pods.iter().filter(|(_, pod)| *pod.owner == *workload);
-    let all: Vec<&SlimPod> = pods().map(|(_, pod)| pod).collect();
-    let overdue = overdue(rendered);
-    let has_old_data = |pod: &SlimPod| unread::has_old_data(cluster, ns, rendered, pod);
-    let is_next = |pod: &SlimPod| {
-        pod.is_overdue(overdue) && has_old_data(pod) && all.iter().all(|other| other.trouble.is_none() || has_old_data(other))
-    };
-    pods().find_map(|(name, pod)| {
-        let blocking = live.rolling_update.as_ref().and_then(|update| update.remedy(name, pod, &all, overdue));
-        Some((&**name, pod, blocking.or_else(|| is_next(pod).then_some(Replace::Pod))?))
-    })
-}
-
-/// Advice for operators if a pod blocks an update and the agent does not replace that pod.
-pub(super) fn advice(ns: &NamespaceState, workload: &str, live: &LiveObject) -> Option<String> {
-    let update = live.rolling_update.as_ref()?;
-    let (name, _) = ns.pods.iter().find(|(_, pod)| *pod.owner == *workload && update.waits_for(pod))?;
-    let remedy = if update.is_kept_by_partition(name) { "lower the partition and delete it" } else { "delete it" };
-    Some(format!("; pod {name} has an old version: if it never gets ready, {remedy}"))
 }
 
 /// Whether a StatefulSet keeps a pod of an earlier template.
@@ -144,40 +104,6 @@ pub(super) fn scaled_down(cluster: &ClusterState, ns: &NamespaceState, rendered:
 pub(crate) fn is_serving(ns: &NamespaceState, id: &ObjectId, live: &LiveObject) -> bool {
     let is_ready = |pod: &SlimPod| pod.has_running_containers() && pod.trouble.is_none() && *pod.owner == id.to_string();
     live.wants_pods && !live.held_stopped && (live.not_ready.is_none() || ns.pods.values().any(is_ready))
-}
-
-/// Names a workload that serves the tenant with pods of an earlier configuration, while the present one has not proved to work.
-pub(super) fn still_serving(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
-    let holds = |id: &ObjectId, test: fn(&LiveObject) -> bool| cluster.object(ns, id).is_some_and(test);
-    let mut own = rendered.part(Part::Workloads).map(|manifest| &manifest.id);
-    let mut stale = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered));
-    let updated = own.find(|id| holds(id, |live| live.is_replacing_pods || live.keeps_old_pods)).cloned();
-    let serves = |id: &ObjectId| cluster.object(ns, id).is_some_and(|live| !live.controlled && is_serving(ns, id, live));
-    let id = updated.or_else(|| stale.find(|id| scales(&id.kind) && serves(id)))?;
-    Some(format!("{id} still serves it with pods from before its last change, and the new ones have not become ready"))
-}
-
-/// Names a serving pod that might get no node again after a stop: its node is cordoned or tainted, and its volumes may be bound to that node,
-/// or all other nodes repel it too.
-pub(crate) fn on_cordoned_node(cluster: &ClusterState, ns: &NamespaceState) -> Option<String> {
-    ns.pods.iter().filter(|(_, pod)| pod.has_running_containers() && !pod.is_named_holder).find_map(|(name, pod)| {
-        let taint_of = |node: &str| cluster.taints.get(node)?.iter().find(|key| pod.is_repelled_by(key));
-        let node = pod.node.as_deref()?;
-        let taint = taint_of(node).filter(|_| !pod.claims.is_empty() || cluster.nodes.keys().all(|node| taint_of(node).is_some()))?;
-        let (state, remedy) = if taint == CORDON_TAINT {
-            ("cordoned", format!("uncordon {node}"))
-        } else {
-            ("tainted", format!("taint node {node} {taint}-"))
-        };
-        Some(format!("pod {name} runs on the {state} node {node}, and may find no node if the move fails; run `kubectl {remedy}`"))
-    })
-}
-
-/// Names a serving pod of a StatefulSet that a finalizer might keep after a stop, so that no pod could take its place.
-pub(crate) fn with_finalizer(ns: &NamespaceState) -> Option<String> {
-    let mut serving = ns.pods.iter().filter(|(_, pod)| pod.has_running_containers());
-    let (name, finalizer) = serving.find_map(|(name, pod)| Some((name, pod.finalizer.as_ref()?)))?;
-    Some(format!("pod {name} has the finalizer {finalizer}; if the move fails, the pod cannot start again until that is removed"))
 }
 
 /// The objects that are no longer rendered, and could keep the rendered workloads from ever becoming ready: Jobs and CronJobs that still work

@@ -7,6 +7,7 @@ use roadstead_core::migration::Stage;
 use roadstead_core::reconcile::{Part, PartSeen};
 
 use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_hash, secret_differs};
+use super::failed_pods;
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, was_generated};
 use super::stop_blockers::is_vanished_recorded;
@@ -280,11 +281,11 @@ impl Comparison<'_> {
             found.differs = true;
             found.first.get_or_insert_with(|| format!("{id}: {difference}"));
         }
-        found.differs |= self.ns.unapplied.contains(id) || old_pods::pod_to_replace(self.cluster, self.ns, rendered, id, live).is_some();
+        found.differs |= self.ns.unapplied.contains(id) || failed_pods::pod_to_replace(self.cluster, self.ns, rendered, id, live).is_some();
         found.differs |= jobs::stuck_run(self.ns, id, live.changed_at).is_some();
         if let Some(why) = live.not_ready.as_deref().filter(|_| found.waits.is_none()) {
             let pods = self.why_no_pods(&id.to_string()).map(|why| format!("; {why}")).unwrap_or_default();
-            let advice = old_pods::advice(self.ns, &id.to_string(), live).unwrap_or_default();
+            let advice = failed_pods::advice(self.ns, &id.to_string(), live).unwrap_or_default();
             found.waits = Some(format!("{id}: {why}{pods}{advice}"));
         }
         if id.kind == "StatefulSet" && !live.stopped && found.waits.is_none() {

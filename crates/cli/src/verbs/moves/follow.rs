@@ -9,13 +9,14 @@ use roadstead_api::v1;
 
 use super::document::{bar_line, sentence, stage_name};
 use super::read::read;
+use super::recovery::TIME_TO_RECOVER;
 use super::troubles::{News, hold_up};
 use crate::apply::put::send;
 use crate::client::{Client, Services};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::out;
 use crate::output::status;
-use crate::verbs::wait::{TIME_TO_RECOVER, read_tenants, until_running};
+use crate::verbs::wait::{read_tenants, until_running};
 
 /// How often moves are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -101,7 +102,8 @@ pub(super) async fn until_moved(
 ) -> (Vec<v1::Migration>, Result<(), Failure>) {
     let (mut latest, mut failures) = (BTreeMap::new(), Vec::new());
     let mut open: Vec<String> = begun.iter().map(|migration| migration.tenant.clone()).collect();
-    // The moves that are done before the last read, as in a repeated command. Their tenants may have broken since, or their clusters become silent.
+    // The moves that are done before the last read, as in a repeated command. Their tenants may have broken since, or their clusters
+    // become silent.
     let mut done: BTreeSet<String> =
         begun.iter().filter(|migration| is_done(migration)).map(|migration| migration.tenant.clone()).collect();
     latest.extend(begun.into_iter().map(|migration| (migration.tenant.clone(), migration)));

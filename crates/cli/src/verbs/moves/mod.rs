@@ -1,6 +1,6 @@
 //! Commands that move tenants between clusters.
 //!
-//! Modules in reading order: `begin` (`move`), `control` (`migration`), `drain`, `rebalance`, `follow` (`--wait` and `--watch`), `read`
+//! Modules in reading order: `begin` (`move`), `control` (`migration`), `drain`, `rebalance`, `recovery`, `follow` (`--wait` and `--watch`), `read`
 //! (`get` and `describe` of migrations), `document` (a migration as a document, a table row and text), `troubles` (what holds a
 //! migration up), `ways` (`--volumes`), `stops` (what `admin restore` waits for).
 
@@ -8,6 +8,7 @@ mod begin;
 mod control;
 mod drain;
 mod rebalance;
+pub(crate) mod recovery;
 mod follow;
 pub mod read;
 mod document;

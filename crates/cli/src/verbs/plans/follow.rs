@@ -12,7 +12,8 @@ use super::text::{kind_of, state_of, status_line, tenants};
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{bars, out, print_note};
-use crate::verbs::wait::{SETTLE_TIME, check_moved_run, read_tenants};
+use crate::verbs::moves::recovery::check_moved_run;
+use crate::verbs::wait::{SETTLE_TIME, read_tenants};
 
 /// How often the plan is read. The service checks all waiting moves each time.
 const READ_EVERY: Duration = Duration::from_secs(1);
