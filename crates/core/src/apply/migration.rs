@@ -345,7 +345,10 @@ impl Applier<'_> {
     /// Records the phase that the source or the target reports for a moving tenant. For `is_restoring`, see [`Moving::observed`].
     pub(super) fn observe_moving(&mut self, cluster: ClusterId, tenant: Tenant, seen: &ObservedTenant, is_restoring: bool) {
         let Phase::Moving(moving) = tenant.phase else { return };
-        let Some(after) = moving_after(self.state, &tenant, cluster, seen, is_restoring) else { return };
+        let Some(mut after) = moving_after(self.state, &tenant, cluster, seen, is_restoring) else { return };
+        // The tenant has returned since the backup. A repeated command must not send it to the cluster that it has left.
+        let has_returned = moving.stage.is_switched() && after.source.cluster != moving.source.cluster;
+        after.is_return |= has_returned && self.state.level() >= FeatureLevel::LATE_STARTS;
         let tenant = if after.deletion.is_none() { self.undelete_reported(tenant, seen.phase) } else { tenant };
         if seen.phase.has_latest_data() && place_in(&tenant, cluster).is_some_and(|place| seen.epoch > place.binding.epoch) {
             // Since the restored backup was taken, the tenant may have moved here and got new volumes.

@@ -29,6 +29,7 @@ fn after_a_restore_from_the_soak_a_finished_return_stands() {
         for (cluster, seen) in reports {
             report_after_restore(&mut restored, cluster, Some(seen));
         }
+        assert!(moving(&restored).is_return, "a repeated command finds the return");
         advance_to(&mut restored, Stage::Cleanup);
         assert_eq!(cluster_of(&restored, Side::Source), "c1", "only the outdated copy is deleted");
         restored.check();
