@@ -120,8 +120,8 @@ pub(crate) fn overlapping_updates(class: &Class, rendered: &Rendered) -> Vec<Fin
         let used = exclusive.find(|volume| uses(template, volume.name.as_str()));
         if let Some(volume) = used.filter(|_| !is_recreated) {
             let problem = format!(
-                "{}: an update starts the new pod before the old pod has released volume {}, so it may never finish: set spec.strategy.type to \
-                 Recreate",
+                "{}: an update starts the new pod before the old pod has released volume {}, so both may write to it and lose data, or the \
+                 update may never finish: set spec.strategy.type to Recreate",
                 manifest.id, volume.name
             );
             found.push(Finding { field: "spec.manifests".to_owned(), problem });

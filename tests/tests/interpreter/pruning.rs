@@ -139,8 +139,13 @@ async fn a_renamed_workload_gets_its_volume_only_when_the_old_pod_has_ended() ->
     pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
     world.until_reason(&job, "pod web-a1-x").await?;
 
-    // The old workload does not get a second pod either, if the change is undone.
+    // A repair of the replicas waits for the pod that the manual change ends.
     let deployments: Api<Deployment> = Api::namespaced(world.client(), HOME);
+    let by_hand = PatchParams { field_manager: Some("kubectl-scale".to_owned()), ..PatchParams::default() };
+    deployments.patch("web", &by_hand, &Patch::Merge(json!({"spec": {"replicas": 0}}))).await?;
+    world.until_reason(&job, "the old pod of Deployment/web must end before a new pod gets its volume").await?;
+
+    // The old workload does not get a second pod either, if the change is undone.
     for name in ["next", "web", "next"] {
         rename(&mut job, name);
         world.until_reason(&job, "the old pod of Deployment/web must end before a new pod gets its volume").await?;

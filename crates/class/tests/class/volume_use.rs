@@ -160,10 +160,8 @@ fn an_update_that_does_not_release_the_volume_first_gives_a_warning() {
     };
     assert_eq!(
         warned(""),
-        [
-            "spec.manifests: Deployment/db: an update starts the new pod before the old pod has released volume data, so it may never finish: \
-          set spec.strategy.type to Recreate"
-        ]
+        ["spec.manifests: Deployment/db: an update starts the new pod before the old pod has released volume data, so both may \
+          write to it and lose data, or the update may never finish: set spec.strategy.type to Recreate"]
     );
     assert_eq!(warned("strategy: {type: Recreate}"), Vec::<String>::new());
     let class = class_of(with_data(), &format!("{}\n---\n{}", workload("Deployment", ""), mounting("StatefulSet", "db", ""))).unwrap();

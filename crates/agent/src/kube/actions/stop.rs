@@ -1,6 +1,8 @@
 //! Stops a tenant: removes its routes, runs the steps of its class, then scales all workloads to zero. `observe::stop_blockers` decides
 //! whether the tenant has stopped.
 
+use std::time::Duration;
+
 use roadstead_class::{ObjectId, StopStep};
 use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
 use roadstead_core::reconcile::{Action, Part, TenantSeen, VolumeSeen};
@@ -12,7 +14,7 @@ use crate::interpreter::Failed;
 use crate::kube::Drift;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
-use crate::kube::observe::old_pods::{holding_quota, holding_volumes};
+use crate::kube::observe::old_pods::{awaits_collection, holding_quota, holding_volumes};
 use crate::kube::observe::ownership::may_delete;
 use crate::kube::observe::stop_blockers::has_only_lingering_pods;
 use crate::kube::record::{PartName, RecordedObject};
@@ -147,6 +149,7 @@ impl TenantWork<'_> {
     /// Scales down the old workloads that are in the way of the rendered ones. Returns whether one of their pods still has a volume.
     pub(super) async fn stop_outgoing(&self) -> Result<bool, Failed> {
         let rendered = self.rendered()?;
+        self.wait_for_collection().await;
         let (has_volume, found): (bool, Vec<(ObjectId, LiveObject)>) = self.read(|cluster| {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Default::default() };
             let holders = holding_volumes(cluster, ns, rendered);
@@ -161,6 +164,17 @@ impl TenantWork<'_> {
             self.delete_pods(self.skipped_pods()).await?;
         }
         Ok(has_volume)
+    }
+
+    /// Gives the garbage collector time to delete the pods of a deleted Deployment. If they were orphaned on purpose, its successor adopts them.
+    async fn wait_for_collection(&self) {
+        const COLLECTED_WITHIN: Duration = Duration::from_secs(10);
+        const POLL_EVERY: Duration = Duration::from_millis(100);
+        let deadline = tokio::time::Instant::now() + COLLECTED_WITHIN;
+        let waits = |cluster: &ClusterState| cluster.namespaces.get(&self.namespace).is_some_and(|ns| awaits_collection(cluster, ns));
+        while self.read(waits) && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(POLL_EVERY).await;
+        }
     }
 
     async fn stop_object(&self, id: &ObjectId, live: &LiveObject) -> Result<(), Failed> {

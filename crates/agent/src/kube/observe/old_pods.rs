@@ -17,7 +17,8 @@ const USED_BY_PODS: [&str; 5] = ["ConfigMap", "Secret", "ServiceAccount", "Role"
 pub(crate) type Outgoing<'a> = (ObjectId, Option<&'a LiveObject>);
 
 /// The workloads whose pods must end before other pods get their volume, because Kubernetes lets all pods on one node write to it. Either the
-/// rendering gives the volume to another workload, as after a change of the name; or the workload was stopped or deleted, and should run again.
+/// rendering gives the volume to another workload, as after a change of the name; or the workload was stopped, scaled to zero or deleted, and
+/// should run again.
 pub(crate) fn holding_volumes<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<Outgoing<'a>> {
     let is_exclusive = |claim: &&Manifest| claim.body["spec"]["accessModes"][0] != "ReadWriteMany";
     let mut found = Vec::new();
@@ -29,13 +30,20 @@ pub(crate) fn holding_volumes<'a>(cluster: &'a ClusterState, ns: &'a NamespaceSt
             let Some(id) = recorded.find(|id| scales(&id.kind) && id.to_string() == *pod.owner) else { continue };
             let live = cluster.object(ns, &id);
             // A StatefulSet waits for its own pods.
-            let is_stopped = |live: &LiveObject| live.held_stopped && id.kind == "Deployment";
+            let is_stopped = |live: &LiveObject| (live.held_stopped || !live.wants_pods) && id.kind == "Deployment";
             if live.map_or(pod.deleting, |live| !users.contains(&&id) || is_stopped(live)) {
                 found.push((id, live));
             }
         }
     }
     found
+}
+
+/// Whether a Deployment is gone, and its pod with a volume is not being deleted yet.
+pub(crate) fn awaits_collection(cluster: &ClusterState, ns: &NamespaceState) -> bool {
+    let recorded = ns.recorded().into_iter().flat_map(|record| &record.objects).map(|object| object.id());
+    let mut gone = recorded.filter(|id| id.kind == "Deployment" && cluster.object(ns, id).is_none());
+    gone.any(|id| ns.pods.values().any(|pod| !pod.ended && !pod.deleting && !pod.claims.is_empty() && *pod.owner == id.to_string()))
 }
 
 /// The workloads that are no longer rendered and still run, if the quota refuses a pod of the rendered ones. Old workloads are deleted when
