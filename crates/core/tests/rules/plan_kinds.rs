@@ -153,14 +153,20 @@ fn a_canary_that_fails_during_the_other_copies_keeps_their_tenants_from_being_st
     }
 }
 
-#[test]
-fn copies_that_lose_their_canary_stop_their_tenants_one_at_a_time() {
+/// The canary `a` of the plan `p` has moved to `c1`, and `b` and `c` follow it.
+fn after_canary() -> Fleet {
     let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
     let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);
     plan.moves[0].is_canary = true;
     plan.moves[1..].iter_mut().for_each(|planned| planned.wave = 1);
     apply(&mut fleet, plan);
     carry(&mut fleet, "a", Stage::Soak);
+    fleet
+}
+
+#[test]
+fn copies_that_lose_their_canary_stop_their_tenants_one_at_a_time() {
+    let mut fleet = after_canary();
     act(&mut fleet);
     fleet.report_facts("a", &[], Some((TroubleKind::Waits, "it crashes")));
     for tenant in ["b", "c"] {
@@ -190,12 +196,7 @@ fn no_other_tenant_is_stopped_in_the_first_minute_of_a_canary() {
 
 #[test]
 fn after_a_hibernated_canary_one_running_tenant_tries_the_target() {
-    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("c", "c0")]);
-    let mut plan = plan_of(&fleet, "p", &[("a", "c1"), ("b", "c1"), ("c", "c1")]);
-    plan.moves[0].is_canary = true;
-    plan.moves[1..].iter_mut().for_each(|planned| planned.wave = 1);
-    apply(&mut fleet, plan);
-    carry(&mut fleet, "a", Stage::Soak);
+    let mut fleet = after_canary();
     let spec = Box::new(TenantSpec { desired: roadstead_core::tenant::Desired::Hibernated, ..spec("a") });
     fleet.must(Ask::UpdateTenant { spec, expected: None });
     act(&mut fleet);
