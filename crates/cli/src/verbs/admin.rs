@@ -409,10 +409,6 @@ impl Restore {
             "warning: tenants that were woken since the backup are stopped. A tenant that got another class version since keeps it, and is \
              not started again until you give it that version; `roadstead get tenants --in-trouble` lists such tenants"
         );
-        print_note!(
-            "warning: a tenant whose move began after the backup has no way back, even if it fails in its new cluster. Its old volumes \
-             are an orphan; delete them by hand before you move it there again"
-        );
         out("\nNext: roadstead admin status    # lists clusters whose agents have not reported\n");
         Ok(())
     }

@@ -139,7 +139,7 @@ impl Applier<'_> {
     }
 
     /// The shard for a tenant that exists in the cluster already: the first shard with room, or shard 0 if all shards are full.
-    fn shard_for_existing(&mut self, id: ClusterId) -> Option<ShardId> {
+    pub(super) fn shard_for_existing(&mut self, id: ClusterId) -> Option<ShardId> {
         let cluster = self.state.cluster_by_id(id)?;
         let shard = self.state.ledger().first_shard_with_room(id, all_shards(cluster)).unwrap_or(ShardId(0));
         self.open_shard(id, shard).ok()?;

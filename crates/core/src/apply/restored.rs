@@ -17,12 +17,13 @@ use crate::cluster::Cluster;
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
 use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{After, ClaimedVolumes, DataClaim, Moving, OldCopyEvent, Sighting, Stage, Step};
+use crate::migration::{After, ClaimedVolumes, DataClaim, Migration, MoveOptions, Moving, OldCopyEvent, Sighting, Stage, Step};
 use crate::observed::{ObservedFacts, TenantFacts};
 use crate::occupancy::{Role, place_in, places};
 use crate::request::{ObservedPhase, ObservedTenant};
+use crate::shared_storage::permitted_drivers;
 use crate::state::State;
-use crate::tenant::{Desired, Phase, Tenant};
+use crate::tenant::{Binding, Desired, Phase, Tenant};
 
 impl Applier<'_> {
     /// Records what a cluster's complete report shows about a tenant. The report must already have been applied to the tenant, or
@@ -86,10 +87,36 @@ impl Applier<'_> {
                 self.observe_moving(claim.cluster, tenant, &claim.seen, true);
                 self.abort_outdated_copy(*id);
             } else {
+                let is_return = place_in(&tenant, claim.cluster).is_some();
                 self.adopt_reported(claim.cluster, tenant, claim.seen.phase);
+                self.keep_way_back(claim, is_return);
             }
         }
         self.state.records.claimed_volumes = Default::default();
+    }
+
+    /// Gives a tenant that has moved since the backup a switched migration, whose source is the cluster that handed it over.
+    fn keep_way_back(&mut self, claim: &DataClaim, is_return: bool) {
+        let Some((tenant, (handover, cluster))) = self.state.tenant_by_id(claim.seen.id).zip(handover_to(self.state, claim)) else {
+            return;
+        };
+        let Phase::Bound { binding: target, .. } = tenant.phase else { return };
+        if target.cluster != claim.cluster || place_in(&tenant, cluster).is_some() {
+            return;
+        }
+        let Some(shard) = self.shard_for_existing(cluster) else { return };
+        let source = Binding { cluster, shard, epoch: self.revision() };
+        // `confirm-stopped` gives both sides one epoch. The source may then have newer data, which no automatic return must overwrite.
+        let is_stop_confirmed = handover == claim.seen.epoch;
+        let stage = if is_stop_confirmed { Stage::Activate } else { Stage::Soak };
+        let moving = Moving { stage, is_return, ..Moving::begin(source, false, target) };
+        let record = Migration::new(handover, MoveOptions::default(), self.time());
+        let (returns, stop_began) = (u8::from(is_return), is_return.then_some(self.time()));
+        self.keep_migration(tenant.id, Migration { is_stop_confirmed, returns, stop_began, ..record });
+        self.keep_tenant(
+            Tenant { phase: Phase::Moving(moving), ..tenant },
+            Some(EventKind::Switched { from: cluster, to: target.cluster }),
+        );
     }
 
     /// Aborts a migration that still copies although its source has claimed the tenant with a newer epoch. The migration has probably ended
@@ -197,6 +224,16 @@ impl Applier<'_> {
             self.state.remove_queued_move(id);
         }
     }
+}
+
+/// The handover with which the cluster of a claim got its data, if the source's volumes can safely be deleted after a soak time.
+fn handover_to(state: &State, claim: &DataClaim) -> Option<(Epoch, ClusterId)> {
+    let (epoch, source) = state.records.sightings.get(&claim.seen.id)?.handover?;
+    // A target gets its epoch no later than its source hands the tenant over. With a later epoch, it may have started with other data.
+    let is_copy = epoch >= claim.seen.epoch && !has_waiver(state);
+    // No report says which disks were handed over, and a return would copy such a disk onto itself.
+    let may_share_disks = permitted_drivers(state, source).iter().any(|driver| permitted_drivers(state, claim.cluster).contains(driver));
+    (is_copy && !may_share_disks && state.level() >= FeatureLevel::LATE_STARTS).then_some((epoch, source))
 }
 
 /// Whether a report after a restore would give a tenant another place or epoch, and must first be compared with the other clusters' reports.

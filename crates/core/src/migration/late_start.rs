@@ -8,7 +8,7 @@
 use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits};
 use crate::command::FeatureLevel;
 use crate::history::{EventKind, TenantEvent};
-use crate::observed::{RISKY_STOP, TroubleKind};
+use crate::observed::{RISKY_STOP, Trouble, TroubleKind};
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
@@ -30,23 +30,31 @@ fn with_way_back<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a M
 /// Like [`with_way_back`], for a tenant that should run and is not ready yet.
 fn starting<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
     let should_run = !tenant.phase.is_deleted() && tenant.spec.desired == Desired::Running;
+    let trouble = state.trouble_of(tenant.id);
+    // The source would start the tenant with the version of the backup.
+    let has_later_version = trouble.is_some_and(|trouble| trouble.undone_class_change().is_some());
     // After a restore, a tenant may serve although its agent reports a trouble instead of a phase.
-    with_way_back(state, tenant)
-        .filter(|(moving, record)| should_run && !moving.is_running() && record.id.incarnation == state.incarnation())
+    let may_serve = |record: &Migration| record.id.incarnation != state.incarnation() && !trouble.is_some_and(is_outage);
+    with_way_back(state, tenant).filter(|(moving, record)| should_run && !has_later_version && !moving.is_running() && !may_serve(record))
 }
 
 /// Like [`with_way_back`], for a tenant that was ready, and whose pods have failed within [`TRIAL`] without a change.
 fn failing<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migration)> {
-    let trouble = state.trouble_of(tenant.id).filter(|trouble| trouble.is_about_serving_pods() && !trouble.why.contains(RISKY_STOP))?;
+    let trouble = state.trouble_of(tenant.id).filter(|trouble| is_outage(trouble))?;
     let (moving, record) = with_way_back(state, tenant)?;
     // A wait becomes a new trouble when the time to start has passed.
     let waited = if trouble.kind == TroubleKind::Blocked { record.time_to_start() } else { Millis(0) };
-    let is_early = trouble.since < record.stage_since.after(TRIAL).after(waited) && record.id.incarnation == state.incarnation();
+    let is_early = trouble.since < record.stage_since.after(TRIAL).after(waited);
     let is_change =
         |event: &TenantEvent| matches!(event.kind, EventKind::SpecChanged(_) | EventKind::SecretSet(_) | EventKind::SecretDeleted(_));
     let is_unchanged = || !state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && is_change(event));
     let should_run = !tenant.phase.is_deleted() && tenant.spec.desired == Desired::Running;
     (moving.stage == Stage::Soak && is_early && should_run && record.may_return_by_itself() && is_unchanged()).then_some((moving, record))
+}
+
+/// Whether a tenant's pods fail, and none still serves that a stop would end for good.
+fn is_outage(trouble: &Trouble) -> bool {
+    trouble.is_about_serving_pods() && !trouble.why.contains(RISKY_STOP)
 }
 
 /// Whether a tenant in its soak time returns unless it becomes ready: it was stopped and should run again, or has failed soon after its move.

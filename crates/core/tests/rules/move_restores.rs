@@ -219,8 +219,73 @@ fn after_a_restore_from_before_the_move_the_tenant_stays_where_it_went() {
         }
         restored.settle();
         assert_eq!(restored.tenant("a").phase.binding().expect("bound").cluster, target.cluster);
-        assert!(for_cluster(&restored.state, source.cluster).tenants.is_empty(), "the old cluster has no order to run the tenant");
+        assert_eq!(for_cluster(&restored.state, source.cluster).tenants[0].role, Role::Stopped);
         restored.check();
+    }
+}
+
+/// The fleet after a restore, when the tenant has moved from `c0` to `c1` since the backup.
+fn moved_since() -> Fleet {
+    let [fleet, ..] = in_every_order(&backup(None), [Some((later(2), HandedOver)), Some((later(1), Running)), None]);
+    fleet
+}
+
+fn report_trouble(fleet: &mut Fleet, kind: TroubleKind, why: &str) {
+    let seen = ObservedFacts {
+        id: fleet.tenant("a").id,
+        epoch: moving(fleet).target.epoch,
+        volumes: Vec::new(),
+        trouble: Some((kind, why.to_owned())),
+    };
+    fleet.must(Ask::Observe(Box::new(Observation { report: report("c1", None, Vec::new()), tenants: vec![seen], info: None })));
+}
+
+#[test]
+fn a_tenant_that_fails_after_a_restore_returns_whether_or_not_the_backup_has_its_move() {
+    let backup = backup(Some(Stage::Soak));
+    let (source, target) = (moving(&backup).source, moving(&backup).target);
+    let [soaking, ..] = in_every_order(&backup, [Some((source.epoch, HandedOver)), Some((target.epoch, Running)), None]);
+    for mut fleet in [moved_since(), soaking] {
+        fleet.time = fleet.time.max(backup.time);
+        report_trouble(&mut fleet, TroubleKind::Blocked, "not ready within 30s: a pod is not ready");
+        assert_eq!(stage_after(&mut fleet, 1), Stage::Quiesce);
+        assert_eq!(moving(&fleet).target.cluster, source.cluster);
+    }
+}
+
+#[test]
+fn a_tenant_with_a_version_from_after_the_backup_does_not_return_to_the_older_version() {
+    let mut fleet = moved_since();
+    report_trouble(&mut fleet, TroubleKind::Blocked, "it got shop@2 after the restored backup, which has shop@1: it stays stopped");
+    assert_eq!(stage_after(&mut fleet, 3600), Stage::Soak);
+}
+
+#[test]
+fn a_tenant_that_may_serve_after_a_restore_is_not_stopped_for_a_return() {
+    let mut fleet = moved_since();
+    report_trouble(&mut fleet, TroubleKind::Blocked, "Job/migrate has failed");
+    assert_eq!(stage_after(&mut fleet, 3600), Stage::Soak);
+}
+
+#[test]
+fn no_automatic_return_overwrites_the_source_of_a_stop_that_was_confirmed_since_the_backup() {
+    for mut fleet in in_every_order(&backup(None), [Some((later(1), HandedOver)), Some((later(1), Running)), None]) {
+        report_trouble(&mut fleet, TroubleKind::Blocked, "not ready within 30s: a pod is not ready");
+        assert_eq!(stage_after(&mut fleet, 48 * 3600), Stage::Activate);
+    }
+}
+
+#[test]
+fn old_volumes_stay_an_orphan_if_the_tenant_may_have_started_without_their_data() {
+    for fleet in in_every_order(&backup(None), [Some((later(1), HandedOver)), Some((later(2), Running)), None]) {
+        assert!(matches!(fleet.tenant("a").phase, Phase::Bound { .. }));
+    }
+}
+
+#[test]
+fn a_return_since_the_backup_stays_a_return() {
+    for fleet in in_every_order(&backup(None), [Some((later(1), Running)), Some((later(2), HandedOver)), None]) {
+        assert!(moving(&fleet).is_return && moving(&fleet).stage == Stage::Soak);
     }
 }
 

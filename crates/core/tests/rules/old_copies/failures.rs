@@ -280,7 +280,7 @@ fn a_restored_old_copy_that_has_not_changed_is_deleted() {
 }
 
 #[test]
-fn a_restore_never_deletes_an_old_copy_into_which_the_tenant_has_moved_since() {
+fn a_restore_keeps_an_old_copy_into_which_the_tenant_has_moved_since() {
     let backup = placed_with_old_copy();
     let mut fleet = backup.clone();
     move_on(&mut fleet, "c0", FIRST_SOAK, Stage::Soak);
@@ -292,7 +292,7 @@ fn a_restore_never_deletes_an_old_copy_into_which_the_tenant_has_moved_since() {
     move_on(&mut fleet, "c3", FIRST_SOAK, Stage::Soak);
     let mut restored = backup;
     restore(&mut restored, &[("c0", epoch_in(&fleet, "c0"), HandedOver), left, ("c3", epoch_in(&fleet, "c3"), Running)]);
-    assert_eq!([role_in(&restored, "c0"), role_in(&restored, "c3")], [None, Some(Role::Run)]);
+    assert_eq!([role_in(&restored, "c0"), role_in(&restored, "c3")], [Some(Role::Stopped), Some(Role::Run)]);
 }
 
 /// The deleted tenant in its soak time, and with an old copy.
