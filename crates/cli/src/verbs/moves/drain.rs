@@ -166,7 +166,8 @@ async fn watch(client: &Client, name: &str, mut shown: v1::Drain, deadline: Opti
                 print_note!("warning: tenant/{} has moved to {}, but {}", moved.tenant, moved.target, moved.waits_for);
             }
             if drain.stuck + awaited == 0 {
-                let moved = migrations.iter().filter(|it| it.stage() == v1::MigrationStage::Soak).map(|it| it.tenant.clone());
+                let moved =
+                    migrations.iter().filter(|it| it.stage() == v1::MigrationStage::Soak).map(|it| (it.tenant.clone(), it.source.clone()));
                 super::recovery::check_moved_run(client, moved.collect()).await?;
                 if drain.moved > 0 {
                     print_note!("next: keep its machines until `roadstead delete cluster {name}` succeeds; a tenant that fails may return");

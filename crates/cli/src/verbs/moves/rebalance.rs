@@ -68,7 +68,7 @@ impl Rebalance {
     }
 }
 
-/// Follows the unfinished moves out of clusters above their mark, which an interrupted command may have begun. Held moves wait for an operator.
+/// Follows the unfinished and troubled moves out of clusters above their mark, which an interrupted command may have begun. Held moves wait for an operator.
 async fn follow_earlier_moves(client: &Client) -> Result<(), Failure> {
     let clusters = client.clusters(false).await?;
     let is_crowded =
@@ -77,7 +77,7 @@ async fn follow_earlier_moves(client: &Client) -> Result<(), Failure> {
     open.retain(|it| {
         clusters.iter().any(|cluster| cluster.name == it.source && is_crowded(cluster))
             && it.stage() != v1::MigrationStage::RollBack
-            && !is_done(it)
+            && (!is_done(it) || it.in_trouble)
     });
     open.retain(|it| !it.options.as_ref().is_some_and(|options| options.hold));
     until_moved(client, open, &mut Display::new(true, false), None).await.1

@@ -142,11 +142,11 @@ async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -
 
 /// Names the moved tenants that are not ready in their targets, and fails if one stays down.
 pub(super) async fn check_moved(client: &Client, plan: &v1::Plan) -> Result<(), Failure> {
-    let troubled = || plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done && !planned.detail.is_empty());
-    for v1::PlanMove { tenant, target, detail, .. } in troubled().take(MAX_LINES) {
+    let done = || plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done);
+    for v1::PlanMove { tenant, target, detail, .. } in done().filter(|planned| !planned.detail.is_empty()).take(MAX_LINES) {
         print_note!("warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead migration back {tenant}` returns it");
     }
-    check_moved_run(client, troubled().map(|planned| planned.tenant.clone()).collect()).await
+    check_moved_run(client, done().map(|planned| (planned.tenant.clone(), planned.source.clone())).collect()).await
 }
 
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
