@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use super::Contacts;
 use super::soak_reports::interval_during_soaks;
 use crate::id::{ClusterId, Revision, TenantId};
-use crate::migration::{Stage, needs_old_volumes, old_copy_wait, source_awaits_start};
+use crate::migration::{OldCopy, SoakEnd, Stage, needs_old_volumes, old_copy_wait, old_volumes, source_awaits_start};
 use crate::state::State;
 use crate::tenant::{Phase, Tenant};
 use crate::time::{Millis, Timestamp};
 
 /// The time that an agent gets to notice a lost volume.
 const NOTICE_WITHIN: Millis = Millis::from_secs(1);
+/// An agent that has just started, or has just changed a tenant, takes this long to report the tenant's trouble again.
+const RELAPSE_WITHIN: Millis = Millis::from_secs(15);
 /// The time between two reports of an agent while the leader waits for one.
 const REPORT_SOON: Millis = Millis(500);
 
@@ -37,6 +39,7 @@ impl DueCleanUps {
     pub(super) fn is_confirmed(
         &mut self,
         earlier: &Self,
+        state: &State,
         tenant: &Tenant,
         migration: Revision,
         contacts: &Contacts,
@@ -47,7 +50,11 @@ impl DueCleanUps {
         let (mut due, last) = (known.unwrap_or(Due { migration, since: now, first_report: None }), contacts.last(serving.cluster));
         due.first_report = due.first_report.or((last >= due.since).then_some(last));
         self.0.insert(tenant.id, due);
-        due.first_report.is_some_and(|first| last >= first.after(NOTICE_WITHIN))
+        // A deletion that is overdue was probably held back by a trouble.
+        let was_held =
+            |copy: &OldCopy| copy.migration == migration && copy.soak_end != SoakEnd::Early && copy.until.after(NOTICE_WITHIN) < due.since;
+        let wait = if old_volumes(state, tenant).iter().any(was_held) { RELAPSE_WITHIN } else { NOTICE_WITHIN };
+        due.first_report.is_some_and(|first| last >= first.after(wait))
     }
 }
 

@@ -27,7 +27,7 @@ impl WorkingCopy {
             let Some(tenant) = state.tenant_by_id(id).filter(|_| !self.stepping.contains(&id)) else { continue };
             let own = state.migration_of(id).and_then(|record| Some((record.id, next_step(state, &tenant, now)?.ok()?)));
             let Some((migration, step)) = own.or_else(|| next_old_copy_step(state, &tenant, now)) else { continue };
-            if step != Step::CleanUp || self.clean_ups.is_confirmed(&earlier, &tenant, migration, contacts, now) {
+            if step != Step::CleanUp || self.clean_ups.is_confirmed(&earlier, state, &tenant, migration, contacts, now) {
                 self.stepping.insert(id);
                 commands.push(Command::StepMigration { id, migration, step });
             }

@@ -63,8 +63,10 @@ fn old_volumes_stay_until_the_target_reports_after_the_end_of_the_soak_time() {
         }
         let start = fleet.time;
         // The agent is away, starts again, and reports three times.
+        // An overdue deletion also waits until a new agent has had the time to report a tenant that is not ready.
+        let enough = if is_finished { 21_000 } else { 35_000 };
         for (contact_ms, stage) in
-            [(0, Stage::Soak), (0, Stage::Soak), (20_000, Stage::Soak), (20_500, Stage::Soak), (21_000, Stage::Cleanup)]
+            [(0, Stage::Soak), (0, Stage::Soak), (20_000, Stage::Soak), (enough - 500, Stage::Soak), (enough, Stage::Cleanup)]
         {
             fleet.contacts.last_contact.insert(target.cluster, start.after(Millis(contact_ms)));
             assert_eq!(stage_after(&mut fleet, 8), stage, "finished: {is_finished}, contact after {contact_ms} ms");
