@@ -391,3 +391,12 @@ fn tenants_that_stay_beyond_the_horizon_show_as_an_overrun_before_the_limit_is_c
     let overrun = |hours: u64| month_overrun(&fleet.state, &name("aws"), fleet.time.after(Millis::from_secs(hours * HOUR_S))) / EURO;
     assert_eq!([15, 18, 40].map(overrun), [0, 3, 36]);
 }
+
+#[test]
+fn a_cluster_grows_to_the_fewest_nodes_that_its_pool_allows_now() {
+    let mut fleet = spilled_fleet(cloud(), 1);
+    assert_eq!(orders(&fleet), [("aws-1", Ready, 1)]);
+    fleet.must(put_cloud("aws", Some(Cloud { min_nodes: 2, ..cloud() })));
+    pass(&mut fleet, HOUR_S);
+    assert_eq!(orders(&fleet), [("aws-1", Ready, 2)]);
+}

@@ -138,12 +138,13 @@ impl<'a> Draft<'a> {
     }
 
     /// Grows each ready cluster whose tenants need more than its ordered nodes, if the pool may buy them. Large pods cause this, and so does
-    /// a restore: the order has the size from the backup, and the tenants that arrived later are adopted.
+    /// a restore: the order has the size from the backup, and the tenants that arrived later are adopted. A cluster also grows
+    /// to its pool's fewest nodes.
     pub(super) fn grow_overfull_clusters(&mut self, pods: &KnownPods) {
         for index in 0..self.rented.len() {
             let rented = &self.rented[index];
             let (pool, cloud, before) = (rented.pool, rented.cloud, rented.nodes);
-            let holds = |nodes| self.holds_tenants(rented, nodes, rented.limit_as_declared(nodes), pods);
+            let holds = |nodes| nodes >= cloud.min_nodes && self.holds_tenants(rented, nodes, rented.limit_as_declared(nodes), pods);
             let is_ready = rented.order.is_some_and(|order| order.stage == OrderStage::Ready);
             if !is_ready || holds(before) || !holds(cloud.max_nodes) {
                 continue;
