@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Contacts;
-use super::soak_reports::interval_during_soaks;
+use super::soak_reports::{TROUBLE_WITHIN, interval_during_soaks};
 use crate::id::{ClusterId, Revision, TenantId};
 use crate::migration::{OldCopy, SoakEnd, Stage, needs_old_volumes, old_copy_wait, old_volumes, source_awaits_start};
 use crate::state::State;
@@ -15,8 +15,6 @@ use crate::time::{Millis, Timestamp};
 
 /// The time that an agent gets to notice a lost volume.
 const NOTICE_WITHIN: Millis = Millis::from_secs(1);
-/// An agent that has just started, or has just changed a tenant, takes this long to report the tenant's trouble again.
-const RELAPSE_WITHIN: Millis = Millis::from_secs(15);
 /// The time between two reports of an agent while the leader waits for one.
 const REPORT_SOON: Millis = Millis(500);
 
@@ -50,10 +48,10 @@ impl DueCleanUps {
         let (mut due, last) = (known.unwrap_or(Due { migration, since: now, first_report: None }), contacts.last(serving.cluster));
         due.first_report = due.first_report.or((last >= due.since).then_some(last));
         self.0.insert(tenant.id, due);
-        // A deletion that is overdue was probably held back by a trouble.
+        // A deletion that is overdue was probably held back by a trouble, which a new agent does not report at once.
         let was_held =
             |copy: &OldCopy| copy.migration == migration && copy.soak_end != SoakEnd::Early && copy.until.after(NOTICE_WITHIN) < due.since;
-        let wait = if old_volumes(state, tenant).iter().any(was_held) { RELAPSE_WITHIN } else { NOTICE_WITHIN };
+        let wait = if old_volumes(state, tenant).iter().any(was_held) { TROUBLE_WITHIN } else { NOTICE_WITHIN };
         due.first_report.is_some_and(|first| last >= first.after(wait))
     }
 }

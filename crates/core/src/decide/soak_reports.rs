@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::time::{Millis, Timestamp};
 
 /// An agent that has just started reports a tenant that is not ready after five seconds.
-const TROUBLE_WITHIN: Millis = Millis::from_secs(7);
+pub(super) const TROUBLE_WITHIN: Millis = Millis::from_secs(7);
 /// The longest time between two reports while a roll-out with a soak time runs. A report without news is not written to the log.
 const REPORT_EVERY: Millis = Millis::from_secs(4);
 

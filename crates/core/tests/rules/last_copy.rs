@@ -64,7 +64,7 @@ fn old_volumes_stay_until_the_target_reports_after_the_end_of_the_soak_time() {
         let start = fleet.time;
         // The agent is away, starts again, and reports three times.
         // An overdue deletion also waits until a new agent has had the time to report a tenant that is not ready.
-        let enough = if is_finished { 21_000 } else { 35_000 };
+        let enough = if is_finished { 21_000 } else { 27_000 };
         for (contact_ms, stage) in
             [(0, Stage::Soak), (0, Stage::Soak), (20_000, Stage::Soak), (enough - 500, Stage::Soak), (enough, Stage::Cleanup)]
         {
