@@ -142,6 +142,20 @@ impl Applier<'_> {
         self.state.put_member(class, tenant.id, member);
     }
 
+    /// Takes an undeleted tenant back into the roll-out that has changed it, and has left it out since.
+    pub(super) fn await_undeleted_member(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
+        let (state, class) = (&*self.state, &tenant.spec.class);
+        let is_undeleted = before.is_some_and(|before| before.phase.is_deleted()) && !tenant.phase.is_deleted();
+        let rollout = state.rollout_of(class.as_str()).filter(|_| is_undeleted && state.level() >= FeatureLevel::FAILED_VERSIONS);
+        let Some(rollout) = rollout.filter(|rollout| !rollout.state.has_ended() && rollout.has_changed(state, tenant)) else { return };
+        let known = state.member_of(class, tenant.id);
+        if known.is_none_or(|member| matches!(member.status, MemberStatus::Skipped(_))) {
+            let cohort = known.map_or(rollout.cohort, |member| member.cohort);
+            let status = MemberStatus::Changing { since: self.time(), was_troubled: false };
+            self.state.put_member(class, tenant.id, Member { cohort, place: None, checked: 0, status, relapse: None });
+        }
+    }
+
     /// Waits again for a member that a move stops or starts. Both its soak time and its time to become ready begin again.
     pub(super) fn await_moved_member(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
         let class = &tenant.spec.class;

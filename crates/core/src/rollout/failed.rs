@@ -104,7 +104,7 @@ pub fn all_troubled_with(state: &State, class: &Name, version: &str) -> Vec<Tena
 /// The tenants that the latest roll-out of a class, an undo, has returned, and that have a trouble.
 pub fn troubled_after_undo(state: &State, class: &Name) -> impl Iterator<Item = Tenant> {
     let undo = state.rollout_of(class.as_str()).filter(|latest| latest.is_undo);
-    let troubled = state.members_of(class).filter(|(id, _)| has_trouble(state, *id)).filter_map(|(id, _)| state.tenant_by_id(id));
+    let troubled = state.all_rolled_out().filter(|(id, _)| has_trouble(state, *id)).filter_map(|(id, _)| state.tenant_by_id(id));
     troubled.filter(move |tenant| undo.is_some_and(|undo| undo.has_changed(state, tenant)) && !tenant.phase.is_deleted())
 }
 

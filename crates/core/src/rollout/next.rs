@@ -128,8 +128,10 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     let is_paused = matches!(rollout.state, RolloutState::Paused | RolloutState::Restored);
     let since = match member.status {
         MemberStatus::Changing { since, .. } => Some(since),
-        // The failure must still count when a pause ends, even if the tenant is deleted or edited meanwhile.
-        MemberStatus::Failed { counts: true, .. } if is_paused && state.tenant_by_id(id).is_some() => return None,
+        // A deletion refutes no failure. The failure must also count when a pause ends, even if the tenant is edited meanwhile.
+        MemberStatus::Failed { counts: true, .. } if state.tenant_by_id(id).is_some_and(|it| is_paused || it.phase.is_deleted()) => {
+            return None;
+        }
         MemberStatus::Failed { .. } => None,
         // Another version removes this record. Testing the record first saves reading most tenants.
         MemberStatus::Ready { .. } if state.rolled_out(id).is_none_or(|rolled| rolled.by != rollout.id) => {

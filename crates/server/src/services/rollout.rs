@@ -13,7 +13,7 @@ use roadstead_core::command::{FeatureLevel, Kind, Outcome, Rejection};
 use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
 use roadstead_core::rollout::{
-    MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, all_troubled_with,
+    Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, all_troubled_with,
     diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_after_undo,
     troubled_canary,
 };
@@ -129,6 +129,14 @@ fn need_for(state: &State, start: &Start, may_have_failed: bool) -> Need {
         return Need::Nothing;
     };
     let (is_continued, counts) = (latest.is_undo == start.is_undo, Progress::of(state, latest).all);
+    let is_skipped = |(id, member): (_, &Member)| {
+        let has_version = |tenant: Tenant| tenant.spec.class == start.class && has_failed(state, &start.class, &tenant.spec.version);
+        matches!(member.status, MemberStatus::Skipped(_)) && state.tenant_by_id(id).is_some_and(has_version)
+    };
+    // A skipped tenant that cannot return any more is named by a new undo.
+    if start.is_undo && is_continued && state.members_of(&start.class).any(is_skipped) {
+        return Need::New;
+    }
     let asked = Rollout { is_undo: start.is_undo, ..latest.clone() };
     let has_problems = (is_continued && counts.failed + counts.changing > 0)
         || !left_by_undo(state, &asked).is_empty()

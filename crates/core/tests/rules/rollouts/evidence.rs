@@ -335,3 +335,16 @@ fn a_second_edit_begins_the_soak_time_again_only_if_no_other_tenant_tries_the_ve
         assert_eq!(having(&fleet, "1").len(), 0);
     }
 }
+
+#[test]
+fn a_changed_tenant_that_is_deleted_and_undeleted_counts_again() {
+    let mut fleet = fleet_of(2);
+    start(&mut fleet, "2", cohorts("100%"));
+    fleet.release("t0");
+    pass(&mut fleet, 1);
+    assert_eq!(counts(&fleet).total(), 1);
+    fleet.must(Ask::UndeleteTenant { name: name("t0") });
+    report_ready(&mut fleet, "t1", "2");
+    block(&mut fleet, "t0");
+    assert_eq!((counts(&fleet).failed, state(&fleet)), (1, RolloutState::Stopped));
+}

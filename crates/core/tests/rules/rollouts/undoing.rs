@@ -142,3 +142,15 @@ fn only_a_retry_gives_a_tenant_the_version_from_which_a_caller_has_taken_it_back
     pass(&mut fleet, 1);
     assert_eq!(having(&fleet, "2"), ["t0", "t1"]);
 }
+
+#[test]
+fn a_tenant_that_fails_in_an_undo_stays_listed_when_it_is_deleted() {
+    let mut fleet = fleet_of(2);
+    roll_out(&mut fleet, "2", "100%");
+    undo(&mut fleet);
+    block(&mut fleet, "t0");
+    fleet.release("t0");
+    report_ready(&mut fleet, "t1", "1");
+    pass(&mut fleet, 1);
+    assert_eq!((counts(&fleet).failed, state(&fleet)), (1, RolloutState::Done));
+}
