@@ -319,7 +319,8 @@ impl<'a> Applier<'a> {
         self.state.put_tenant(before.as_deref(), &after, &history);
         self.follow_planned_move(after.id, Some(&after));
         self.interrupt_soak(before.as_deref(), &after);
-        self.await_undeleted_member(before.as_deref(), &after);
+        self.fail_rescued_member(before.as_deref(), &after);
+        self.await_started_member(before.as_deref(), &after);
         self.await_moved_member(before.as_deref(), &after);
         let facts = self.state.records.tenant_facts.get(&after.id).cloned();
         self.changes.push(Change::Tenant { before, after: Some(after), facts });

@@ -74,6 +74,7 @@ impl Applier<'_> {
         if self.state.fenced_count() == 0 {
             self.follow_data_claims();
             self.take_back_handovers();
+            self.restart_time_to_start();
             // No migration was rolled back during the wait.
             self.end_turned_off_plans();
         }
@@ -117,6 +118,15 @@ impl Applier<'_> {
             Tenant { phase: Phase::Moving(moving), ..tenant },
             Some(EventKind::Switched { from: cluster, to: target.cluster }),
         );
+    }
+
+    /// Gives the tenants that start in their targets their full time to become ready. They may have been ready since the backup.
+    fn restart_time_to_start(&mut self) {
+        let ids = self.state.migrations().map(|(id, _)| id).filter(|_| self.state.level() >= FeatureLevel::LATE_STARTS);
+        let found = ids.filter_map(|id| Some((id, migration_of(self.state, &self.state.tenant_by_id(id)?)?)));
+        for (id, (_, record)) in found.filter(|(_, (moving, _))| moving.stage == Stage::Activate).collect::<Vec<_>>() {
+            self.keep_migration(id, Migration { stage_since: self.time(), ..record });
+        }
     }
 
     /// Aborts a migration that still copies although its source has claimed the tenant with a newer epoch. The migration has probably ended

@@ -142,18 +142,34 @@ impl Applier<'_> {
         self.state.put_member(class, tenant.id, member);
     }
 
-    /// Takes an undeleted tenant back into the roll-out that has changed it, and has left it out since.
-    pub(super) fn await_undeleted_member(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
+    /// Fails a member that a caller gives another version during a trouble. Its rescue must not hide a broken version.
+    pub(super) fn fail_rescued_member(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
+        let is_replaced = before.is_some_and(|before| before.spec.version != tenant.spec.version);
+        let Some((rollout, member)) = watched_member(self.state, tenant).filter(|_| is_replaced) else { return };
+        let is_awaited = matches!(member.status, MemberStatus::Changing { was_troubled: false, .. }) && !rollout.is_undo;
+        let trouble = self.state.trouble_of(tenant.id).filter(|it| is_awaited && is_troubled(Some(it)));
+        if let Some(trouble) = trouble.filter(|_| self.state.level() >= FeatureLevel::FAILED_VERSIONS) {
+            let status = MemberStatus::Failed { why: format!("got another version before it was ready: {}", trouble.why), counts: true };
+            self.state.put_member(&tenant.spec.class, tenant.id, Member { status, relapse: None, ..member.clone() });
+        }
+    }
+
+    /// Waits again for a changed tenant that is woken or undeleted, if the roll-out has left it out or it has failed.
+    pub(super) fn await_started_member(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
         let (state, class) = (&*self.state, &tenant.spec.class);
-        let is_undeleted = before.is_some_and(|before| before.phase.is_deleted()) && !tenant.phase.is_deleted();
-        let rollout = state.rollout_of(class.as_str()).filter(|_| is_undeleted && state.level() >= FeatureLevel::FAILED_VERSIONS);
+        let is_stopped = |tenant: &Tenant| tenant.phase.is_deleted() || tenant.spec.desired != Desired::Running;
+        let is_started = before.is_some_and(is_stopped) && !is_stopped(tenant) && state.level() >= FeatureLevel::FAILED_VERSIONS;
+        let rollout = state.rollout_of(class.as_str()).filter(|_| is_started);
         let Some(rollout) = rollout.filter(|rollout| !rollout.state.has_ended() && rollout.has_changed(state, tenant)) else { return };
         let known = state.member_of(class, tenant.id);
-        if known.is_none_or(|member| matches!(member.status, MemberStatus::Skipped(_))) {
-            let cohort = known.map_or(rollout.cohort, |member| member.cohort);
-            let status = MemberStatus::Changing { since: self.time(), was_troubled: false };
-            self.state.put_member(class, tenant.id, Member { cohort, place: None, checked: 0, status, relapse: None });
-        }
+        let was_troubled = match known.map(|member| &member.status) {
+            None | Some(MemberStatus::Skipped(_)) => false,
+            Some(MemberStatus::Failed { counts, .. }) => !counts,
+            Some(MemberStatus::Waiting | MemberStatus::Changing { .. } | MemberStatus::Ready { .. } | MemberStatus::Unverified) => return,
+        };
+        let cohort = known.map_or(rollout.cohort, |member| member.cohort);
+        let status = MemberStatus::Changing { since: self.time(), was_troubled };
+        self.state.put_member(class, tenant.id, Member { cohort, place: None, checked: 0, status, relapse: None });
     }
 
     /// Waits again for a member that a move stops or starts. Both its soak time and its time to become ready begin again.

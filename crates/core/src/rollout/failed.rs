@@ -101,11 +101,15 @@ pub fn all_troubled_with(state: &State, class: &Name, version: &str) -> Vec<Tena
     state.tenants_after(None).filter(|it| has_version(it, class, version) && has_trouble(state, it.id) && !is_starting(it)).collect()
 }
 
-/// The tenants that the latest roll-out of a class, an undo, has returned, and that have a trouble.
+/// If the latest roll-out of a class is an undo: the tenants that have returned from its version, and have a trouble.
 pub fn troubled_after_undo(state: &State, class: &Name) -> impl Iterator<Item = Tenant> {
     let undo = state.rollout_of(class.as_str()).filter(|latest| latest.is_undo);
     let troubled = state.all_rolled_out().filter(|(id, _)| has_trouble(state, *id)).filter_map(|(id, _)| state.tenant_by_id(id));
-    troubled.filter(move |tenant| undo.is_some_and(|undo| undo.has_changed(state, tenant)) && !tenant.phase.is_deleted())
+    let has_returned = move |tenant: &Tenant, undo: &Rollout| {
+        let by_earlier_undo = state.rolled_out(tenant.id).is_some_and(|it| it.is_undo && it.replaced.last() == Some(&undo.version));
+        undo.has_changed(state, tenant) || (by_earlier_undo && tenant.spec.class == undo.class)
+    };
+    troubled.filter(move |tenant| undo.is_some_and(|undo| has_returned(tenant, undo)) && !tenant.phase.is_deleted())
 }
 
 fn has_version(tenant: &Tenant, class: &Name, version: &str) -> bool {

@@ -125,16 +125,13 @@ fn troubled_starts(state: &State, rollout: &Rollout) -> Vec<TenantId> {
 
 /// The step for a changed member; `None` if it is ready, or the roll-out keeps waiting for it.
 fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), silences: &Silences, now: Timestamp) -> Option<RolloutStep> {
-    let is_paused = matches!(rollout.state, RolloutState::Paused | RolloutState::Restored);
     let since = match member.status {
         MemberStatus::Changing { since, .. } => Some(since),
-        // A deletion refutes no failure. The failure must also count when a pause ends, even if the tenant is edited meanwhile.
-        MemberStatus::Failed { counts: true, .. } if state.tenant_by_id(id).is_some_and(|it| is_paused || it.phase.is_deleted()) => {
-            return None;
-        }
+        // Neither a deletion nor another version refutes a failure.
+        MemberStatus::Failed { counts: true, .. } if state.tenant_by_id(id).is_some() => return None,
         MemberStatus::Failed { .. } => None,
         // Another version removes this record. Testing the record first saves reading most tenants.
-        MemberStatus::Ready { .. } if state.rolled_out(id).is_none_or(|rolled| rolled.by != rollout.id) => {
+        MemberStatus::Ready { .. } | MemberStatus::Unverified if state.rolled_out(id).is_none_or(|rolled| rolled.by != rollout.id) => {
             return state.tenant_by_id(id).filter(|tenant| !tenant.phase.is_deleted()).map(|_| RolloutStep::Skip(id, Skip::Edited));
         }
         MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Unverified | MemberStatus::Skipped(_) => return None,

@@ -80,6 +80,9 @@ pub fn select_with_retry(
                 reached += 1;
                 best = best.min(condition);
                 has_canary |= matches!(condition, Condition::Healthy | Condition::Delayed);
+            } else if is_repeated && was_taken_back(state, &tenant, version) {
+                // No other tenant takes its place: the version may have broken this one.
+                (reached, has_canary) = (reached + 1, true);
             }
             false
         });
@@ -187,15 +190,14 @@ pub(super) fn spec_with(state: &State, ledger: &Ledger, tenant: &Tenant, version
     Ok(spec)
 }
 
-/// Whether the last change of a tenant's version was a caller's, and reversed a roll-out of `version`.
+/// Whether a roll-out gave `version` to a tenant that lacks it now, and only callers have changed the tenant's version since.
 fn was_taken_back(state: &State, tenant: &Tenant, version: &str) -> bool {
-    let changes = state.events_of(tenant.id).0.into_iter().filter_map(|event| {
+    let mut changes = state.events_of(tenant.id).0.into_iter().filter_map(|event| {
         let EventKind::SpecChanged(changes) = event.kind else { return None };
         let is_rollout = event.principal == leader_principal();
-        changes.into_iter().find_map(|change| if let SpecChange::Class { from, to } = change { Some((is_rollout, from, to)) } else { None })
+        changes.into_iter().find_map(|change| if let SpecChange::Class { to, .. } = change { is_rollout.then_some(to) } else { None })
     });
-    let [present, left] = [&*tenant.spec.version, version].map(|version| format!("{}@{version}", tenant.spec.class));
-    changes.collect::<Vec<_>>().ends_with(&[(true, present.clone(), left.clone()), (false, left, present)])
+    changes.next_back() == Some(format!("{}@{version}", tenant.spec.class))
 }
 
 /// The members so far, and a ledger that counts them with their new requests.

@@ -3,7 +3,7 @@
 use roadstead_core::command::Command;
 use roadstead_core::id::{Epoch, Incarnation, VolumeUid};
 use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
-use roadstead_core::migration::{Control, Side, Stage};
+use roadstead_core::migration::{Control, Moving, Side, Stage};
 use roadstead_core::observed::{ObservedFacts, TroubleKind};
 use roadstead_core::reconcile::{
     Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, UNFINISHED_COPY, VolumeSeen,
@@ -258,6 +258,16 @@ fn a_tenant_with_a_version_from_after_the_backup_does_not_return_to_the_older_ve
     let mut fleet = moved_since();
     report_trouble(&mut fleet, TroubleKind::Blocked, "it got shop@2 after the restored backup, which has shop@1: it stays stopped");
     assert_eq!(stage_after(&mut fleet, 3600), Stage::Soak);
+}
+
+#[test]
+fn the_age_of_a_backup_does_not_count_as_a_tenants_time_to_start() {
+    let mut backup = backup(Some(Stage::Activate));
+    backup.time = backup.time.after(Millis::from_secs(3600));
+    let Moving { source, target, .. } = moving(&backup);
+    for mut fleet in in_every_order(&backup, [Some((source.epoch, HandedOver)), Some((target.epoch, Stopped)), None]) {
+        assert_eq!((stage_after(&mut fleet, 1), stage_after(&mut fleet, 3600)), (Stage::Activate, Stage::Quiesce));
+    }
 }
 
 #[test]

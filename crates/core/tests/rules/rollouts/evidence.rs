@@ -348,3 +348,46 @@ fn a_changed_tenant_that_is_deleted_and_undeleted_counts_again() {
     block(&mut fleet, "t0");
     assert_eq!((counts(&fleet).failed, state(&fleet)), (1, RolloutState::Stopped));
 }
+
+fn report_waiting(fleet: &mut Fleet, tenant: &str) {
+    fleet.report_facts(tenant, &[], Some((TroubleKind::Waits, "a pod is not ready")));
+}
+
+fn give_version(fleet: &mut Fleet, tenant: &str, version: &str) {
+    fleet.must(Ask::Rollout(RolloutAsk::Override(Box::new(edit(fleet, tenant, |spec| version.clone_into(&mut spec.version))))));
+    pass(fleet, 1);
+}
+
+#[test]
+fn the_rescue_of_a_canary_in_trouble_does_not_release_the_next_cohort() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("50%,100%"));
+    let [ready, broken] = <[String; 2]>::try_from(having(&fleet, "2")).expect("two canaries");
+    report_ready(&mut fleet, &ready, "2");
+    report_waiting(&mut fleet, &broken);
+    give_version(&mut fleet, &broken, "1");
+    assert_eq!((having(&fleet, "2"), state(&fleet)), (vec![ready], RolloutState::Stopped));
+}
+
+#[test]
+fn a_repeated_rollout_neither_overwrites_a_callers_version_nor_takes_another_canary() {
+    let mut fleet = fleet_of(4);
+    start(&mut fleet, "2", cohorts("25%"));
+    all_ready(&mut fleet, "2");
+    let canary = having(&fleet, "2").remove(0);
+    give_version(&mut fleet, &canary, "3");
+    start(&mut fleet, "2", cohorts("25%"));
+    assert_eq!((having(&fleet, "2").len(), counts(&fleet).skipped), (0, 1));
+}
+
+#[test]
+fn a_resumed_rollout_waits_for_a_canary_that_was_stopped_in_trouble_and_woken() {
+    let mut fleet = begun();
+    report_waiting(&mut fleet, "canary");
+    set_desired(&mut fleet, Desired::Hibernated);
+    pass(&mut fleet, 1);
+    set_desired(&mut fleet, Desired::Running);
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
+    assert_eq!((having(&fleet, "1").len(), state(&fleet)), (4, RolloutState::Running));
+}
