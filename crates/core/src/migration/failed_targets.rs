@@ -10,6 +10,7 @@ use crate::history::EventKind;
 use crate::id::{ClusterId, Name, TenantId};
 use crate::observed::{Trouble, TroubleKind};
 use crate::rollout::has_trouble;
+use crate::spec_change::SpecChange;
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
 use crate::time::{Millis, Timestamp};
@@ -122,9 +123,10 @@ pub(crate) fn is_down_after_move(state: &State, tenant: &Tenant, now: Timestamp)
         && state.migration_of(tenant.id).is_some_and(|record| !was_changed_in(state, tenant, record))
 }
 
-/// Whether a tenant's spec has changed since its present migration began.
+/// Whether a tenant's spec has changed since its present migration began. Hibernating or waking it changes nothing that it runs.
 pub(crate) fn was_changed_in(state: &State, tenant: &Tenant, record: &Migration) -> bool {
-    state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && matches!(event.kind, EventKind::SpecChanged(_)))
+    let is_change = |kind: &EventKind| matches!(kind, EventKind::SpecChanged(all) if !matches!(all[..], [SpecChange::Desired(_)]));
+    state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && is_change(&event.kind))
 }
 
 /// The tenant of a class that has recently returned from a cluster, because it did not start there.

@@ -5,9 +5,9 @@
 //!
 //! A tenant that is stopped, or moves on, while its start fails cannot return by itself. Its old volumes then stay until it has been ready.
 
-use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits};
+use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits, was_changed_in};
 use crate::command::FeatureLevel;
-use crate::history::{EventKind, TenantEvent};
+use crate::history::EventKind;
 use crate::observed::{RISKY_STOP, Trouble, TroubleKind};
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
@@ -44,10 +44,13 @@ fn failing<'a>(state: &'a State, tenant: &Tenant) -> Option<(Moving, &'a Migrati
     let (moving, record) = with_way_back(state, tenant)?;
     // A wait becomes a new trouble when the time to start has passed.
     let waited = if trouble.kind == TroubleKind::Blocked { record.time_to_start() } else { Millis(0) };
-    let is_early = trouble.since < record.stage_since.after(TRIAL).after(waited);
-    let is_change =
-        |event: &TenantEvent| matches!(event.kind, EventKind::SpecChanged(_) | EventKind::SecretSet(_) | EventKind::SecretDeleted(_));
-    let is_unchanged = || !state.events_of(tenant.id).0.iter().any(|event| event.revision > record.id && is_change(event));
+    let events = state.events_of(tenant.id).0;
+    let since_move = || events.iter().filter(|event| event.revision > record.id);
+    // The only change of the spec that leaves the way back open is that of the desired state.
+    let woken = since_move().filter(|event| matches!(event.kind, EventKind::SpecChanged(_) | EventKind::Undeleted)).map(|event| event.time);
+    let is_early = trouble.since < woken.fold(record.stage_since, Timestamp::max).after(TRIAL).after(waited);
+    let has_other_secrets = since_move().any(|event| matches!(event.kind, EventKind::SecretSet(_) | EventKind::SecretDeleted(_)));
+    let is_unchanged = || !has_other_secrets && !was_changed_in(state, tenant, record);
     let should_run = !tenant.phase.is_deleted() && tenant.spec.desired == Desired::Running;
     (moving.stage == Stage::Soak && is_early && should_run && record.may_return_by_itself() && is_unchanged()).then_some((moving, record))
 }

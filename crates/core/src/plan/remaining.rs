@@ -69,7 +69,11 @@ pub struct LeftByFailover {
 #[must_use]
 pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByFailover> {
     let lost = plan.subject().filter(|_| plan.purpose.is_failover() && run.state == RunState::Done)?.id;
-    let ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
+    let mut ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
+    // Tenants may have arrived since the plan was made.
+    if state.cluster_by_id(lost).is_some_and(|cluster| cluster.silent) {
+        ids.extend(state.tenants_of_cluster(lost).filter(|it| it.phase.binding().is_some_and(|at| at.cluster == lost)).map(|it| it.id));
+    }
     let mut left = LeftByFailover::default();
     for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {
         let cluster = tenant.phase.binding().filter(|at| at.cluster != lost).and_then(|at| state.cluster_by_id(at.cluster));

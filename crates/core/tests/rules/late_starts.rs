@@ -213,3 +213,11 @@ fn a_tenant_whose_pods_fail_soon_after_its_move_returns() {
     let change = |fleet: &mut Fleet| _ = fleet.must(update(TenantSpec { values: r#"{"a":1}"#.to_owned(), ..fleet.tenant("a").spec }));
     assert_eq!(after(60, crash, change), stays);
 }
+
+#[test]
+fn a_tenant_that_fails_soon_after_it_was_woken_and_ready_returns() {
+    let mut fleet = restarted(false);
+    report_ready(&mut fleet, Side::Target);
+    report_waiting(&mut fleet);
+    assert_eq!((pass(&mut fleet, 1), pass(&mut fleet, 601)), (Stage::Soak, Stage::Quiesce));
+}

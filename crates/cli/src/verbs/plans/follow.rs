@@ -116,8 +116,8 @@ pub(super) async fn until_started(client: &Client, mut plan: v1::Plan, deadline:
     Ok(plan)
 }
 
-/// Names the moved tenants that have left their targets again. Fails if the command `has_watched` the plan, and a tenant is back where it
-/// came from. [`check_emptiness`] decides that for a plan that empties a place.
+/// Names the moved tenants that have left their targets again. Fails if a tenant is back where it came from, and the command
+/// `has_watched` the plan or the way back has not ended. [`check_emptiness`] decides that for a plan that empties a place.
 async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -> Result<(), Failure> {
     let done = plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done);
     let moves: BTreeMap<&String, &v1::PlanMove> = done.map(|planned| (&planned.tenant, planned)).collect();
@@ -125,15 +125,15 @@ async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -
     let places = found.into_iter().filter_map(|(name, tenant)| {
         let (planned, status) = (moves[&name], tenant?.status?);
         let returns = status.r#move.is_some_and(|it| it.target == planned.source && it.stage() != v1::MigrationStage::RollBack);
-        Some((planned, if returns { planned.source.clone() } else { status.binding?.cluster }))
+        Some((planned, if returns { planned.source.clone() } else { status.binding?.cluster }, returns))
     });
-    let departed: Vec<_> = places.filter(|(planned, cluster)| planned.target != *cluster).collect();
-    for (v1::PlanMove { tenant, target, .. }, cluster) in departed.iter().take(MAX_LINES) {
+    let departed: Vec<_> = places.filter(|(planned, cluster, _)| planned.target != *cluster).collect();
+    for (v1::PlanMove { tenant, target, .. }, cluster, _) in departed.iter().take(MAX_LINES) {
         print_note!("warning: tenant/{tenant} does not stay in {target}: its place is {cluster} now");
     }
-    let decides = has_watched && state_of(plan) == v1::PlanState::Done && plan.status.as_ref().is_some_and(|it| it.remaining.is_none());
-    match departed.iter().find(|(planned, cluster)| decides && planned.source == *cluster) {
-        Some((v1::PlanMove { tenant, .. }, cluster)) => {
+    let decides = state_of(plan) == v1::PlanState::Done && plan.status.as_ref().is_some_and(|it| it.remaining.is_none());
+    match departed.iter().find(|(planned, cluster, returns)| decides && (has_watched || *returns) && planned.source == *cluster) {
+        Some((v1::PlanMove { tenant, .. }, cluster, _)) => {
             Err(Failure::failed(format!("tenant/{tenant} returns to {cluster}")).hint(format!("see why: roadstead events {tenant}")))
         }
         None => Ok(()),
