@@ -218,6 +218,7 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
     if wanted.moves {
         rules.push(rule("", &["pods"], &["create"], "the pods that keep a tenant's volumes mounted while they are copied"));
         rules.push(rule(RBAC, &["roles", "rolebindings"], &["list"], "naming the roles that a move does not copy"));
+        rules.push(rule("discovery.k8s.io", &["endpointslices"], &["list"], "naming the addresses that a move does not copy"));
     }
     if wanted.shared_disks {
         rules.push(rule("", &["persistentvolumes"], &["create", "patch", "delete"], "disks that tenants take to and from other clusters"));

@@ -3,33 +3,50 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::{try_join, try_join_all};
+use futures::future::{try_join_all, try_join4};
 use k8s_openapi::Resource;
-use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{ConfigMap, LimitRange, ResourceQuota, Secret, Service, ServiceAccount};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry, ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::ApiResource;
-use roadstead_class::{PROVIDED, Rendered, scales};
+use roadstead_class::{PROVIDED, Rendered};
 use roadstead_core::intent;
-use serde_json::Value;
 
+use super::edits;
 use super::listing::{CustomObjects, list};
 use crate::copier::killed_note;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
-use crate::kube::object::managed_fields::{KUBECTL, MANAGER};
+use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::record::Record;
 
-/// The maximum number of objects that the note names.
+/// The maximum number of objects that a note names.
 const MAX_NAMED: usize = 5;
+/// The maximum number of notes about objects that the class does not list.
+const MAX_NOTES: usize = 5;
+/// The kinds whose objects are gone in the last round.
+const DELETED_BY_STOP: [&str; 3] = ["HorizontalPodAutoscaler", "Ingress", "HTTPRoute"];
+
+/// What the rounds of a copy remember about the namespace.
+#[derive(Default)]
+pub(super) struct Earlier {
+    custom: CustomObjects,
+    /// The objects of [`DELETED_BY_STOP`] in the last round in which the tenant ran.
+    before_stop: Vec<(String, ObjectMeta)>,
+}
 
 /// Notes for the differences of a round.
-pub(super) async fn find(work: &TenantWork<'_>, custom: &mut CustomObjects, is_final: bool) -> Result<Vec<String>, Failed> {
+pub(super) async fn find(
+    work: &TenantWork<'_>,
+    Earlier { custom, before_stop }: &mut Earlier,
+    is_final: bool,
+) -> Result<Vec<String>, Failed> {
     let (rendered, record) = (work.rendered()?, &work.read_record().await?);
     let kinds = [
         ApiResource::erase::<Secret>(&()),
@@ -38,6 +55,7 @@ pub(super) async fn find(work: &TenantWork<'_>, custom: &mut CustomObjects, is_f
         ApiResource::erase::<Ingress>(&()),
         ApiResource::erase::<Deployment>(&()),
         ApiResource::erase::<StatefulSet>(&()),
+        ApiResource::erase::<DaemonSet>(&()),
         ApiResource::erase::<CronJob>(&()),
         ApiResource::erase::<NetworkPolicy>(&()),
         ApiResource::erase::<ServiceAccount>(&()),
@@ -49,26 +67,32 @@ pub(super) async fn find(work: &TenantWork<'_>, custom: &mut CustomObjects, is_f
         ApiResource::erase::<Role>(&()),
         ApiResource::erase::<RoleBinding>(&()),
     ];
-    let lists = try_join_all(kinds.iter().map(|kind| async {
-        match list(work, kind).await {
-            // The `join` of an earlier release has not granted this right.
-            Err(Failed::Refused(_)) if kind.group == Role::GROUP => Ok(Vec::new()),
-            listed => listed,
-        }
-    }));
-    let (lists, ()) = try_join(lists, custom.update(work, is_final)).await?;
-    let objects = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), one)));
-    let owners = custom.unlisted_owners(objects().map(|(_, one)| one));
-    let all = custom.objects.iter().chain(&owners).map(|(kind, one)| (kind.as_str(), one)).chain(objects());
+    let permitted = async |kind: &ApiResource| match list(work, kind).await {
+        // The `join` of an earlier release has not granted these rights.
+        Err(Failed::Refused(_)) if [Role::GROUP, EndpointSlice::GROUP].contains(&&*kind.group) => Ok(Vec::new()),
+        listed => listed,
+    };
+    let slices = ApiResource::erase::<EndpointSlice>(&());
+    let lists = try_join_all(kinds.iter().map(|kind| permitted(kind)));
+    let (lists, slices, provided, ()) = try_join4(lists, permitted(&slices), edits::provided(work), custom.update(work, is_final)).await?;
+    let listed = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), one)));
+    let owners = custom.unlisted_owners(listed().map(|(_, one)| one));
+    let objects = || custom.objects.iter().chain(&owners).map(|(kind, one)| (kind.as_str(), one)).chain(listed());
+    if work.desired.intent.role == intent::Role::Run {
+        let deleted = objects().filter(|(kind, _)| DELETED_BY_STOP.contains(kind));
+        *before_stop = deleted.map(|(kind, one)| (kind.to_owned(), one.clone())).collect();
+    }
+    let accounts = listed().filter(|(kind, one)| PROVIDED.contains(&(kind, one.name.as_deref().unwrap_or_default())));
     let notes = [
-        note(all, rendered, record),
         unlisted(custom),
-        added_keys(objects(), record),
-        edited_pods(objects(), rendered),
-        edited_fields(objects(), rendered),
+        added_keys(listed(), record),
+        edits::in_pods(listed(), rendered),
+        edits::in_objects(objects().chain(before_stop.iter().map(|(kind, one)| (kind.as_str(), one))), rendered),
+        edits::in_provided(provided.iter().map(|(kind, one)| (*kind, one)).chain(accounts)),
+        given_addresses(&slices),
         killed(work),
     ];
-    Ok(notes.into_iter().flatten().collect())
+    Ok(foreign_objects(objects(), rendered, record).into_iter().chain(notes.into_iter().flatten()).collect())
 }
 
 fn unlisted(custom: &CustomObjects) -> Option<String> {
@@ -108,52 +132,14 @@ pub(super) fn added_keys<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectM
     Some(format!("keys that the class does not list are not copied: {}", first_of(&added)?))
 }
 
-/// Names the workloads in whose pods other field managers have set a field, as `kubectl set env` does. Ceded fields move.
-pub(super) fn edited_pods<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>, rendered: &Rendered) -> Option<String> {
-    let edited = objects.filter_map(|(kind, object)| {
-        let mut own = rendered.manifests().map(|manifest| &manifest.id);
-        let id = own.find(|id| scales(kind) && id.kind == kind && Some(&id.name) == object.name.as_ref())?;
-        let is_ceded = rendered.ceded_of(id).any(|ceded| ceded.path.get(1).is_some_and(|field| field == "template"));
-        let others = object.managed_fields.iter().flatten().filter(|entry| !is_ceded && entry.manager.as_deref() != Some(MANAGER));
-        let mut fields = others.filter_map(|entry| entry.fields_v1.as_ref());
-        fields.any(|fields| fields.0["f:spec"]["f:template"]["f:spec"].is_object()).then(|| id.to_string())
-    });
-    Some(format!("changes that others have made to the pod template are not copied: {}", first_of(&edited.collect::<Vec<_>>())?))
-}
-
-/// Names the other fields that other field managers have set, as in a CronJob that an operator has suspended. Ceded fields move.
-pub(super) fn edited_fields<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>, rendered: &Rendered) -> Option<String> {
-    let mut edited = BTreeSet::new();
-    for (kind, object) in objects {
-        let mut own = rendered.manifests().map(|manifest| &manifest.id);
-        let Some(id) = own.find(|id| id.kind == kind && Some(&id.name) == object.name.as_ref()) else { continue };
-        let is_ceded = |path: &[&str]| rendered.ceded_of(id).any(|ceded| ceded.path.iter().zip(path).all(|(a, b)| a == b));
-        let paths = object.managed_fields.iter().flatten().flat_map(set_by_others);
-        edited.extend(paths.filter(|path| !is_ceded(path)).map(|path| format!("{id}:{}", path.join("."))));
-    }
-    let edited = first_of(&Vec::from_iter(edited))?;
-    Some(format!("fields that others have set are not copied, unless the class lists them in `cede`: {edited}"))
-}
-
-/// The paths of the fields that a manager other than the agent has set, apart from data and pod templates. Outside of `spec`, only `kubectl`
-/// counts, because controllers keep their own notes there.
-fn set_by_others(entry: &ManagedFieldsEntry) -> Vec<Vec<&str>> {
-    fn names(fields: &Value) -> impl Iterator<Item = &str> {
-        fields.as_object().into_iter().flat_map(|fields| fields.keys()).filter_map(|name| name.strip_prefix("f:"))
-    }
-    let manager = entry.manager.as_deref().unwrap_or_default();
-    let Some(FieldsV1(fields)) = entry.fields_v1.as_ref().filter(|_| !manager.starts_with(MANAGER)) else { return Vec::new() };
-    let mut paths: Vec<_> = names(&fields["f:spec"]).filter(|name| *name != "template").map(|name| vec!["spec", name]).collect();
-    if manager.starts_with(KUBECTL) {
-        for map in ["labels", "annotations"] {
-            let keys = names(&fields["f:metadata"][format!("f:{map}")]).filter(|key| !key.starts_with("kubectl.kubernetes.io/"));
-            paths.extend(keys.map(|key| vec!["metadata", map, key]));
-        }
-        paths.extend(
-            names(fields).filter(|name| !["metadata", "spec", "status", "data", "binaryData"].contains(name)).map(|name| vec![name]),
-        );
-    }
-    paths
+/// Names the Services whose addresses do not come from a selector. Kubernetes mirrors hand-made Endpoints to EndpointSlices.
+pub(super) fn given_addresses(slices: &[ObjectMeta]) -> Option<String> {
+    let label = |slice: &ObjectMeta, name: &str| slice.labels.as_ref()?.get(name).cloned();
+    let given = slices
+        .iter()
+        .filter(|it| label(it, "endpointslice.kubernetes.io/managed-by").as_deref() != Some("endpointslice-controller.k8s.io"));
+    let services: BTreeSet<String> = given.filter_map(|it| Some(format!("Service/{}", label(it, "kubernetes.io/service-name")?))).collect();
+    Some(format!("Endpoints and EndpointSlices that others have created are not copied: those of {}", first_of(&Vec::from_iter(services))?))
 }
 
 /// The keys that the agent manages in an object, or those that others manage.
@@ -166,7 +152,11 @@ fn keys(object: &ObjectMeta, of_agent: bool) -> BTreeSet<&str> {
 
 /// Leaves out objects that move, and those that their controller creates again in the target, unless their owner is left too. Of the
 /// built-in workloads, only a CronJob creates objects of these kinds, even if others own them. Owners come before the objects that they own.
-pub(super) fn note<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>, rendered: &Rendered, record: &Record) -> Option<String> {
+pub(super) fn foreign_objects<'a>(
+    objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>,
+    rendered: &Rendered,
+    record: &Record,
+) -> Vec<String> {
     let is_left = |kind: &str, name: &str| {
         let moves = kind == "Secret" && rendered.certificates.iter().chain(&rendered.moving_secrets).any(|moving| moving == name);
         !moves && !is_recorded(record, kind, name) && !PROVIDED.contains(&(kind, name)) && !name.starts_with("roadstead-")
@@ -183,10 +173,12 @@ pub(super) fn note<'a>(objects: impl Iterator<Item = (&'a str, &'a ObjectMeta)>,
             left.push(format!("{kind}/{name}"));
         }
     }
-    Some(format!("objects that the class does not list are not copied: {}", first_of(&left)?))
+    let (whole, rest) = left.split_at(left.len().min(MAX_NAMED * (MAX_NOTES - 1)));
+    let named = whole.chunks(MAX_NAMED).chain([rest]).filter_map(first_of);
+    named.map(|names| format!("objects that the class does not list are not copied: {names}")).collect()
 }
 
-fn first_of(names: &[String]) -> Option<String> {
+pub(super) fn first_of(names: &[String]) -> Option<String> {
     let more = if names.len() > MAX_NAMED { format!(", and {} more", names.len() - MAX_NAMED) } else { String::new() };
     Some(names.chunks(MAX_NAMED).next()?.join(", ") + &more)
 }

@@ -13,6 +13,7 @@ mod scheduling;
 pub mod manifests;
 pub(crate) mod room;
 mod guard;
+mod edits;
 mod left_behind;
 mod listing;
 mod pods;

@@ -17,7 +17,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::layout::{self, Group};
-use super::listing::CustomObjects;
 use super::manifests::{hidden_attributes, holder_requests};
 use super::mounter::Mounter;
 use super::pods::{CopyPods, POLL_INTERVAL};
@@ -64,7 +63,7 @@ pub struct PodCopier {
     stored: Option<(SecretData, Vec<MovingVolume>)>,
     /// What a source has last found that the move leaves behind.
     left_behind: Vec<String>,
-    custom_objects: CustomObjects,
+    earlier: left_behind::Earlier,
     /// How often in a row a target has failed to prepare these volumes.
     failures: u32,
 }
@@ -106,7 +105,7 @@ impl PodCopier {
             received,
             stored: None,
             left_behind: Vec::new(),
-            custom_objects: CustomObjects::default(),
+            earlier: left_behind::Earlier::default(),
             failures: 0,
         })
     }
@@ -115,7 +114,7 @@ impl PodCopier {
         let writer = self.interpreter.writer.clone();
         let work = TenantWork::new(&writer, desired);
         let offered = join(work.generated_secrets(), self.interpreter.offer_volumes(desired, round.is_final));
-        let ((secrets, volumes), left) = join(offered, left_behind::find(&work, &mut self.custom_objects, round.is_final)).await;
+        let ((secrets, volumes), left) = join(offered, left_behind::find(&work, &mut self.earlier, round.is_final)).await;
         let (mut secrets, volumes) = (secrets?, volumes?);
         // A failed list must not keep the tenant stopped. The notes of the round before then stay.
         if left.is_ok() || !round.is_final {

@@ -290,11 +290,35 @@ fn secrets_and_config_maps_that_were_created_by_hand_are_named() {
     .map(|(kind, metadata)| (kind, from_value(metadata).unwrap()));
     let rendered = Rendered { certificates: vec!["tls".to_owned()], ..Rendered::default() };
     let record = from_value(json!({"secrets": {"own": {"generated": false}}})).unwrap();
-    let note = |objects: &[_]| left_behind::note(objects.iter().map(|(kind, metadata)| (*kind, metadata)), &rendered, &record);
+    let note =
+        |objects: &[_]| left_behind::foreign_objects(objects.iter().map(|(kind, metadata)| (*kind, metadata)), &rendered, &record).pop();
     assert!(note(&objects).unwrap().ends_with("not copied: Secret/by-hand, ConfigMap/tls, Secret/of-db"));
     assert_eq!(note(&objects[1..4]), None);
     let with_owner = [("Widget", from_value(json!({"name": "w"})).unwrap()), objects[2].clone()];
     assert!(note(&with_owner).unwrap().ends_with("not copied: Widget/w, Secret/of-operator"));
+    let many: Vec<_> = (0..8).map(|number| ("Secret", from_value(json!({"name": format!("s{number}")})).unwrap())).collect();
+    assert!(note(&many).unwrap().ends_with("not copied: Secret/s5, Secret/s6, Secret/s7"));
+}
+
+#[test]
+fn addresses_that_were_given_by_hand_are_named() {
+    let slice = |service: &str, manager: &str| {
+        from_value(json!({"labels": {"kubernetes.io/service-name": service, "endpointslice.kubernetes.io/managed-by": manager}})).unwrap()
+    };
+    let slices = [slice("web", "endpointslice-controller.k8s.io"), slice("db", "endpointslicemirroring-controller.k8s.io")];
+    assert!(left_behind::given_addresses(&slices).unwrap().ends_with("not copied: those of Service/db"));
+    assert_eq!(left_behind::given_addresses(&slices[..1]), None);
+}
+
+#[test]
+fn a_label_that_kubectl_has_given_to_a_namespace_or_volume_is_named() {
+    let note = |kind: &str, manager: &str| {
+        let managed = json!([{"manager": manager, "fieldsV1": {"f:metadata": {"f:labels": {"f:backup": {}}}}}]);
+        edits::in_provided([(kind, &from_value(json!({"managedFields": managed})).unwrap())].into_iter())
+    };
+    assert!(note("Namespace", "kubectl-label").unwrap().ends_with("not copied: Namespace:metadata.labels.backup"));
+    assert!(note("PersistentVolume", "kubectl-patch").is_some());
+    assert_eq!([note("Namespace", "a-controller"), note("PersistentVolume", "kubectl-create")], [None, None]);
 }
 
 #[test]
@@ -317,7 +341,7 @@ fn a_cron_job_that_was_suspended_by_hand_is_named_unless_the_field_is_ceded() {
     let fields = json!({"f:spec": {"f:suspend": {}}, "f:metadata": {"f:labels": {"f:team": {}}}});
     let note = |manager: &str, rendered: &Rendered| {
         let job = json!({"name": "night", "managedFields": [{"manager": manager, "fieldsV1": fields}]});
-        left_behind::edited_fields([("CronJob", &from_value(job).unwrap())].into_iter(), rendered)
+        edits::in_objects([("CronJob", &from_value(job).unwrap())].into_iter(), rendered)
     };
     assert!(note("kubectl-patch", &rendered).unwrap().ends_with(": CronJob/night:metadata.labels.team, CronJob/night:spec.suspend"));
     assert_eq!(note(crate::kube::object::managed_fields::STOP_MANAGER, &rendered), None);
@@ -330,14 +354,18 @@ fn a_cron_job_that_was_suspended_by_hand_is_named_unless_the_field_is_ceded() {
 fn a_variable_that_was_set_by_hand_is_named_but_a_restart_is_not() {
     let id = roadstead_class::ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: "web".to_owned() };
     let manifests = vec![roadstead_class::Manifest { id, body: json!({}) }];
-    let rendered = Rendered { parts: [(roadstead_core::reconcile::Part::Workloads, manifests)].into(), ..Rendered::default() };
-    let note = |manager: &str, field: &str| {
-        let managed = json!([{"manager": manager, "fieldsV1": {"f:spec": {"f:template": {field: {}}}}}]);
-        left_behind::edited_pods(
-            [("Deployment", &from_value(json!({"name": "web", "managedFields": managed})).unwrap())].into_iter(),
-            &rendered,
-        )
+    let path = ["spec", "template", "spec", "containers", "[*]", "resources"].map(str::to_owned).into();
+    let ceded = vec![roadstead_class::CededField { object: "Deployment/web".to_owned(), path }];
+    let rendered = Rendered { ceded, parts: [(roadstead_core::reconcile::Part::Workloads, manifests)].into(), ..Rendered::default() };
+    let note = |manager: &str, template: serde_json::Value| {
+        let managed = json!([{"manager": manager, "fieldsV1": {"f:spec": {"f:template": template}}}]);
+        edits::in_pods([("Deployment", &from_value(json!({"name": "web", "managedFields": managed})).unwrap())].into_iter(), &rendered)
     };
-    assert!(note("kubectl-set", "f:spec").unwrap().ends_with("not copied: Deployment/web"));
-    assert_eq!([note("kubectl-rollout", "f:metadata"), note(crate::kube::object::managed_fields::MANAGER, "f:spec")], [None, None]);
+    let container = |field: &str| json!({"f:spec": {"f:containers": {r#"k:{"name":"web"}"#: {".": {}, "f:name": {}, field: {}}}}});
+    let annotation = |key: &str| json!({"f:metadata": {"f:annotations": {".": {}, format!("f:{key}"): {}}}});
+    assert!(note("kubectl-set", container("f:env")).unwrap().ends_with("not copied: Deployment/web"));
+    assert!(note("kubectl-patch", annotation("example.com/scrape")).is_some());
+    assert_eq!(note("kubectl-set", container("f:resources")), None);
+    assert_eq!(note("kubectl-rollout", annotation("kubectl.kubernetes.io/restartedAt")), None);
+    assert_eq!(note(crate::kube::object::managed_fields::MANAGER, container("f:env")), None);
 }
