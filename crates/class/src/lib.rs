@@ -70,7 +70,7 @@ pub use kinds::{RULES as ROLE_RULES, is_custom_resource, reaches_beyond_namespac
 pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
-pub use references::{PROVIDED, reads_at_start, reads_if_present};
+pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
 pub use render::certificates::{ISSUED_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};

@@ -55,6 +55,12 @@ pub fn reads_at_start(workload: &Manifest, object: &ObjectId, key: &str) -> bool
     kinds::scales(&workload.id.kind) && used.any(reads)
 }
 
+/// Whether the pods of a Deployment or StatefulSet refer to an object.
+#[must_use]
+pub fn reads(workload: &Manifest, object: &ObjectId) -> bool {
+    of_pod(&workload.body["spec"]["template"]["spec"]).iter().any(|used| used.kind == object.kind && used.name == object.name)
+}
+
 /// Whether the pods of a workload have an optional reference to an object.
 #[must_use]
 pub fn reads_if_present(workload: &Manifest, object: &ObjectId) -> bool {

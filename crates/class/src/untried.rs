@@ -54,8 +54,13 @@ fn check_jobs(old: Version<'_>, new: Version<'_>, findings: &mut Findings) {
     let pods = || new.1.manifests().filter_map(|it| Some((it, &at(&it.body, kinds::pod_template(&it.id.kind)?)?["spec"])));
     for (job, pod) in pods().filter(|(workload, _)| is_kept_job(workload)) {
         for used in of_pod(pod).into_iter().filter(|used| used.kind == "ConfigMap" && old.content(used) != new.content(used)) {
-            let reads = |pod: &Value| of_pod(pod).into_iter().any(|other| (other.kind, other.name) == (used.kind, used.name));
-            if pods().all(|(other, pod)| is_kept_job(other) || !reads(pod)) && new.on_change(&used) != Some(Some(OnChange::Ignore)) {
+            let entry = |version: Version<'_>, key: &str| version.content(&used).map(|maps| [0, 1].map(|map| maps[map][key].clone()));
+            let reads_change = |it: &Reference<'_>| it.keys.is_empty() || it.keys.iter().any(|key| entry(old, key) != entry(new, key));
+            let reads = |pod: &Value| of_pod(pod).iter().any(|it| (it.kind, it.name) == (used.kind, used.name) && reads_change(it));
+            if reads(pod)
+                && pods().all(|(other, pod)| is_kept_job(other) || !reads(pod))
+                && new.on_change(&used) != Some(Some(OnChange::Ignore))
+            {
                 let advice = format!("give the Job another name, or the ConfigMap the annotation {}: ignore", ON_CHANGE.0);
                 findings
                     .add("spec.manifests", format!("ConfigMap/{} would change, but {} would not run again: {advice}", used.name, job.id));

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors;
+use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::old_pods::{holding_volumes, is_serving};
@@ -57,11 +58,21 @@ impl TenantWork<'_> {
         let old = self.live(id).filter(|_| id.kind == "Service" && body["spec"]["clusterIP"] != "None")?.managed.to_value();
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
         let stale = self.stale(Part::Workloads, rendered);
-        let serves = |id, live| self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| is_serving(ns, id, live)));
+        let serves = |id: &ObjectId, live: &LiveObject| {
+            self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| is_serving(ns, id, live)))
+        };
         let is_renamed = stale.iter().any(|(id, live)| scales(&id.kind) && serves(id, live) && loses(&live.managed.to_value()));
         let may_leave = may_leave_pods(&old, body);
-        let mut selected = rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind) && selects(body, &workload.body));
-        let awaited = selected.find(|workload| {
+        let workloads = || rendered.part(Part::Workloads).filter(|workload| scales(&workload.id.kind));
+        let selected = || workloads().filter(|workload| selects(body, &workload.body));
+        let leaves_pods = workloads().any(|it| loses(&it.body) && self.live(&it.id).is_some_and(|live| serves(&it.id, &live)));
+        if leaves_pods
+            && selected().all(|it| self.live(&it.id).is_some_and(|live| !live.wants_pods))
+            && let Some(idle) = selected().next()
+        {
+            return Some(format!("{id} keeps its old pods, because {} is scaled to zero", idle.id));
+        }
+        let awaited = selected().find(|workload| {
             (is_renamed && self.live(&workload.id).is_none_or(|live| live.not_ready.is_some()))
                 || (may_leave && self.has_old_pods_beside_new(rendered, workload))
         })?;
