@@ -199,10 +199,52 @@ fn a_version_is_tried_only_if_a_workload_that_it_has_changed_has_pods() {
             }
         });
         let (cluster, rendered) = (store.read(), Rendered { parts: [(Part::Workloads, manifests.into())].into(), ..Rendered::default() });
-        observe::is_scaled_to_zero(&cluster, &cluster.namespaces[NAME], &rendered)
+        observe::proof::is_scaled_to_zero(&cluster, &cluster.namespaces[NAME], &rendered)
     };
     assert!(is_untried([("db", 1, 0), ("web", 0, 5)]) && is_untried([("db", 0, 0), ("web", 0, 0)]));
     assert!(!is_untried([("db", 1, 5), ("web", 0, 5)]) && !is_untried([("db", 1, 0), ("web", 0, 0)]));
+}
+
+#[test]
+fn suspended_jobs_and_idle_readers_prove_no_version() {
+    // Each object is a kind, its spec, and the minute of its last change. The version came in minute 5.
+    let judge = |objects: &[(&str, Value, u32)]| {
+        let store = store();
+        let metadata = |name: &str, minute: u32| {
+            let managed = json!([{"manager": MANAGER, "operation": "Apply", "time": format!("2026-03-01T12:0{minute}:00Z")}]);
+            json!({"name": name, "namespace": NAME, "resourceVersion": "1", "managedFields": managed})
+        };
+        put(&store, NAMESPACE, json!({"metadata": metadata(NAME, 5)}));
+        let manifests = objects.iter().enumerate().map(|(number, (kind, spec, minute))| {
+            let (name, api_version) = (
+                format!("o{number}"),
+                if kind.ends_with("Job") {
+                    "batch/v1"
+                } else if *kind == "ConfigMap" {
+                    "v1"
+                } else {
+                    "apps/v1"
+                },
+            );
+            let id = ObjectId { api_version: api_version.to_owned(), kind: (*kind).to_owned(), name: name.clone() };
+            let watched = store.add(Kind { api_version: id.api_version.clone(), kind: id.kind.clone() }).unwrap_or(DEPLOYMENT);
+            put(&store, watched, json!({"metadata": metadata(&name, *minute), "spec": spec}));
+            Manifest { id, body: json!({"spec": spec}) }
+        });
+        let parts = [(Part::Workloads, manifests.collect())].into();
+        let ceded = vec![roadstead_class::CededField { object: "Job/o1".to_owned(), path: ["spec", "suspend"].map(str::to_owned).into() }];
+        let (cluster, rendered) = (store.read(), Rendered { parts, ceded, ..Rendered::default() });
+        let ns = &cluster.namespaces[NAME];
+        observe::proof::is_scaled_to_zero(&cluster, ns, &rendered)
+            || observe::proof::has_open_job(&cluster, ns, &rendered, &stopped_tenant())
+    };
+    let (web, suspended) = (("Deployment", json!({"replicas": 1}), 0), json!({"suspend": true}));
+    for kind in ["Job", "CronJob"] {
+        assert_eq!([0, 5].map(|minute| judge(&[web.clone(), (kind, suspended.clone(), minute)])), [false, true], "{kind}");
+    }
+    let reader = |replicas: u32| json!({"replicas": replicas, "template": {"spec": {"containers": [{"envFrom": [{"configMapRef": {"name": "o1"}}]}]}}});
+    let with_reader = |replicas| judge(&[web.clone(), ("ConfigMap", json!({}), 5), ("Deployment", reader(replicas), 0)]);
+    assert_eq!([0, 1].map(with_reader), [true, false]);
 }
 
 /// A tenant whose role is `Stopped`.

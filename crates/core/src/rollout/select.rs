@@ -80,8 +80,8 @@ pub fn select_with_retry(
                 reached += 1;
                 best = best.min(condition);
                 has_canary |= matches!(condition, Condition::Healthy | Condition::Delayed);
-            } else if is_repeated && was_taken_back(state, &tenant, version) {
-                // No other tenant takes its place: the version may have broken this one.
+            } else if is_repeated && canaries.is_empty() && was_taken_back(state, &tenant, version) {
+                // No other tenant takes its place: the version may have broken this one, and runs nowhere.
                 (reached, has_canary) = (reached + 1, true);
             }
             false

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use futures::future::{try_join, try_join_all};
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
-use kube::Api;
 use kube::api::ListParams;
-use roadstead_class::Rendered;
+use kube::{Api, ResourceExt};
+use roadstead_class::{Rendered, TENANT_LABEL};
 use serde_json::Value;
 
 use super::left_behind::first_of;
@@ -29,6 +29,7 @@ pub(super) async fn provided(work: &TenantWork<'_>) -> Result<Vec<(&'static str,
     let (claims, all) = (Api::<PersistentVolumeClaim>::namespaced(client(), &work.namespace), ListParams::default());
     let namespace = call("the tenant's namespace", namespaces.get_metadata(&work.namespace));
     let (namespace, claims) = try_join(namespace, call("the tenant's claims", claims.list(&all))).await?;
+    let claims: Vec<_> = claims.into_iter().filter(|claim| claim.labels().contains_key(TENANT_LABEL)).collect();
     let bound = claims.iter().filter_map(|claim| claim.spec.as_ref()?.volume_name.as_deref());
     let bound = try_join_all(bound.map(|name| call_opt("the tenant's PersistentVolumes", volumes.get_metadata(name)))).await?;
     let bound = bound.into_iter().flatten().map(|volume| ("PersistentVolume", volume.metadata));
@@ -61,7 +62,8 @@ pub(super) fn in_provided<'a>(objects: impl Iterator<Item = (&'a str, &'a Object
         // An administrator may have created a PersistentVolume with `kubectl`.
         let counts = |manager: &str| if kind == "PersistentVolume" { EDITORS.contains(&manager) } else { manager.starts_with(KUBECTL) };
         let paths = set_by_others(object).filter(|(manager, _)| counts(manager)).filter_map(|(_, path)| shown(&path));
-        edited.extend(paths.map(|path| format!("{kind}:{path}")));
+        // A claim in the target requests the real size of the original.
+        edited.extend(paths.filter(|path| path != "spec.resources").map(|path| format!("{kind}:{path}")));
     }
     Some(format!("fields that `kubectl` has set are not copied: {}", first_of(&Vec::from_iter(edited))?))
 }

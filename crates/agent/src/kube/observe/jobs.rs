@@ -25,18 +25,6 @@ pub(super) fn refused_job(ns: &NamespaceState, job: &str) -> Option<String> {
     ns.pod_errors.get(job).filter(|_| ns.pods.values().all(|pod| *pod.owner != *job)).map(|why| format!("{job}: {why}"))
 }
 
-/// Whether one of a tenant's Jobs has yet to complete. A Job that the class suspends counts only if others may release it, and
-/// have done so or the tenant's version has brought it.
-pub(super) fn has_open_job(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
-    // The agent marks each new version in the namespace before it changes a workload.
-    let version_at = ns.object.as_ref().map_or(0, |object| object.live.changed_at);
-    rendered.part(Part::Workloads).filter(|job| job.id.kind == "Job").any(|job| {
-        let Some(live) = cluster.object(ns, &job.id).filter(|live| !live.is_complete()) else { return false };
-        let is_ceded = rendered.ceded_of(&job.id).any(|ceded| ceded.path == ["spec", "suspend"]);
-        job.body["spec"]["suspend"] != true || (is_ceded && (!live.stopped || live.changed_at >= version_at))
-    })
-}
-
 /// The CronJob of a Job, and the Job's scheduled time in Unix seconds. The name of such a Job ends in that time, in minutes.
 pub(super) fn as_run(job: &str) -> Option<(&str, i64)> {
     /// From the year 2019 on. Other numbers, such as a date or Unix seconds, are part of another Job's own name.

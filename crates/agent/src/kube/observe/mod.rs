@@ -25,11 +25,12 @@ pub(crate) mod failed_pods;
 pub(crate) mod stop_risks;
 pub(crate) mod jobs;
 mod parts;
+pub(super) mod proof;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use roadstead_class::{Manifest, Rendered, SecretPlan, SecretSource, reads, scales};
+use roadstead_class::{Rendered, SecretPlan, SecretSource};
 use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::intent::{Role, VolumeIntent};
 use roadstead_core::migration::{Side, Stage};
@@ -109,8 +110,9 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
     seen.warning = rendered.and_then(|it| old_pods::warning(cluster, ns, it, true).or_else(|| unread::warning(cluster, ns, it)));
-    seen.is_version_unproven = seen.warning.is_some() || rendered.is_some_and(|rendered| jobs::has_open_job(cluster, ns, rendered));
-    seen.is_scaled_to_zero = rendered.is_some_and(|rendered| is_scaled_to_zero(cluster, ns, rendered));
+    seen.is_version_unproven =
+        seen.warning.is_some() || rendered.is_some_and(|rendered| proof::has_open_job(cluster, ns, rendered, &desired.intent));
+    seen.is_scaled_to_zero = rendered.is_some_and(|rendered| proof::is_scaled_to_zero(cluster, ns, rendered));
     seen.time_to_prove = rendered.map(Rendered::time_to_prove).unwrap_or_default();
     seen.stop_obstacle = stop_risks::of_move(cluster, ns, rendered, stopped);
     seen.warning = seen.warning.take().or_else(|| rendered?.secrets.iter().find_map(|plan| differences::kept_copy(cluster, ns, plan)));
@@ -150,29 +152,6 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         seen.parts.insert(Part::Secrets, PartSeen::Differs);
     }
     if comparison.lookups.is_empty() { Ok(seen) } else { Err(comparison.lookups) }
-}
-
-/// Whether no pod tries the tenant's version. These workloads are scaled to zero or suspended: those that have changed with the version,
-/// or else those that read an object that has, or else all.
-pub(super) fn is_scaled_to_zero(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
-    // The agent marks each new version in the namespace before it changes a workload.
-    let version_at = ns.object.as_ref().map_or(0, |object| object.live.changed_at);
-    let has_changed = |manifest: &Manifest| cluster.object(ns, &manifest.id).is_some_and(|live| live.changed_at >= version_at);
-    let data: Vec<&Manifest> =
-        rendered.part(Part::Workloads).chain(rendered.secrets.iter().map(|plan| &plan.manifest)).filter(|it| has_changed(it)).collect();
-    let are_idle = |is_tried: &dyn Fn(&Manifest) -> bool| {
-        let tried = rendered.part(Part::Workloads).filter(|manifest| is_tried(manifest));
-        let idle =
-            tried.filter_map(|it| cluster.object(ns, &it.id).map(|live| if scales(&it.id.kind) { !live.wants_pods } else { live.stopped }));
-        idle.reduce(|all, one| all && one)
-    };
-    let reads_change = |workload: &Manifest| data.iter().any(|object| reads(workload, &object.id));
-    let suspended = || are_idle(&|it| it.id.kind == "CronJob" && has_changed(it)).filter(|idle| *idle);
-    are_idle(&|it| scales(&it.id.kind) && has_changed(it))
-        .or_else(|| are_idle(&|it| scales(&it.id.kind) && reads_change(it)))
-        .or_else(suspended)
-        .or_else(|| are_idle(&|it| scales(&it.id.kind)))
-        .unwrap_or(false)
 }
 
 /// A hash of everything that a tenant is compared with: its rendering, and the originals of its copied secrets.

@@ -74,11 +74,11 @@ async fn follow_earlier_moves(client: &Client) -> Result<(), Failure> {
     let is_crowded =
         |it: &v1::Cluster| it.status.as_ref().zip(it.spec.as_ref()).is_some_and(|(status, spec)| status.tenants > spec.high_water);
     let mut open = client.migrations("", false).await?;
+    open.retain(|it| it.stage() != v1::MigrationStage::RollBack && !it.options.as_ref().is_some_and(|options| options.hold));
     let is_named_crowded = |name: &String| clusters.iter().any(|cluster| cluster.name == *name && is_crowded(cluster));
     if let Some(v1::Migration { tenant, target, .. }) = open.iter().find(|it| it.reverse && !is_done(it) && is_named_crowded(&it.target)) {
         return Err(Failure::failed(format!("tenant/{tenant} returns to {target}")).hint(format!("see why: roadstead events {tenant}")));
     }
-    open.retain(|it| is_named_crowded(&it.source) && it.stage() != v1::MigrationStage::RollBack && (!is_done(it) || it.in_trouble));
-    open.retain(|it| !it.options.as_ref().is_some_and(|options| options.hold));
+    open.retain(|it| is_named_crowded(&it.source) && (!is_done(it) || it.in_trouble));
     until_moved(client, open, &mut Display::new(true, false), None).await.1
 }
