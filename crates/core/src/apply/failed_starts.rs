@@ -21,6 +21,17 @@ impl Applier<'_> {
         }
     }
 
+    /// Keeps the old volumes of a tenant that is hibernated or deleted while it starts in its target. Its start may have been about to fail.
+    pub(super) fn record_interrupted_start(&mut self, before: Option<&Tenant>, tenant: &Tenant) {
+        let should_run = |tenant: &Tenant| tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted();
+        let is_starting = |moving: Moving| moving.stage == Stage::Activate && !moving.is_return && !moving.is_running();
+        let was_starting = before.is_some_and(|before| should_run(before) && matches!(before.phase, Phase::Moving(it) if is_starting(it)));
+        let is_interrupted = was_starting && !should_run(tenant) && self.state.level() >= FeatureLevel::LATE_STARTS;
+        if let Some(record) = self.state.migration_of(tenant.id).filter(|record| is_interrupted && record.soak_end == SoakEnd::OnTime) {
+            self.keep_migration(tenant.id, Migration { soak_end: SoakEnd::AfterStart, ..record.clone() });
+        }
+    }
+
     /// Call this when a migration's tenant has become ready. If the tenant has returned because it did not start, the cluster that it has
     /// left is the likely cause, unless the tenant was changed on its way back.
     pub(super) fn record_start(&mut self, tenant: &Tenant, moving: &Moving, record: &Migration) {

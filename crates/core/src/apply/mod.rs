@@ -318,6 +318,7 @@ impl<'a> Applier<'a> {
         let after = Arc::new(tenant);
         self.state.put_tenant(before.as_deref(), &after, &history);
         self.follow_planned_move(after.id, Some(&after));
+        self.record_interrupted_start(before.as_deref(), &after);
         self.interrupt_soak(before.as_deref(), &after);
         self.fail_rescued_member(before.as_deref(), &after);
         self.await_started_member(before.as_deref(), &after);

@@ -221,3 +221,11 @@ fn a_tenant_that_fails_soon_after_it_was_woken_and_ready_returns() {
     report_waiting(&mut fleet);
     assert_eq!((pass(&mut fleet, 1), pass(&mut fleet, 601)), (Stage::Soak, Stage::Quiesce));
 }
+
+#[test]
+fn a_tenant_that_is_hibernated_while_it_starts_keeps_its_old_volumes() {
+    let mut fleet = at_stage(Stage::Activate);
+    desire(&mut fleet, Desired::Hibernated);
+    observe(&mut fleet, Side::Target, Stopped);
+    assert_eq!((pass(&mut fleet, 1), pass(&mut fleet, 3600)), (Stage::Soak, Stage::Soak));
+}
