@@ -8,6 +8,7 @@
 use super::{Migration, Missing, Moving, SoakEnd, Stage, Step, Waits, was_changed_in};
 use crate::command::FeatureLevel;
 use crate::history::EventKind;
+use crate::id::ClusterId;
 use crate::observed::{RISKY_STOP, Trouble, TroubleKind};
 use crate::state::State;
 use crate::tenant::{Desired, Phase, Tenant};
@@ -95,9 +96,21 @@ pub(super) fn awaits_start(state: &State, tenant: &Tenant, soak_end: SoakEnd, no
     }
 }
 
-/// [`awaits_start`] for the source of a tenant's migration.
+/// [`awaits_start`] for the source of a tenant's migration. A hibernated tenant also waits while its class fails in the target.
 pub(crate) fn source_awaits_start(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
-    with_way_back(state, tenant).is_some_and(|(_, record)| awaits_start(state, tenant, record.soak_end, now))
+    with_way_back(state, tenant).is_some_and(|(moving, record)| {
+        let is_due = record.soak_end == SoakEnd::OnTime && now >= record.stage_since.after(record.soak());
+        let is_untried = tenant.spec.desired != Desired::Running && !tenant.phase.is_deleted();
+        awaits_start(state, tenant, record.soak_end, now) || (is_due && is_untried && class_fails_in(state, tenant, moving.target.cluster))
+    })
+}
+
+/// Whether another tenant of a tenant's class has moved into a cluster, and may return because it does not run there.
+fn class_fails_in(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
+    let troubled = state.migrations().filter(|(id, _)| state.trouble_of(*id).is_some()).filter_map(|(id, _)| state.tenant_by_id(id));
+    troubled
+        .filter(|other| other.spec.class == tenant.spec.class && is_unready(state, other))
+        .any(|other| starting(state, &other).or_else(|| failing(state, &other)).is_some_and(|(moving, _)| moving.target.cluster == cluster))
 }
 
 /// The next step of a tenant that [`may_return_from_soak`]; `None` if the usual rules of the soak time apply.

@@ -236,6 +236,20 @@ fn an_automatic_plan_keeps_the_old_volumes_of_a_hibernated_tenant_unless_its_cla
 }
 
 #[test]
+fn the_soak_time_of_a_hibernated_tenant_does_not_end_while_its_class_fails_to_start_in_its_target() {
+    let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);
+    fleet.must(Ask::UpdateTenant { spec: Box::new(TenantSpec { desired: Desired::Hibernated, ..spec("b") }), expected: None });
+    move_to_c1(&mut fleet, "b");
+    arrive_stopped(&mut fleet);
+    move_to_c1(&mut fleet, "a");
+    carry(&mut fleet, "a", Stage::Activate);
+    for (trouble, step) in [(Some((TroubleKind::Waits, "a pod is not ready")), Err(Waits::FailedStart)), (None, Ok(Step::CleanUp))] {
+        fleet.report_facts("a", &[], trouble);
+        assert_eq!(next_step(&fleet.state, &fleet.tenant("b"), fleet.time.after(Millis::from_secs(2 * 86_400))), Some(step));
+    }
+}
+
+#[test]
 fn a_hibernated_tenant_keeps_its_old_volumes_if_its_class_fails_in_its_target() {
     for moves_first in [true, false] {
         let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0")]);

@@ -42,6 +42,7 @@ impl Rebalance {
             out(
                 "no tenant would move: no cluster is above its high-water mark, or the tenants of such clusters fit nowhere else or are moving\n",
             );
+            warn_of_crowded(&client).await?;
             return if self.watch { follow_earlier_moves(&client).await } else { Ok(()) };
         }
         for planned in &moves {
@@ -53,6 +54,9 @@ impl Rebalance {
         out(&format!("tenants: {} {verb}, with at most {}\n", moves.len(), bytes_and_price(bytes, price)));
         for warning in &warnings {
             print_note!("warning: {warning}");
+        }
+        if !self.dry_run {
+            warn_of_crowded(&client).await?;
         }
         if !self.watch {
             return Ok(());
@@ -66,6 +70,22 @@ impl Rebalance {
         });
         until_moved(&client, begun.collect(), &mut Display::new(true, false), None).await.1
     }
+}
+
+/// Names the clusters that are above their mark even when all moves out of them have ended.
+async fn warn_of_crowded(client: &Client) -> Result<(), Failure> {
+    let migrations = client.migrations("", false).await?;
+    for v1::Cluster { name, spec, status, .. } in client.clusters(false).await? {
+        let leaves = |it: &&v1::Migration| *(if it.stage() == v1::MigrationStage::RollBack { &it.target } else { &it.source }) == name;
+        let left = (status.unwrap_or_default().tenants as usize).saturating_sub(migrations.iter().filter(leaves).count());
+        let mark = spec.unwrap_or_default().high_water;
+        if left > mark as usize {
+            print_note!(
+                "warning: cluster/{name} stays above its high-water mark of {mark}, with {left} tenants; add room, or raise the marks"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Follows the unfinished and troubled moves out of clusters above their mark, which an interrupted command may have begun. Held moves wait for an operator.

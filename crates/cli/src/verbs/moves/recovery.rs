@@ -19,7 +19,7 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// Gives moved tenants that have a trouble, or whose cluster is silent, [`TIME_TO_RECOVER`]. `sources` has the cluster that each has left.
 ///
 /// # Errors
-/// One of them returns, or has not recovered although no change since its move explains that.
+/// One of them returns, or has not recovered and still has its old volumes.
 pub(crate) async fn check_moved_run(client: &Client, sources: BTreeMap<String, String>) -> Result<(), Failure> {
     let (begun, doubtful) = (Instant::now(), in_doubt(client, &sources.keys().cloned().collect()).await?);
     if doubtful.is_empty() {
@@ -34,8 +34,8 @@ pub(crate) async fn check_moved_run(client: &Client, sources: BTreeMap<String, S
         let (name, source) = (&it.tenant, &sources[&it.tenant]);
         let message = match left.contains(name) {
             _ if it.target == *source && it.stage() != v1::MigrationStage::RollBack => format!("tenant/{name} returns to {source}"),
-            true if it.in_trouble || it.unready || it.reverse => format!("tenant/{name} is not ready after its move"),
-            _ => continue,
+            true => format!("tenant/{name} is not ready after its move"),
+            false => continue,
         };
         return Err(Failure::failed(message).hint(format!("keep its old cluster; `roadstead describe migration {name}` shows what to do")));
     }
