@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
+use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
-use roadstead_class::{Manifest, Rendered, SecretSource, scales};
+use roadstead_class::{Manifest, Rendered, SecretSource, TENANT_LABEL, scales};
 use roadstead_core::intent::{CopyIntent, Role};
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
@@ -93,6 +94,7 @@ async fn before_copy(
             let foreign =
                 |cluster: &ClusterState| Some(foreign_work(cluster, cluster.namespaces.get(&namespace_of(desired))?)?.to_string());
             checks.push(Ok(Vec::from_iter(foreign(&writer.store.read()))));
+            checks.push(foreign_cron_jobs(writer, desired).await);
             if desired.intent.role == Role::Run {
                 checks.push(TenantWork::new(writer, desired).exec_refusal().await.map(Vec::from_iter));
             }
@@ -103,6 +105,25 @@ async fn before_copy(
         }
     }
     checks
+}
+
+async fn foreign_cron_jobs(writer: &Writer, desired: &DesiredTenant) -> Found {
+    let api: Api<CronJob> = Api::namespaced(writer.client.clone(), &namespace_of(desired));
+    Ok(call("the tenant's CronJobs", api.list(&ListParams::default())).await?.iter().filter_map(writes_after_move).collect())
+}
+
+/// Why a CronJob that others have created would change the old volumes. No stop suspends it, and the watches know only labelled ones.
+fn writes_after_move(cron_job: &CronJob) -> Option<String> {
+    let spec = &json!(cron_job)["spec"];
+    let mut volumes = spec["jobTemplate"]["spec"]["template"]["spec"]["volumes"].as_array()?.iter();
+    let writes = volumes.any(|volume| volume["persistentVolumeClaim"].is_object() && volume["persistentVolumeClaim"]["readOnly"] != true);
+    let is_foreign = !cron_job.labels().contains_key(TENANT_LABEL) && cron_job.owner_references().is_empty();
+    (writes && is_foreign && spec["suspend"] != true).then(|| {
+        format!(
+            "CronJob/{} is not in the class, and would go on using the old volumes: suspend it, or add it to the class",
+            cron_job.name_any()
+        )
+    })
 }
 
 async fn unreachable_relay(settings: &MoveSettings, copy: &CopyIntent) -> Found {
@@ -254,4 +275,21 @@ fn missing_templates(writer: &Writer, desired: &DesiredTenant, rendered: &Render
         SecretSource::Generate { .. } | SecretSource::Texts | SecretSource::Given(_) => None,
     });
     missing.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hand_made_cron_job_with_a_volume_is_an_obstacle_until_it_is_suspended() {
+        let is_obstacle = |suspend: bool, labels: Value| {
+            let pod = json!({"containers": [], "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]});
+            let spec = json!({"schedule": "* * * * *", "suspend": suspend, "jobTemplate": {"spec": {"template": {"spec": pod}}}});
+            let cron_job = serde_json::from_value(json!({"metadata": {"name": "hand", "labels": labels}, "spec": spec}));
+            writes_after_move(&cron_job.expect("a CronJob")).is_some()
+        };
+        assert!(is_obstacle(false, json!({})));
+        assert!(!is_obstacle(true, json!({})) && !is_obstacle(false, json!({TENANT_LABEL: "1"})));
+    }
 }

@@ -73,7 +73,7 @@ pub(super) async fn find(
         listed => listed,
     };
     let slices = ApiResource::erase::<EndpointSlice>(&());
-    let lists = try_join_all(kinds.iter().map(|kind| permitted(kind)));
+    let lists = try_join_all(kinds.iter().map(&permitted));
     let (lists, slices, provided, ()) = try_join4(lists, permitted(&slices), edits::provided(work), custom.update(work, is_final)).await?;
     let listed = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), one)));
     let owners = custom.unlisted_owners(listed().map(|(_, one)| one));
