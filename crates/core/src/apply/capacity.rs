@@ -292,8 +292,14 @@ pub(super) fn check_no_orders(state: &State, pool: &Name) -> Result<(), Rejectio
 }
 
 /// Rejects the deletion of a rented cluster that has namespaces of unknown tenants, because their volumes would be deleted with it.
+/// The deletion of an own cluster tells scripts that its machines may go, so it is rejected too while its agent reports.
 pub(super) fn check_no_orphans(state: &State, cluster: &Cluster) -> Result<(), Rejection> {
     let orphans = state.orphan_count(cluster.id);
+    if orphans > 0 && cluster.rented.is_none() && !cluster.silent && state.level() >= FeatureLevel::COMPLETE_DRAINS {
+        let problem =
+            format!("it has {orphans} orphans, which may run; save their data and delete their namespaces first, or add --forget");
+        return Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem));
+    }
     if cluster.rented.is_none() || orphans == 0 {
         return Ok(());
     }

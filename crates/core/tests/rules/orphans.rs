@@ -3,8 +3,9 @@
 use super::common::*;
 use super::restore_fleet::{report_rest, restore};
 use roadstead_core::id::TenantId;
+use roadstead_core::observed::ClusterInfo;
 use roadstead_core::orphans::OrphansReport;
-use roadstead_core::request::Ask;
+use roadstead_core::request::{Ask, Observation};
 use roadstead_core::schedule::describe_reason;
 
 fn report_orphans(fleet: &mut Fleet, orphans: &[(&str, TenantId)]) {
@@ -39,4 +40,13 @@ fn an_orphan_that_no_restore_has_caused_holds_no_tenant_back() {
     report_orphans(&mut fleet, &[("a", TenantId(7))]);
     fleet.place("a");
     assert!(is_placed(&fleet, "a"));
+}
+
+#[test]
+fn a_cluster_whose_agent_reports_orphans_is_deleted_only_by_forgetting_it() {
+    let mut fleet = Fleet::at_newest_level();
+    let info = Some(ClusterInfo { orphans: 1, ..ClusterInfo::default() });
+    fleet.must(Ask::Observe(Box::new(Observation { report: report("c0", None, Vec::new()), tenants: Vec::new(), info })));
+    assert!(fleet.refused(Ask::DeleteCluster { name: name("c0"), forget: false }).to_string().contains("it has 1 orphans"));
+    fleet.must(Ask::DeleteCluster { name: name("c0"), forget: true });
 }

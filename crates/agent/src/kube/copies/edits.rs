@@ -10,7 +10,7 @@ use kube::{Api, ResourceExt};
 use roadstead_class::{Rendered, TENANT_LABEL};
 use serde_json::Value;
 
-use super::left_behind::first_of;
+use super::listing::first_of;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::object::managed_fields::{KUBECTL, MANAGER};

@@ -19,15 +19,13 @@ use roadstead_class::{PROVIDED, Rendered};
 use roadstead_core::intent;
 
 use super::edits;
-use super::listing::{CustomObjects, list};
+use super::listing::{CustomObjects, MAX_NAMED, first_of, list};
 use crate::copier::killed_note;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::record::Record;
 
-/// The maximum number of objects that a note names.
-const MAX_NAMED: usize = 5;
 /// The maximum number of notes about objects that the class does not list.
 const MAX_NOTES: usize = 5;
 /// The kinds whose objects are gone in the last round.
@@ -176,9 +174,4 @@ pub(super) fn foreign_objects<'a>(
     let (whole, rest) = left.split_at(left.len().min(MAX_NAMED * (MAX_NOTES - 1)));
     let named = whole.chunks(MAX_NAMED).chain([rest]).filter_map(first_of);
     named.map(|names| format!("objects that the class does not list are not copied: {names}")).collect()
-}
-
-pub(super) fn first_of(names: &[String]) -> Option<String> {
-    let more = if names.len() > MAX_NAMED { format!(", and {} more", names.len() - MAX_NAMED) } else { String::new() };
-    Some(names.chunks(MAX_NAMED).next()?.join(", ") + &more)
 }

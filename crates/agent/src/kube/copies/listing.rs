@@ -13,6 +13,8 @@ use crate::kube::actions::TenantWork;
 use crate::kube::custom_kinds;
 use crate::kube::requests::call;
 
+/// The maximum number of objects that a note names.
+pub(super) const MAX_NAMED: usize = 5;
 /// The maximum number of custom kinds that are listed at the same time.
 const MAX_LISTS: usize = 16;
 /// The time after which custom resources are listed again. The last round always lists them.
@@ -25,6 +27,12 @@ pub(super) async fn list(work: &TenantWork<'_>, kind: &ApiResource) -> Result<Ve
     let api = Api::<DynamicObject>::namespaced_with(work.writer.client.clone(), &work.namespace, kind);
     let listed = call(&format!("the tenant's {}", kind.plural), api.list_metadata(&ListParams::default())).await?;
     Ok(listed.items.into_iter().map(|one| one.metadata).collect())
+}
+
+/// The first [`MAX_NAMED`] of these names, for a note; `None` without names.
+pub(super) fn first_of(names: &[String]) -> Option<String> {
+    let more = if names.len() > MAX_NAMED { format!(", and {} more", names.len() - MAX_NAMED) } else { String::new() };
+    Some(names.chunks(MAX_NAMED).next()?.join(", ") + &more)
 }
 
 /// The custom resources in a tenant's namespace. A cluster may serve hundreds of kinds, so they are not listed in every round.

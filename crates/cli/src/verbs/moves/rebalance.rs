@@ -33,7 +33,7 @@ impl Rebalance {
     /// Plans the moves and begins them.
     ///
     /// # Errors
-    /// The call fails, or with `--watch`, a tenant does not move.
+    /// The call fails, or with `--watch`, a tenant does not move or a cluster stays above its mark.
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.connect()?;
         let request = v1::RebalanceRequest { request_id: request_id(), dry_run: self.dry_run };
@@ -42,8 +42,10 @@ impl Rebalance {
             out(
                 "no tenant would move: no cluster is above its high-water mark, or the tenants of such clusters fit nowhere else or are moving\n",
             );
-            warn_of_crowded(&client).await?;
-            return if self.watch { follow_earlier_moves(&client).await } else { Ok(()) };
+            if self.watch {
+                follow_earlier_moves(&client).await?;
+            }
+            return check_marks(&client, self.watch).await;
         }
         for planned in &moves {
             out(&format!("tenant/{}: {}\n", planned.tenant, planned.why));
@@ -55,11 +57,8 @@ impl Rebalance {
         for warning in &warnings {
             print_note!("warning: {warning}");
         }
-        if !self.dry_run {
-            warn_of_crowded(&client).await?;
-        }
         if !self.watch {
-            return Ok(());
+            return if self.dry_run { Ok(()) } else { check_marks(&client, false).await };
         }
         let begun = moves.into_iter().map(|planned| v1::Migration {
             tenant: planned.tenant,
@@ -68,23 +67,27 @@ impl Rebalance {
             stage: v1::MigrationStage::Queued.into(),
             ..v1::Migration::default()
         });
-        until_moved(&client, begun.collect(), &mut Display::new(true, false), None).await.1
+        until_moved(&client, begun.collect(), &mut Display::new(true, false), None).await.1?;
+        check_marks(&client, true).await
     }
 }
 
-/// Names the clusters that are above their mark even when all moves out of them have ended.
-async fn warn_of_crowded(client: &Client) -> Result<(), Failure> {
+/// Names the clusters that are above their mark even when all moves out of them have ended. With `fails`, such a cluster is a failure.
+async fn check_marks(client: &Client, fails: bool) -> Result<(), Failure> {
     let migrations = client.migrations("", false).await?;
-    for v1::Cluster { name, spec, status, .. } in client.clusters(false).await? {
+    let crowded = client.clusters(false).await?.into_iter().filter_map(|v1::Cluster { name, spec, status, .. }| {
         let leaves = |it: &&v1::Migration| *(if it.stage() == v1::MigrationStage::RollBack { &it.target } else { &it.source }) == name;
-        let left = (status.unwrap_or_default().tenants as usize).saturating_sub(migrations.iter().filter(leaves).count());
-        let mark = spec.unwrap_or_default().high_water;
-        if left > mark as usize {
-            print_note!(
-                "warning: cluster/{name} stays above its high-water mark of {mark}, with {left} tenants; add room, or raise the marks"
-            );
-        }
+        let (left, mark) = ((status?.tenants as usize).saturating_sub(migrations.iter().filter(leaves).count()), spec?.high_water);
+        (left > mark as usize).then(|| format!("cluster/{name} stays above its high-water mark of {mark}, with {left} tenants"))
+    });
+    let message = crowded.collect::<Vec<_>>().join("; ");
+    if message.is_empty() {
+        return Ok(());
     }
+    if fails {
+        return Err(Failure::failed(message).hint("`roadstead move TENANT --dry-run` shows what keeps a tenant where it is"));
+    }
+    print_note!("warning: {message}");
     Ok(())
 }
 
