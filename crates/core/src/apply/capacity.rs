@@ -296,8 +296,7 @@ pub(super) fn check_no_orders(state: &State, pool: &Name) -> Result<(), Rejectio
 pub(super) fn check_no_orphans(state: &State, cluster: &Cluster) -> Result<(), Rejection> {
     let orphans = state.orphan_count(cluster.id);
     if orphans > 0 && cluster.rented.is_none() && !cluster.silent && state.level() >= FeatureLevel::COMPLETE_DRAINS {
-        let problem =
-            format!("it has {orphans} orphans, which may run; save their data and delete their namespaces first, or add --forget");
+        let problem = format!("it has {orphans} orphans, which may run; save their data and delete their namespaces first, or forget it");
         return Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem));
     }
     if cluster.rented.is_none() || orphans == 0 {

@@ -163,7 +163,7 @@ pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     Err(Failure::failed(message).hint(format!("`roadstead plan show {name}` has the reasons; a new plan starts from the present state")))
 }
 
-/// Fails if a plan that is done has left tenants that it did not foresee, a failover has left them all, or with `require_empty` any orphan or tenant that is not deleted.
+/// Fails if a plan that is done has left tenants that it did not foresee, or with `require_empty` any orphan or tenant that is not deleted.
 pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<(), Failure> {
     let (name, cluster, status) = (&plan.name, plan.spec.clone().unwrap_or_default().cluster, plan.status.clone().unwrap_or_default());
     if require_empty && status.remaining.is_none() {
@@ -178,8 +178,7 @@ pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<()
     let Some(left) = status.remaining.filter(|left| *left > 0) else { return Ok(()) };
     let place = if kind_of(plan) == v1::PlanKind::Failover { format!("of {cluster} stopped") } else { format!("in {cluster}") };
     let message = format!("plan/{name} leaves {} {place}", tenants(left as usize));
-    let has_started_none = kind_of(plan) == v1::PlanKind::Failover && plan.moves.iter().all(|it| it.state() != v1::PlanMoveState::Done);
-    if status.unforeseen == 0 && !require_empty && !has_started_none {
+    if status.unforeseen == 0 && !require_empty {
         print_note!("warning: {message}; with --require-empty, this ends with exit code 1");
         return Ok(());
     }
