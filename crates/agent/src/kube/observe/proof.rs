@@ -13,7 +13,7 @@ fn is_of_version(ns: &NamespaceState, live: &LiveObject) -> bool {
 }
 
 /// Whether one of a tenant's Jobs has yet to complete. A Job that the class suspends counts only if others may release it, and have done so
-/// or the tenant's version has brought it. A move creates all Jobs anew, so it hides which those are.
+/// or the tenant's version has brought it. A move creates all Jobs again, so their age proves nothing then.
 pub(in crate::kube) fn has_open_job(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, intent: &TenantIntent) -> bool {
     rendered.part(Part::Workloads).filter(|job| job.id.kind == "Job").any(|job| {
         let Some(live) = cluster.object(ns, &job.id).filter(|live| !live.is_complete()) else { return false };
