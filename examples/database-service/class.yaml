@@ -1,4 +1,4 @@
-# A database that customers reach with SQL. See docs/database-service.md.
+# A database that customers reach with SQL. See docs/start/database-service.md.
 apiVersion: roadstead.dev/v1
 kind: Class
 metadata: {name: postgres}

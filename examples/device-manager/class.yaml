@@ -1,4 +1,4 @@
-# A console for people, and an MQTT broker for devices. See docs/device-manager.md.
+# A console for people, and an MQTT broker for devices. See docs/start/device-manager.md.
 apiVersion: roadstead.dev/v1
 kind: Class
 metadata: {name: device-manager}

@@ -1,4 +1,4 @@
-# A web application with its own database. See docs/web-application.md.
+# A web application with its own database. See docs/start/web-application.md.
 apiVersion: roadstead.dev/v1
 kind: Class
 metadata: {name: wiki}

@@ -1,6 +1,6 @@
 // Chromium for the tests, and the steps that several tests take in it.
 //
-// UI_FROM_SOURCES=1 serves the page from the checkout, so a change needs no new binary. UPDATE_GOLDEN=1 writes the pictures of docs/ui.md.
+// UI_FROM_SOURCES=1 serves the page from the checkout, so a change needs no new binary. UPDATE_GOLDEN=1 writes the pictures of docs/start/ui.md.
 
 /** @import { Browser, Page } from "playwright-core" */
 import { existsSync } from "node:fs";

@@ -58,7 +58,7 @@ const LANES: [Lane; 3] = [Lane::Computes, Lane::Kubernetes, Lane::Processes];
 const CHECKS: [Check; 22] = [
     Check { name: "rustfmt", what: "formatting", slow: false, lane: Lane::Processes, body: rustfmt },
     Check { name: "purity", what: "allowed dependencies between crates; no I/O, clock or randomness in pure crates", slow: false, lane: Lane::Processes, body: |step, _| purity::check(step) },
-    Check { name: "api-docs", what: "docs/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
+    Check { name: "api-docs", what: "docs/reference/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
     Check { name: "links", what: "links between Markdown pages", slow: false, lane: Lane::Processes, body: |step, _| links::check(step) },
     Check { name: "buf-lint", what: "the protos' style", slow: false, lane: Lane::Processes, body: |step, _| protos::lint(step) },
     Check { name: "buf-breaking", what: "the protos stay compatible", slow: false, lane: Lane::Processes, body: |step, _| protos::breaking(step) },

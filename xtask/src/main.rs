@@ -2,7 +2,7 @@
 //!
 //! Modules in reading order: [`command`] (commands of this workspace), [`step`] (one step: its commands and its outcome), [`summary`] (the results of
 //! all steps), [`tools`] (programs that are not Rust, fetched once into `.tools/`), [`rust_tests`] (test binaries), [`checks`] (the steps of
-//! `cargo xtask test`), [`purity`] (dependencies between crates), [`protos`] (buf), [`mod@reference`] (docs/api.md), [`links`] (between
+//! `cargo xtask test`), [`purity`] (dependencies between crates), [`protos`] (buf), [`mod@reference`] (docs/reference/api.md), [`links`] (between
 //! Markdown pages), [`mod@bench`], [`fuzz`], [`dist`] (what people install), [`clients`] (packages for other languages), [`ui`] (the page of
 //! `roadstead ui`), [`clusters`] (real clusters to try a change by hand).
 
@@ -80,7 +80,7 @@ enum Verb {
     Clients,
     /// Fetch and build the tools that the checks need into `.tools/`.
     Setup,
-    /// Write the generated files that are committed: docs/api.md.
+    /// Write the generated files that are committed: docs/reference/api.md.
     Gen,
     /// Make the current protos the baseline that later versions must stay compatible with.
     ProtoBaseline,

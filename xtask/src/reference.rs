@@ -1,4 +1,4 @@
-//! Generates docs/api.md from the comments of the public protos.
+//! Generates docs/reference/api.md from the comments of the public protos.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,7 +22,7 @@ const FILES: [&str; 9] = [
     "roadstead/v1/admin.proto",
     "roadstead/v1/types.proto",
 ];
-const PAGE: &str = "docs/api.md";
+const PAGE: &str = "docs/reference/api.md";
 
 /// The step `api-docs`: checks that the committed page matches the protos.
 pub(crate) fn check(step: &Step) -> Result<Outcome> {

@@ -9,7 +9,7 @@ use tonic_types::{FieldViolation, StatusExt};
 use crate::document::api_fields::in_document;
 use crate::document::files::BadInput;
 
-/// Exit codes, as docs/cli.md lists them.
+/// Exit codes, as docs/reference/cli.md lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {

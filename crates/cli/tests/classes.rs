@@ -71,7 +71,7 @@ fn render_needs_no_service() {
 
 #[test]
 fn the_class_in_the_documentation_is_valid() {
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/classes.md")).expect("the page");
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/classes.md")).expect("the page");
     let blocks: Vec<&str> = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     let folder = tempfile::tempdir().expect("folder");
     std::fs::create_dir(folder.path().join("shop-3.2")).expect("folder");
@@ -95,7 +95,7 @@ fn the_class_for_each_kind_of_application_is_valid_and_its_page_shows_it() {
         assert!(shown.status.success() && shown.stderr.is_empty(), "{name}: {}", text(&shown.stderr));
         assert!(text(&shown.stdout).contains(expected), "{name}");
         let read = |file: String| std::fs::read_to_string(root.join(file)).expect("the file");
-        assert!(read(format!("docs/{name}.md")).contains(read(file).split_once('\n').expect("a comment").1), "{name}");
+        assert!(read(format!("docs/start/{name}.md")).contains(read(file).split_once('\n').expect("a comment").1), "{name}");
     }
 }
 

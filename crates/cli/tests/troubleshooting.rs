@@ -1,4 +1,4 @@
-//! Checks that the source code contains every message that docs/troubleshooting.md and docs/troubleshooting-clusters.md quote.
+//! Checks that the source code contains every message that docs/reference/troubleshooting.md and docs/reference/troubleshooting-clusters.md quote.
 
 use std::path::Path;
 
@@ -70,7 +70,7 @@ fn every_explained_message_exists() {
         sources(&crates.join(name).join("src"), &mut all);
     }
     let all = all.replace("\\\"", "\"");
-    let page = |name: &str| std::fs::read_to_string(crates.join("../docs").join(name)).expect("the page");
+    let page = |name: &str| std::fs::read_to_string(crates.join("../docs/reference").join(name)).expect("the page");
     let quoted = quoted(&(page("troubleshooting.md") + &page("troubleshooting-clusters.md")));
     assert!(quoted.len() > 50, "{} messages are explained", quoted.len());
     let said = |piece: &String| all.contains(piece.as_str()) || OF_OTHER_PROGRAMS.contains(&piece.as_str());

@@ -1,4 +1,4 @@
-//! Checks the promises to operators that `docs/ARCHITECTURE.md` lists. Each promise has a file, and each violation begins with the
+//! Checks the promises to operators that `docs/internals/architecture.md` lists. Each promise has a file, and each violation begins with the
 //! promise's words.
 //!
 //! The checks state what must be true of states, commands and the answers that operators get. They call the product only to get these

@@ -1,4 +1,4 @@
-//! Installs the image and both charts on a whole cluster, with the commands of docs/installing.md.
+//! Installs the image and both charts on a whole cluster, with the commands of docs/start/installing.md.
 //!
 //! Values adapt the charts to the test bed: it has one node, local volumes, no cluster DNS (see [`roadstead_tests::testbed::serve_dns`]) and no route to Services.
 //! The certificates come from `roadstead pki`. With `CHART_CERTIFICATES=cert-manager`, they come from cert-manager.
