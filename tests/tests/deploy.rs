@@ -1,6 +1,5 @@
 //! Tests of the files in deploy/: they can be parsed, match each other, and use only existing flags and metrics.
 
-#[path = "deploy/alerts.rs"]
 mod alerts;
 
 use std::collections::BTreeSet;

@@ -310,15 +310,9 @@ fn identity(kind: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": IDENTITY}, "type": kind, "data": data})
 }
 
-#[path = "join/entry_sources.rs"]
 mod entry_sources;
-#[path = "join/limits.rs"]
 mod limits;
-#[path = "join/movers.rs"]
 mod movers;
-#[path = "join/shared_disks.rs"]
 mod shared_disks;
-#[path = "join/rights.rs"]
 mod rights;
-#[path = "join/settings.rs"]
 mod settings;

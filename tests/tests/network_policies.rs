@@ -1,7 +1,6 @@
 //! Tests how the agent detects whether its cluster enforces network policies, and which ports `network.open` opens. The test uses a real node, which enforces no policies. To
 //! simulate enforcement, the test adds routing rules to the pods' network namespaces, for all ports that the policies do not allow.
 
-#[path = "network_policies/open_ports.rs"]
 mod open_ports;
 
 use std::path::Path;

@@ -2,19 +2,12 @@
 //! placement to the purge. Meanwhile, agents are killed, an API server restarts, and objects are edited by hand. The agents have the
 //! permissions and the admission policy that `roadstead join` creates.
 
-#[path = "real_clusters/site.rs"]
 mod site;
-#[path = "real_clusters/notes.rs"]
 mod notes;
-#[path = "real_clusters/moving.rs"]
 mod moving;
-#[path = "real_clusters/traffic.rs"]
 mod traffic;
-#[path = "real_clusters/wordpress.rs"]
 mod wordpress;
-#[path = "real_clusters/upgrade.rs"]
 mod upgrade;
-#[path = "real_clusters/certificates.rs"]
 mod certificates;
 
 use std::collections::{BTreeMap, BTreeSet};

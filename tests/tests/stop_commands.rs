@@ -1,12 +1,5 @@
 //! Tests the commands that a class runs in pods during a stop, on a real node. Needs root.
 
-#[path = "interpreter/faults.rs"]
-#[allow(dead_code)] // Other test files use the rest.
-mod faults;
-#[path = "interpreter/world.rs"]
-#[allow(dead_code)] // Other test files use the rest.
-mod world;
-
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -19,7 +12,8 @@ use roadstead_core::reconcile::{Action, Condition, Part};
 use roadstead_core::time::Millis;
 use roadstead_tests::testbed::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster};
 use serde_json::{Value, json};
-use world::{AgentOptions, World, manifest, name, tenant};
+
+use crate::interpreter::world::{AgentOptions, World, manifest, name, tenant};
 
 const HOME: &str = "commands";
 const TENANT: u64 = 50;

@@ -60,7 +60,7 @@ async fn processes_of_a_killed_test_end_and_the_next_test_removes_its_folder() -
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("ids");
     let mut command = std::process::Command::new(std::env::current_exe()?);
-    command.args(["--exact", "processes_of_a_killed_test_end_and_the_next_test_removes_its_folder"]).env(FILE, &file);
+    command.args(["--exact", "testbed::processes_of_a_killed_test_end_and_the_next_test_removes_its_folder"]).env(FILE, &file);
     let mut killed = Process::start("the killed test", &mut command, &folder.path().join("log"))?;
     let written = until("the test has started a control plane", || async { Ok(std::fs::read_to_string(&file)?) }).await?;
     let (its_folder, ids) = written.split_once('\n').context("the file does not name a folder and processes")?;

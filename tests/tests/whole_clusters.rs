@@ -111,7 +111,7 @@ async fn the_next_cluster_removes_what_a_killed_test_left_behind() -> Result<()>
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("cluster");
     let mut command = std::process::Command::new(std::env::current_exe()?);
-    command.args(["--exact", "the_next_cluster_removes_what_a_killed_test_left_behind"]).env(FILE, &file);
+    command.args(["--exact", "whole_clusters::the_next_cluster_removes_what_a_killed_test_left_behind"]).env(FILE, &file);
     let mut killed = Process::start("the killed test", &mut command, &folder.path().join("log"))?;
     let folders = until("a pod runs", || async { Ok(std::fs::read_to_string(&file)?) }).await?;
     let (left, plane) = folders.split_once('\n').context("the file does not name two folders")?;

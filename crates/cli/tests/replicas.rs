@@ -1,6 +1,5 @@
 //! `admin` with three real replicas: requests for the leader reach the leader.
 
-#[path = "replicas/removal.rs"]
 mod removal;
 
 use std::io::{BufRead, BufReader};

@@ -1,24 +1,14 @@
 //! Runs the commands as processes against a real replica, and checks their effects, messages and exit codes.
 
-#[path = "service/applying.rs"]
 mod applying;
-#[path = "service/joining.rs"]
 mod joining;
-#[path = "service/planning.rs"]
 mod planning;
-#[path = "service/rollouts.rs"]
 mod rollouts;
-#[path = "service/renting.rs"]
 mod renting;
-#[path = "service/safeguards.rs"]
 mod safeguards;
-#[path = "service/states.rs"]
 mod states;
-#[path = "service/tenants.rs"]
 mod tenants;
-#[path = "service/usage.rs"]
 mod usage;
-#[path = "service/waiting.rs"]
 mod waiting;
 
 use std::path::{Path, PathBuf};

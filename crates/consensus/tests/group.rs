@@ -1,9 +1,7 @@
 //! Tests of groups of replicas: elections, writes, reads, changes of members, catching up, restore and recovery.
 
-#![allow(clippy::unwrap_used)] // a test that cannot continue should panic
-
-mod test_group;
-
+use crate::test_group::requests::{register, write};
+use crate::test_group::{GROUP, TestGroup, info, member, small_config};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input};
 use roadstead_consensus::member::GroupId;
@@ -13,8 +11,6 @@ use roadstead_core::codec;
 use roadstead_core::command::{Batch, Command, Envelope, FIRST_LEVEL, Outcome, SUPPORTED_LEVEL};
 use roadstead_core::id::Incarnation;
 use roadstead_core::request::{Ask, Principal};
-use test_group::requests::{register, write};
-use test_group::{GROUP, TestGroup, info, member, small_config};
 
 #[test]
 fn a_single_voter_elects_itself_and_answers_after_apply() {
@@ -369,7 +365,7 @@ fn a_single_survivor_recovers_as_a_new_group() {
     let disk = &mut group.nodes.get_mut(&survivor).unwrap().disk;
     disk.entries = forced.entries;
     disk.hard_state = forced.hard_state;
-    disk.snapshots = vec![test_group::disk::File {
+    disk.snapshots = vec![crate::test_group::disk::File {
         term: forced.snapshot_term,
         index: forced.snapshot_index,
         membership: forced.membership,

@@ -1,17 +1,13 @@
 //! Tests that randomly modified messages do not make a replica panic. Their effect on the data does not matter here, because a replica
 //! accepts messages only from authenticated peers.
 
-#![allow(clippy::unwrap_used)] // a test that cannot continue should panic
-
-mod test_group;
-
+use crate::test_group::dice::Dice;
+use crate::test_group::requests::write;
+use crate::test_group::{Packet, TestGroup, small_config};
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::Input;
-use test_group::dice::Dice;
-use test_group::requests::write;
-use test_group::{Packet, TestGroup, small_config};
 
 const SEEDS: u64 = 150;
 const STEPS: u64 = 1_500;

@@ -1,15 +1,11 @@
 //! Tests of the placement of tenants by a group: proposals that are not yet applied, limits, and stale decisions.
 
-#![allow(clippy::unwrap_used)] // a test that cannot continue should panic
-
-mod test_group;
-
+use crate::test_group::requests::{cluster, fleet, place};
+use crate::test_group::{TestGroup, small_config};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input, Ticket};
 use roadstead_core::command::{Done, Outcome};
 use roadstead_core::request::Ask;
-use test_group::requests::{cluster, fleet, place};
-use test_group::{TestGroup, small_config};
 
 /// A group of three voters with a fleet of `clusters` clusters.
 fn with_fleet(clusters: u32, cap: u32, config: Config) -> TestGroup {

@@ -2,12 +2,11 @@
 //! writes, changes of members, and leadership transfers. A seed determines the schedule: `SEED=n` runs seed n, `SEEDS=n` runs the first n
 //! seeds.
 
-#![allow(clippy::unwrap_used)] // a test that cannot continue should panic
-
-mod test_group;
-
 use std::collections::BTreeMap;
 
+use crate::test_group::dice::Dice;
+use crate::test_group::requests::{register, write};
+use crate::test_group::{TestGroup, info, member, small_config};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input, Ticket};
 use roadstead_consensus::member::MemberId;
@@ -15,9 +14,6 @@ use roadstead_core::codec;
 use roadstead_core::command::Outcome;
 use roadstead_core::id::Revision;
 use roadstead_core::state::State;
-use test_group::dice::Dice;
-use test_group::requests::{register, write};
-use test_group::{TestGroup, info, member, small_config};
 
 const SEEDS: u64 = 150;
 const STEPS: u64 = 4_000;
@@ -108,7 +104,7 @@ impl Schedule {
         self.group.compare();
     }
 
-    fn take_packet(&mut self) -> Option<test_group::Packet> {
+    fn take_packet(&mut self) -> Option<crate::test_group::Packet> {
         let waiting = self.group.network.len() as u64;
         if waiting == 0 {
             return None;

@@ -2,15 +2,11 @@
 //!
 //! `UPDATE_GOLDEN=1` writes the files again. Review their changes like code.
 
-#![allow(clippy::unwrap_used)] // a test that cannot continue should panic
-
-mod test_group;
-
 use std::path::Path;
 
+use crate::test_group::requests::write;
+use crate::test_group::{TestGroup, info, member, small_config};
 use roadstead_consensus::interface::Input;
-use test_group::requests::write;
-use test_group::{TestGroup, info, member, small_config};
 
 /// A command's description and its function.
 type Line<'a> = (&'a str, &'a dyn Fn(&mut TestGroup));

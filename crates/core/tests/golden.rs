@@ -1,31 +1,22 @@
 //! Logs that earlier builds wrote must always give the same state.
 //!
-//! `golden/level-N.log` was written under feature level N, by `common::log_to_bytes`. `golden/digests.txt` has one line per log. With
+//! `golden/level-N.log` was written under feature level N, by `crate::common::log_to_bytes`. `golden/digests.txt` has one line per log. With
 //! `UPDATE_GOLDEN=1`, the test writes the newest log and the digests again. If the digest of an old log changes, replicas of two versions
 //! would differ: find the cause.
 
-mod common;
-#[path = "golden/capacity.rs"]
 mod capacity;
-#[path = "golden/owners.rs"]
 mod owners;
-#[path = "golden/drains.rs"]
 mod drains;
-#[path = "golden/old_copies.rs"]
 mod old_copies;
-#[path = "golden/plans.rs"]
 mod plans;
-#[path = "golden/rollouts.rs"]
 mod rollouts;
-#[path = "golden/secrets.rs"]
 mod secrets;
-#[path = "golden/shared_storage.rs"]
 mod shared_storage;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use common::*;
+use crate::common::*;
 use roadstead_core::apply::apply;
 use roadstead_core::approval::APPROVAL_LIFETIME;
 use roadstead_core::capacity::CapacityAsk;
@@ -243,7 +234,7 @@ fn move_tenant(fleet: &mut Fleet) {
     fleet.limit_moves(MovesAtOnce { fleet: 1, ..MovePolicy::DEFAULT.at_once });
     fleet.must(Ask::CordonCluster { name: name("c1"), cordoned: false });
     for cluster in ["c0", "c1"] {
-        fleet.add_cluster(common::cluster(cluster, 20), 10_000);
+        fleet.add_cluster(crate::common::cluster(cluster, 20), 10_000);
         fleet.must(copy_report(cluster, Some(MoverSupport::default()), Vec::new()));
     }
     fleet.must(Ask::AdoptTenant { spec: Box::new(spec("mover")), cluster: name("c0"), shard: None });

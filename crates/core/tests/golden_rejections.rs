@@ -5,13 +5,11 @@
 //! `golden/rejections.txt` has one line per rejection: the index of the log entry, the digest of the state after this entry, and the
 //! rejection. `UPDATE_GOLDEN=1` writes both files again. If the line of an old entry changes, the meaning of existing logs has changed.
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use common::*;
+use crate::common::*;
 use roadstead_core::apply::apply;
 use roadstead_core::class::{ClassVersion, MAX_TEMPLATE_BYTES, VolumeSpec};
 use roadstead_core::cluster::{Capacity, ClusterSpec, MAX_NODE_SIZES, NodeSize};

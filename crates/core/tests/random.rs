@@ -1,10 +1,8 @@
 //! Tests that the invariants hold after random sequences of requests, reports and delays.
 
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::*;
+use crate::common::*;
 use proptest::prelude::*;
 use roadstead_core::apply::apply;
 use roadstead_core::codec::{SnapshotReader, decode_batch, decode_outcome, decode_request, encode_batch, snapshot};

@@ -13,7 +13,7 @@ use roadstead_tests::testbed::{CertManager, GUEST_IMAGE, STORAGE_CLASS, WholeClu
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::artefacts::{artefact, chart, helm, run};
+use crate::installed::artefacts::{artefact, chart, helm, run};
 
 /// A cluster and its pool.
 pub(crate) const CLUSTER: &str = "\

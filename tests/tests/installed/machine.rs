@@ -11,7 +11,7 @@ use roadstead_tests::process::{Process, free_address, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::artefacts::{artefact, run};
+use crate::installed::artefacts::{artefact, run};
 
 /// Checks the files below a prefix, and runs a small demo with the program there.
 fn check_prefix(prefix: &Path) -> Result<()> {

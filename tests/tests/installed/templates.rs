@@ -11,7 +11,7 @@ use roadstead_tests::group::{Group, binary};
 use roadstead_tests::process::until;
 use serde_json::{Value, json};
 
-use crate::artefacts::{chart, helm, run};
+use crate::installed::artefacts::{chart, helm, run};
 
 const SERVERS: [&str; 2] = ["r1.example.com:7420", "r2.example.com:7420"];
 /// A class with a custom resource, and its manifest.
@@ -137,7 +137,7 @@ fn the_agents_chart_has_the_effect_of_join() -> Result<()> {
 async fn the_agents_chart_has_the_effect_of_join_with_a_token() -> Result<()> {
     let group = Group::issuing(None).await?;
     let fleet = group.folder().join("fleet.yaml");
-    std::fs::write(&fleet, crate::cluster::CLUSTER)?;
+    std::fs::write(&fleet, crate::installed::cluster::CLUSTER)?;
     cli::run(&group, 1, &["apply", "-f", &fleet.display().to_string()])?;
     // Retry, because a new group supports join tokens only after it has raised its feature level.
     let joined = printed(&until("join prints a token", || async { cli::run(&group, 1, &["join", "eu-1", "-o=json"]) }).await?)?;

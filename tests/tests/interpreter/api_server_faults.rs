@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::agent::{Agent, intent, namespace};
-use crate::faults::{Fault, is_watch};
-use crate::world::{AgentOptions, World, tenant};
+use crate::interpreter::agent::{Agent, intent, namespace};
+use crate::interpreter::faults::{Fault, is_watch};
+use crate::interpreter::world::{AgentOptions, World, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolumeClaim, Secret, ServiceAccount};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};

@@ -1,8 +1,8 @@
 //! Tests of secrets, volumes, kinds and hostnames. The product renders the objects from a class, and an agent applies them to real API
 //! servers.
 
-use crate::rendered::{Shop, namespace};
-use crate::world::{World, name};
+use crate::interpreter::rendered::{Shop, namespace};
+use crate::interpreter::world::{World, name};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, ResourceQuota, Secret};
 use kube::Api;

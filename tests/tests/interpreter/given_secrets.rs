@@ -15,8 +15,8 @@ use roadstead_core::secret::SecretValues;
 use roadstead_tests::testbed::Options;
 use serde_json::{Value, json};
 
-use crate::rendered::{Shop, namespace};
-use crate::world::World;
+use crate::interpreter::rendered::{Shop, namespace};
+use crate::interpreter::world::World;
 
 fn version(index: u64) -> Revision {
     Revision { index, ..Revision::default() }

@@ -1,7 +1,7 @@
 //! Tests of the Kubernetes interpreter with real API servers: which objects it creates, repairs and leaves alone, and which reasons it
 //! reports.
 
-use crate::world::{AgentOptions, World, deployment, job, manifest, tenant};
+use crate::interpreter::world::{AgentOptions, World, deployment, job, manifest, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Secret};

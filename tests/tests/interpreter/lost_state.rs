@@ -3,8 +3,8 @@
 
 use std::cell::RefCell;
 
-use crate::faults::Fault;
-use crate::world::{World, manifest, name, tenant};
+use crate::interpreter::faults::Fault;
+use crate::interpreter::world::{World, manifest, name, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, LimitRange, PersistentVolumeClaim, Secret};

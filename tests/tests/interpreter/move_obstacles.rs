@@ -17,8 +17,8 @@ use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 use serde_json::{from_value, json};
 
-use crate::rendered::{Shop, namespace};
-use crate::world::{AgentOptions, World, deployment, manifest, name};
+use crate::interpreter::rendered::{Shop, namespace};
+use crate::interpreter::world::{AgentOptions, World, deployment, manifest, name};
 
 pub(crate) fn on_side(mut tenant: DesiredTenant, side: Side, relay: &str, leave: &[&str]) -> DesiredTenant {
     let (migration, peer_address, leave) = (Revision::default(), relay.to_owned(), leave.iter().map(ToString::to_string).collect());

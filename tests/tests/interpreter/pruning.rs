@@ -1,8 +1,8 @@
 //! Tests of pruning: when the interpreter deletes objects that a class no longer renders, and how it reacts when the cluster no longer
 //! serves a kind.
 
-use crate::move_obstacles::on_side;
-use crate::world::{World, deployment, manifest, ready, tenant};
+use crate::interpreter::move_obstacles::on_side;
+use crate::interpreter::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, ServiceAccount};

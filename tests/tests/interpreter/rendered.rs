@@ -12,7 +12,7 @@ use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources}
 use roadstead_core::time::Millis;
 use serde_json::{Value, json};
 
-use crate::world::name;
+use crate::interpreter::world::name;
 
 /// The default epoch of tenants.
 const EPOCH: u64 = 3;

@@ -9,8 +9,8 @@ use roadstead_core::reconcile::{Condition, Part};
 use roadstead_tests::testbed::{ControlPlane, Options};
 use serde_json::json;
 
-use crate::rendered::{Shop, namespace};
-use crate::world::World;
+use crate::interpreter::rendered::{Shop, namespace};
+use crate::interpreter::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_that_a_restore_of_etcd_has_undone_are_applied_again() -> Result<()> {

@@ -9,7 +9,7 @@ use roadstead_core::request::ObservedPhase;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 
-use crate::world::{World, tenant};
+use crate::interpreter::world::{World, tenant};
 
 /// What a tenant with all its objects waits for in a cluster without controllers.
 const CREATED: &str = "Deployment/web: has not been processed by its controller yet";

@@ -20,8 +20,8 @@ use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 use serde_json::{Value, json};
 
-use crate::rendered::{Shop, namespace};
-use crate::world::{AgentOptions, World, name};
+use crate::interpreter::rendered::{Shop, namespace};
+use crate::interpreter::world::{AgentOptions, World, name};
 
 const DRIVER: &str = "disks.example.com";
 const ZONE_LABEL: &str = "topology.disks.example.com/zone";

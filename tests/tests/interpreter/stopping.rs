@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::faults::Fault;
-use crate::move_obstacles::on_side;
-use crate::rendered::{Shop, namespace};
-use crate::world::{World, deployment, manifest, ready, tenant};
+use crate::interpreter::faults::Fault;
+use crate::interpreter::move_obstacles::on_side;
+use crate::interpreter::rendered::{Shop, namespace};
+use crate::interpreter::world::{World, deployment, manifest, ready, tenant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
@@ -372,7 +372,9 @@ async fn a_job_that_completed_in_another_cluster_runs_again_only_after_it_has_le
     let world = World::start(without_controllers()).await?;
     let without = of(&world, 16, HOME, vec![config(HOME, 16, "settings")]);
     let mut with = without.clone();
-    world.change(&mut with, |rendered| rendered.parts.entry(Part::Workloads).or_default().push(crate::world::job(HOME, 16, "seed")));
+    world.change(&mut with, |rendered| {
+        rendered.parts.entry(Part::Workloads).or_default().push(crate::interpreter::world::job(HOME, 16, "seed"))
+    });
     world.until_condition(&without, &Condition::Running).await?;
     assert!(!world.kube.observe(&without)?.is_version_unproven);
     let mut stored: Value = serde_json::from_str(&record(&world, HOME).await?)?;
@@ -413,7 +415,7 @@ async fn a_completed_job_runs_again_in_a_later_version_but_not_after_an_undo() -
     };
     let without = version("2", vec![config(HOME, 17, "settings")]);
     for (number, completions) in [("1", 1), ("1", 0), ("3", 1)] {
-        let with = version(number, vec![config(HOME, 17, "settings"), crate::world::job(HOME, 17, "seed")]);
+        let with = version(number, vec![config(HOME, 17, "settings"), crate::interpreter::world::job(HOME, 17, "seed")]);
         world.until_condition(&with, &Condition::Running).await?;
         assert_eq!(jobs.get("seed").await?.spec.and_then(|spec| spec.completions), Some(completions), "version {number}");
         let conditions = ["SuccessCriteriaMet", "Complete"].map(|kind| json!({"type": kind, "status": "True"}));

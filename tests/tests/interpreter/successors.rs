@@ -13,7 +13,7 @@ use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 use serde_json::{Value, from_value, json};
 
-use crate::world::{World, deployment, manifest, name, ready, tenant};
+use crate::interpreter::world::{World, deployment, manifest, name, ready, tenant};
 
 const HOME: &str = "serving";
 

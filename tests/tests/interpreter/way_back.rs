@@ -20,8 +20,8 @@ use roadstead_tests::process::{Process, retried, until};
 use roadstead_tests::testbed::{NodeShape, Options, SimulatedNodes};
 use serde_json::{Value, json};
 
-use crate::faults::Fault;
-use crate::world::{self, World};
+use crate::interpreter::faults::Fault;
+use crate::interpreter::world::{self, World};
 
 /// Raises the CPU of every container in a workload.
 const MUTATION: &str = "Object{spec: Object.spec{template: Object.spec.template{spec: Object.spec.template.spec{containers: \

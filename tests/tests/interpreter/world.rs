@@ -29,7 +29,7 @@ use tonic::codegen::http::{Method, Request};
 use tower::layer::util::Stack;
 use tower::util::MapRequestLayer;
 
-use crate::faults::Faults;
+use crate::interpreter::faults::Faults;
 
 const GIB: u64 = 1 << 30;
 

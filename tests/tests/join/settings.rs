@@ -109,5 +109,5 @@ async fn finds_the_sources_of_the_entrys_traffic(ready: &Ready) -> Result<()> {
     ensure!(output.contains("IngressClass alb comes from the subnets of the load balancer: add --entry-from"), "{output}");
     let output = ready.would_join(&["--ingress", "alb", "--entry-from", "10.1.0.0/20"])?;
     ensure!(!output.contains("add --entry-from"), "{output}");
-    crate::entry_sources::finds_the_proxies_of_envoy_gateway(ready).await
+    crate::join::entry_sources::finds_the_proxies_of_envoy_gateway(ready).await
 }

@@ -20,7 +20,7 @@ use roadstead_tests::process::Process;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use crate::fleet::{Fleet, SOURCE, TARGET};
+use crate::moving::fleet::{Fleet, SOURCE, TARGET};
 
 /// The environment variable with the [`Agent`] that a child process runs.
 const AGENT: &str = "ROADSTEAD_TEST_AGENT";
@@ -45,7 +45,7 @@ pub(crate) struct Agent {
 impl Agent {
     pub(crate) fn start(&self) -> Result<Process> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--exact", "agent::a_tenant_moves_between_agents_in_processes_of_their_own", "--nocapture"]);
+        command.args(["--exact", "moving::agent::a_tenant_moves_between_agents_in_processes_of_their_own", "--nocapture"]);
         Process::start(&self.cluster, command.env(AGENT, serde_json::to_string(self)?), &self.folder.join(format!("{}.log", self.cluster)))
     }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use roadstead_tests::process::{retried, until};
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::moving::world::World;
 
 /// The cluster in which all tenants begin.
 const FIRST: &str = "own-fra-1";

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use roadstead_tests::disk::{SmallDisk, not_run};
 use roadstead_tests::process::{Process, until};
 
-use crate::world::World;
+use crate::moving::world::World;
 
 fn content(volume: &Path, file: &str) -> Option<String> {
     std::fs::read_to_string(volume.join(file)).ok()

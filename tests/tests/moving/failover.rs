@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use roadstead_tests::cli;
 use roadstead_tests::process::until;
 
-use crate::world::World;
+use crate::moving::world::World;
 
 const LOST: &str = "own-fra-1";
 const SURVIVOR: &str = "own-fra-2";

@@ -15,7 +15,7 @@ use roadstead_tests::group::{Group, binary};
 use roadstead_tests::process::{Process, free_address, until};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::agent::{Agent, HELD_STAGE, partition_file};
+use crate::moving::agent::{Agent, HELD_STAGE, partition_file};
 
 /// The cluster in which the tenant runs at first.
 pub(crate) const SOURCE: &str = "red";

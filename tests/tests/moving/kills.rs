@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use roadstead_api::v1::MigrationStage as Stage;
 use roadstead_tests::process::until;
 
-use crate::fleet::{Fleet, RELAY, SOURCE, TARGET};
+use crate::moving::fleet::{Fleet, RELAY, SOURCE, TARGET};
 
 /// Calls `kill` in every stage, with the source and the target of the migration.
 async fn in_every_stage(replicas: usize, kill: impl AsyncFn(&mut Fleet, &'static str, &'static str) -> Result<()>) -> Result<()> {

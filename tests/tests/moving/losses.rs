@@ -9,7 +9,7 @@ use roadstead_api::v1::{self, MigrationStage as Stage};
 use roadstead_tests::process::until;
 use rustix::process::Signal;
 
-use crate::fleet::{Fleet, RELAY, SOURCE, TARGET};
+use crate::moving::fleet::{Fleet, RELAY, SOURCE, TARGET};
 
 /// The policy's `silentAfter` while a test waits for a silent cluster.
 const SILENT_AFTER: Duration = Duration::from_secs(2);

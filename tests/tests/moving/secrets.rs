@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use roadstead_tests::process::until;
 
-use crate::commands::{files_with, says};
-use crate::world::World;
+use crate::moving::commands::{files_with, says};
+use crate::moving::world::World;
 
 const FIRST: &str = "first-password-of-anvils";
 const SECOND: &str = "second-password-of-anvils";

@@ -15,7 +15,7 @@ use roadstead_tests::process::until;
 use roadstead_tests::testbed::{WholeCluster, programs};
 use serde_json::{Value, json};
 
-use crate::RoutingRules;
+use crate::network_policies::RoutingRules;
 
 /// The pod's port that is open for the test's address.
 const OPEN: u16 = 8001;

@@ -4,19 +4,12 @@
 //! Modules in reading order: `stages` (follows a migration), `runs` (when pods ran), `database` (a client), `nomad` (a tenant with PostgreSQL),
 //! `herd` (a tenant with all other kinds of volumes), `kills` (in every stage), `flock` (tenants that hand their disks over).
 
-#[path = "moving/stages.rs"]
 mod stages;
-#[path = "moving/runs.rs"]
 mod runs;
-#[path = "moving/database.rs"]
 mod database;
-#[path = "moving/nomad.rs"]
 mod nomad;
-#[path = "moving/herd.rs"]
 mod herd;
-#[path = "moving/kills.rs"]
 mod kills;
-#[path = "moving/flock.rs"]
 mod flock;
 
 use std::net::SocketAddr;

@@ -8,9 +8,9 @@ use roadstead_tests::group::Group;
 use roadstead_tests::process::until;
 use serde_json::{Value, json};
 
-use crate::fleet::{Fleet, pool};
-use crate::management::{Management, condition};
-use crate::writing;
+use crate::spillover::fleet::{Fleet, pool};
+use crate::spillover::management::{Management, condition};
+use crate::spillover::writing;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_clusters_are_deleted_and_other_clusters_are_left_alone() -> Result<()> {

@@ -11,7 +11,7 @@ use roadstead_tests::process::{Process, until};
 use roadstead_tests::testbed::GUEST_IMAGE;
 use serde_json::{Value, json};
 
-use crate::management::Management;
+use crate::spillover::management::Management;
 
 /// A time that no test reaches.
 pub(crate) const NEVER: &str = "720h";

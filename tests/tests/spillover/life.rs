@@ -17,8 +17,8 @@ use roadstead_tests::process::{Process, free_address, until};
 use roadstead_tests::testbed::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster};
 use serde_json::{Value, json};
 
-use crate::fleet::{Fleet, deployment, pool};
-use crate::management::{Management, condition, flattened, kubectl};
+use crate::spillover::fleet::{Fleet, deployment, pool};
+use crate::spillover::management::{Management, condition, flattened, kubectl};
 
 const POOL: &str = "cloud";
 /// The name of the first order.

@@ -5,8 +5,8 @@ use roadstead_cli::spill::template::Template;
 use roadstead_core::spill::{Contents, Rented, Seen, Trouble};
 use serde_json::{Value, json};
 
-use crate::fleet::pool;
-use crate::management::condition;
+use crate::spillover::fleet::pool;
+use crate::spillover::management::condition;
 
 /// What a Cluster with three workers for tenants and one fixed worker shows, `minutes` after its conditions have changed.
 fn rented(status: Value, minutes: u32) -> Rented {

@@ -13,8 +13,8 @@ use roadstead_tests::group::Group;
 use roadstead_tests::process::until;
 use serde_json::json;
 
-use crate::fleet::pool;
-use crate::management::{Management, NAMESPACE};
+use crate::spillover::fleet::pool;
+use crate::spillover::management::{Management, NAMESPACE};
 
 /// The dry run names what the example pools lack. When everything exists, the API server accepts their Clusters.
 pub(crate) async fn example_pools_pass_a_dry_run(management: &Management) -> Result<()> {

@@ -1,8 +1,6 @@
 //! Commands that would lose data or undo a safeguard fail or warn.
 
-#[path = "safeguards/dry_runs.rs"]
 mod dry_runs;
-#[path = "safeguards/warnings.rs"]
 mod warnings;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Tests of the limits of clusters and the quotas of owners.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterState;
 use roadstead_core::command::{Command, Done, Outcome, Rejection};
 use roadstead_core::decide::WhatIf;

@@ -1,6 +1,6 @@
 //! Tests of class versions.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::class::{ClassVersion, VolumeSpec};
 use roadstead_core::command::{Done, Rejection};
 use roadstead_core::request::Ask;

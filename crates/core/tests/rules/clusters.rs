@@ -1,6 +1,6 @@
 //! Tests of reports about clusters, by agents and operators.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::{ClusterSpec, ClusterState};
 use roadstead_core::command::{Command, Done, FeatureLevel, Outcome, Rejection};
 use roadstead_core::constraint::Constraints;

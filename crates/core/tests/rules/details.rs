@@ -1,6 +1,6 @@
 //! Tests of the details of a cluster that its agent reports.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::command::{Command, FeatureLevel, Rejection};
 use roadstead_core::observed::{Enforced, MAX_DETAILS, MAX_WHY_BYTES};
 use roadstead_core::request::Ask;

@@ -1,8 +1,8 @@
 //! A drain rents room in a full fleet, and does not keep a rented cluster longer than the way home would.
 
-use super::common::*;
 use super::plan_fleet::{act, home_of, id_of, made, run_of};
 use super::renting_fleet::*;
+use crate::common::*;
 use roadstead_core::capacity::{Cloud, CloudQuota, Obstacle, OrderStage, Prices};
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;

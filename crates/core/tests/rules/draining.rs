@@ -1,7 +1,7 @@
 //! All tenants leave a cluster that is being drained.
 
-use super::common::*;
 use super::plan_fleet::{fleet_with, id_of};
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, FeatureLevel, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;

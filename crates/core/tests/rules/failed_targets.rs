@@ -1,7 +1,7 @@
 //! Tests of targets in which several tenants of a class did not start.
 
-use super::common::*;
 use super::plan_fleet::*;
+use crate::common::*;
 use roadstead_core::command::Command;
 use roadstead_core::decide::{forecast_drain, is_migration_in_trouble, next_step};
 use roadstead_core::migration::{MoveOptions, Stage, Step, Waits};

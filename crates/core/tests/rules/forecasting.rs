@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::common::*;
 use super::renting_fleet::*;
+use crate::common::*;
 use roadstead_core::capacity::{
     CapacityAsk, Cloud, CloudQuota, ExpectedHour, Forecast, ForecastError, HISTORY_HOURS, Hour, LeadTime, MARGIN_PERMILLES, MARGIN_STEPS,
     MAX_SEGMENTS, Margins, Model, OrderStage, Pattern, Prices, Segment, SegmentForecast, transient_permille,

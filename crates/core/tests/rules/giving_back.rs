@@ -1,9 +1,9 @@
 //! Tests that rented capacity is given back only when it is empty, and that no cluster that costs money is forgotten.
 
-use super::common::*;
 use super::moving_fleet::{OPTIONS, advance_to, observe};
 use super::plan_fleet::act;
 use super::renting_fleet::*;
+use crate::common::*;
 use roadstead_core::capacity::OrderStage::{Found, Lost, Ordered, Ready, Released};
 use roadstead_core::capacity::{
     CapacityAsk, CapacityCommand, Cloud, Forecast, Margins, Month, OrderReport, Prices, Progress, SpendingLimit, bills, month_overrun,

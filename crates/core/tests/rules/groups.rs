@@ -1,7 +1,7 @@
 //! Tenants that must stay together move together.
 
-use super::common::*;
 use super::plan_fleet::*;
+use crate::common::*;
 use roadstead_core::class::ClassVersion;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, Outcome, Rejection};

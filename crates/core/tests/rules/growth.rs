@@ -1,6 +1,6 @@
 //! Tests that nodes which may still be added to a cluster count as room, in addition to its existing nodes.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::{Capacity, ClusterState, MAX_NODE_SIZES, NodeSize};
 use roadstead_core::command::{Command, Done, FeatureLevel, Rejection};
 use roadstead_core::request::Ask;

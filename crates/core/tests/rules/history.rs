@@ -1,6 +1,6 @@
 //! Tests of the events in a tenant's history.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::command::{Command, FeatureLevel};
 use roadstead_core::history::{EventKind, MAX_RECURRING_EVENTS};
 use roadstead_core::observed::{ObservedFacts, Trouble, TroubleKind};

@@ -9,8 +9,8 @@ use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running, Stoppe
 use roadstead_core::request::{Ask, Observation, ObservedTenant};
 use roadstead_core::time::Millis;
 
-use super::common::*;
 use super::moving_fleet::{OPTIONS, advance_to, at_stage, cluster_of, moving, report_after_restore, stage_after};
+use crate::common::*;
 
 fn go_back(fleet: &mut Fleet) {
     fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });

@@ -1,8 +1,8 @@
 //! Tests of tenants that start in their target for the first time during the soak time.
 
-use super::common::*;
 use super::move_updates::update;
 use super::moving_fleet::*;
+use crate::common::*;
 use roadstead_core::class::ClassVersion;
 use roadstead_core::decide::{is_migration_in_trouble, next_step};
 use roadstead_core::migration::{Control, Side, Stage, Waits};

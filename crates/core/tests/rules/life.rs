@@ -1,6 +1,6 @@
 //! Tests of the phases of a tenant: it runs, is deleted, keeps its volumes for the retention time, and may be undeleted.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::command::{Command, Done, FeatureLevel, Rejection};
 use roadstead_core::intent::{Role, for_cluster};
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};

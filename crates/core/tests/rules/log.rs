@@ -1,6 +1,6 @@
 //! Tests of the log, of snapshots, and of answers to repeated requests.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::apply::supported;
 use roadstead_core::codec::{decode_batch, encode_batch};
 use roadstead_core::command::{Batch, Command, Done, Envelope, FeatureLevel, Outcome, Rejection, SUPPORTED_LEVEL};

@@ -1,8 +1,8 @@
 //! Outside of its maintenance windows, no tenant begins to move and no tenant is stopped. The fleet's time begins on a Thursday.
 
-use super::common::*;
 use super::groups::{move_both, pair, tied_by};
 use super::plan_fleet::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;
 use roadstead_core::constraint::{AffinityTarget, TopologyKey};

@@ -9,8 +9,8 @@ use roadstead_core::request::ObservedPhase::{Absent, Receiving, Running};
 use roadstead_core::request::{Ask, Observation};
 use roadstead_core::time::Millis;
 
-use super::common::*;
 use super::moving_fleet::{OPTIONS, advance_to, moving, moving_fleet, observe, report_checked_mover, report_mover};
+use crate::common::*;
 
 const OBSTACLE: &str = "something is missing";
 

@@ -11,8 +11,8 @@ use roadstead_core::request::{Ask, Observation};
 use roadstead_core::tenant::TenantSpec;
 use roadstead_core::window::Window;
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 
 fn confirmed(ask: Ask) -> Ask {
     Ask::AcceptLoss(Box::new(ask))

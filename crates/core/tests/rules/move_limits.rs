@@ -1,6 +1,6 @@
 //! Tests of the time limits of a migration: a stop may use its allowed time but no more, and every migration ends.
 
-use super::common::round;
+use crate::common::round;
 use roadstead_core::command::Command;
 use roadstead_core::migration::{AbortCause, Control, MoveCheck, Side, Stage};
 use roadstead_core::request::ObservedPhase::{Absent, Stopped};

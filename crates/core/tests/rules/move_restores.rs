@@ -14,8 +14,8 @@ use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant, R
 use roadstead_core::tenant::Phase;
 use roadstead_core::time::{Millis, Timestamp};
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 
 /// What the clusters `c0`, `c1` and `c2` report about the tenant.
 type Reports = [Option<(Epoch, ObservedPhase)>; 3];

@@ -14,8 +14,8 @@ use roadstead_core::request::{Ask, Observation};
 use roadstead_core::rollout::{RolloutAsk, RolloutOptions, select};
 use roadstead_core::tenant::TenantSpec;
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 
 const WHY: &str = "volume data: cannot write \"a\"";
 

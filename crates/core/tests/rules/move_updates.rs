@@ -12,8 +12,8 @@ use roadstead_core::resources::Bytes;
 use roadstead_core::rollout::{RolloutAsk, RolloutOptions, select};
 use roadstead_core::tenant::TenantSpec;
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 
 /// Declares a version of `shop`. Returns the request that gives it to tenant `a`.
 pub(super) fn new_version(fleet: &mut Fleet, version: &str, cpu: u64, has_cache: bool) -> Ask {

@@ -2,8 +2,8 @@
 
 mod forwarding;
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::decide::next_step;
 use roadstead_core::intent::Role;

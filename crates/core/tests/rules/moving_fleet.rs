@@ -1,6 +1,6 @@
 //! A fleet in which tenant `a` moves, and functions that send the reports of its two agents.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::history::EventKind;
 use roadstead_core::id::Epoch;
 use roadstead_core::intent::{Role, TenantIntent, for_cluster};

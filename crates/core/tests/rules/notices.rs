@@ -1,6 +1,6 @@
 //! Tests that notices of agents become events, and that a volume's requested size can be lowered again if the volume has not grown.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::class::{ClassVersion, VolumeSpec};
 use roadstead_core::command::Rejection;
 use roadstead_core::history::EventKind;

@@ -16,10 +16,10 @@ use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant};
 use roadstead_core::tenant::{Desired, Phase, TenantSpec};
 use roadstead_core::time::Millis;
 
-use super::common::*;
 use super::move_updates::{new_version, update};
 use super::moving_fleet::{control, moving};
 use super::plan_fleet::{self, home_of, id_of, stage_of};
+use crate::common::*;
 
 /// The soak time of the first move, in seconds.
 const FIRST_SOAK: u64 = 1000;

@@ -1,7 +1,7 @@
 //! Tests of new tenants that have the name of an orphan.
 
-use super::common::*;
 use super::restore_fleet::{report_rest, restore};
+use crate::common::*;
 use roadstead_core::id::TenantId;
 use roadstead_core::observed::ClusterInfo;
 use roadstead_core::orphans::OrphansReport;

@@ -1,8 +1,8 @@
 //! An operator's order holds against a step that the leader decided just before the order was applied.
 
-use super::common::*;
 use super::moving_fleet::{at_stage, control, moving, report_mover};
 use super::plan_fleet::fleet_with;
+use crate::common::*;
 use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::migration::{Control, MoveOptions, Side, Stage};
 use roadstead_core::policy::MovesAtOnce;

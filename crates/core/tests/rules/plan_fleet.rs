@@ -1,6 +1,6 @@
 //! A fleet for tests of plans, and plans with given moves.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::decide::explain_moves;
 use roadstead_core::id::ClusterId;
 use roadstead_core::migration::Stage;

@@ -1,7 +1,7 @@
 //! Plans from the planner, carried out: drains, upgrades, failovers, and the automatic rebalancer.
 
-use super::common::*;
 use super::plan_fleet::*;
+use crate::common::*;
 use roadstead_core::class::ClassVersion;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Command;

@@ -1,7 +1,7 @@
 //! The leader carries out a stored plan exactly as it was approved, and skips the moves that no longer hold.
 
-use super::common::*;
 use super::plan_fleet::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
 use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};

@@ -1,7 +1,7 @@
 //! Drains and plans account for every tenant of their cluster, and operators' orders go before automatic work.
 
-use super::common::*;
 use super::plan_fleet::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, Outcome};
 use roadstead_core::decide::forecast_drain;

@@ -1,6 +1,6 @@
 //! Only some tenants move at once; the others wait in a queue.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Rejection;
 use roadstead_core::decide::{LimitReached, QueueReport, QueuedBecause, WorkingCopy};

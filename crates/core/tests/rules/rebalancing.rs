@@ -1,6 +1,6 @@
 //! Tenants leave clusters that are above their high-water mark.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::Done;
 use roadstead_core::decide::{PlannedMove, plan_rebalance};

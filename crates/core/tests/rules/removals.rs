@@ -1,6 +1,6 @@
 //! Tests of removals that an agent holds back until an operator approves them.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::approval::APPROVAL_LIFETIME;
 use roadstead_core::command::{Command, FeatureLevel, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::history::EventKind;

@@ -1,7 +1,7 @@
 //! Tests that cloud capacity is bought once, from the cheapest pool that can deliver, and within the limits.
 
-use super::common::*;
 use super::renting_fleet::*;
+use crate::common::*;
 use roadstead_core::capacity::OrderStage::{Ordered, Ready, Released};
 use roadstead_core::capacity::{CapacityCommand, Cloud, CloudQuota, Month, Obstacle, Prices, Progress, SpendingLimit, bills};
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};

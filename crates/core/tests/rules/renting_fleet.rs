@@ -1,6 +1,6 @@
 //! A fleet whose own cluster holds two tenants, pools that rent nodes for two tenants each, and the reports of their provider.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, Obstacle, OrderReport, OrderStage, Prices, Progress, SpendingLimit};
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, SUPPORTED_LEVEL};

@@ -1,6 +1,6 @@
 //! Tests of restores. After a restore, no tenant is placed, changed or removed until every cluster has reported.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::{ClusterSpec, ClusterState};
 use roadstead_core::command::{Command, Done, FeatureLevel, Outcome, Rejection};
 use roadstead_core::id::{Epoch, Incarnation};

@@ -8,8 +8,8 @@ use roadstead_core::reconcile::{ClusterSeen, Limits, Memory, Step, TenantSeen, r
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
 use roadstead_core::time::Timestamp;
 
-use super::common::*;
 use super::plan_fleet::id_of;
+use crate::common::*;
 
 /// The fleet after `backup` has replaced the state of `group`.
 pub(super) fn restore_into(group: &Fleet, backup: &Fleet) -> Fleet {

@@ -16,10 +16,10 @@ use roadstead_core::request::ObservedPhase::Running;
 use roadstead_core::rollout::{RolloutAsk, RolloutControl, RolloutOptions, diverged_from, left_by_restore, select, select_undo};
 use roadstead_core::tenant::{Desired, TenantSpec};
 
-use super::common::*;
 use super::moving_fleet::OPTIONS;
 use super::plan_fleet::*;
 use super::restore_fleet::*;
+use crate::common::*;
 
 /// An epoch that was given after the backup.
 fn later(backup: &Fleet) -> Epoch {

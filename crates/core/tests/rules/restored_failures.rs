@@ -9,10 +9,10 @@ use roadstead_core::reconcile::{Action, NamespaceSeen, Part, TenantSeen, VolumeS
 use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
 use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
 
-use super::common::*;
 use super::moving_fleet::{OPTIONS, advance_to, control, moving};
 use super::plan_fleet::{self, act, home_of, id_of};
 use super::restore_fleet::*;
+use crate::common::*;
 
 /// A cluster, with the epoch and phase that it reports for tenant `a`.
 type Seen<'a> = (&'a str, Epoch, ObservedPhase);

@@ -7,10 +7,10 @@ use roadstead_core::id::Incarnation;
 use roadstead_core::request::Ask;
 use roadstead_core::request::ObservedPhase::Running;
 
-use super::common::*;
 use super::plan_fleet::home_of;
 use super::renting_fleet::*;
 use super::restore_fleet::*;
+use crate::common::*;
 
 fn confirm(fleet: &mut Fleet, incarnation: u16) {
     fleet.must(Ask::Capacity(CapacityAsk::ConfirmOrders { incarnation: Incarnation(incarnation) }));

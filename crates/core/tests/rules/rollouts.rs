@@ -5,7 +5,7 @@ mod evidence;
 mod failures;
 mod undoing;
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::id::Incarnation;
 use roadstead_core::observed::TroubleKind;

@@ -8,8 +8,8 @@ use roadstead_core::migration::{Control, Side, Stage, Step, Waits};
 use roadstead_core::request::{Ask, ObservedPhase};
 use roadstead_core::secret::{MAX_SECRETS, PublicKey, Resealed, Sealed, SecretCommand, SecretsIntent, SecretsReport};
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 
 /// The keys of `c0` and `c1`.
 const HOME: u8 = 10;

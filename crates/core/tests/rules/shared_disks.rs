@@ -13,8 +13,8 @@ use roadstead_core::request::ObservedPhase::{Receiving, Running};
 use roadstead_core::shared_storage::*;
 use roadstead_core::time::Millis;
 
-use super::common::*;
 use super::moving_fleet::*;
+use crate::common::*;
 
 const DRIVER: &str = "disks.example.com";
 

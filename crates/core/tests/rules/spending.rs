@@ -1,8 +1,8 @@
 //! Tests that spending limits also hold after a purchase: for the egress of moves, and for tenants that would fill rented nodes.
 
-use super::common::*;
 use super::plan_fleet::{act, apply, home_of, made, set_policy, states, waits_for};
 use super::renting_fleet::*;
+use crate::common::*;
 use roadstead_core::capacity::OrderStage::{Ordered, Ready};
 use roadstead_core::capacity::{
     CapacityAsk, Cloud, Forecast, Margins, Month, Obstacle, Prices, Progress, SpendingLimit, bills, egress_warnings, month_overrun,

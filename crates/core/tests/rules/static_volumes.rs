@@ -1,6 +1,6 @@
 //! Tests that a tenant is placed only in a cluster in which each of its claims finds a volume.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::class::{ClassVersion, VolumeSpec};
 use roadstead_core::command::{Command, Done, Outcome, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::request::Ask;

@@ -1,6 +1,6 @@
 //! Tests that a tenant whose volume is being deleted is stopped only after a confirmation.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
 use roadstead_core::migration::{MoveOptions, MoverSupport};
 use roadstead_core::observed::TroubleKind;

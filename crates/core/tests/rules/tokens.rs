@@ -1,6 +1,6 @@
 //! Tests of join tokens. The agent of one cluster can exchange a token once, until the token expires.
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::id::Incarnation;
 use roadstead_core::join::Digest;

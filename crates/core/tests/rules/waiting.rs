@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::common::*;
+use crate::common::*;
 use roadstead_core::cluster::ClusterSpec;
 use roadstead_core::command::{Command, Done, Envelope, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::constraint::Constraints;

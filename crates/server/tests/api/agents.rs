@@ -10,9 +10,9 @@ use roadstead_api::v1::tenant_intent::Role;
 use roadstead_api::v1::trouble::Kind;
 use tonic::{Code, Streaming};
 
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, connect, fields, new_id, next, place, put_class, reason, spec};
 use crate::harness::{TIMEOUT, until};
-use crate::retrying::RetryingChannel;
-use crate::world::{World, connect, fields, new_id, next, place, put_class, reason, spec};
 
 type Agent = AgentServiceClient<RetryingChannel>;
 
@@ -247,7 +247,7 @@ async fn copy_of_a_cluster_is_refused() {
     assert!(copy.message().contains("is a copy"), "{}", copy.message());
     let observed = agent.observe(v1::ObserveRequest { uid: "uid-of-a-copy".into(), ..Default::default() }).await.unwrap_err();
     assert_eq!(fields(&observed), ["uid"]);
-    let reported = v1::ReportCapacityRequest { uid: "uid-of-a-copy".into(), ..crate::world::report("c0") };
+    let reported = v1::ReportCapacityRequest { uid: "uid-of-a-copy".into(), ..crate::api::world::report("c0") };
     let refused = world.fleet.clone().report_capacity(reported).await.unwrap_err();
     assert!(refused.message().contains(r#"the reported UID "uid-of-a-copy" differs from the recorded UID "uid-c0""#), "{refused:?}");
     let undeclared = AgentServiceClient::new(world.connect("agent", "c9", &[]).await).watch_intent(v1::WatchIntentRequest::default()).await;

@@ -10,8 +10,8 @@ use roadstead_server::identity::Role;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Request, Status};
 
-use crate::retrying::RetryingChannel;
-use crate::world::{Fleet, Placement, World, fields, new_id, place, reason, report, spec};
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{Fleet, Placement, World, fields, new_id, place, reason, report, spec};
 
 /// Sends and receives encoded messages.
 #[derive(Clone, Copy, Default)]
@@ -121,7 +121,7 @@ async fn client_has_access_to_tenants_of_its_owners_only() {
     let listed = client.list_tenants(v1::ListTenantsRequest::default()).await.unwrap().into_inner().tenants;
     assert_eq!(listed.iter().map(|tenant| tenant.name.as_str()).collect::<Vec<_>>(), ["anvils"]);
     let mut watch = client.watch(v1::WatchRequest { with_initial_state: true, ..Default::default() }).await.unwrap().into_inner();
-    let first = crate::world::next(&mut watch).await;
+    let first = crate::api::world::next(&mut watch).await;
     assert_eq!(first.events.len(), 1, "the client sees only tenants of its owners, and no clusters: {first:?}");
     client.release_tenant(v1::ReleaseTenantRequest { name: "anvils".into(), ..Default::default() }).await.unwrap();
 }
@@ -247,7 +247,7 @@ async fn forwarded_request_keeps_its_principal() {
     let mut world = World::with_clusters(3, 1).await;
     let leader = world.group.leader().await;
     let follower = (leader + 1) % 3;
-    let channel = crate::world::connect(&world.group, follower, "client", "portal", &[]).await;
+    let channel = crate::api::world::connect(&world.group, follower, "client", "portal", &[]).await;
     let mut request = Request::new(place("anvils", "acme"));
     // Metadata cannot change the caller.
     request.metadata_mut().insert("principal", "admin:root".parse().unwrap());

@@ -17,10 +17,10 @@ use roadstead_server::auth::TABLE;
 use roadstead_server::identity::Role;
 use tonic::{Code, Request, Status};
 
-use crate::authorisation::Raw;
+use crate::api::authorisation::Raw;
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, new_id, place, reason, spec};
 use crate::harness::{TIMEOUT, until};
-use crate::retrying::RetryingChannel;
-use crate::world::{World, new_id, place, reason, spec};
 
 /// A text in the victims' specs, which no answer to the malicious agent may contain.
 const SECRET: &str = "secret-of-the-victim";

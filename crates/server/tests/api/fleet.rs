@@ -4,8 +4,8 @@ use futures::stream;
 use roadstead_api::v1;
 use tonic::Code;
 
+use crate::api::world::{World, fields, put_class, put_cluster, put_pool, reason, report};
 use crate::harness::until;
-use crate::world::{World, fields, put_class, put_cluster, put_pool, reason, report};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn put_objects_are_read_back_with_their_defaults() {
@@ -29,7 +29,7 @@ async fn put_objects_are_read_back_with_their_defaults() {
 
     let class = v1::GetClassRequest { name: "shop".into(), version: "1.0.0".into(), ..Default::default() };
     let class = world.fleet.get_class(class).await.unwrap().into_inner().class.unwrap();
-    assert_eq!((class.tenants, class.values_schema_json.as_str()), (0, crate::world::SCHEMA));
+    assert_eq!((class.tenants, class.values_schema_json.as_str()), (0, crate::api::world::SCHEMA));
     let pools = world.fleet.list_pools(v1::ListPoolsRequest::default()).await.unwrap().into_inner().pools;
     assert_eq!(pools.len(), 1);
 }
@@ -125,7 +125,7 @@ async fn quota_refusal_contains_its_numbers() {
     let policy = Some(v1::Policy { spec: Some(spec), revision: None });
     world.fleet.put_policy(v1::PutPolicyRequest { policy, ..Default::default() }).await.unwrap();
     world.place("anvils", "acme").await;
-    let status = world.placement.place_tenant(crate::world::place("hammers", "acme")).await.unwrap_err();
+    let status = world.placement.place_tenant(crate::api::world::place("hammers", "acme")).await.unwrap_err();
     let (code, why, details) = reason(&status);
     assert_eq!((code, why.as_str()), (Code::ResourceExhausted, "QUOTA_EXCEEDED"));
     let metadata = &details.error_info().unwrap().metadata;
@@ -173,7 +173,7 @@ async fn restore_begins_a_new_incarnation_that_waits_for_agents() {
     }
     world.place("lost", "acme").await;
     let mut watch = world.placement.watch(v1::WatchRequest::default()).await.unwrap().into_inner();
-    let seen = crate::world::next(&mut watch).await.revision.unwrap();
+    let seen = crate::api::world::next(&mut watch).await.revision.unwrap();
 
     let unsure = stream::iter([v1::RestoreRequest { chunk: chunks[0].clone(), i_know: false }]);
     assert_eq!(fields(&world.admin.restore(unsure).await.unwrap_err()), ["i_know"]);
@@ -195,7 +195,7 @@ async fn restore_begins_a_new_incarnation_that_waits_for_agents() {
     world.placement.get_tenant(get("kept")).await.unwrap();
     assert_eq!(world.placement.get_tenant(get("lost")).await.unwrap_err().code(), Code::NotFound);
 
-    let status = world.placement.place_tenant(crate::world::place("new", "acme")).await.unwrap_err();
+    let status = world.placement.place_tenant(crate::api::world::place("new", "acme")).await.unwrap_err();
     let (code, why, details) = reason(&status);
     assert_eq!((code, why.as_str()), (Code::Unavailable, "FENCED"));
     assert!(details.retry_info().is_some());

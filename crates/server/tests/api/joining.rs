@@ -20,9 +20,9 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{Fleet, Placement, World, connect, fields, place, put_cluster, put_pool, reason, report};
 use crate::harness::{Authority, Group, TIMEOUT, quick, until, write_files};
-use crate::retrying::RetryingChannel;
-use crate::world::{Fleet, Placement, World, connect, fields, place, put_cluster, put_pool, reason, report};
 
 type Joins = JoinServiceClient<RetryingChannel>;
 
@@ -259,7 +259,7 @@ async fn agent_renews_the_certificate_of_its_own_cluster_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agent_with_expired_certificate_can_join_again_as_the_same_cluster() {
     let mut world = joinable(1, Duration::from_secs(2)).await;
-    world.fleet.put_class(crate::world::put_class("shop", "1.0.0")).await.unwrap();
+    world.fleet.put_class(crate::api::world::put_class("shop", "1.0.0")).await.unwrap();
     put_token(&world, "c0", "first", None).await;
     let key = KeyPair::generate().unwrap();
     let issued = enrolled(&world, "c0", "first", &key).await.unwrap();

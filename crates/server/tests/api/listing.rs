@@ -3,7 +3,7 @@
 use roadstead_api::v1;
 use tonic::Code;
 
-use crate::world::{World, fields, reason};
+use crate::api::world::{World, fields, reason};
 
 fn names(tenants: &[v1::Tenant]) -> Vec<&str> {
     tenants.iter().map(|tenant| tenant.name.as_str()).collect()
@@ -43,7 +43,7 @@ async fn all_pages_show_the_revision_of_the_first_page() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn page_token_is_valid_for_its_listing_and_replica_only() {
     let mut world = World::with_clusters(3, 1).await;
-    let mut elsewhere = crate::world::Placement::new(crate::world::connect(&world.group, 1, "admin", "root", &[]).await);
+    let mut elsewhere = crate::api::world::Placement::new(crate::api::world::connect(&world.group, 1, "admin", "root", &[]).await);
     for number in 0..4 {
         world.place(&format!("t{number}"), "acme").await;
     }
@@ -96,7 +96,7 @@ async fn linearizable_reads_see_acknowledged_writes_on_every_replica() {
     let mut world = World::with_clusters(3, 1).await;
     let mut readers = Vec::new();
     for at in 0..3 {
-        readers.push(crate::world::Placement::new(crate::world::connect(&world.group, at, "viewer", "v", &[]).await));
+        readers.push(crate::api::world::Placement::new(crate::api::world::connect(&world.group, at, "viewer", "v", &[]).await));
     }
     for number in 0..20 {
         let name = format!("t{number}");

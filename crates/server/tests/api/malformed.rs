@@ -8,8 +8,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use tonic_prost::ProstCodec;
 
+use crate::api::world::{World, place, spec};
 use crate::harness::until;
-use crate::world::{World, place, spec};
 
 /// Sends bytes instead of an encoded message.
 async fn send(world: &World, bytes: &[u8]) -> tonic::Status {
@@ -50,7 +50,7 @@ async fn malformed_messages_are_refused_and_do_not_stop_the_server() {
     let mut world = World::with_clusters(1, 1).await;
     for bytes in [&b"\xff\xff\xff\xff\xff"[..], b"\x12\x7fshort", b"\x12\x04\xff\xfe\xfd\xfc", b"\x0a\xff\xff\xff\xff\x0f"] {
         let status = send(&world, bytes).await;
-        assert_eq!(crate::world::reason(&status).1, "MALFORMED_MESSAGE", "{bytes:?}: {status:?}");
+        assert_eq!(crate::api::world::reason(&status).1, "MALFORMED_MESSAGE", "{bytes:?}: {status:?}");
     }
     world.place("anvils", "acme").await;
 }
@@ -60,12 +60,12 @@ async fn oversized_messages_and_names_are_refused() {
     let mut world = World::with_clusters(1, 1).await;
     let long = v1::PlaceTenantRequest { name: "x".repeat(1 << 20), ..place("x", "acme") };
     let status = world.placement.place_tenant(long).await.unwrap_err();
-    assert_eq!(crate::world::fields(&status), ["name"]);
+    assert_eq!(crate::api::world::fields(&status), ["name"]);
     assert!(status.message().contains("1048576 characters, at most 63"), "{}", status.message());
     let huge = v1::TenantSpec { values_json: "x".repeat(5 << 20), ..spec("acme") };
     let huge = v1::PlaceTenantRequest { spec: Some(huge), ..place("x", "acme") };
     let status = world.placement.place_tenant(huge).await.unwrap_err();
-    assert_eq!(crate::world::reason(&status).1, "MESSAGE_TOO_LARGE", "{status:?}");
+    assert_eq!(crate::api::world::reason(&status).1, "MESSAGE_TOO_LARGE", "{status:?}");
     assert!(status.message().contains("4194304"), "{}", status.message());
     world.place("anvils", "acme").await;
 }
@@ -75,11 +75,11 @@ async fn callers_deadline_is_respected() {
     let mut world = World::with_clusters(3, 1).await;
     // Without a majority, no request can be committed.
     let leader = world.group.leader().await;
-    let channel = crate::world::connect(&world.group, leader, "admin", "root", &[]).await;
+    let channel = crate::api::world::connect(&world.group, leader, "admin", "root", &[]).await;
     for at in (0..3).filter(|at| *at != leader) {
         world.group.kill(at).await;
     }
-    let client = crate::world::Placement::new(channel);
+    let client = crate::api::world::Placement::new(channel);
     // Without a deadline, the service would answer UNAVAILABLE after several seconds.
     let status = until("the service answers that the caller's deadline has passed", || async {
         let mut request = Request::new(place("anvils", "acme"));
@@ -90,7 +90,7 @@ async fn callers_deadline_is_respected() {
         (status.code() == Code::DeadlineExceeded).then_some(status)
     })
     .await;
-    assert_eq!(crate::world::reason(&status).1, "DEADLINE_EXCEEDED", "{status:?}");
+    assert_eq!(crate::api::world::reason(&status).1, "DEADLINE_EXCEEDED", "{status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,7 +109,7 @@ async fn health_and_reflection_cover_all_services() {
     use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
     let request = ServerReflectionRequest { host: String::new(), message_request: Some(MessageRequest::ListServices(String::new())) };
     let mut answers = reflection.server_reflection_info(futures::stream::iter([request])).await.unwrap().into_inner();
-    let Some(MessageResponse::ListServicesResponse(services)) = crate::world::next(&mut answers).await.message_response else {
+    let Some(MessageResponse::ListServicesResponse(services)) = crate::api::world::next(&mut answers).await.message_response else {
         panic!("no list of services")
     };
     let names: Vec<&str> = services.service.iter().map(|service| service.name.as_str()).collect();

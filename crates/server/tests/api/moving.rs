@@ -6,9 +6,9 @@ use roadstead_api::v1::migration_service_client::MigrationServiceClient;
 use roadstead_server::metrics::Metrics;
 use tonic::Code;
 
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, fields, next, place, put_class, put_cluster, put_pool, reason, spec};
 use crate::harness::until;
-use crate::retrying::RetryingChannel;
-use crate::world::{World, fields, next, place, put_class, put_cluster, put_pool, reason, spec};
 
 /// Three clusters whose agents can move tenants, and a client for moves. Tenants `a`, `b` and `c` are in `c0`. One tenant moves at a time.
 pub(crate) async fn world() -> (World, MigrationServiceClient<RetryingChannel>) {
@@ -16,7 +16,7 @@ pub(crate) async fn world() -> (World, MigrationServiceClient<RetryingChannel>) 
     let moves = v1::MovePolicy { at_once: Some(v1::MovesAtOnce { fleet: Some(1), ..Default::default() }), ..Default::default() };
     world.tolerate_silence(Some(moves)).await;
     for name in ["a", "b", "c"] {
-        let spec = v1::TenantSpec { hostnames: vec![format!("{name}.example.com")], ..crate::world::spec("acme") };
+        let spec = v1::TenantSpec { hostnames: vec![format!("{name}.example.com")], ..crate::api::world::spec("acme") };
         let adopt = v1::AdoptTenantRequest { name: name.into(), spec: Some(spec), cluster: "c0".into(), ..Default::default() };
         world.placement.adopt_tenant(adopt).await.unwrap();
     }

@@ -3,8 +3,8 @@
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 
-use crate::renting::connect_at_newest_level;
-use crate::world::{Placement, World, fields, new_id, place, reason, spec};
+use crate::api::renting::connect_at_newest_level;
+use crate::api::world::{Placement, World, fields, new_id, place, reason, spec};
 
 /// A fleet with one cluster, and a client of the owner `acme`.
 async fn world() -> (World, Placement) {

@@ -4,7 +4,7 @@ use roadstead_api::v1;
 use serde_json::json;
 use tonic::{Code, Status};
 
-use crate::world::{World, fields, new_id, place, put_class, reason, spec};
+use crate::api::world::{World, fields, new_id, place, put_class, reason, spec};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_gets_the_first_answer_and_has_no_second_effect() {
@@ -13,7 +13,7 @@ async fn retry_gets_the_first_answer_and_has_no_second_effect() {
     let first = world.placement.place_tenant(request.clone()).await.unwrap().into_inner();
     let tenant = first.tenant.clone().unwrap();
     assert!(!tenant.status.as_ref().unwrap().reason.is_empty(), "the answer contains the reason");
-    assert_eq!(tenant.status.as_ref().unwrap().requests, Some(crate::world::requests()));
+    assert_eq!(tenant.status.as_ref().unwrap().requests, Some(crate::api::world::requests()));
     world.place("other", "acme").await;
     let again = world.placement.place_tenant(request.clone()).await.unwrap().into_inner();
     assert_eq!(again, first);
@@ -33,7 +33,7 @@ async fn retry_through_another_replica_gets_the_first_answer() {
     let request = place("anvils", "acme");
     let first = world.placement.place_tenant(request.clone()).await.unwrap().into_inner();
     for at in 1..3 {
-        let mut other = crate::world::Placement::new(crate::world::connect(&world.group, at, "admin", "root", &[]).await);
+        let mut other = crate::api::world::Placement::new(crate::api::world::connect(&world.group, at, "admin", "root", &[]).await);
         assert_eq!(other.place_tenant(request.clone()).await.unwrap().into_inner(), first, "replica {at}");
     }
 }
@@ -172,7 +172,7 @@ async fn expected_revisions_and_field_masks_guard_updates() {
 }
 
 /// Retries conflicts with a new request id, as the hint in the error says.
-async fn update_until_done(mut client: crate::world::Placement, request: v1::UpdateTenantRequest) {
+async fn update_until_done(mut client: crate::api::world::Placement, request: v1::UpdateTenantRequest) {
     while let Err(status) = client.update_tenant(v1::UpdateTenantRequest { request_id: new_id(), ..request.clone() }).await {
         let (_, why, details) = reason(&status);
         assert_eq!(why, "REVISION_CONFLICT");
@@ -243,13 +243,13 @@ async fn explanation_does_not_count_the_tenants_own_resources() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn simulated_tenants_count_for_later_tenants_but_are_not_created() {
     let mut world = World::empty(1).await;
-    world.fleet.put_pool(crate::world::put_pool("home")).await.unwrap();
-    world.fleet.put_class(crate::world::put_class("shop", "1.0.0")).await.unwrap();
-    let mut cluster = crate::world::put_cluster("tiny", "home");
+    world.fleet.put_pool(crate::api::world::put_pool("home")).await.unwrap();
+    world.fleet.put_class(crate::api::world::put_class("shop", "1.0.0")).await.unwrap();
+    let mut cluster = crate::api::world::put_cluster("tiny", "home");
     let spec = cluster.cluster.as_mut().unwrap().spec.as_mut().unwrap();
     (spec.tenant_cap, spec.high_water, spec.shard_cap) = (2, 2, 2);
     world.fleet.put_cluster(cluster).await.unwrap();
-    world.fleet.report_capacity(crate::world::report("tiny")).await.unwrap();
+    world.fleet.report_capacity(crate::api::world::report("tiny")).await.unwrap();
     let tenants = (0..3).map(|n| place(&format!("t{n}"), "acme")).collect();
     let answer = world.placement.simulate_placement(v1::SimulatePlacementRequest { tenants, every_cluster: false }).await;
     let explanations = answer.unwrap().into_inner().explanations;

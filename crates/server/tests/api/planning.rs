@@ -10,15 +10,15 @@ use roadstead_core::time::Timestamp;
 use roadstead_server::metrics::Metrics;
 use tonic::Code;
 
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, fields, new_id, put_cluster, reason};
 use crate::harness::{expect_done, until, with_id};
-use crate::retrying::RetryingChannel;
-use crate::world::{World, fields, new_id, put_cluster, reason};
 
 type Plans = PlanServiceClient<RetryingChannel>;
 
-/// The fleet of [`crate::moving::world`]: tenants `a`, `b` and `c` in `c0`, and one move at a time. No agent copies, so a move never ends.
+/// The fleet of [`crate::api::moving::world`]: tenants `a`, `b` and `c` in `c0`, and one move at a time. No agent copies, so a move never ends.
 async fn world() -> (World, Plans) {
-    let (mut world, _) = crate::moving::world().await;
+    let (mut world, _) = crate::api::moving::world().await;
     put_policy(&mut world, None).await.unwrap();
     let client = Plans::new(world.connect("operator", "o", &[]).await);
     (world, client)

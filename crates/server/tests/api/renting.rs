@@ -6,10 +6,10 @@ use roadstead_api::v1::spill_service_client::SpillServiceClient;
 use roadstead_core::command::SUPPORTED_LEVEL;
 use tonic::Code;
 
+use crate::api::moving;
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, fields, put_cluster, put_pool, report, spec};
 use crate::harness::until;
-use crate::moving;
-use crate::retrying::RetryingChannel;
-use crate::world::{World, fields, put_cluster, put_pool, report, spec};
 
 type Spill = SpillServiceClient<RetryingChannel>;
 

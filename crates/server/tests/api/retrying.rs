@@ -63,10 +63,10 @@ fn is_temporary(response: &Response<Body>) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_is_repeated_until_the_group_has_a_leader_again() {
-    let mut world = crate::world::World::with_clusters(2, 1).await;
+    let mut world = crate::api::world::World::with_clusters(2, 1).await;
     world.group.kill(1).await;
     let mut client = world.placement.clone();
-    let placing = tokio::spawn(async move { client.place_tenant(crate::world::place("anvils", "acme")).await });
+    let placing = tokio::spawn(async move { client.place_tenant(crate::api::world::place("anvils", "acme")).await });
     // Wait for the refusal of a second, later request. By then, the first attempt of the placement has been refused too.
     let request = crate::harness::ask(crate::harness::place("bolts"));
     assert!(world.group.replicas[0].server().handle().submit(request).await.is_err());

@@ -9,9 +9,9 @@ use roadstead_api::v1::rollout_service_client::RolloutServiceClient;
 use roadstead_core::command::SUPPORTED_LEVEL;
 use tonic::Code;
 
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, fields, new_id, place, put_class, reason, spec};
 use crate::harness::until;
-use crate::retrying::RetryingChannel;
-use crate::world::{World, fields, new_id, place, put_class, reason, spec};
 
 /// A fleet with the tenants `anvils` of `acme` and `bolts` of `bolt`, and `legacy`, whose values version 2.0.0 refuses.
 struct Trial {

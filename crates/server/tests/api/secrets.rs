@@ -10,9 +10,9 @@ use roadstead_core::id::{Name, TenantId};
 use roadstead_seal::{ClusterKey, Error};
 use tonic::Code;
 
+use crate::api::retrying::RetryingChannel;
+use crate::api::world::{World, fields, new_id, next, place, put_class, reason, spec};
 use crate::harness::until;
-use crate::retrying::RetryingChannel;
-use crate::world::{World, fields, new_id, next, place, put_class, reason, spec};
 
 type Secrets = SecretServiceClient<RetryingChannel>;
 

@@ -4,8 +4,8 @@ use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::copy_intent::Side;
 
-use crate::moving::{to, world};
-use crate::world::next;
+use crate::api::moving::{to, world};
+use crate::api::world::next;
 
 const DRIVER: &str = "disks.example.com";
 

@@ -8,8 +8,8 @@ use roadstead_api::v1;
 use roadstead_api::v1::place_tenants_response::Result as Answer;
 use tonic::Code;
 
+use crate::api::world::{World, new_id, place, spec};
 use crate::harness::TIMEOUT;
-use crate::world::{World, new_id, place, spec};
 
 fn item(sequence: u64, place: v1::PlaceTenantRequest) -> v1::PlaceTenantsRequest {
     v1::PlaceTenantsRequest { sequence, place: Some(place) }

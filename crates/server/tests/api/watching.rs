@@ -6,8 +6,8 @@ use roadstead_api::v1;
 use roadstead_api::v1::watch_event::{Object, Type};
 use tonic::{Code, Streaming};
 
+use crate::api::world::{Placement, World, connect, fields, next, place, reason};
 use crate::harness::TIMEOUT;
-use crate::world::{Placement, World, connect, fields, next, place, reason};
 
 type Watch = Streaming<v1::WatchResponse>;
 

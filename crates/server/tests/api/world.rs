@@ -12,8 +12,8 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
 
+use crate::api::retrying::RetryingChannel;
 use crate::harness::{Group, TIMEOUT};
-use crate::retrying::RetryingChannel;
 
 pub(crate) type Placement = PlacementServiceClient<RetryingChannel>;
 pub(crate) type Fleet = FleetServiceClient<RetryingChannel>;

@@ -28,7 +28,7 @@ pub(super) struct Database {
 impl Database {
     async fn address(&self) -> Result<String> {
         for client in &self.clients {
-            if let Some(address) = crate::site::ready_address(client, TENANT).await? {
+            if let Some(address) = crate::real_clusters::site::ready_address(client, TENANT).await? {
                 return Ok(address);
             }
         }

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::Cloud;
 use super::kills::Victims;
 use super::stages::{Stages, until_all_in};
-use crate::document;
+use crate::real_clusters::document;
 
 /// The variable with the number of tenants. If it is set, the moves with a copy are left out.
 pub(super) const COUNT_VARIABLE: &str = "SHARED_DISK_TENANTS";

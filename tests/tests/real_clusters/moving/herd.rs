@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::Cloud;
 use super::stages::Stages;
-use crate::change_spec;
+use crate::real_clusters::change_spec;
 
 const TENANT: &str = "herd";
 const VOLUMES: [&str; 4] = ["old", "own-store-0", "own-store-1", "shared"];

@@ -11,7 +11,7 @@ use kube::Api;
 use kube::runtime::{WatchStreamExt, watcher};
 use tokio::task::JoinSet;
 
-use crate::site::Site;
+use crate::real_clusters::site::Site;
 
 /// What a cluster has reported about a pod.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use roadstead_core::migration::Side;
 
 use super::*;
-use crate::moving_fleet::{OPTIONS, report_mover};
+use crate::rules::moving_fleet::{OPTIONS, report_mover};
 
 /// The agent of a cluster reports the volume `aux`, which the class does not have.
 fn report_aux(fleet: &mut Fleet, cluster: &str, uid: VolumeUid) {

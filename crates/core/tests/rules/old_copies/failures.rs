@@ -7,7 +7,7 @@ use roadstead_core::plan::{PlanControl, Purpose};
 use roadstead_core::request::ObservedPhase::HandedOver;
 
 use super::*;
-use crate::moving_fleet::report_after_restore;
+use crate::rules::moving_fleet::report_after_restore;
 
 fn delete(purge: bool) -> Ask {
     Ask::ReleaseTenant { name: name("a"), purge, expected: None }
@@ -344,8 +344,8 @@ fn a_source_that_reports_newer_data_after_a_waiver_gets_no_epoch_in_which_it_wou
     assert_eq!(role_in(&fleet, "c0"), None, "agents leave an orphan alone");
 
     fleet.command(Command::Incarnate { incarnation: Incarnation(2) });
-    crate::restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
-    crate::restore_fleet::report_rest(&mut fleet);
+    crate::rules::restore_fleet::report_all(&mut fleet, "c0", &[("a", later(1), Running)]);
+    crate::rules::restore_fleet::report_rest(&mut fleet);
     assert_eq!(role_in(&fleet, "c0"), Some(Role::Run));
 }
 

@@ -1,7 +1,7 @@
 //! Members that cannot get the version, or that change while the roll-out runs.
 
 use super::*;
-use crate::plan_fleet::stage_of;
+use crate::rules::plan_fleet::stage_of;
 use roadstead_core::migration::{Control, MoveOptions, Stage};
 use roadstead_core::rollout::Skip;
 use roadstead_core::tenant::{Desired, Phase};

@@ -255,7 +255,7 @@ fn a_wider_first_cohort_waits_for_the_canary_of_an_aborted_rollout() {
 
 #[test]
 fn a_restore_does_not_forget_that_a_version_has_failed() {
-    let restored = crate::restore_fleet::restore_into(&stopped().0, &fleet_of(4));
+    let restored = crate::rules::restore_fleet::restore_into(&stopped().0, &fleet_of(4));
     assert!(roadstead_core::rollout::has_failed(&restored.state, &name("shop"), "2"));
 }
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use roadstead_core::migration::{Control, Stage};
 
 use super::world::World;
-use crate::moving_fleet::control;
+use crate::rules::moving_fleet::control;
 
 const STAGES: [Stage; 7] = [Stage::Reserve, Stage::PreCopy, Stage::Quiesce, Stage::FinalCopy, Stage::Activate, Stage::Soak, Stage::Cleanup];
 

@@ -1,8 +1,5 @@
 //! Tests of the rules for requests and commands, with one test per rule.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod capacity;
 mod classes;
 mod clusters;

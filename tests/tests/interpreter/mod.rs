@@ -5,7 +5,7 @@
 //! the tests.
 
 mod faults;
-mod world;
+pub(crate) mod world;
 mod rendered;
 mod agent;
 

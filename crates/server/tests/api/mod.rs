@@ -1,10 +1,5 @@
 //! Tests of the public API with real clients over mutual TLS on loopback.
 
-#![allow(clippy::unwrap_used)] // A test may panic.
-
-#[allow(dead_code)] // `tests/replicas` uses the other functions.
-#[path = "../replicas/harness.rs"]
-mod harness;
 mod retrying;
 mod world;
 

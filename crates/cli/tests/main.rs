@@ -1,0 +1,12 @@
+//! Tests of the command line: its texts, and its commands against real replicas.
+
+mod agent;
+mod classes;
+mod demo;
+mod documents;
+mod help;
+mod output;
+mod pki;
+mod replicas;
+mod service;
+mod troubleshooting;

@@ -1,0 +1,8 @@
+//! Tests of the core through its public interface.
+
+mod common;
+
+mod golden;
+mod golden_rejections;
+mod random;
+mod rules;

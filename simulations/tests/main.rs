@@ -1,0 +1,4 @@
+//! Runs the simulator, and tests its checks.
+
+mod linearizable;
+mod seeds;
