@@ -1,4 +1,4 @@
-//! Tests of the whole product, with real processes. `xtask/src/suites.rs` lists the modules that need Kubernetes.
+//! Tests of the whole product, with real processes. `xtask/src/checks.rs` lists the modules that need Kubernetes.
 
 mod agent_certificates;
 mod agent_pods;

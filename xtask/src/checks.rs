@@ -7,21 +7,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::command::{cargo, command, target};
-use crate::rust_tests::{self, Binary, Kind};
+use crate::rust_tests::{self, Kind, Suite};
 use crate::step::{Outcome, Step};
 use crate::summary::Summary;
 use crate::{clients, links, protos, purity, reference, tools, ui};
 
 /// Number of tests with processes that run at the same time. On a small machine, more tests would only wait for each other.
 const PROCESS_TESTS: &str = "2";
-/// Number of test binaries with Kubernetes that run at the same time, each with [`PROCESS_TESTS`] tests. These tests often wait, but each
+/// Number of suites with Kubernetes that run at the same time, each with [`PROCESS_TESTS`] tests. These tests often wait, but each
 /// further control plane uses processor time even while it is idle.
-const KUBERNETES_BINARIES: usize = 3;
-/// Test binaries that need a control plane of Kubernetes, slowest first.
-const CONTROL_PLANE_TESTS: [&str; 6] = ["agent_certificates", "interpreter", "join", "inventory", "testbed", "cluster_profiles"];
-/// Test binaries that also need nodes with real pods, slowest first.
+const KUBERNETES_SUITES: usize = 3;
+/// The test binary of `tests/`. Each of its modules is a suite.
+const PRODUCT: &str = "product";
+/// Suites that need a control plane of Kubernetes, slowest first.
+const CONTROL_PLANE_TESTS: [&str; 6] = ["interpreter", "agent_certificates", "join", "testbed", "inventory", "cluster_profiles"];
+/// Suites that also need nodes with real pods, slowest first.
 const NODE_TESTS: [&str; 8] =
-    ["real_clusters", "spillover", "installed", "agent_pods", "network_policies", "whole_clusters", "clusters_up", "stop_commands"];
+    ["real_clusters", "installed", "agent_pods", "network_policies", "spillover", "clusters_up", "stop_commands", "whole_clusters"];
 
 /// The step that other steps wait for.
 const BUILD: &str = "build";
@@ -62,7 +64,7 @@ const CHECKS: [Check; 22] = [
     Check { name: "links", what: "links between Markdown pages", slow: false, lane: Lane::Processes, body: |step, _| links::check(step) },
     Check { name: "buf-lint", what: "the protos' style", slow: false, lane: Lane::Processes, body: |step, _| protos::lint(step) },
     Check { name: "buf-breaking", what: "the protos stay compatible", slow: false, lane: Lane::Processes, body: |step, _| protos::breaking(step) },
-    Check { name: BUILD, what: "all programs and tests that later steps run", slow: false, lane: Lane::Computes, body: |step, built| built.binaries(step).map(|_| Outcome::ok("")) },
+    Check { name: BUILD, what: "all programs and tests that later steps run", slow: false, lane: Lane::Computes, body: |step, built| built.suites(step).map(|_| Outcome::ok("")) },
     Check { name: UNIT, what: "tests inside the crates", slow: false, lane: Lane::Computes, body: unit },
     Check { name: "clippy", what: "lints; warnings are errors", slow: false, lane: Lane::Computes, body: clippy },
     Check { name: "docs", what: "rustdoc; warnings are errors", slow: false, lane: Lane::Computes, body: rustdoc },
@@ -75,8 +77,8 @@ const CHECKS: [Check; 22] = [
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
-    Check { name: "ui", what: "the page of `roadstead ui` in a browser", slow: true, lane: Lane::Processes, body: |step, built| ui::test(step, || built.binaries(step).map(|_| binary())) },
-    Check { name: "clients", what: "the client packages for Python, Go and TypeScript", slow: true, lane: Lane::Processes, body: |step, built| built.binaries(step).and_then(|_| clients::test(step, &binary())) },
+    Check { name: "ui", what: "the page of `roadstead ui` in a browser", slow: true, lane: Lane::Processes, body: |step, built| ui::test(step, || built.suites(step).map(|_| binary())) },
+    Check { name: "clients", what: "the client packages for Python, Go and TypeScript", slow: true, lane: Lane::Processes, body: |step, built| built.suites(step).and_then(|_| clients::test(step, &binary())) },
     Check { name: "integration", what: "tests of whole crates and with real processes", slow: true, lane: Lane::Processes, body: integration },
 ];
 
@@ -118,33 +120,37 @@ pub(crate) fn test(only: &[String], quick: bool, list: bool, verbose: bool) -> R
     Ok(summary.print())
 }
 
-/// All test binaries except the simulator's, built once in a run.
+/// All suites except the simulator's, built once in a run.
 #[derive(Default)]
-struct Built(Mutex<Option<Arc<[Binary]>>>);
+struct Built(Mutex<Option<Arc<[Suite]>>>);
 
 /// Arguments that select all packages except the simulator, whose build contains deliberate faults. All other steps use the same selection,
 /// so that cargo does not build dependencies again with other features.
 const SHIPPED: [&str; 6] = ["--workspace", "--exclude", SIMULATIONS, "--lib", "--bins", "--tests"];
 /// Arguments that select the simulator's tests. They name the whole workspace, so that dependencies have the same features as with
 /// [`SHIPPED`] and are not built again.
-const SIMULATOR: [&str; 5] = ["--workspace", "--test", "seeds", "--test", "linearizable"];
+const SIMULATOR: [&str; 3] = ["--workspace", "--test", "simulations"];
 const SIMULATIONS: &str = "roadstead-simulations";
 
 impl Built {
     /// The first call builds all test binaries. Other calls wait for this build.
-    fn binaries(&self, step: &Step) -> Result<Arc<[Binary]>> {
+    fn suites(&self, step: &Step) -> Result<Arc<[Suite]>> {
         let mut built = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if built.is_none() {
-            *built = rust_tests::build(step, &SHIPPED)?.map(Arc::from);
+            let mut suites = Vec::new();
+            for binary in rust_tests::build(step, &SHIPPED)?.context("the workspace does not build")? {
+                suites.extend(if binary.name == PRODUCT { binary.modules()? } else { vec![binary] });
+            }
+            *built = Some(suites.into());
         }
-        built.clone().ok_or_else(|| anyhow!("the workspace does not build"))
+        Ok(built.clone().expect("the suites were stored above"))
     }
 
-    /// The test binaries with these names, in this order.
-    fn named(&self, step: &Step, names: &[&str]) -> Result<Vec<Binary>> {
-        let all = self.binaries(step)?;
-        let find = |name: &&str| all.iter().find(|binary| binary.kind == Kind::Integration && binary.name == *name).cloned();
-        names.iter().map(|name| find(name).ok_or_else(|| anyhow!("there is no test binary {name}"))).collect()
+    /// The suites with these names, in this order.
+    fn named(&self, step: &Step, names: &[&str]) -> Result<Vec<Suite>> {
+        let all = self.suites(step)?;
+        let find = |name: &&str| all.iter().find(|suite| suite.kind == Kind::Integration && suite.name == *name).cloned();
+        names.iter().map(|name| find(name).ok_or_else(|| anyhow!("there is no suite {name}"))).collect()
     }
 }
 
@@ -154,7 +160,7 @@ fn rustfmt(step: &Step, _: &Built) -> Result<Outcome> {
 }
 
 pub(crate) fn build(step: &Step) -> Result<Outcome> {
-    Built::default().binaries(step).map(|_| Outcome::ok(""))
+    Built::default().suites(step).map(|_| Outcome::ok(""))
 }
 
 fn clippy(step: &Step, _: &Built) -> Result<Outcome> {
@@ -208,7 +214,7 @@ fn advisories(step: &Step, _: &Built) -> Result<Outcome> {
 }
 
 fn unit(step: &Step, built: &Built) -> Result<Outcome> {
-    let all = built.binaries(step)?;
+    let all = built.suites(step)?;
     let unit = all.iter().filter(|binary| binary.kind == Kind::Unit).cloned().collect();
     // A test that lacks one of these programs reports itself as not run.
     let _missing = tools::file_systems(step)?;
@@ -216,7 +222,7 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
 }
 
 fn integration(step: &Step, built: &Built) -> Result<Outcome> {
-    let all = built.binaries(step)?;
+    let all = built.suites(step)?;
     let needs_kubernetes = |name: &str| CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name);
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !needs_kubernetes(&binary.name)).cloned().collect();
     rust_tests::run(step, others, 1, with_processes)
@@ -232,13 +238,14 @@ fn kubernetes(step: &Step, built: &Built) -> Result<Outcome> {
     if let Err(why) = tools::kubernetes(step)? {
         return Ok(Outcome::Missing(why));
     }
-    let mut binaries = built.named(step, &CONTROL_PLANE_TESTS)?;
+    let mut suites = built.named(step, &CONTROL_PLANE_TESTS)?;
     let for_nodes = tools::node(step)?.and(tools::wordpress(step)?).and(tools::storage(step)?).and(tools::entry(step)?);
     match for_nodes.and(tools::cluster_api(step)?).and(tools::helm(step)?) {
-        Ok(_) => binaries.splice(0..0, built.named(step, &NODE_TESTS)?).for_each(drop),
+        // The slowest suite without nodes stays first, because it would otherwise end the step alone.
+        Ok(_) => suites.splice(1..1, built.named(step, &NODE_TESTS)?).for_each(drop),
         Err(why) => step.part_missing(format!("tests with nodes: {why}")),
     }
-    rust_tests::run(step, binaries, KUBERNETES_BINARIES, with_processes)
+    rust_tests::run(step, suites, KUBERNETES_SUITES, with_processes)
 }
 
 fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
@@ -246,9 +253,12 @@ fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
     if let Err(why) = for_nodes.and(tools::helm(step)?).and(tools::certificates(step)?) {
         return Ok(Outcome::Missing(why));
     }
-    rust_tests::run(step, built.named(step, &["real_clusters", "installed"])?, 1, |test| {
+    let mut suites = built.named(step, &["real_clusters", "installed"])?;
+    for suite in &mut suites {
+        suite.keep_tests(&["from_placement_to_purge", "the_charts_run_a_tenant"])?;
+    }
+    rust_tests::run(step, suites, 1, |test| {
         with_processes(test);
-        test.args(["from_placement_to_purge", "the_charts_run_a_tenant"]);
         test.env("REAL_CLUSTERS_ONLY", CERTIFICATES).env("CHART_CERTIFICATES", "cert-manager");
     })
 }
@@ -279,7 +289,7 @@ fn simulations(step: &Step, _: &Built) -> Result<Outcome> {
 }
 
 /// Builds the simulator's program and its tests. Returns the tests.
-fn build_simulator(step: &Step) -> Result<Vec<Binary>> {
+fn build_simulator(step: &Step) -> Result<Vec<Suite>> {
     rust_tests::build(step, &SIMULATOR)?.ok_or_else(|| anyhow!("the simulator does not build"))
 }
 

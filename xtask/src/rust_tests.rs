@@ -1,13 +1,14 @@
 //! Builds Rust's test binaries with cargo, runs several of them at a time, and adds up their results.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::command::{cargo, command};
+use crate::dist::archive::output;
 use crate::step::{Outcome, Step};
 
 /// Lines of output that the summary shows: for one failed test, and for all failed tests together.
@@ -23,19 +24,45 @@ pub(crate) enum Kind {
     Integration,
 }
 
-/// A test binary.
+/// Tests that run in one process: those of a test binary, or of one of its modules.
 #[derive(Clone, Debug)]
-pub(crate) struct Binary {
+pub(crate) struct Suite {
     pub(crate) kind: Kind,
-    /// The name of cargo's target, such as `join`.
+    /// The name of cargo's target or of the module, such as `join`.
     pub(crate) name: String,
     program: PathBuf,
     /// The package's folder, in which the tests run, as with `cargo test`.
     folder: PathBuf,
+    /// The full names of the tests. Empty for a whole binary.
+    tests: Vec<String>,
+}
+
+impl Suite {
+    /// One suite for each module at the top of this test binary.
+    pub(crate) fn modules(&self) -> Result<Vec<Self>> {
+        let listed = output(command(&self.program).args(["--list", "--format", "terse"]))?;
+        Ok(by_module(&listed).into_iter().map(|(name, tests)| Self { name, tests, ..self.clone() }).collect())
+    }
+
+    /// Keeps the tests whose names contain one of these texts.
+    pub(crate) fn keep_tests(&mut self, texts: &[&str]) -> Result<()> {
+        self.tests.retain(|test| texts.iter().any(|text| test.contains(text)));
+        ensure!(!self.tests.is_empty(), "{} has none of the tests {texts:?}", self.name);
+        Ok(())
+    }
+}
+
+/// The tests in the output of `--list`, by their first module.
+fn by_module(listed: &str) -> BTreeMap<String, Vec<String>> {
+    let mut modules = BTreeMap::<String, Vec<String>>::new();
+    for test in listed.lines().filter_map(|line| line.strip_suffix(": test")) {
+        modules.entry(test.split_once("::").map_or(test, |(module, _)| module).to_owned()).or_default().push(test.to_owned());
+    }
+    modules
 }
 
 /// Builds the test binaries that these arguments of `cargo test` select. Returns `None` if the build fails.
-pub(crate) fn build(step: &Step, arguments: &[&str]) -> Result<Option<Vec<Binary>>> {
+pub(crate) fn build(step: &Step, arguments: &[&str]) -> Result<Option<Vec<Suite>>> {
     let mut build = cargo(&["test", "--no-run", "--message-format", "json-render-diagnostics"]);
     let mut binaries = Vec::new();
     let is_built = step.run_lines(build.args(arguments), |line| {
@@ -48,25 +75,31 @@ pub(crate) fn build(step: &Step, arguments: &[&str]) -> Result<Option<Vec<Binary
 }
 
 /// The test binary that a message of cargo describes, if any.
-fn test_binary(message: &serde_json::Value) -> Option<Binary> {
+fn test_binary(message: &serde_json::Value) -> Option<Suite> {
     let is_test = message["reason"] == "compiler-artifact" && message["profile"]["test"] == true;
     let program = message["executable"].as_str().filter(|_| is_test)?;
     let folder = Path::new(message["manifest_path"].as_str()?).parent()?;
     let kind = if message["target"]["kind"][0] == "test" { Kind::Integration } else { Kind::Unit };
-    Some(Binary { kind, name: message["target"]["name"].as_str()?.to_owned(), program: program.into(), folder: folder.into() })
+    Some(Suite {
+        kind,
+        name: message["target"]["name"].as_str()?.to_owned(),
+        program: program.into(),
+        folder: folder.into(),
+        tests: Vec::new(),
+    })
 }
 
-/// Runs test binaries in this order, `at_once` of them at the same time. `prepare` adds arguments and variables to each command.
-pub(crate) fn run(step: &Step, binaries: Vec<Binary>, at_once: usize, prepare: impl Fn(&mut Command) + Sync) -> Result<Outcome> {
-    let (queue, results) = (Mutex::new(VecDeque::from(binaries)), Mutex::new(Results::default()));
+/// Runs suites in this order, `at_once` of them at the same time. `prepare` adds arguments and variables to each command.
+pub(crate) fn run(step: &Step, suites: Vec<Suite>, at_once: usize, prepare: impl Fn(&mut Command) + Sync) -> Result<Outcome> {
+    let (queue, results) = (Mutex::new(VecDeque::from(suites)), Mutex::new(Results::default()));
     let work = || -> Result<()> {
         loop {
             let next = queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
-            let Some(binary) = next else { return Ok(()) };
-            let mut test = command(&binary.program);
-            test.current_dir(&binary.folder);
+            let Some(suite) = next else { return Ok(()) };
+            let mut test = command(&suite.program);
+            test.arg("--exact").args(&suite.tests).current_dir(&suite.folder);
             prepare(&mut test);
-            let own = run_one(step, &binary.name, &mut test)?;
+            let own = run_one(step, &suite.name, &mut test)?;
             results.lock().unwrap_or_else(PoisonError::into_inner).add(own);
         }
     };
@@ -177,7 +210,7 @@ fn counted(line: &str, word: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{KEPT_LINES, Results, counted, test_binary};
+    use super::{KEPT_LINES, Results, by_module, counted, test_binary};
     use serde_json::json;
 
     #[test]
@@ -192,6 +225,13 @@ mod tests {
         assert_eq!(results.output[1], "thread 'a' panicked: why");
         assert_eq!(results.output[KEPT_LINES..], ["---- b stdout ----", "no"]);
         assert_eq!(results.names, ["a"]);
+    }
+
+    #[test]
+    fn every_listed_test_belongs_to_its_first_module() {
+        let modules = by_module("moving::a: test\nreal::moving::b: test\nreal::c: test\nalone: test\n\n4 tests\n");
+        let sizes: Vec<_> = modules.iter().map(|(name, tests)| (name.as_str(), tests.len())).collect();
+        assert_eq!(sizes, [("alone", 1), ("moving", 1), ("real", 2)]);
     }
 
     #[test]
