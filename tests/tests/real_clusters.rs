@@ -2,6 +2,7 @@
 //! placement to the purge. Meanwhile, agents are killed, an API server restarts, and objects are edited by hand. The agents have the
 //! permissions and the admission policy that `roadstead join` creates.
 
+mod parts;
 mod site;
 mod notes;
 mod moving;
@@ -15,10 +16,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, Service};
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use parts::Parts;
 use roadstead_tests::cli;
 use roadstead_tests::group::{Group, binary};
 use roadstead_tests::process::{Process, free_address, until};
@@ -120,26 +124,43 @@ fn start_relay(group: &Group, red: &Site) -> Result<(Process, String)> {
 async fn live(group: &Group, red: &mut Site, blue: &mut Site, entries: traffic::Entries) -> Result<()> {
     until_reported(group, "red").await?;
     until_reported(group, "blue").await?;
-    let only = only_part();
-    let runs = |part: &str| only.as_deref().is_none_or(|only| only == part);
-    if runs("wordpress") {
-        wordpress::serve_a_blog(group, red, &entries.red, blue).await?;
-    }
-    if runs("traffic") {
-        entries.traffic_follows(group, red, blue).await?;
-    }
-    if runs("upgrade") {
-        upgrade::drain_upgrade_and_fill(group, red, blue).await?;
-    }
+    let (only, parts) = (only_part(), Parts::default());
+    // Each of these parts has its own tenants, and leaves the clusters empty.
+    let alone = async |name: &str, part: LocalBoxFuture<'_, Result<()>>| {
+        if only.as_deref().is_none_or(|only| only == name) && !parts.run(name, part).await {
+            parts.run("clean-up", async { remove_all_tenants(group) }).await;
+        }
+    };
+    alone("wordpress", wordpress::serve_a_blog(group, red, &entries.red, blue).boxed_local()).await;
+    alone("traffic", entries.traffic_follows(group, red, blue).boxed_local()).await;
+    alone("upgrade", upgrade::drain_upgrade_and_fill(group, red, blue).boxed_local()).await;
     // Idle entries use processor time.
     drop(entries);
-    if runs("notes") {
-        notes::keep_every_note(group, red, blue).await?;
+    alone("notes", notes::keep_every_note(group, red, blue).boxed_local()).await;
+    if only.is_none() && parts.run("placement", place(group, red, blue)).await {
+        parts.run("killed agents", kill_agents(group, red, blue)).await;
+        parts.run("manual edits", edit_by_hand(group, red)).await;
+        parts.run("hibernation", hibernate(group, red)).await;
+        parts.run("undeletion", delete_and_undelete(group, red)).await;
+        parts.run("purge", purge_two(group, red, blue)).await;
     }
-    if only.is_some() {
-        return red.nothing_was_refused().and(blue.nothing_was_refused());
+    parts.run("rights", async { red.nothing_was_refused().and(blue.nothing_was_refused()) }).await;
+    parts.finish()
+}
+
+/// Removes what a failed part has left, so that the next part finds two empty clusters that take tenants.
+fn remove_all_tenants(group: &Group) -> Result<()> {
+    for cluster in ["red", "blue"] {
+        cli::run(group, 1, &["uncordon", cluster])?;
     }
-    // Place tenants, and check that they run in the expected clusters.
+    for tenant in cli::run(group, 1, &["get", "tenants", "-o", "name"])?.lines() {
+        cli::run(group, 1, &["delete", "tenant", tenant.trim_start_matches("tenant/"), "--purge", "--wait", "--timeout", "300s"])?;
+    }
+    Ok(())
+}
+
+/// Places tenants, and checks that they run in the expected clusters.
+async fn place(group: &Group, red: &Site, blue: &Site) -> Result<()> {
     cli::run(group, 1, &["apply", "-f", &document("tenants.yaml"), "--wait", "--timeout", "300s"])?;
     red.until_pods("acme", 3).await?;
     red.until_pods("rival", 2).await?;
@@ -148,17 +169,18 @@ async fn live(group: &Group, red: &mut Site, blue: &mut Site, entries: traffic::
         red.namespaces_of("overseas").await?.is_empty() && blue.namespaces_of("acme").await?.is_empty(),
         "a tenant runs in two clusters"
     );
-    for (site, tenant, claim) in [(&*red, "acme", "data"), (&*red, "rival", "data"), (&*blue, "overseas", "state")] {
+    for (site, tenant, claim) in [(red, "acme", "data"), (red, "rival", "data"), (blue, "overseas", "state")] {
         let written = site.written_by(tenant, claim).await?;
         ensure!(
             written.starts_with("started\n") && written.matches("started").count() == 1,
             "{tenant} does not have its own volume: {written:?}"
         );
     }
-    kill_agents(group, red, blue).await?;
-    edit_by_hand(group, red).await?;
-    hibernate(group, red).await?;
-    delete_and_undelete(group, red).await?;
+    Ok(())
+}
+
+/// Purges a tenant in each cluster. The other tenants keep running.
+async fn purge_two(group: &Group, red: &Site, blue: &Site) -> Result<()> {
     purge(group, "acme", red, blue).await?;
     // An ended pod does not prevent the removal of its tenant.
     until("the Job has ended", || async {
@@ -170,8 +192,7 @@ async fn live(group: &Group, red: &mut Site, blue: &mut Site, entries: traffic::
     purge(group, "newcomer", blue, red).await?;
     red.until_pods("rival", 2).await?;
     blue.until_pods("overseas", 3).await?;
-    red.nothing_was_refused()?;
-    blue.nothing_was_refused()
+    Ok(())
 }
 
 /// Kills the active replica of the agent in `red`, whose other replica must take over. Meanwhile, `blue` is silent for some time, its API

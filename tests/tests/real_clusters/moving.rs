@@ -26,7 +26,7 @@ use roadstead_tests::joined::IMAGE;
 use roadstead_tests::process::{Process, free_address, until};
 use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver};
 
-use super::{document, site::Site, until_phase, until_state};
+use super::{document, parts::Parts, site::Site, until_phase, until_state};
 
 /// The name of the only replica of each agent.
 const AGENT_REPLICA: &str = "alone";
@@ -62,14 +62,16 @@ async fn tenants_move_with_all_their_data_and_run_in_one_cluster_at_a_time() -> 
         cli::run(&group, 1, &["apply", "-f", &document("moving/tenants.yaml")])?;
         tokio::try_join!(until_phase(&group, "nomad", "Running"), until_phase(&group, "herd", "Running"))?;
         cli::run(&group, 1, &["uncordon", "red"])?;
+        let parts = Parts::default();
         if std::env::var_os(flock::COUNT_VARIABLE).is_none() {
-            tokio::try_join!(nomad::move_three_times(&group, &blue, &red, &mut relay), herd::move_and_return(&group, &blue, &red))?;
+            let nomad = parts.run("nomad", Box::pin(nomad::move_three_times(&group, &blue, &red, &mut relay)));
+            tokio::join!(nomad, parts.run("herd", Box::pin(herd::move_and_return(&group, &blue, &red))));
         }
-        Box::pin(flock::drain_without_copying(&mut group, &mut blue, &mut red)).await
+        parts.run("flock", Box::pin(flock::drain_without_copying(&mut group, &mut blue, &mut red))).await;
+        parts.run("rights", async { red.site.nothing_was_refused().and(blue.site.nothing_was_refused()) }).await;
+        parts.finish()
     };
-    moves.await.with_context(|| format!("{}{}", red.site.agent_logs(), blue.site.agent_logs()))?;
-    red.site.nothing_was_refused()?;
-    blue.site.nothing_was_refused()
+    moves.await.with_context(|| format!("{}{}", red.site.agent_logs(), blue.site.agent_logs()))
 }
 
 async fn start_site(name: &'static str, nodes: usize) -> Result<Site> {
