@@ -1,4 +1,4 @@
-# What `roadstead join` prints for a cluster eu-1 and the classes of examples/; see ../../docs/guides/joining.md.
+# What `roadstead join` prints for a cluster eu-1 and the classes of examples/; see ../../docs/guides/join.md.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,5 +1,5 @@
 # Writes a ClusterProfile for each cluster of the fleet to the management cluster in which this Deployment runs; see
-# ../../docs/guides/cluster-profiles.md.
+# ../../docs/guides/exchange-cluster-profiles.md.
 # The CRD clusterprofiles.multicluster.x-k8s.io must be installed, and the Secret roadstead-export must contain a viewer's certificate
 # (tls.crt, tls.key, ca.crt).
 apiVersion: v1

@@ -1,5 +1,5 @@
 # Carries out the placement service's orders for cloud clusters, in the management cluster of Cluster API in which this Deployment runs; see
-# ../../docs/guides/spillover-clouds.md.
+# ../../docs/guides/rent.md.
 # The Secret roadstead-spill must contain an operator's certificate (tls.crt, tls.key, ca.crt). The account can read all Secrets of its
 # namespace, so keep other clusters and the providers' credentials in other namespaces.
 apiVersion: v1

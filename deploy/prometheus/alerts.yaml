@@ -1,5 +1,5 @@
 # Alerts for the placement service. If the service is down, only new decisions stop and tenants keep running, so few alerts are critical.
-# Procedures: docs/guides/runbook.md.
+# Procedures: docs/guides/repair-service.md.
 groups:
   - name: roadstead
     rules:

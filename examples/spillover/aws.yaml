@@ -1,5 +1,5 @@
 # Rents EKS clusters. The ClusterClass is the flavor eks-nodeadm-clusterclass of Cluster API Provider AWS 2.11, generated with
-# CLUSTER_CLASS_NAME=eks. Prices and sizes are examples: enter those of your machine type. See ../../docs/guides/spillover-providers.md.
+# CLUSTER_CLASS_NAME=eks. Prices and sizes are examples: enter those of your machine type. See ../../docs/guides/rent.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: eks}

@@ -1,5 +1,5 @@
 # Rents AKS clusters. The ClusterClass is the flavor aks-clusterclass of Cluster API Provider Azure, generated with CLUSTER_CLASS_NAME=aks.
-# Prices and sizes are examples: enter those of your machine type. See ../../docs/guides/spillover-providers.md.
+# Prices and sizes are examples: enter those of your machine type. See ../../docs/guides/rent.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: aks}

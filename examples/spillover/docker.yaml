@@ -1,5 +1,5 @@
 # Creates clusters as containers, to try Cluster API without a cloud. The ClusterClass is quick-start of Cluster API's Docker provider.
-# The prices are made up. See ../../docs/guides/spillover-clouds.md.
+# The prices are made up. See ../../docs/guides/rent.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: docker}

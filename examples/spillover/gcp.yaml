@@ -1,5 +1,5 @@
 # Rents GKE clusters. The ClusterClass is the flavor gke-clusterclass of Cluster API Provider GCP, generated with CLUSTER_CLASS_NAME=gke.
-# Prices and sizes are examples: enter those of your machine type. See ../../docs/guides/spillover-providers.md.
+# Prices and sizes are examples: enter those of your machine type. See ../../docs/guides/rent.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: gke}

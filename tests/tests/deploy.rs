@@ -153,7 +153,7 @@ fn the_agents_manifests_match_the_output_of_join() -> Result<()> {
         .output()
         .context("failed to run join")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let head = "# What `roadstead join` prints for a cluster eu-1 and the classes of examples/; see ../../docs/guides/joining.md.\n";
+    let head = "# What `roadstead join` prints for a cluster eu-1 and the classes of examples/; see ../../docs/guides/join.md.\n";
     let printed = format!("{head}{}", String::from_utf8(output.stdout)?);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(deploy().join("kubernetes/agent.yaml"), &printed)?;

@@ -384,7 +384,7 @@ async fn a_member_with_a_damaged_log_rejoins_as_a_new_member_while_the_group_wor
     }
     group.replicas[damaged - 1].process = None;
     load.wait_for_more(BETWEEN).await.context("the other two replicas do not continue")?;
-    // The steps that the replica's log and docs/guides/operations.md describe.
+    // The steps that the replica's log and docs/guides/repair-service.md describe.
     until("the member is removed", || async { roadstead_tests::cli::run(&group, damaged % 3 + 1, &["admin", "members", "remove", &id]) })
         .await?;
     std::fs::remove_dir_all(&group.replica(damaged).data).context("failed to remove a folder")?;

@@ -1,5 +1,5 @@
 //! Checks the links between Markdown pages: each link must lead to an existing file and heading, and every page must be reachable from
-//! README.md.
+//! the manual's index.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use crate::command::root;
 use crate::step::{Outcome, Step};
 
 /// Files and folders that contain the pages.
-const PLACES: [&str; 4] = ["README.md", "deploy", "docs", "examples"];
-const START: &str = "README.md";
+const PLACES: [&str; 5] = ["README.md", "SECURITY.md", "deploy", "docs", "examples"];
+const START: &str = "docs/README.md";
 /// The most links that a reader has to follow from [`START`] to any page.
 const MAX_LINKS: usize = 2;
 

@@ -1,4 +1,4 @@
-# Most values are flags of `roadstead join`, which docs/guides/joining.md explains.
+# Most values are flags of `roadstead join`, which docs/guides/join.md explains.
 
 # The name of the cluster, as in its document.
 cluster: ""

@@ -218,7 +218,7 @@ async fn an_unreachable_size_can_be_taken_back(fleet: &Fleet) -> Result<()> {
     fleet.until_prints("get tenant acme", "Running ").await
 }
 
-/// Follows docs/guides/restoring-volumes.md.
+/// Follows docs/guides/restore-volume.md.
 async fn a_kept_volume_can_be_restored(fleet: &Fleet) -> Result<()> {
     let (delete, patch) = (DeleteParams::default(), PatchParams::default());
     fleet.api::<PersistentVolumeClaim>().await?.delete("data", &delete).await?;

@@ -63,7 +63,7 @@ If its certificate or the issuer was revoked, add --new-token.
 
 Without --region, the agent uses the region of the cluster's document. With --pki or
 --certificate-secret, add --from-service to read this region from the service.
-Required rights and their reasons: docs/guides/joining.md.")]
+Required rights and their reasons: docs/reference/agent-rights.md.")]
 pub struct Join {
     /// Name of the cluster, as in its document.
     cluster: String,
@@ -413,7 +413,7 @@ fn started_outside(cluster: &str, token: &Path, context: &Context, flags: &[Stri
     let flags: Vec<String> = flags.iter().map(|flag| flag.replacen('=', " ", 1)).collect();
     let flags = if flags.is_empty() { String::new() } else { format!(" \\\n    {}", flags.join(" ")) };
     format!(
-        "\nNext: create agent.kubeconfig for the agent's account, as docs/guides/agent-certificates.md describes, and then\n  roadstead agent --cluster \
+        "\nNext: create agent.kubeconfig for the agent's account, as docs/guides/join.md describes, and then\n  roadstead agent --cluster \
          {cluster} --lease trial-1 --identity-dir identity --token-file {token} \\\n    --server {servers} --ca {ca} --kubeconfig \
          agent.kubeconfig{flags}\n"
     )

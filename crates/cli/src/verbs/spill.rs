@@ -30,7 +30,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 The placement service decides which clusters to rent. This command creates them in a management cluster
 with Cluster API, installs add-ons and the agent, changes their size, and deletes the clusters that the
 service has released. It changes no other Cluster, and may be stopped at any time.
-It needs the certificate of an operator. Set-up: docs/guides/spillover-clouds.md. Required rights, and a
+It needs the certificate of an operator. Set-up: docs/guides/rent.md. Required rights, and a
 Deployment: deploy/kubernetes/spill.yaml.")]
 pub struct Spill {
     /// Namespace of the Clusters, and of the ClusterClasses, add-ons and secrets that pools name.

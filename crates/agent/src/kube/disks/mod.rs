@@ -61,7 +61,7 @@ pub(crate) fn warning(cluster: &ClusterState, desired: &DesiredTenant) -> Option
         let other = sharers_of(intent, &disk.seen).into_keys().next()?;
         Some(format!(
             "a purge would keep the disk of PersistentVolume {name}, because cluster {other} may still name it: see \"Release a disk\" in \
-             docs/concepts/shared-storage.md"
+             docs/guides/reattach-disks.md"
         ))
     })
 }

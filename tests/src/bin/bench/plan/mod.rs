@@ -1,6 +1,6 @@
 //! `plan`, `plan-small` and `drain`: how fast the planner is, and how close it gets to the best possible plan.
 //!
-//! The peer is the solver HiGHS. `solver.py` builds its model from the rules in docs/concepts/planning.md, and also computes the value of the
+//! The peer is the solver HiGHS. `solver.py` builds its model from the rules in docs/internals/planner-and-forecast.md, and also computes the value of the
 //! planner's moves, so no figure relies on the planner's own arithmetic. The solver ignores that moves need an order. Its result is
 //! therefore a bound that no plan can beat.
 

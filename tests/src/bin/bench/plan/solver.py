@@ -1,6 +1,6 @@
 """Solves a scenario of the planner's benchmarks with HiGHS, and values the planner's moves by the same rules.
 
-Reads JSON from stdin and writes JSON to stdout; solver.rs describes both. The rules are those of docs/concepts/planning.md.
+Reads JSON from stdin and writes JSON to stdout; solver.rs describes both. The rules are those of docs/internals/planner-and-forecast.md.
 """
 
 import json
