@@ -13,11 +13,11 @@ use roadstead_core::command::Outcome;
 use roadstead_core::id::{Owner, RequestId};
 use roadstead_core::request::{Ask, Request, Retry};
 use roadstead_core::state::State;
-use roadstead_server::convert::check::Check;
-use roadstead_server::convert::{class, cluster, policy, pool, report, tenant};
 use roadstead_server::lifecycle;
 use roadstead_server::log::{self, Backend, Log};
 use roadstead_server::snapshots::Snapshots;
+use roadstead_wire::check::Check;
+use roadstead_wire::{class, cluster, policy, pool, report, tenant};
 use uuid::Uuid;
 
 use crate::fleet::{Fleet, Placements};

@@ -20,7 +20,7 @@ const PURE: [(&str, &[&str]); 4] = [
 ];
 
 /// The crates of this workspace that each crate may depend on. Lower crates never depend on higher ones.
-const DIRECTION: [(&str, &[&str]); 13] = [
+const DIRECTION: [(&str, &[&str]); 14] = [
     ("roadstead-core", &[]),
     ("roadstead-consensus", &["roadstead-core"]),
     ("roadstead-forecast", &["roadstead-core"]),
@@ -28,10 +28,19 @@ const DIRECTION: [(&str, &[&str]); 13] = [
     ("roadstead-mover", &[]),
     ("roadstead-class", &["roadstead-core"]),
     ("roadstead-seal", &["roadstead-core"]),
-    ("roadstead-agent", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-mover", "roadstead-seal"]),
+    ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core"]),
+    ("roadstead-agent", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-mover", "roadstead-seal", "roadstead-wire"]),
     (
         "roadstead-server",
-        &["roadstead-api", "roadstead-class", "roadstead-consensus", "roadstead-core", "roadstead-forecast", "roadstead-seal"],
+        &[
+            "roadstead-api",
+            "roadstead-class",
+            "roadstead-consensus",
+            "roadstead-core",
+            "roadstead-forecast",
+            "roadstead-seal",
+            "roadstead-wire",
+        ],
     ),
     (
         "roadstead-cli",
@@ -43,6 +52,7 @@ const DIRECTION: [(&str, &[&str]); 13] = [
             "roadstead-core",
             "roadstead-mover",
             "roadstead-server",
+            "roadstead-wire",
         ],
     ),
     ("roadstead-simulations", &["roadstead-consensus", "roadstead-core"]),
@@ -58,6 +68,7 @@ const DIRECTION: [(&str, &[&str]); 13] = [
             "roadstead-forecast",
             "roadstead-mover",
             "roadstead-server",
+            "roadstead-wire",
         ],
     ),
     ("xtask", &[]),

@@ -6,7 +6,6 @@
 //! - [`copier`]: one side of a copy, for tenants that move to another cluster;
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
 //! - [`forwarder`]: the program that forwards requests to the cluster that a tenant has moved to;
-//! - [`wire`]: conversion between protobuf messages and the core's types;
 //! - `diff`: the answer to `roadstead diff`;
 //! - `given_secrets`: the rules for secrets that callers give to tenants;
 //! - [`engine`]: the main loop;
@@ -25,7 +24,6 @@ pub mod interpreter;
 pub mod copier;
 pub mod mover_pod;
 pub mod forwarder;
-pub mod wire;
 mod diff;
 mod notices;
 mod given_secrets;

@@ -8,9 +8,8 @@ use roadstead_api::v1::tenant_notice::Kind;
 use roadstead_core::intent::TenantIntent;
 use roadstead_core::notice::{MAX_NOTICE_BYTES, MAX_NOTICES};
 use roadstead_core::observed::one_line;
+use roadstead_wire::values::wire_revision;
 use tracing::{info, warn};
-
-use crate::wire::wire_revision;
 
 /// At most [`MAX_NOTICES`] notices, so that all of them fit into the next report.
 #[derive(Debug, Default)]

@@ -25,9 +25,8 @@ use roadstead_cli::pki::{Role, Subject};
 use roadstead_cli::trial::agents::{ModelClusters, capacities};
 use roadstead_cli::trial::{Trial, declare, replicas, until_reported, until_voters};
 use roadstead_core::request::{Ask, Principal, Request};
-use roadstead_server::convert;
-use roadstead_server::convert::check::Check;
 use roadstead_server::server::RunningServer;
+use roadstead_wire::check::Check;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// Time limit of a command without `--timeout`: longer than any command takes on a busy machine.

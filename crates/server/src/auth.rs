@@ -10,11 +10,12 @@ use roadstead_core::id::{Name, Owner};
 use roadstead_core::occupancy::places;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Tenant, TenantSpec};
+use roadstead_wire::check::excerpt;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::identity::{Caller, Role};
 use tonic::{Code, Status};
 
-use crate::errors::ApiError;
-use crate::identity::{self, Caller, Role};
-
+use crate::identity;
 use Role::{Admin, Agent, Client, Operator, Replica, Viewer};
 
 /// Every role except issuer, which may call nothing.
@@ -119,7 +120,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
 /// `UNIMPLEMENTED` for an RPC that is not in the table, `PERMISSION_DENIED` with the caller, its role, the RPC and the allowed roles.
 pub fn may_call(caller: &Caller, rpc: &str) -> Result<(), ApiError> {
     let Some((rpc, roles)) = TABLE.iter().find(|(known, _)| *known == rpc) else {
-        let shown = crate::convert::excerpt(rpc);
+        let shown = excerpt(rpc);
         return Err(ApiError::new(Code::Unimplemented, "UNKNOWN_RPC", format!("this server has no RPC {shown:?}")));
     };
     if roles.contains(&caller.role) {
@@ -184,7 +185,7 @@ impl Access {
     pub fn check_cluster(&self, cluster: &str) -> Result<(), ApiError> {
         match self.only_cluster() {
             Some(own) if own != cluster => {
-                let shown = crate::convert::excerpt(cluster);
+                let shown = excerpt(cluster);
                 let message = format!("{} has access to its own cluster {own:?} only, not to {shown:?}", self.caller.principal);
                 Err(self.denied("CLUSTER_NOT_ALLOWED", message).with("cluster", own))
             }

@@ -6,8 +6,8 @@
 use roadstead_core::id::{ClusterId, Owner};
 use roadstead_core::observed::TroubleKind;
 use roadstead_core::tenant::{Phase, Tenant};
-
-use crate::convert::explain::trouble_name;
+use roadstead_wire::check::excerpt;
+use roadstead_wire::explain::trouble_name;
 
 /// The longest filter in bytes.
 pub const MAX_FILTER_BYTES: usize = 4096;
@@ -161,7 +161,7 @@ impl<'t> Parser<'t> {
         let start = self.position;
         let found = self.unquoted();
         if !found.eq_ignore_ascii_case("and") {
-            return Self::error(start, format!("expected AND, found {:?}", crate::convert::excerpt(self.text[start..].trim_end())));
+            return Self::error(start, format!("expected AND, found {:?}", excerpt(self.text[start..].trim_end())));
         }
         self.skip_spaces();
         if self.position == self.text.len() {
@@ -179,7 +179,7 @@ impl<'t> Parser<'t> {
         let wanted = if field == "name" { ':' } else { '=' };
         if !matches!(field, "cluster" | "shard" | "owner" | "class" | "version" | "phase" | "misplaced" | "trouble" | "name") {
             let known = "cluster, shard, owner, class, version, phase, misplaced, trouble, name";
-            return Self::error(start, format!("unknown field {:?}; the fields are {known}", crate::convert::excerpt(field)));
+            return Self::error(start, format!("unknown field {:?}; the fields are {known}", excerpt(field)));
         }
         let is_position = field == "name" && operator == '>';
         if operator != wanted && !is_position {

@@ -11,10 +11,10 @@ use rcgen::{
     PublicKeyData, SanType, SerialNumber,
 };
 use roadstead_core::id::Name;
+use roadstead_wire::identity::{Caller, Role, SCHEME};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
 
-use crate::identity::{Caller, Role, SCHEME};
 use crate::tls::{Tls, end_of, unix_now_s};
 
 /// The default validity of an agent's certificate. Agents renew their certificates after two thirds of this time. The validity is short, so that a

@@ -3,11 +3,10 @@
 //! Modules in reading order:
 //! - the replica: [`server`] (starts and stops a replica), [`config`], [`lifecycle`] (the data folder), [`handle`] (the interface for services),
 //!   [`driver`] (the thread that owns the replica), `peers` (the other replicas), `agent_questions`, `group_id`, [`forecaster`],
-//! - connections: [`identity`] (the caller that a certificate names), [`tls`], [`issuer`] (agents' certificates), [`listener`],
+//! - connections: [`identity`] (the caller of a request), [`tls`], [`issuer`] (agents' certificates), [`listener`],
 //! - observability: [`metrics`] and `capacity_metrics`, `probes`, [`expiry`] (of certificates),
 //! - storage: [`log`] (entries and hard state), [`snapshots`], [`backup`],
-//! - the API: [`auth`], [`errors`], [`convert`] (between wire and core types), [`filter`] and [`pages`] (of listings), [`watch`] (the stream of
-//!   changes), [`services`].
+//! - the API: [`auth`], [`filter`] and [`pages`] (of listings), [`watch`] (the stream of changes), [`services`].
 
 pub mod server;
 pub mod config;
@@ -32,8 +31,6 @@ pub mod snapshots;
 pub mod backup;
 
 pub mod auth;
-pub mod errors;
-pub mod convert;
 pub mod filter;
 pub mod pages;
 pub mod watch;

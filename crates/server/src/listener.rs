@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
+use roadstead_wire::identity::{Caller, IdentityError};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -25,7 +26,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 use tracing::{info, warn};
 
-use crate::identity::{Caller, ConnectionInfo, IdentityError};
+use crate::identity::ConnectionInfo;
 use crate::tls::{Tls, end_of, unix_now_s};
 
 /// The most open connections of one listener; further connections wait in the kernel's queue. The target is 10,000 idle connections.

@@ -8,9 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use roadstead_core::state::State;
+use roadstead_wire::errors::ApiError;
 use tonic::Code;
-
-use crate::errors::ApiError;
 
 /// How long a page token is valid.
 pub const PIN_LIFE: Duration = Duration::from_secs(60);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use roadstead_wire::identity::{Caller, IdentityError, Role, is_issuer};
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
@@ -17,8 +18,6 @@ use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyD
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 use x509_parser::prelude::{FromDer, X509Certificate};
-
-use crate::identity::{Caller, IdentityError, Role, is_issuer};
 
 /// The application protocol (ALPN) that is negotiated in the handshake: HTTP/2.
 const ALPN_H2: &[u8] = b"h2";

@@ -24,12 +24,12 @@ use roadstead_core::tenant::{Desired, TenantSpec};
 use roadstead_core::time::Millis;
 use roadstead_server::config::{Listen, ServerConfig, Tuning, free_loopback_address};
 use roadstead_server::handle::{Handle, SubmitError, Submitted};
-use roadstead_server::identity::REPLICA_DNS_NAME;
 use roadstead_server::issuer::IssuerFiles;
 use roadstead_server::lifecycle;
 use roadstead_server::log::Backend;
 use roadstead_server::server::{RunningServer, Server};
 use roadstead_server::tls::{Tls, TlsFiles};
+use roadstead_wire::identity::REPLICA_DNS_NAME;
 use tempfile::TempDir;
 
 /// After this time, a test counts as hung. The value does not affect results: on an idle machine, tests wait only for milliseconds.

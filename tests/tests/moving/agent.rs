@@ -17,6 +17,7 @@ use roadstead_agent::session::Session;
 use roadstead_api::v1;
 use roadstead_class::Site;
 use roadstead_tests::process::Process;
+use roadstead_wire::inventory::capacity_unchecked;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -62,7 +63,7 @@ impl Agent {
 
     async fn engine(&self) -> Result<Engine<LocalInterpreter>> {
         let all = v1::Resources { cpu_millicores: 64_000, memory_bytes: 1 << 38, pods: 100, storage_bytes: 1 << 40, attachments: 100 };
-        let capacity = roadstead_agent::wire::capacity(&v1::Capacity { allocatable: Some(all), ..v1::Capacity::default() });
+        let capacity = capacity_unchecked(&v1::Capacity { allocatable: Some(all), ..v1::Capacity::default() });
         let local = LocalInterpreter::open(&self.folder.join(&self.cluster), &self.cluster, capacity)?;
         let site = Site { cluster: self.cluster.clone(), other_storage: Some("folder".to_owned()), ..Site::default() };
         Ok(Engine::new(local.with_relay(self.relay.to_string()), Settings { site, ..Settings::default() }).await?)

@@ -11,11 +11,12 @@ use roadstead_core::intent::{ClusterIntent, TenantIntent};
 use roadstead_core::reconcile::Part;
 use roadstead_core::time::Millis;
 use roadstead_seal::ClusterKey;
+use roadstead_wire::class::class_unchecked;
+use roadstead_wire::{intent, values};
 use tracing::{info, warn};
 
 use super::secret_key;
 use crate::interpreter::DesiredTenant;
-use crate::wire;
 
 /// Name and version of a class.
 type ClassKey = (Name, String);
@@ -115,15 +116,15 @@ impl ReceivedIntent {
             self.receive_class(class);
         }
         for tenant in &message.tenants {
-            match wire::intent(tenant) {
+            match intent::intent(tenant) {
                 Ok(intent) => drop(self.partial.tenants.insert(intent.id, intent)),
                 Err(unknown) => {
                     warn!(tenant = tenant.name, uid = tenant.uid, %unknown, "the tenant's intent cannot be read; the tenant stays as it is");
                 }
             }
         }
-        self.partial.gone.extend(message.gone.iter().filter_map(|uid| wire::tenant_id(uid)));
-        let generation = message.generation.as_ref().and_then(wire::revision)?;
+        self.partial.gone.extend(message.gone.iter().filter_map(|uid| values::tenant_id(uid)));
+        let generation = message.generation.as_ref().and_then(values::revision)?;
         Some(self.complete(generation))
     }
 
@@ -169,15 +170,15 @@ impl ReceivedIntent {
         let (Some(class), Some(tenant)) = (&question.class, &question.tenant) else {
             return Err("the question names no class or no tenant".to_owned());
         };
-        let intent = wire::intent(tenant).map_err(|unknown| unknown.to_string())?;
-        let version = wire::class(class).map_err(|unknown| unknown.to_string())?;
+        let intent = intent::intent(tenant).map_err(|unknown| unknown.to_string())?;
+        let version = class_unchecked(class).map_err(|unknown| unknown.to_string())?;
         let class = parse(&version)?;
         let rendered = self.render_with(&class, &intent);
         Ok(DesiredTenant { intent, rendered })
     }
 
     fn receive_class(&mut self, class: &v1::Class) {
-        let version = match wire::class(class) {
+        let version = match class_unchecked(class) {
             Ok(version) => version,
             Err(unknown) => {
                 return warn!(class = class.name, version = class.version, %unknown, "the class cannot be read; its tenants stay as they are");

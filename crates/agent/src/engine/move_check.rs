@@ -3,11 +3,11 @@
 use roadstead_core::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
 use roadstead_core::reconcile::{self, Part, PartSeen, TenantSeen, VolumeSeen};
 use roadstead_core::shared_storage::VolumeFacts;
+use roadstead_wire::observation::truncate_why;
 
 use crate::copier::Reach;
 use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
-use crate::wire::truncate_why;
 
 /// Whether and how the cluster takes part in moves.
 pub(super) fn support(interpreter: &impl Interpreter) -> MoverSupport {

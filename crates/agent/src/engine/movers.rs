@@ -16,6 +16,7 @@ use roadstead_core::reconcile::TenantSeen;
 use roadstead_core::shared_storage::VolumeFacts;
 use roadstead_core::time::Millis;
 use roadstead_mover::{CopyKey, Fingerprint, Identity, RoundReport};
+use roadstead_wire::observation::truncate_why;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -25,7 +26,6 @@ use self::failures::Failures;
 use super::move_check;
 use crate::copier::{Copier, CopyError, CopyPart, Reach};
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
-use crate::wire::truncate_why;
 
 /// Pause between two rounds, and before the next attempt after a failure.
 const PAUSE: Duration = Duration::from_secs(1);

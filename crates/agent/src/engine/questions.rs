@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use roadstead_api::v1;
+use roadstead_wire::movers::wire_move_check;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::move_check;
 use crate::diff;
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
-use crate::wire::wire_move_check;
 
 /// How many questions are answered at a time. Each question needs several requests to the API server for every object of a tenant.
 const MAX_QUESTIONS: usize = 4;

@@ -11,11 +11,11 @@ use roadstead_core::id::TenantId;
 use roadstead_core::intent::TenantIntent;
 use roadstead_core::secret::{SecretIntent, SecretValues};
 use roadstead_seal::{ClusterKey, seal};
+use roadstead_wire::values::wire_revision;
 use tokio::time::Instant;
 use tracing::warn;
 
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
-use crate::wire::wire_revision;
 
 /// The pause after a failure that may pass by itself.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -259,7 +259,7 @@ pub(super) fn stopped_tenant() -> TenantIntent {
         version: "1".to_owned(),
         ..Default::default()
     };
-    crate::wire::intent(&intent).unwrap()
+    roadstead_wire::intent::intent(&intent).unwrap()
 }
 
 #[test]

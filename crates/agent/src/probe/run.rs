@@ -6,13 +6,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Client};
 use roadstead_core::observed::{Enforced, NetworkPolicies};
+use roadstead_wire::observation::truncate_why;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::pods::{self, DIALER, LISTENER, PodStatus};
-use crate::wire::truncate_why;
 
 /// How often the test is repeated. Network plugins change rarely.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(24 * 3600);

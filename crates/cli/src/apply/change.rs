@@ -3,7 +3,8 @@
 use roadstead_api::v1;
 use roadstead_core::id::Name;
 use roadstead_core::policy::PolicySpec as CorePolicy;
-use roadstead_server::convert::{self, check::Check};
+use roadstead_wire::check::Check;
+use roadstead_wire::cloud;
 
 use crate::client::Client;
 use crate::document::class::ClassSpec;
@@ -180,9 +181,9 @@ fn whole_policy(spec: &PolicySpec) -> v1::PolicySpec {
 /// A pool with the defaults of its cloud settings. Invalid settings stay as they are, and the service names their problems.
 fn whole_pool(name: &str, spec: &PoolSpec) -> v1::PoolSpec {
     let wire = v1::PoolSpec::from(spec);
-    let checked = Name::new(name).ok().and_then(|name| convert::cloud::cloud(&mut Check::default(), &name, wire.cloud.as_ref()));
+    let checked = Name::new(name).ok().and_then(|name| cloud::cloud(&mut Check::default(), &name, wire.cloud.as_ref()));
     match checked.flatten().flatten() {
-        Some(cloud) => v1::PoolSpec { cloud: Some(convert::cloud::wire(&cloud)), ..wire },
+        Some(cloud) => v1::PoolSpec { cloud: Some(cloud::wire(&cloud)), ..wire },
         None => wire,
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_core::shared_storage::is_driver_name;
-use roadstead_server::convert::check::{At, Check};
-use roadstead_server::convert::report;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::inventory;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -150,7 +150,7 @@ impl ClusterSpec {
         }
         // The capacity is reported in a second call, which has no dry run. If that call failed, only a part of the document would be applied.
         if let Some(capacity) = &self.capacity
-            && let Err(error) = Check::all(|check| report::capacity(check, At::Top("capacity"), &capacity.into()))
+            && let Err(error) = Check::all(|check| inventory::capacity(check, At::Top("capacity"), &capacity.into()))
         {
             findings.add("spec.capacity", error.message());
         }

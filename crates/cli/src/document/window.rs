@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_api::v1;
-use roadstead_server::convert::maintenance::weekly_time;
+use roadstead_wire::maintenance::weekly_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

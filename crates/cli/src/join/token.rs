@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_server::services::join::token_digest;
+use roadstead_wire::identity::token_digest;
 
 use crate::failure::Failure;
 

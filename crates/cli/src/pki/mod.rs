@@ -15,8 +15,8 @@ pub mod verbs;
 use std::fmt;
 
 use roadstead_core::id::{Name, Owner};
-use roadstead_server::identity::{OWNER_HOST, SCHEME};
-pub use roadstead_server::identity::{REPLICA_DNS_NAME, Role};
+use roadstead_wire::identity::{OWNER_HOST, SCHEME};
+pub use roadstead_wire::identity::{REPLICA_DNS_NAME, Role};
 use serde::{Deserialize, Serialize};
 
 pub use store::Store;

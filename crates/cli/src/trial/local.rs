@@ -10,6 +10,7 @@ use roadstead_agent::local::LocalInterpreter;
 use roadstead_agent::session::Session;
 use roadstead_api::v1;
 use roadstead_class::Site;
+use roadstead_wire::inventory::capacity_unchecked;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +62,7 @@ impl LocalClusters {
     /// The folder of such a cluster cannot be read.
     pub fn stop_leftovers(&self, trial: &Trial) -> Result<(), Failure> {
         for name in &self.down {
-            LocalInterpreter::open(&folder_of(trial, name), &model_uid(name), roadstead_agent::wire::capacity(&default_capacity()))
+            LocalInterpreter::open(&folder_of(trial, name), &model_uid(name), capacity_unchecked(&default_capacity()))
                 .map_err(|error| Failure::failed(format!("cannot stop the tenants of cluster {name}: {error}")))?
                 .stop_all();
         }
@@ -96,13 +97,13 @@ impl LocalClusters {
             return Ok(());
         }
         let Some(cluster) = self.clusters.get(name) else { return self.start(trial, name, &model_uid(name), capacity) };
-        cluster.local.set_capacity(roadstead_agent::wire::capacity(capacity));
+        cluster.local.set_capacity(capacity_unchecked(capacity));
         Ok(())
     }
 
     fn start(&mut self, trial: &mut Trial, name: &str, uid: &str, capacity: &v1::Capacity) -> Result<(), Failure> {
         let folder = folder_of(trial, name);
-        let local = LocalInterpreter::open(&folder, uid, roadstead_agent::wire::capacity(capacity))
+        let local = LocalInterpreter::open(&folder, uid, capacity_unchecked(capacity))
             .map_err(|error| Failure::failed(format!("cannot open {} as a cluster: {error}", folder.display())))?;
         let context = trial.context(&Subject::new(Role::Agent, name))?;
         let replicas = Arc::new(move || endpoints(&context).map_err(|failure| failure.to_string()));

@@ -1,15 +1,10 @@
 //! Passes calls of the page to the placement service. Requests and answers are the API's messages in the JSON mapping of Protocol Buffers.
-//!
-//! The mapping follows from the API's descriptors, so a new field needs no code here. Answers contain fields with default values too, and 64-bit
-//! integers are numbers.
 
 use std::collections::BTreeMap;
 
 use axum::http::uri::PathAndQuery;
-use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions, Value};
-use roadstead_api::v1;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
+use roadstead_wire::json::{DynamicCodec, from_json, method, to_json};
 use tonic::{Request, Response, Status};
 
 use crate::client::{Client, Services, request_id};
@@ -25,8 +20,6 @@ const METHODS: [(&str, &[&str]); 7] = [
     ("RolloutService", &["ListRollouts", "GetRollout", "StartRollout", "ControlRollout", "UndoRollout"]),
     ("SpillService", &["GetFillHistory", "GetForecast", "GetSpend", "ListOrders"]),
 ];
-
-const JSON: SerializeOptions = SerializeOptions::new().skip_default_fields(false).stringify_64_bit_integers(false);
 
 /// A client for the methods in [`METHODS`].
 pub(super) struct Gateway {
@@ -45,24 +38,18 @@ impl Gateway {
         let method = self.methods.get(name).ok_or_else(|| Failure::new(Exit::NotFound, format!("the page has no method {name}")))?;
         let request = parse(method, json).map_err(|error| Failure::usage(format!("the request for {name} is not valid: {error}")))?;
         let answer = self.client.call(&in_words(method.name()), |services| send(services, method.clone(), request.clone())).await?;
-        let mut json = serde_json::Serializer::new(Vec::new());
-        answer.serialize_with_options(&mut json, &JSON).map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
-        Ok(json.into_inner())
+        to_json(&answer).map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))
     }
 }
 
 fn methods() -> BTreeMap<String, MethodDescriptor> {
-    let api = DescriptorPool::decode(v1::DESCRIPTORS).expect("the build wrote valid descriptors");
-    let find = |service: &str, name: &str| {
-        api.get_service_by_name(&format!("roadstead.v1.{service}"))?.methods().find(|method| method.name() == name)
-    };
     let names = METHODS.iter().flat_map(|(service, names)| names.iter().map(move |name| (*service, *name)));
-    names.filter_map(|(service, name)| Some((format!("{service}/{name}"), find(service, name)?))).collect()
+    names.filter_map(|(service, name)| Some((format!("{service}/{name}"), method(service, name)?))).collect()
 }
 
 /// Parses a request. A write gets its request id here, so that all attempts have the same id.
 fn parse(method: &MethodDescriptor, json: &[u8]) -> Result<DynamicMessage, serde_json::Error> {
-    let mut request = DynamicMessage::deserialize(method.input(), serde_json::from_slice::<serde_json::Value>(json)?)?;
+    let mut request = from_json(method.input(), json)?;
     if let Some(field) = method.input().get_field_by_name("request_id") {
         request.set_field(&field, Value::String(request_id()));
     }
@@ -89,47 +76,10 @@ fn in_words(method: &str) -> String {
     words
 }
 
-/// Encodes any message, and decodes messages of one type.
-#[derive(Clone)]
-struct DynamicCodec {
-    answer: MessageDescriptor,
-}
-
-impl Codec for DynamicCodec {
-    type Encode = DynamicMessage;
-    type Decode = DynamicMessage;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        self.clone()
-    }
-
-    fn decoder(&mut self) -> Self {
-        self.clone()
-    }
-}
-
-impl Encoder for DynamicCodec {
-    type Item = DynamicMessage;
-    type Error = Status;
-
-    fn encode(&mut self, request: DynamicMessage, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        request.encode(buffer).map_err(|error| Status::internal(error.to_string()))
-    }
-}
-
-impl Decoder for DynamicCodec {
-    type Item = DynamicMessage;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<DynamicMessage>, Status> {
-        DynamicMessage::decode(self.answer.clone(), buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use roadstead_api::v1;
+
     use super::*;
 
     #[test]

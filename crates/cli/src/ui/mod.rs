@@ -12,7 +12,7 @@ mod http;
 use std::net::Ipv4Addr;
 
 use clap::Args;
-use roadstead_server::identity::Caller;
+use roadstead_wire::identity::Caller;
 use serde::Serialize;
 use tokio::net::TcpListener;
 use x509_parser::pem::Pem;

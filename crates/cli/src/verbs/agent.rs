@@ -17,7 +17,7 @@ use roadstead_agent::session::Session;
 use roadstead_class::Site;
 use roadstead_core::cluster::ClusterEntry;
 use roadstead_core::observed::{ClusterDetails, NetworkPolicies};
-use roadstead_server::identity::{Caller, Role};
+use roadstead_wire::identity::{Caller, Role};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

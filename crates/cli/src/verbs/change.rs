@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
-use roadstead_server::convert::cluster::orphan_warning;
+use roadstead_wire::cluster::orphan_warning;
 use serde::Serialize;
 
 use super::kinds::{Word, connect_for_tenants, named, of_kind, one_of_kind};

@@ -128,7 +128,7 @@ pub(super) async fn a_stored_class_that_would_be_refused_now_gives_a_warning(ser
     // Store the version like an earlier release, which did not have this rule.
     let loaded = load(&[PathBuf::from(&file)]).expect("a document").remove(0).document;
     let Spec::Class(spec) = loaded.spec else { panic!("a class") };
-    let version = Check::all(|check| convert::class::class(check, Some(&spec.to_wire("library")))).expect("valid fields");
+    let version = Check::all(|check| roadstead_wire::class::class(check, Some(&spec.to_wire("library")))).expect("valid fields");
     let principal = Principal::new("admin:earlier").expect("a principal");
     let request = Request { principal, retry: None, ask: Ask::PutClass { class: Box::new(version) } };
     service.running[0].handle().submit(request).await.expect("stored");

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use roadstead_api::internal::replica_service_client::ReplicaServiceClient;
+use roadstead_wire::identity::{Caller, REPLICA_DNS_NAME, Role};
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -13,7 +14,6 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
 use super::wire::MAX_MESSAGE_BYTES;
-use crate::identity::{Caller, REPLICA_DNS_NAME, Role};
 use crate::tls::Tls;
 
 /// How long a connection may take, including the TLS handshake. The kernel of a suspended peer still accepts TCP connections, but the handshake never

@@ -19,6 +19,7 @@ use roadstead_consensus::member::{MemberId, MemberInfo, Membership};
 use roadstead_core::codec;
 use roadstead_core::command::FeatureLevel;
 use roadstead_core::id::{ClusterId, Revision};
+use roadstead_wire::identity::Role;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{info, warn};
@@ -29,7 +30,7 @@ use crate::agent_questions::QuestionError;
 use crate::backup::MAX_BACKUP_BYTES;
 use crate::driver::message::{Reply, Submission, ToDriver};
 use crate::handle::{Handle, MAX_WAITING, RETRY_AFTER_MS, SUBMIT_TIMEOUT};
-use crate::identity::{Role, caller};
+use crate::identity::caller;
 use crate::snapshots::Snapshots;
 
 /// The most answers in one message.

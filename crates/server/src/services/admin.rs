@@ -3,13 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, stream::BoxStream};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use roadstead_api::v1;
 use roadstead_api::v1::admin_service_server::AdminService;
 use roadstead_consensus::interface::{Progress, RaftStatus};
 use roadstead_consensus::member::{MemberId, MemberInfo};
 use roadstead_core::command::FeatureLevel;
 use roadstead_core::request::Ask;
+use roadstead_wire::capacity;
+use roadstead_wire::check::{At, Check, excerpt};
+use roadstead_wire::errors::{ApiError, transport_error};
+use roadstead_wire::values::{wire_revision, wire_timestamp};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -17,9 +22,6 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::change::ChangeCall;
 use super::context::{Context, submit_error};
 use crate::backup::{Backup, BackupError};
-use crate::convert::check::{At, Check};
-use crate::convert::{excerpt, wire_revision, wire_timestamp};
-use crate::errors::{ApiError, transport_error};
 use crate::expiry::{Certificates, Expiry};
 use crate::group_id;
 use crate::handle::Status as ReplicaStatus;
@@ -216,7 +218,7 @@ impl AdminService for Admin {
             clusters: u32::try_from(state.clusters().count()).unwrap_or(u32::MAX),
             fenced_clusters: fenced,
             awaits_rented_clusters: state.awaits_rented_clusters(),
-            capacity_warnings: crate::convert::capacity::warnings(&state),
+            capacity_warnings: capacity::warnings(&state),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             log_backend: status.log_backend.to_owned(),
             time: Some(wire_timestamp(state.time())),

@@ -17,6 +17,11 @@ use roadstead_core::secret::SecretCommand;
 use roadstead_core::shared_storage::{StorageAsk, permitted_drivers};
 use roadstead_core::state::State;
 use roadstead_core::static_volumes::VolumesReport;
+use roadstead_wire::check::{At, Check, excerpt};
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::observation::observation;
+use roadstead_wire::values::cluster_names;
+use roadstead_wire::{details, inventory, movers, notices, secret, shared_storage};
 use tonic::{Code, Request, Response, Status};
 
 use super::cluster_facts;
@@ -24,9 +29,6 @@ use super::context::Context;
 use super::intents::Intents;
 use super::reported_versions::ReportedVersions;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{agent, cluster_names, details, excerpt, migration, move_troubles, notices, report, secret, shared_storage};
-use crate::errors::{ApiError, rejection_error};
 
 /// `AgentService` on one replica.
 #[derive(Debug)]
@@ -96,12 +98,12 @@ impl AgentService for Agents {
         let name = own_cluster(&access)?;
         let message = request.get_ref();
         let (mut observation, details, growth, volumes, copies, progress) = Check::all(|check| {
-            let observation = agent::observation(check, &name, message);
+            let observation = observation(check, &name, message);
             let details = check.optional(At::Top("details"), message.details.as_ref(), details::details);
-            let growth = check.optional(At::Top("growth"), message.growth.as_ref(), report::growth);
-            let volumes = check.optional(At::Top("static_volumes"), message.static_volumes.as_ref(), report::static_volumes);
-            let copies = migration::copies(check, &name, message);
-            let progress = migration::progress(check, &name, message);
+            let growth = check.optional(At::Top("growth"), message.growth.as_ref(), inventory::growth);
+            let volumes = check.optional(At::Top("static_volumes"), message.static_volumes.as_ref(), inventory::static_volumes);
+            let copies = movers::copies(check, &name, message);
+            let progress = movers::progress(check, &name, message);
             Some((observation?, details?, growth?, volumes?, copies?, progress?))
         })?;
         let state = self.context.state(false).await?;
@@ -170,7 +172,7 @@ impl AgentService for Agents {
                 .await?;
         }
         // Submit the findings before the rounds: a tenant must not be stopped for a round whose differences are not recorded yet.
-        let movers = copies.as_ref().map(|copies| move_troubles::findings(copies, &message.movers)).unwrap_or_default();
+        let movers = copies.as_ref().map(|copies| movers::findings(copies, &message.movers)).unwrap_or_default();
         if state.level() >= FeatureLevel::MOVER_FINDINGS && !movers.is_empty() {
             let report = FindingsReport::V1 { cluster: name.clone(), uid: uid.clone(), movers };
             self.context.submit(by, None, Ask::ReportFindings(Box::new(report))).await?;
@@ -180,7 +182,7 @@ impl AgentService for Agents {
             self.context.submit(by, None, Ask::ReportCopies(Box::new(copies))).await?;
         }
         // Submit the volumes after the movers: the choice depends on the longest stop of the class, which the source's mover reports.
-        let tenants = shared_storage::observed_volumes(&message.movers);
+        let tenants = movers::observed_volumes(&message.movers);
         if has_hand_over && !tenants.is_empty() {
             self.context
                 .submit(by, None, Ask::Storage(StorageAsk::ReportVolumes { cluster: name.clone(), uid: uid.clone(), tenants }))

@@ -6,12 +6,12 @@
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::request::Retry;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::request_id;
 use tonic::{Request, Status};
 
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::request_id;
-use crate::errors::ApiError;
 
 /// A message that changes something and therefore carries a request id.
 pub(super) trait ChangeMessage: Message {

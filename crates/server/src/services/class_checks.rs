@@ -8,9 +8,9 @@ use roadstead_core::class::ClassVersion;
 use roadstead_core::command::Kind;
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
+use roadstead_wire::errors::{ApiError, Violation};
 
 use super::context::Context;
-use crate::errors::{ApiError, Violation};
 
 /// The most existing versions of a class that a new version is compared with, newest first.
 const MAX_COMPARED: usize = 16;

@@ -5,12 +5,12 @@ use roadstead_core::decide::report_interval;
 use roadstead_core::id::Name;
 use roadstead_core::request::Ask;
 use roadstead_core::time::Millis;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::identity::Role;
+use roadstead_wire::values::{wire_duration, wire_revision};
 
 use super::context::Context;
 use crate::auth::Access;
-use crate::convert::{wire_duration, wire_revision};
-use crate::errors::ApiError;
-use crate::identity::Role;
 
 /// The number of reports that an agent should send before its cluster would count as silent: two of them may be lost.
 const REPORTS_PER_SILENCE: u64 = 3;

@@ -9,6 +9,8 @@ use roadstead_core::id::{Name, RequestId, Revision, TenantId};
 use roadstead_core::request::{Ask, Principal, Request, Retry};
 use roadstead_core::state::State;
 use roadstead_core::time::{Millis, Timestamp};
+use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
+use roadstead_wire::values::cluster_names;
 use tokio::sync::Semaphore;
 use tonic::Code;
 use tracing::info;
@@ -16,8 +18,6 @@ use uuid::Uuid;
 
 use super::schema_cache::SchemaCache;
 use crate::auth::Access;
-use crate::convert::cluster_names;
-use crate::errors::{ApiError, RETRY_SOON, rejection_error};
 use crate::handle::{Handle, LastContacts, SubmitError};
 use crate::pages::Pins;
 use crate::watch::history::History;

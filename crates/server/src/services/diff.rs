@@ -8,6 +8,11 @@ use roadstead_core::id::ClusterId;
 use roadstead_core::intent;
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
+use roadstead_wire::intent::wire_intent;
+use roadstead_wire::values::{cluster_names, wire_revision};
+use roadstead_wire::{class, tenant};
 use tonic::Code;
 use uuid::Uuid;
 
@@ -16,9 +21,6 @@ use super::context::Context;
 use super::dry_run;
 use crate::agent_questions::QuestionError;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{agent, class, cluster_names, tenant, wire_revision};
-use crate::errors::{ApiError, RETRY_SOON, rejection_error};
 
 pub(super) async fn diff(context: &Context, access: &Access, message: v1::DiffTenantRequest) -> Result<v1::DiffTenantResponse, ApiError> {
     let (name, class) = Check::all(|check| {
@@ -85,6 +87,6 @@ fn question(state: &State, name: &str) -> Result<(ClusterId, v1::DiffQuestion), 
     let cluster = tenant.phase.binding().ok_or_else(not_placed)?.cluster;
     let wanted = intent::of_tenant(state, &tenant, cluster).ok_or_else(not_placed)?;
     let class = state.class(wanted.class.as_str(), &wanted.version).map(|found| class::wire(found, 0));
-    let tenant = Some(agent::wire_intent(&wanted));
+    let tenant = Some(wire_intent(&wanted));
     Ok((cluster, v1::DiffQuestion { id: Uuid::new_v4().to_string(), class, tenant, check_move: false }))
 }

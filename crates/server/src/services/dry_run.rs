@@ -5,11 +5,11 @@ use roadstead_core::command::{Batch, Done, Envelope, Outcome, Rejection};
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
 use roadstead_core::request::{Ask, Principal, Request};
 use roadstead_core::state::State;
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::values::cluster_names;
 
 use super::context::Context;
 use crate::auth::Access;
-use crate::convert::cluster_names;
-use crate::errors::{ApiError, rejection_error};
 
 /// The most log entries that [`StateCopy::settle`] applies. It bounds the time of a dry run in a fleet with many waiting tenants.
 const MAX_SETTLING_ENTRIES: usize = 64;

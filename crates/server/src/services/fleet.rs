@@ -12,6 +12,11 @@ use roadstead_core::plan::PlanRequest;
 use roadstead_core::request::{Ask, Retry};
 use roadstead_core::state::State;
 use roadstead_core::tenant::Phase;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::identity::Role;
+use roadstead_wire::values::{wire_duration, wire_revision, wire_timestamp};
+use roadstead_wire::{class, cluster, maintenance, policy, pool, report};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
@@ -23,11 +28,7 @@ use super::listing::PageRequest;
 use super::try_changes::{self, misplaced_tenants};
 use super::{cluster_facts, fleet_requests};
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{self, class, cluster, policy, wire_revision};
-use crate::errors::ApiError;
 use crate::handle::LastContacts;
-use crate::identity::Role;
 
 /// `FleetService` on one replica.
 #[derive(Debug)]
@@ -107,7 +108,7 @@ impl Fleet {
     async fn report(&self, access: &Access, message: &v1::ReportCapacityRequest) -> Result<v1::ReportCapacityResponse, ApiError> {
         access.check_cluster(&message.cluster)?;
         let by_agent = access.caller().role == Role::Agent;
-        let report = Check::all(|check| convert::report::report(check, message, by_agent))?;
+        let report = Check::all(|check| report::report(check, message, by_agent))?;
         let name = report.cluster.clone();
         let accepted = cluster_facts::submit(&self.context, access, &name, Ask::Report(Box::new(report))).await?;
         let cluster_facts::Accepted { revision, report_within, complete_wanted } = accepted;
@@ -135,7 +136,7 @@ impl Fleet {
         let approved: Vec<_> = state.approved_removals(id).filter(|(_, approval)| approval.given == approved_at).collect();
         Ok(v1::AllowRemovalsResponse {
             tenants: approved.iter().map(|(tenant, _)| tenant.spec.name.to_string()).collect(),
-            until: approved.first().map(|(_, approval)| convert::wire_timestamp(approval.until)),
+            until: approved.first().map(|(_, approval)| wire_timestamp(approval.until)),
             waiting: u32::try_from(state.held_back(id).len()).unwrap_or(u32::MAX),
             revision: Some(wire_revision(approved_at)),
         })
@@ -165,7 +166,10 @@ fn wire_cluster(state: &State, name: &Name) -> Result<v1::Cluster, ApiError> {
 fn wire_with_contact(state: &State, found: &Cluster, contacts: &LastContacts) -> v1::Cluster {
     let mut wire = cluster::wire(state, found);
     if let Some(status) = &mut wire.status {
-        status.last_contact = cluster::wire_contact(contacts, found.id);
+        status.last_contact = contacts
+            .by_cluster
+            .get(&found.id)
+            .map(|at| v1::Contact { time: Some(wire_timestamp(*at)), age: Some(wire_duration(contacts.now.since(*at))) });
     }
     wire
 }
@@ -242,12 +246,12 @@ impl FleetService for Fleet {
         let (retry, (name, ask)) = call.check(|check, message| fleet_requests::put_pool(check, message, &known))?;
         let state = self.change(&call.access, retry, ask, call.message.dry_run).await?;
         let pool = state.pool(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Pool, name.as_str()))?;
-        Ok(Response::new(v1::PutPoolResponse { pool: Some(convert::pool::wire_in(&state, pool)) }))
+        Ok(Response::new(v1::PutPoolResponse { pool: Some(pool::wire_in(&state, pool)) }))
     }
 
     async fn list_pools(&self, request: Request<v1::ListPoolsRequest>) -> Result<Response<v1::ListPoolsResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
-        let pools = state.pools().map(|pool| convert::pool::wire_in(&state, pool)).collect();
+        let pools = state.pools().map(|pool| pool::wire_in(&state, pool)).collect();
         Ok(Response::new(v1::ListPoolsResponse { pools, revision: Some(wire_revision(state.revision())) }))
     }
 
@@ -323,7 +327,7 @@ impl FleetService for Fleet {
         let state = self.change(&call.access, retry, ask, call.message.dry_run).await?;
         let now = self.context.now(&state, v1::Consistency::Linearizable.into()).await?;
         let window = state.maintenance_window(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Window, name.as_str()))?;
-        Ok(Response::new(v1::PutMaintenanceWindowResponse { window: Some(convert::maintenance::wire(window, state.wall_clock(now))) }))
+        Ok(Response::new(v1::PutMaintenanceWindowResponse { window: Some(maintenance::wire(window, state.wall_clock(now))) }))
     }
 
     async fn list_maintenance_windows(
@@ -333,7 +337,7 @@ impl FleetService for Fleet {
         let consistency = request.into_inner().consistency;
         let state = self.context.read(consistency).await?;
         let now = self.context.now(&state, consistency).await?;
-        let windows = state.maintenance_windows().map(|window| convert::maintenance::wire(window, state.wall_clock(now))).collect();
+        let windows = state.maintenance_windows().map(|window| maintenance::wire(window, state.wall_clock(now))).collect();
         Ok(Response::new(v1::ListMaintenanceWindowsResponse { windows, revision: Some(wire_revision(state.revision())) }))
     }
 

@@ -10,9 +10,8 @@ use roadstead_core::pool::EgressPrice;
 use roadstead_core::request::Ask;
 use roadstead_core::shared_storage::StorageAsk;
 use roadstead_core::state::State;
-
-use crate::convert::check::{At, Check};
-use crate::convert::{cloud, cluster, maintenance, plan_policy, policy, pool, shared_storage};
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::{cloud, cluster, maintenance, plan_policy, policy, pool, shared_storage};
 
 /// The problem of a field that needs the feature level at which tenants can move.
 const NOT_UPGRADED: &str = "not every replica can move tenants yet; upgrade all replicas first";

@@ -9,11 +9,12 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use roadstead_wire::errors::{self, ApiError, RETRY_SOON};
+use roadstead_wire::identity::IdentityError;
 use tonic::{Code, Status};
 
 use crate::auth;
-use crate::errors::{self, ApiError, RETRY_SOON};
-use crate::identity::{ConnectionInfo, IdentityError};
+use crate::identity::ConnectionInfo;
 
 /// The most unary calls in progress on one server. Each call may hold a message of up to 4 MiB, but few calls do.
 pub const MAX_UNARY: usize = 16_384;

@@ -14,13 +14,15 @@ use roadstead_api::v1;
 use roadstead_core::id::{ClusterId, Name, Revision, TenantId};
 use roadstead_core::intent::{self, TenantIntent};
 use roadstead_core::state::State;
+use roadstead_wire::class;
+use roadstead_wire::errors::{ApiError, RETRY_SOON};
+use roadstead_wire::intent::wire_intent;
+use roadstead_wire::values::wire_revision;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::context::Context;
-use crate::convert::{agent, class, wire_revision};
-use crate::errors::{ApiError, RETRY_SOON};
 use crate::handle::Handle;
 use crate::watch::history::{Cursor, FollowError, Read};
 use crate::watch::scope::{Kinds, Scope};
@@ -164,7 +166,7 @@ impl Intents {
 
     /// Adds the intent of a tenant, unless an equal intent was sent last. Also adds the tenant's class version if it was not sent yet.
     fn add(&mut self, parts: &mut Parts, state: &State, wanted: &TenantIntent) {
-        let wire = agent::wire_intent(wanted);
+        let wire = wire_intent(wanted);
         let hash = hash_of(&wire.encode_to_vec());
         if self.sent.insert(wanted.id, hash) == Some(hash) {
             return;

@@ -12,6 +12,11 @@ use roadstead_core::id::Name;
 use roadstead_core::join::{Digest, MAX_TOKEN_LIFE, TokenExchange, TokenUser};
 use roadstead_core::request::{Ask, Principal};
 use roadstead_core::time::Millis;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::cluster::MAX_UID_LEN;
+use roadstead_wire::errors::{ApiError, RETRY_SOON};
+use roadstead_wire::identity::{Role, token_digest};
+use roadstead_wire::values::wire_timestamp;
 use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status};
 use tracing::info;
@@ -19,11 +24,6 @@ use tracing::info;
 use super::agent::{check_identity, own_cluster};
 use super::context::Context;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::cluster::MAX_UID_LEN;
-use crate::convert::wire_timestamp;
-use crate::errors::{ApiError, RETRY_SOON};
-use crate::identity::Role;
 use crate::issuer::{IssueError, Issued, Issuer, SigningRequest};
 
 /// The default lifetime of a token: long enough to review the agent's manifests before applying them.
@@ -41,12 +41,6 @@ pub struct Joins {
     context: Arc<Context>,
     issuer: Option<Arc<Issuer>>,
     issuing: Semaphore,
-}
-
-/// The digest of a token. The service stores the digest only.
-#[must_use]
-pub fn token_digest(token: &str) -> [u8; 32] {
-    *blake3::hash(token.as_bytes()).as_bytes()
 }
 
 impl Joins {

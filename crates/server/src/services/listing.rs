@@ -5,11 +5,11 @@ use std::time::Instant;
 
 use prost::Message;
 use roadstead_core::state::State;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::request_id::fingerprint;
 
 use super::context::Context;
 use crate::auth::Access;
-use crate::convert::request_id::fingerprint;
-use crate::errors::ApiError;
 use crate::pages::Continued;
 
 /// The number of items on a page if the caller sets no size.

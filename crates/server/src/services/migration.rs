@@ -21,6 +21,12 @@ use roadstead_core::shared_storage::{StorageAsk, Way, drain_way};
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
 use roadstead_core::time::Timestamp;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::cluster::orphan_warning;
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::move_troubles::with_last_obstacle;
+use roadstead_wire::values::{cluster_names, wire_duration, wire_revision, wire_timestamp};
+use roadstead_wire::{migration, plan_policy, shared_storage};
 use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
@@ -29,11 +35,6 @@ use super::fleet_requests::NO_HAND_OVER;
 use super::listing::PageRequest;
 use super::move_checks::{self, class_obstacle};
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::cluster::orphan_warning;
-use crate::convert::move_troubles::with_last_obstacle;
-use crate::convert::{cluster_names, migration, plan_policy, shared_storage, wire_duration, wire_revision, wire_timestamp};
-use crate::errors::{ApiError, rejection_error};
 
 /// The error reason for a tenant that is not moving.
 const NOT_MOVING: &str = "NOT_MOVING";

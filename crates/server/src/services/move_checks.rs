@@ -18,12 +18,14 @@ use roadstead_core::shared_storage::{Choice, ReattachIntent, Way, choose, declar
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
 use roadstead_core::time::Millis;
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::intent::wire_intent;
+use roadstead_wire::values::{cluster_names, wire_duration};
+use roadstead_wire::{class, migration, movers, shared_storage};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
-use crate::convert::{agent, class, cluster_names, migration, shared_storage, wire_duration};
-use crate::errors::{ApiError, rejection_error};
 
 /// How long a request waits for the agents. This time is shorter than the time limits of clients, so that a slow agent does not make the
 /// request fail.
@@ -41,7 +43,7 @@ struct Answers {
 
 impl Answers {
     fn add(&mut self, cluster: &str, answer: &Result<v1::MoveCheck, String>) {
-        match answer.as_ref().map(migration::move_check) {
+        match answer.as_ref().map(movers::move_check) {
             Ok(check) => {
                 self.obstacles.extend(check.obstacles.iter().map(|obstacle| format!("cluster {cluster}: {obstacle}")));
                 self.max_stop = self.max_stop.or(check.max_stop);
@@ -205,7 +207,7 @@ async fn ask_both(
     let name_of = |cluster| state.cluster_by_id(cluster).map(|cluster| cluster.spec.name.clone());
     let of_source = questions.ask(Side::Source, name_of(target).map(|peer| ReattachIntent { peer, volumes: None })).await;
     answers.add(&names(source), &of_source);
-    let Some(volumes) = of_source.ok().as_ref().and_then(shared_storage::volumes) else { return answers };
+    let Some(volumes) = of_source.ok().as_ref().and_then(movers::volumes) else { return answers };
     let max_stop = options.max_stop.or(answers.max_stop).unwrap_or(state.move_policy().max_stop);
     match choose(state, (source, target), way, max_stop, &volumes) {
         Ok(choices) => answers.choices = choices,
@@ -245,7 +247,7 @@ impl Questions<'_> {
         let question = v1::DiffQuestion {
             id: Uuid::new_v4().to_string(),
             class: state.class(tenant.spec.class.as_str(), &tenant.spec.version).map(|found| class::wire(found, 0)),
-            tenant: planned.as_ref().map(agent::wire_intent),
+            tenant: planned.as_ref().map(wire_intent),
             check_move: true,
         };
         let cluster = if side == Side::Source { source } else { target };

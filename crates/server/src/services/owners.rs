@@ -8,10 +8,10 @@ use roadstead_core::constraint::{AffinityTarget, AffinityTerm};
 use roadstead_core::hostnames::{TAKEN, is_wildcard};
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
+use roadstead_wire::errors::ApiError;
 
 use super::context::Context;
 use crate::auth::Access;
-use crate::errors::ApiError;
 
 /// Refuses a wildcard that a client adds. If the client is limited to owners, limits its affinity terms to tenants of these owners.
 ///

@@ -3,10 +3,10 @@
 use roadstead_api::v1;
 use roadstead_core::request::Retry;
 use roadstead_core::tenant::TenantSpec;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::tenant;
 
 use super::change::ChangeCall;
-use crate::convert;
-use crate::errors::ApiError;
 
 /// A placement with valid fields, for an owner that the caller has access to. The values are not checked against the class yet.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl PlaceRequest {
     /// # Errors
     /// `INVALID_ARGUMENT` with all violations, or `PERMISSION_DENIED`.
     pub(super) fn check(call: &ChangeCall<v1::PlaceTenantRequest>) -> Result<Self, ApiError> {
-        let (retry, spec) = call.check(|check, message| convert::tenant::spec(check, &message.name, message.spec.as_ref()))?;
+        let (retry, spec) = call.check(|check, message| tenant::spec(check, &message.name, message.spec.as_ref()))?;
         call.access.check_spec(&spec)?;
         Ok(Self { retry, spec: Box::new(spec), wait: call.message.wait.unwrap_or(true) })
     }

@@ -13,6 +13,9 @@ use roadstead_core::command::{Done, Outcome};
 use roadstead_core::id::{ClusterId, Revision};
 use roadstead_core::request::{Ask, Request, Retry};
 use roadstead_core::tenant::Binding;
+use roadstead_wire::errors::{ApiError, rejection_error, transport_error};
+use roadstead_wire::tenant;
+use roadstead_wire::values::wire_revision;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -22,8 +25,6 @@ use super::context::{Context, submit_error};
 use super::owners::confine;
 use super::place_request::PlaceRequest;
 use crate::auth::Access;
-use crate::convert::{tenant, wire_revision};
-use crate::errors::{ApiError, rejection_error, transport_error};
 use crate::handle::{SubmitError, Submitted};
 use crate::watch::ClusterNames;
 

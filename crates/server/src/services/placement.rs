@@ -7,6 +7,7 @@ use futures::stream::BoxStream;
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_api::v1::placement_service_server::PlacementService;
+use roadstead_wire::errors::ApiError;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::change::ChangeCall;
@@ -14,7 +15,6 @@ use super::context::Context;
 use super::owners::name_holder;
 use super::{diff, place_stream, tenant_changes, tenant_reads, watch_route};
 use crate::auth::Access;
-use crate::errors::ApiError;
 
 /// `PlacementService` on one replica.
 #[derive(Debug)]

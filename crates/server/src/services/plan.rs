@@ -12,15 +12,16 @@ use roadstead_core::id::{Name, RequestId};
 use roadstead_core::plan::{Plan, PlanControl, PlanRequest, make_at, name_for};
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::values::{wire_resources, wire_revision};
+use roadstead_wire::{plan, plan_policy};
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use super::change::ChangeCall;
 use super::context::Context;
 use super::move_checks::class_obstacle;
-use crate::convert::check::{At, Check};
-use crate::convert::{plan, plan_policy, wire_resources, wire_revision};
-use crate::errors::{ApiError, rejection_error};
 
 /// The consistency of the reads that follow a change.
 const LINEARIZABLE: i32 = v1::Consistency::Linearizable as i32;

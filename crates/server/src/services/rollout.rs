@@ -19,15 +19,16 @@ use roadstead_core::rollout::{
 };
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Tenant, TenantSpec};
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::rollout;
+use roadstead_wire::values::cluster_names;
 use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
 use super::class_checks::{check_values_with, schema_in};
 use super::context::Context;
 use super::dry_run;
-use crate::convert::check::{At, Check};
-use crate::convert::{cluster_names, rollout};
-use crate::errors::{ApiError, rejection_error};
 
 /// The maximum number of tenants in one call of `GetReplacedVersions`.
 const MAX_NAMES: usize = 1000;

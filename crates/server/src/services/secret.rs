@@ -15,15 +15,15 @@ use roadstead_core::request::{Ask, Retry};
 use roadstead_core::secret::{self, SecretCommand, SecretValues, StoredSecret};
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::values::{cluster_names, wire_revision, wire_timestamp};
 use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
 use super::context::Context;
 use super::dry_run::try_request;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{self, cluster_names, wire_revision, wire_timestamp};
-use crate::errors::{ApiError, rejection_error};
 
 /// `SecretService` on one replica.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl SecretService for Secrets {
         request.get_mut().values = given.keys().map(|key| (key.clone(), bytes::Bytes::new())).collect();
         let call = ChangeCall::receive(request)?;
         let (retry, ((tenant, name), values)) =
-            call.check(|check, message| names(check, &message.tenant, &message.name).zip(convert::secret::values(check, &given)))?;
+            call.check(|check, message| names(check, &message.tenant, &message.name).zip(roadstead_wire::secret::values(check, &given)))?;
         let state = self.context.state(true).await?;
         let tenant = call.access.find_tenant(&state, &tenant)?;
         let asked = self.asked_for(&state, &tenant).await?.remove(&name);

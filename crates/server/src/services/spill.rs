@@ -10,13 +10,14 @@ use roadstead_core::command::{FeatureLevel, Kind};
 use roadstead_core::request::Ask;
 use roadstead_core::state::State;
 use roadstead_core::time::Timestamp;
+use roadstead_wire::capacity;
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::values::{wire_revision, wire_timestamp};
 use tonic::{Code, Request, Response, Status};
 
 use super::context::Context;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{capacity, wire_revision, wire_timestamp};
-use crate::errors::ApiError;
 use crate::group_id;
 
 /// The hours of a forecast that an answer shows, unless the request says otherwise.

@@ -9,6 +9,10 @@ use roadstead_core::id::{Name, Revision, ShardId};
 use roadstead_core::request::{Ask, Retry};
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Binding, TenantSpec};
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
+use roadstead_wire::tenant;
+use roadstead_wire::values::{cluster_names, wire_revision};
 use tonic::Code;
 
 use super::change::ChangeCall;
@@ -19,9 +23,6 @@ use super::owners::confine;
 use super::place_request::PlaceRequest;
 use super::rollout::with_override;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{self, cluster_names, wire_revision};
-use crate::errors::{ApiError, RETRY_SOON, rejection_error};
 
 /// How long an answer waits until this replica has applied the change: some round trips to the leader.
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
@@ -54,9 +55,9 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
         let name = check.name(At::Top("name"), &message.name);
         let spec = check.required(At::Top("spec"), message.spec.as_ref());
         if let (true, Some(spec), Some(name)) = (paths.is_empty(), spec, &name) {
-            let _ = convert::tenant::spec_at(check, At::Top("spec"), Some(name.clone()), spec);
+            let _ = tenant::spec_at(check, At::Top("spec"), Some(name.clone()), spec);
         } else if let Some(spec) = spec {
-            let _ = convert::tenant::merge(check, &mut v1::TenantSpec::default(), spec, paths);
+            let _ = tenant::merge(check, &mut v1::TenantSpec::default(), spec, paths);
         }
         Some((expected?, name?, spec?))
     })?;
@@ -133,7 +134,7 @@ pub(super) async fn undelete(
 
 pub(super) async fn adopt(context: &Context, call: &ChangeCall<v1::AdoptTenantRequest>) -> Result<v1::AdoptTenantResponse, ApiError> {
     let (retry, (spec, cluster, shard)) = call.check(|check, message| {
-        let spec = convert::tenant::spec(check, &message.name, message.spec.as_ref());
+        let spec = tenant::spec(check, &message.name, message.spec.as_ref());
         let cluster = check.name(At::Top("cluster"), &message.cluster);
         let shard = check.optional(At::Top("shard"), message.shard, |check, at, number| {
             check.within(at, number, 0, u32::from(u16::MAX)).and_then(|number| u16::try_from(number).ok()).map(ShardId)
@@ -166,7 +167,7 @@ fn check_without_agent(state: &State, access: &Access, retry: &Retry, cluster: &
 async fn try_on_tenant(context: &Context, access: &Access, ask: Ask, name: Name) -> Result<(v1::Tenant, Revision), ApiError> {
     let read = move |before: &State, after: State| {
         let tenant = after.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
-        Ok((convert::tenant::wire(&tenant, before.facts_of(tenant.id), &cluster_names(before)), before.revision()))
+        Ok((tenant::wire(&tenant, before.facts_of(tenant.id), &cluster_names(before)), before.revision()))
     };
     try_request(context, access, ask, read).await
 }
@@ -180,7 +181,7 @@ async fn tenant_at(context: &Context, spec: &TenantSpec, revision: Revision) -> 
     }
     let state = context.state(true).await.ok()?;
     let tenant = state.tenant(spec.name.as_str()).filter(|tenant| tenant.changed == revision)?;
-    Some(convert::tenant::wire(&tenant, state.facts_of(tenant.id), &cluster_names(&state)))
+    Some(tenant::wire(&tenant, state.facts_of(tenant.id), &cluster_names(&state)))
 }
 
 /// Rebuilds the first answer to a placement from the request and its recorded outcome.
@@ -190,7 +191,7 @@ fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revision: Rev
     let (uid, phase, binding) = match *done {
         Done::Placed { id, cluster, shard, epoch } => {
             let binding = Binding { cluster, shard, epoch };
-            (id.to_string(), v1::Phase::Placed, Some(convert::tenant::wire_binding(&binding, &name_of)))
+            (id.to_string(), v1::Phase::Placed, Some(tenant::wire_binding(&binding, &name_of)))
         }
         Done::Pending { id } => (id.to_string(), v1::Phase::Pending, None),
         Done::Changed { .. } => (String::new(), v1::Phase::Unspecified, None),
@@ -198,7 +199,7 @@ fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revision: Rev
     v1::Tenant {
         name: spec.name.to_string(),
         uid,
-        spec: Some(convert::tenant::wire_spec(spec)),
+        spec: Some(tenant::wire_spec(spec)),
         status: Some(v1::TenantStatus { phase: phase.into(), binding, ..v1::TenantStatus::default() }),
         revision: Some(wire_revision(revision)),
         create_time: None,
@@ -209,7 +210,7 @@ fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revision: Rev
 async fn current_tenant(context: &Context, name: &Name) -> Result<v1::Tenant, ApiError> {
     let state = context.state(true).await?;
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
-    Ok(convert::tenant::wire(&tenant, state.facts_of(tenant.id), &cluster_names(&state)))
+    Ok(tenant::wire(&tenant, state.facts_of(tenant.id), &cluster_names(&state)))
 }
 
 /// The tenant's spec after an update, and the revision that the update is based on.
@@ -225,13 +226,13 @@ async fn merged_spec(
     if paths.is_empty() {
         return Ok((checked_spec(name, wanted)?, tenant.changed));
     }
-    let mut merged = convert::tenant::wire_spec(&tenant.spec);
-    Check::all(|check| convert::tenant::merge(check, &mut merged, wanted, paths))?;
+    let mut merged = tenant::wire_spec(&tenant.spec);
+    Check::all(|check| tenant::merge(check, &mut merged, wanted, paths))?;
     Ok((checked_spec(name, &merged)?, tenant.changed))
 }
 
 fn checked_spec(name: &Name, wire: &v1::TenantSpec) -> Result<TenantSpec, ApiError> {
-    Check::all(|check| convert::tenant::spec_at(check, At::Top("spec"), Some(name.clone()), wire))
+    Check::all(|check| tenant::spec_at(check, At::Top("spec"), Some(name.clone()), wire))
 }
 
 /// The answer that an earlier attempt of this release got; `None` if there was no earlier attempt.

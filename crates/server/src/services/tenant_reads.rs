@@ -8,18 +8,18 @@ use roadstead_api::v1;
 use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep, quota_reason};
 use roadstead_core::id::{Name, Owner};
 use roadstead_core::migration::shown_trouble;
-use roadstead_core::occupancy;
-use roadstead_core::schedule;
 use roadstead_core::state::State;
 use roadstead_core::tenant::{Phase, Tenant, TenantSpec};
+use roadstead_core::{occupancy, schedule};
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::values::{cluster_names, wire_revision};
+use roadstead_wire::{capacity, explain, tenant};
 
 use super::class_checks::check_values;
 use super::context::Context;
 use super::listing::PageRequest;
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::convert::{self, cluster_names, wire_revision};
-use crate::errors::{ApiError, rejection_error};
 use crate::filter::Filter;
 
 /// The size in bytes at which a page ends early: half of what clients accept by default.
@@ -31,7 +31,7 @@ pub(super) async fn get(context: &Context, access: &Access, message: &v1::GetTen
     let name = checked_name(&message.name)?;
     let state = context.read(message.consistency).await?;
     let tenant = access.find_tenant(&state, &name)?;
-    let wire = convert::tenant::wire_in(&state, &tenant);
+    let wire = tenant::wire_in(&state, &tenant);
     Ok(v1::GetTenantResponse { tenant: Some(wire), revision: Some(wire_revision(state.revision())) })
 }
 
@@ -61,17 +61,17 @@ pub(super) async fn explain(
         ledger.remove_places(&tenant.spec, &occupancy::places(&tenant));
         let mut now = explain_admission(&ledger, &*state, &tenant.spec, headroom_to_keep(&state, &tenant));
         schedule::name_refusing_rules(&state, &tenant.spec, &mut now, &|owner| access.sees(owner, None));
-        let mut now = convert::explain::wire(&now, message.every_cluster, &names);
+        let mut now = explain::wire(&now, message.every_cluster, &names);
         if let (Phase::Pending { .. }, Some(_)) = (tenant.phase, &now.would_bind)
             && let Some(reason) = quota_reason(&state, &ledger, &tenant)
         {
             (now.summary, now.would_bind) = (reason.describe(&names), None);
         }
         Ok(v1::ExplainTenantResponse {
-            tenant: Some(convert::tenant::wire_in(&state, &tenant)),
+            tenant: Some(tenant::wire_in(&state, &tenant)),
             kept_reason: schedule::describe_reason(&tenant.reason, &names),
             now: Some(now),
-            shortages: convert::capacity::shortage_messages(&state).filter(|_| matches!(tenant.phase, Phase::Pending { .. })).collect(),
+            shortages: capacity::shortage_messages(&state).filter(|_| matches!(tenant.phase, Phase::Pending { .. })).collect(),
             revision: Some(wire_revision(state.revision())),
         })
     };
@@ -105,7 +105,7 @@ pub(super) async fn events(
     let tenant = access.find_tenant(&state, &name)?;
     let (events, truncated) = state.events_of(tenant.id);
     let names = cluster_names(&state);
-    Ok(v1::ListTenantEventsResponse { events: convert::explain::wire_events(&events, &names), truncated })
+    Ok(v1::ListTenantEventsResponse { events: explain::wire_events(&events, &names), truncated })
 }
 
 fn checked_name(text: &str) -> Result<Name, ApiError> {
@@ -163,7 +163,7 @@ fn collect(state: &State, mut tenants: impl Iterator<Item = Tenant>, size: usize
     let (mut bytes, mut last) = (0, None);
     while page.tenants.len() < size && bytes < MAX_PAGE_BYTES {
         let Some(tenant) = tenants.next() else { return page };
-        let wire = convert::tenant::wire_in(state, &tenant);
+        let wire = tenant::wire_in(state, &tenant);
         bytes += wire.encoded_len();
         page.tenants.push(wire);
         last = Some(tenant.spec.name);
@@ -181,7 +181,7 @@ fn simulated_specs(tenants: &[v1::PlaceTenantRequest]) -> Result<Vec<TenantSpec>
         let name = check.name(at.field("name"), &tenant.name);
         let at_spec = at.field("spec");
         if let Some(wire) = check.required(at_spec, tenant.spec.as_ref()) {
-            specs.extend(convert::tenant::spec_at(&mut check, at_spec, name, wire));
+            specs.extend(tenant::spec_at(&mut check, at_spec, name, wire));
         }
     }
     let complete = (specs.len() == tenants.len()).then_some(specs);
@@ -195,7 +195,7 @@ fn simulate_in_order(state: &State, specs: Vec<TenantSpec>, every_cluster: bool)
     let mut explanations = Vec::with_capacity(specs.len());
     for spec in specs {
         let (explanation, quota) = what_if.place(spec).map_err(|rejection| rejection_error(&rejection, &names))?;
-        let mut wire = convert::explain::wire(&explanation, every_cluster, &names);
+        let mut wire = explain::wire(&explanation, every_cluster, &names);
         if let Some(rejection) = quota {
             wire.summary = rejection_error(&rejection, &names).message().to_owned();
             wire.would_bind = None;

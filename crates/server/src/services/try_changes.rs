@@ -11,6 +11,10 @@ use roadstead_core::id::Name;
 use roadstead_core::request::{Ask, Principal};
 use roadstead_core::state::State;
 use roadstead_core::tenant::TenantSpec;
+use roadstead_wire::check::Check;
+use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::values::cluster_names;
+use roadstead_wire::{class, report, tenant};
 use tonic::Status;
 
 use super::class_checks::{check_class_in, check_values_with, schema_in};
@@ -18,9 +22,6 @@ use super::context::Context;
 use super::dry_run::StateCopy;
 use super::fleet_requests;
 use crate::auth::Access;
-use crate::convert::check::Check;
-use crate::convert::{self, cluster_names};
-use crate::errors::{ApiError, rejection_error};
 
 /// The most changes in one call. They take less than a second together.
 const MAX_CHANGES: usize = 10_000;
@@ -75,7 +76,7 @@ impl DryRun {
             Proposed::PutPolicy(message) => self.submit(Check::all(|check| fleet_requests::put_policy(check, message, level))?),
             Proposed::PutPool(message) => self.submit(Check::all(|check| fleet_requests::put_pool(check, message, &self.copy.state))?.1),
             Proposed::PutClass(message) => {
-                let class = Check::all(|check| convert::class::class(check, message.class.as_ref()))?;
+                let class = Check::all(|check| class::class(check, message.class.as_ref()))?;
                 check_class_in(&self.copy.state, &class, message.skip_newest)?;
                 self.submit(Ask::PutClass { class: Box::new(class) })
             }
@@ -85,10 +86,10 @@ impl DryRun {
                 Ok(v1::ChangeResult { misplaced_tenants: misplaced_tenants(&self.copy.state, &name), ..accepted })
             }
             Proposed::ReportCapacity(message) => {
-                self.submit(Ask::Report(Box::new(Check::all(|check| convert::report::report(check, message, false))?)))
+                self.submit(Ask::Report(Box::new(Check::all(|check| report::report(check, message, false))?)))
             }
             Proposed::PlaceTenant(message) => {
-                let spec = Check::all(|check| convert::tenant::spec(check, &message.name, message.spec.as_ref()))?;
+                let spec = Check::all(|check| tenant::spec(check, &message.name, message.spec.as_ref()))?;
                 self.change_tenant(spec, |spec| Ask::PlaceTenant { spec, wait: message.wait.unwrap_or(true) })
             }
             Proposed::UpdateTenant(message) => self.update_tenant(message, level),
@@ -102,7 +103,7 @@ impl DryRun {
         }
         let (expected, spec) = Check::all(|check| {
             let expected = check.expected_revision(message.expected_revision.as_ref());
-            expected.zip(convert::tenant::spec(check, &message.name, message.spec.as_ref()))
+            expected.zip(tenant::spec(check, &message.name, message.spec.as_ref()))
         })?;
         self.change_tenant(spec, |spec| {
             let ask = Ask::UpdateTenant { spec, expected };
@@ -124,8 +125,7 @@ impl DryRun {
         let name = spec.name.clone();
         let accepted = self.submit(ask(Box::new(spec)))?;
         let state = &self.copy.state;
-        let tenant =
-            state.tenant(name.as_str()).map(|tenant| convert::tenant::wire(&tenant, state.facts_of(tenant.id), &cluster_names(state)));
+        let tenant = state.tenant(name.as_str()).map(|tenant| tenant::wire(&tenant, state.facts_of(tenant.id), &cluster_names(state)));
         Ok(v1::ChangeResult { tenant: tenant.and_then(|tenant| tenant.status), ..accepted })
     }
 

@@ -13,6 +13,8 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_api::v1;
 use roadstead_core::id::{Name, Owner};
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::ApiError;
 use tonic::body::Body;
 use tonic::codec::{Codec, EncodeBuf, Encoder};
 use tonic::server::{Grpc, ServerStreamingService};
@@ -22,8 +24,6 @@ use tonic_prost::{ProstCodec, ProstDecoder};
 use super::context::Context;
 use super::{MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES};
 use crate::auth::Access;
-use crate::convert::check::{At, Check};
-use crate::errors::ApiError;
 use crate::watch::follow::{Follow, Start};
 use crate::watch::scope::{Kinds, Scope};
 

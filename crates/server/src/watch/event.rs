@@ -13,11 +13,12 @@ use roadstead_core::observed::TenantFacts;
 use roadstead_core::occupancy::places;
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
+use roadstead_wire::values::wire_revision;
+use roadstead_wire::{class, cluster, policy, pool, tenant};
 
 use super::ClusterNames;
 use super::routes::{self, ClusterEntries};
 use super::scope::{EventKind, Scope};
-use crate::convert;
 
 /// The size in bytes at which the events of a revision are split into several messages: a quarter of what gRPC clients accept by default.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -197,15 +198,13 @@ impl Entry {
                 watch_event::Object::Tenant(wire_tenant(&pick(before, after, kind), facts.as_deref(), &self.names))
             }
             Change::Cluster { before, after } => {
-                watch_event::Object::Cluster(convert::cluster::wire_without_status(&pick(before, after, kind).spec))
+                watch_event::Object::Cluster(cluster::wire_without_status(&pick(before, after, kind).spec))
             }
             Change::Pool { before, after, egress, cloud } => {
-                watch_event::Object::Pool(convert::pool::wire(&pick(before, after, kind), *egress, cloud.as_ref()))
+                watch_event::Object::Pool(pool::wire(&pick(before, after, kind), *egress, cloud.as_ref()))
             }
-            Change::Class { before, after } => {
-                watch_event::Object::Class(convert::class::wire_without_template(&pick(before, after, kind), 0))
-            }
-            Change::Policy { after, moves, plans } => watch_event::Object::Policy(convert::policy::wire(after, moves, plans)),
+            Change::Class { before, after } => watch_event::Object::Class(class::wire_without_template(&pick(before, after, kind), 0)),
+            Change::Policy { after, moves, plans } => watch_event::Object::Policy(policy::wire(after, moves, plans)),
         }
     }
 }
@@ -213,16 +212,16 @@ impl Entry {
 /// Converts a tenant. `names` are the names of clusters at the time of the entry.
 #[must_use]
 pub fn wire_tenant(tenant: &Tenant, facts: Option<&TenantFacts>, names: &HashMap<ClusterId, Name>) -> v1::Tenant {
-    convert::tenant::wire(tenant, facts, &|id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string))
+    tenant::wire(tenant, facts, &|id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string))
 }
 
 /// Converts a changed cluster or class, because its status contains counts from the state. Returns `None` for other objects.
 fn convert_with_counts(change: &Change, state: &State) -> Option<watch_event::Object> {
     match change {
-        Change::Cluster { after: Some(cluster), .. } => Some(watch_event::Object::Cluster(convert::cluster::wire(state, cluster))),
+        Change::Cluster { after: Some(cluster), .. } => Some(watch_event::Object::Cluster(cluster::wire(state, cluster))),
         Change::Class { after: Some(class), .. } => {
             let tenants = state.class_use(class.name.as_str(), &class.version);
-            Some(watch_event::Object::Class(convert::class::wire_without_template(class, tenants)))
+            Some(watch_event::Object::Class(class::wire_without_template(class, tenants)))
         }
         Change::Cluster { after: None, .. }
         | Change::Class { after: None, .. }
@@ -325,7 +324,7 @@ pub fn initial_state_complete(revision: Revision) -> Bytes {
 
 fn encode_revision(revision: Revision) -> Bytes {
     let mut bytes = BytesMut::new();
-    prost::encoding::message::encode(REVISION, &convert::wire_revision(revision), &mut bytes);
+    prost::encoding::message::encode(REVISION, &wire_revision(revision), &mut bytes);
     bytes.freeze()
 }
 

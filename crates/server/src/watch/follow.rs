@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::Stream;
 use roadstead_core::id::Revision;
+use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use tonic::{Code, Status};
 
 use super::event;
 use super::history::{Cursor, FollowError, History, Read};
 use super::initial::InitialState;
 use super::scope::Scope;
-use crate::errors::{ApiError, RETRY_SOON};
 use crate::handle::{Handle, READ_TIMEOUT};
 
 /// After this time without an event, a bookmark is sent, so that a watch which resumes later has little to catch up.

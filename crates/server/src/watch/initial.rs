@@ -8,12 +8,12 @@ use roadstead_api::v1::{self, route_event, watch_event};
 use roadstead_core::id::Name;
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
+use roadstead_wire::{class, cluster, policy, pool};
 
 use super::event::{self, Frames, wire_tenant};
 use super::routes::{self, cluster_entries};
 use super::scope::Scope;
 use super::{ClusterNames, cluster_names};
-use crate::convert;
 
 /// The number of tenants in one message. Such a message is far smaller than the limit.
 const TENANTS_PER_MESSAGE: usize = 256;
@@ -125,24 +125,20 @@ impl InitialState {
         let mut frames = Frames::new(state.revision());
         if kinds.pools {
             for pool in state.pools() {
-                frames.add(&initial(watch_event::Object::Pool(convert::pool::wire_in(state, pool))));
+                frames.add(&initial(watch_event::Object::Pool(pool::wire_in(state, pool))));
             }
         }
         if kinds.classes {
             for class in state.classes() {
                 let tenants = state.class_use(class.name.as_str(), &class.version);
-                frames.add(&initial(watch_event::Object::Class(convert::class::wire_without_template(class, tenants))));
+                frames.add(&initial(watch_event::Object::Class(class::wire_without_template(class, tenants))));
             }
         }
         if kinds.policy {
-            frames.add(&initial(watch_event::Object::Policy(convert::policy::wire(
-                state.policy(),
-                state.move_policy(),
-                state.plan_policy(),
-            ))));
+            frames.add(&initial(watch_event::Object::Policy(policy::wire(state.policy(), state.move_policy(), state.plan_policy()))));
         }
         for cluster in state.clusters().filter(|cluster| self.scope.sees_cluster(cluster)) {
-            frames.add(&initial(watch_event::Object::Cluster(convert::cluster::wire(state, cluster))));
+            frames.add(&initial(watch_event::Object::Cluster(cluster::wire(state, cluster))));
         }
         frames.finish_partial()
     }

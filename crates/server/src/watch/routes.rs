@@ -13,8 +13,7 @@ use roadstead_core::id::{ClusterId, Name};
 use roadstead_core::routes::route_of;
 use roadstead_core::state::State;
 use roadstead_core::tenant::Tenant;
-
-use crate::convert::wire_revision;
+use roadstead_wire::values::wire_revision;
 
 /// Where traffic enters each cluster.
 pub type ClusterEntries = Arc<HashMap<ClusterId, ClusterEntry>>;

@@ -6,7 +6,7 @@ use std::path::Path;
 use bytes::{Buf, BufMut, Bytes};
 use roadstead_api::v1;
 use roadstead_server::auth::TABLE;
-use roadstead_server::identity::Role;
+use roadstead_wire::identity::Role;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Request, Status};
 

@@ -14,7 +14,7 @@ use prost_types::{DescriptorProto, FileDescriptorSet};
 use roadstead_api::v1;
 use roadstead_core::command::SUPPORTED_LEVEL;
 use roadstead_server::auth::TABLE;
-use roadstead_server::identity::Role;
+use roadstead_wire::identity::Role;
 use tonic::{Code, Request, Status};
 
 use crate::api::authorisation::Raw;

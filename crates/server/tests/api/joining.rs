@@ -10,10 +10,9 @@ use rcgen::{
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::join_service_client::JoinServiceClient;
-use roadstead_server::identity::{Caller, REPLICA_DNS_NAME, Role};
 use roadstead_server::issuer::IssuerFiles;
 use roadstead_server::server::Server;
-use roadstead_server::services::join::token_digest;
+use roadstead_wire::identity::{Caller, REPLICA_DNS_NAME, Role, token_digest};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};

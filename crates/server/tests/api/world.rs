@@ -6,7 +6,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::admin_service_client::AdminServiceClient;
 use roadstead_api::v1::fleet_service_client::FleetServiceClient;
 use roadstead_api::v1::placement_service_client::PlacementServiceClient;
-use roadstead_server::identity::REPLICA_DNS_NAME;
+use roadstead_wire::identity::REPLICA_DNS_NAME;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};

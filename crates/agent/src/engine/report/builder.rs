@@ -9,13 +9,13 @@ use roadstead_core::id::{Revision, TenantId};
 use roadstead_core::migration::{MoverSupport, ObservedProgress};
 use roadstead_core::observed::{ClusterDetails, ClusterInfo};
 use roadstead_core::static_volumes::StaticVolumes;
+use roadstead_wire::{details, inventory, movers, values};
 
 use super::tenant::{TenantReport, Waits};
 use super::trouble_log::Trouble;
 use crate::engine::movers::MoverReport;
 use crate::engine::status::ClusterStatus;
 use crate::notices::Notices;
-use crate::wire;
 
 /// The largest number of tenants in a report of changes. A complete report has no such limit.
 const MAX_CHANGED_TENANTS: usize = 1000;
@@ -117,7 +117,7 @@ impl ReportBuilder {
             self.complete_at = None;
         }
         if answer.complete_wanted {
-            self.complete_at = answer.revision.as_ref().and_then(wire::revision);
+            self.complete_at = answer.revision.as_ref().and_then(values::revision);
         }
     }
 
@@ -156,12 +156,12 @@ impl ReportBuilder {
             uid: status.uid.to_owned(),
             notices: notices.clone(),
             secrets: self.secrets.clone(),
-            capacity: contents.capacity.as_ref().map(wire::wire_capacity),
-            info: contents.info.as_ref().map(wire::wire_info),
+            capacity: contents.capacity.as_ref().map(inventory::wire_capacity),
+            info: contents.info.as_ref().map(inventory::wire_info),
             tenants: contents.tenants.values().map(TenantReport::to_wire).collect(),
-            complete_at: complete_at.map(wire::wire_revision),
-            details: contents.details.as_ref().map(wire::wire_details),
-            growth: contents.growth.as_ref().map(wire::wire_growth),
+            complete_at: complete_at.map(values::wire_revision),
+            details: contents.details.as_ref().map(|known| details::wire(known, None)),
+            growth: contents.growth.as_ref().map(inventory::wire_growth),
             mover_support: contents.mover_support.as_ref().map(|support| v1::MoverSupport {
                 problem: support.problem.clone(),
                 relay: support.relay.clone(),
@@ -170,11 +170,11 @@ impl ReportBuilder {
             movers: contents
                 .movers
                 .values()
-                .map(|report| wire::wire_mover(&report.mover, report.outlook, &report.differences, report.volumes.as_deref()))
+                .map(|report| movers::wire_mover(&report.mover, report.outlook, &report.differences, report.volumes.as_deref()))
                 .collect(),
-            copies: contents.copies.values().map(wire::wire_progress).collect(),
+            copies: contents.copies.values().map(movers::wire_seen_copy).collect(),
             entry: contents.entry.as_ref().map(|entry| v1::ClusterEntry { addresses: entry.addresses.clone() }),
-            static_volumes: contents.static_volumes.as_ref().map(wire::wire_static_volumes),
+            static_volumes: contents.static_volumes.as_ref().map(inventory::wire_static_volumes),
             orphans: contents.orphans.clone().map(|namespaces| v1::Orphans { namespaces }),
         };
         self.sent = Some(Sent { contents, is_complete: complete_at.is_some(), notices });

@@ -15,11 +15,11 @@ use roadstead_core::observed::{MAX_VOLUMES, ObservedFacts, TroubleKind, one_line
 use roadstead_core::reconcile::{self, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, presence};
 use roadstead_core::request::ObservedPhase;
 use roadstead_core::time::{Millis, Timestamp};
+use roadstead_wire::observation::{truncate_why, wire_seen_tenant};
 
 use super::crash_loops::CrashLoops;
 use super::trouble_log::Trouble;
 use crate::engine::status::TenantStatus;
-use crate::wire::{self, truncate_why};
 
 /// After this time, the agent reports that a tenant is waiting.
 const REPORT_WAIT_AFTER: Millis = Millis::from_secs(5);
@@ -108,7 +108,7 @@ impl TenantReport {
         v1::SeenTenant {
             short_volumes,
             scaled_to_zero: self.is_scaled_to_zero,
-            ..wire::wire_tenant(&self.seen, self.observed, &self.class_digest)
+            ..wire_seen_tenant(&self.seen, self.observed, &self.class_digest)
         }
     }
 }

@@ -53,7 +53,7 @@ pub(in crate::engine) fn failure() -> Failed {
 
 /// The desired state of the tenant: the tenant should run, but its class is unknown.
 pub(in crate::engine) fn tenant() -> DesiredTenant {
-    let intent = crate::wire::intent(&super::tenant()).unwrap();
+    let intent = roadstead_wire::intent::intent(&super::tenant()).unwrap();
     DesiredTenant { intent, rendered: Err("the class is unknown".to_owned()) }
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use roadstead_core::resources::Bytes;
 use roadstead_core::static_volumes::{MAX_SIZES, StaticVolumes};
+use roadstead_wire::values::tenant_id;
 
 use super::{ClassSlot, Tally};
-use crate::wire::tenant_id;
 
 impl Tally {
     /// The static volumes that tenants can use. Visits every volume if tenants use static volumes.

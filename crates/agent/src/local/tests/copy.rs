@@ -11,7 +11,7 @@ use super::*;
 use crate::copier::Copier;
 
 fn desired(role: Role) -> DesiredTenant {
-    let intent: TenantIntent = crate::wire::intent(&tenant(role)).unwrap();
+    let intent: TenantIntent = roadstead_wire::intent::intent(&tenant(role)).unwrap();
     DesiredTenant { intent, rendered: Err("the test needs no class".to_owned()) }
 }
 

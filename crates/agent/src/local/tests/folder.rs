@@ -206,7 +206,8 @@ async fn if_one_process_cannot_be_started_the_next_agent_adopts_the_others() {
 async fn a_hand_over_is_a_change_that_the_engine_receives() {
     let folder = tempfile::tempdir().unwrap();
     let local = LocalInterpreter::open(folder.path(), "uid-c0", Capacity::default()).unwrap();
-    let desired = DesiredTenant { intent: crate::wire::intent(&tenant(Role::Stopped)).unwrap(), rendered: Err("nothing".to_owned()) };
+    let desired =
+        DesiredTenant { intent: roadstead_wire::intent::intent(&tenant(Role::Stopped)).unwrap(), rendered: Err("nothing".to_owned()) };
     local.execute(&desired, &Action::Claim).await.unwrap();
     local.next_changes().await;
     local.hand_over(&desired).await.unwrap();

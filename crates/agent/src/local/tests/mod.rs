@@ -405,7 +405,8 @@ async fn an_agent_whose_intent_is_older_than_another_agents_does_nothing() {
     assert!(
         matches!(local.store_generation(generation(8)).await, Err(Failed::Refused(why)) if why.contains("newer than the received generation 0.8"))
     );
-    let desired = DesiredTenant { intent: crate::wire::intent(&tenant(Role::Stopped)).unwrap(), rendered: Err("nothing".to_owned()) };
+    let desired =
+        DesiredTenant { intent: roadstead_wire::intent::intent(&tenant(Role::Stopped)).unwrap(), rendered: Err("nothing".to_owned()) };
     for action in [Action::Stop, Action::Delete, Action::Claim] {
         assert!(
             matches!(local.execute(&desired, &action).await, Err(Failed::Transient { why, .. }) if why.contains("acted on generation 0.9"))

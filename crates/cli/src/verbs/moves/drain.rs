@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use roadstead_api::v1;
-use roadstead_server::convert::cluster::orphan_warning;
+use roadstead_wire::cluster::orphan_warning;
 
 use super::follow::Display;
 use super::ways::{self, Way};

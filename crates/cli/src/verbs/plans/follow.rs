@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
-use roadstead_server::convert::cluster::orphan_warning;
+use roadstead_wire::cluster::orphan_warning;
 
 use super::text::{kind_of, state_of, status_line, tenants};
 use crate::client::Client;

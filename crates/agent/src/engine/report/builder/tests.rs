@@ -130,7 +130,7 @@ fn a_complete_report_of_a_large_cluster_fits_into_one_message() {
     let mut builder = ReportBuilder::default();
     let first = builder.build(&now(), false).expect("everything is new");
     assert!(first.encoded_len() < MAX_MESSAGE / 3, "{}", first.encoded_len());
-    builder.accepted(&v1::ObserveResponse { revision: Some(wire::wire_revision(revision)), complete_wanted: true, ..Default::default() });
+    builder.accepted(&v1::ObserveResponse { revision: Some(values::wire_revision(revision)), complete_wanted: true, ..Default::default() });
 
     let whole = builder.build(&now(), false).expect("the placement service has asked for a complete report");
     assert!(whole.complete_at.is_some() && whole.encoded_len() < MAX_MESSAGE * 3 / 4, "{}", whole.encoded_len());

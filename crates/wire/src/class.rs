@@ -1,0 +1,146 @@
+//! Converts class versions.
+
+use std::collections::BTreeSet;
+
+use roadstead_api::v1;
+use roadstead_class::{Schema, class_digest};
+use roadstead_core::class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, VolumeSpec};
+use roadstead_core::constraint::limits::MAX_LABEL_LEN;
+use roadstead_core::id::{Name, Revision};
+use roadstead_core::resources::Bytes;
+use roadstead_core::time::Millis;
+
+use crate::check::{At, Check};
+use crate::errors::Unknown;
+use crate::values::{requests, requests_unchecked, revision, wire_duration, wire_requests, wire_revision};
+
+/// The most volumes of one tenant or class.
+pub const MAX_VOLUMES: usize = 32;
+/// The longest retention of the volumes of deleted tenants: ten years.
+const MAX_RETAIN: Millis = Millis::from_secs(3660 * 24 * 3600);
+/// The largest schema for values, in bytes.
+const MAX_SCHEMA_BYTES: usize = 64 << 10;
+
+/// The name of a version: 1 to 64 letters, digits and characters of `. + - _`.
+pub fn version(check: &mut Check, at: At<'_>, text: &str) -> Option<String> {
+    let text = check.nonempty_text(at, text, MAX_VERSION_LEN)?;
+    if let Some(found) = text.chars().find(|c| !(c.is_ascii_alphanumeric() || ".+-_".contains(*c))) {
+        return check.refuse(at, format_args!("{found:?} is not allowed in a version: use letters, digits and any of . + - _"));
+    }
+    Some(text)
+}
+
+/// A class version.
+pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion> {
+    let at = At::Top("class");
+    let wire = check.required(at, wire)?;
+    let name = check.name(at.field("name"), &wire.name);
+    let version = version(check, at.field("version"), &wire.version);
+    let requests = requests(check, at.field("requests"), wire.requests.as_ref());
+    let volumes = volumes(check, at.field("volumes"), &wire.volumes);
+    let retain = match &wire.retain {
+        None => Some(Millis::default()),
+        Some(length) => check.duration(at.field("retain"), length, MAX_RETAIN),
+    };
+    let values_schema = values_schema(check, at.field("values_schema_json"), &wire.values_schema_json);
+    let template = template(check, at.field("template_json"), &wire.template_json);
+    Some(ClassVersion {
+        name: name?,
+        version: version?,
+        requests: requests?,
+        volumes: volumes?,
+        retain: retain?,
+        values_schema: values_schema?,
+        template: template?,
+        created: Revision::default(),
+    })
+}
+
+/// Like [`class`], for a version that the placement service has stored.
+///
+/// # Errors
+/// A name is not valid.
+pub fn class_unchecked(wire: &v1::Class) -> Result<ClassVersion, Unknown> {
+    let volume = |volume: &v1::VolumeSpec| {
+        let name = Name::new(&volume.name).map_err(|_| Unknown("class.volumes.name"))?;
+        Ok(VolumeSpec { name, size: Bytes(volume.size_bytes), storage: volume.storage.clone(), grow: volume.grow })
+    };
+    let retain = wire.retain.as_ref().map_or(0, |retain| u64::try_from(retain.seconds).unwrap_or(0) * 1000);
+    Ok(ClassVersion {
+        name: Name::new(&wire.name).map_err(|_| Unknown("class.name"))?,
+        version: wire.version.clone(),
+        requests: requests_unchecked(wire.requests.as_ref()),
+        volumes: wire.volumes.iter().map(volume).collect::<Result<_, _>>()?,
+        retain: Millis(retain),
+        values_schema: wire.values_schema_json.clone(),
+        template: wire.template_json.clone(),
+        created: wire.revision.as_ref().and_then(revision).unwrap_or_default(),
+    })
+}
+
+fn volumes(check: &mut Check, at: At<'_>, wire: &[v1::VolumeSpec]) -> Option<Vec<VolumeSpec>> {
+    let mut names = BTreeSet::new();
+    check.list(at, wire, MAX_VOLUMES, |check, at, volume| {
+        let name = check.name(at.field("name"), &volume.name);
+        let size = check.quantity(at.field("size_bytes"), volume.size_bytes);
+        let storage = check.text(at.field("storage"), &volume.storage, MAX_LABEL_LEN);
+        let name = name?;
+        if !names.insert(name.clone()) {
+            return check.refuse(at.field("name"), format_args!("volume {name} is listed twice"));
+        }
+        Some(VolumeSpec { name, size: Bytes(size?), storage: storage?, grow: volume.grow })
+    })
+}
+
+fn values_schema(check: &mut Check, at: At<'_>, text: &str) -> Option<String> {
+    if text.len() > MAX_SCHEMA_BYTES {
+        return check.refuse(at, format_args!("has {} bytes; the maximum is {MAX_SCHEMA_BYTES}", text.len()));
+    }
+    match Schema::parse(text) {
+        Ok(_) => Some(text.to_owned()),
+        Err(problem) => check.refuse(at, problem),
+    }
+}
+
+fn template(check: &mut Check, at: At<'_>, text: &str) -> Option<String> {
+    if text.len() > MAX_TEMPLATE_BYTES {
+        return check.refuse(at, format_args!("has {} bytes; the maximum is {MAX_TEMPLATE_BYTES}", text.len()));
+    }
+    if text.is_empty() {
+        return Some(String::new());
+    }
+    match serde_json::from_str::<serde_json::Value>(text) {
+        Err(error) => check.refuse(at, format_args!("is not JSON: {error}")),
+        Ok(value) if value.is_object() => Some(text.to_owned()),
+        Ok(_) => check.refuse(at, "must be a JSON object"),
+    }
+}
+
+/// A class version. `tenants` is the number of tenants that use this version.
+#[must_use]
+pub fn wire(class: &ClassVersion, tenants: u32) -> v1::Class {
+    v1::Class { template_json: class.template.clone(), ..wire_without_template(class, tenants) }
+}
+
+/// Like [`wire`], but without the template, which may be large.
+#[must_use]
+pub fn wire_without_template(class: &ClassVersion, tenants: u32) -> v1::Class {
+    let volume = |volume: &VolumeSpec| v1::VolumeSpec {
+        name: volume.name.to_string(),
+        size_bytes: volume.size.0,
+        storage: volume.storage.clone(),
+        grow: volume.grow,
+    };
+    v1::Class {
+        name: class.name.to_string(),
+        version: class.version.clone(),
+        requests: Some(wire_requests(&class.requests)),
+        volumes: class.volumes.iter().map(volume).collect(),
+        retain: Some(wire_duration(class.retain)),
+        values_schema_json: class.values_schema.clone(),
+        template_json: String::new(),
+        revision: Some(wire_revision(class.created)),
+        tenants,
+        digest: class_digest(class),
+    }
+}

@@ -1,0 +1,237 @@
+//! Converts the intent of a tenant, which the placement service sends to an agent.
+//!
+//! A newer placement service may send values that an agent does not know. The agent then ignores the tenant, and leaves it unchanged in the
+//! cluster.
+
+use roadstead_api::v1;
+use roadstead_api::v1::copy_intent::Side as WireSide;
+use roadstead_api::v1::tenant_intent::Role as WireRole;
+use roadstead_core::id::{Name, Owner, ShardId};
+use roadstead_core::intent::{CopyIntent, RestoreGuard, Role, TenantIntent, VolumeIntent};
+use roadstead_core::join::Digest;
+use roadstead_core::migration::{Side, Stage};
+use roadstead_core::resources::Bytes;
+use roadstead_core::secret::{PublicKey, SecretIntent, SecretsIntent};
+use roadstead_core::shared_storage::{ReattachIntent, Vacated};
+
+use crate::errors::Unknown;
+use crate::values::{requests_unchecked, revision, tenant_id, wire_requests, wire_revision};
+
+/// The intent of a tenant.
+///
+/// # Errors
+/// A field is missing, or has an unknown value.
+pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
+    let volumes = wire.volumes.iter().map(volume).collect::<Result<_, _>>()?;
+    Ok(TenantIntent {
+        id: tenant_id(&wire.uid).ok_or(Unknown("uid"))?,
+        epoch: wire.epoch.as_ref().and_then(revision).ok_or(Unknown("epoch"))?,
+        shard: u16::try_from(wire.shard).map(ShardId).map_err(|_| Unknown("shard"))?,
+        role: role(wire)?,
+        name: Name::new(&wire.name).map_err(|_| Unknown("name"))?,
+        owner: Owner::new(&wire.owner).map_err(|_| Unknown("owner"))?,
+        class: Name::new(&wire.class).map_err(|_| Unknown("class"))?,
+        version: wire.version.clone(),
+        values: wire.values_json.clone(),
+        hostnames: wire.hostnames.clone(),
+        volumes,
+        requests: requests_unchecked(wire.requests.as_ref()),
+        removal_approved: wire.removal_agreed,
+        restore: RestoreGuard {
+            awaits_reports: wire.awaits_reports,
+            class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
+        },
+        vacated: vacated(&wire.vacated),
+        secrets: wire.secrets.as_ref().map(secrets).transpose()?.unwrap_or_default(),
+        copy: wire.copy.as_ref().map(copy).transpose()?,
+    })
+}
+
+#[must_use]
+pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
+    let volume = |volume: &VolumeIntent| v1::VolumeIntent {
+        name: volume.name.to_string(),
+        size_bytes: volume.size.0,
+        storage: volume.storage.clone(),
+        uid: volume.uid.map(|uid| uid.to_string()).unwrap_or_default(),
+    };
+    v1::TenantIntent {
+        uid: intent.id.to_string(),
+        epoch: Some(wire_revision(intent.epoch)),
+        shard: u32::from(intent.shard.0),
+        role: wire_role(intent.role).into(),
+        name: intent.name.to_string(),
+        owner: intent.owner.to_string(),
+        class: intent.class.to_string(),
+        version: intent.version.clone(),
+        values_json: intent.values.clone(),
+        hostnames: intent.hostnames.clone(),
+        volumes: intent.volumes.iter().map(volume).collect(),
+        requests: Some(wire_requests(&intent.requests)),
+        removal_agreed: intent.removal_approved,
+        awaits_reports: intent.restore.awaits_reports,
+        class_set_at: Some(intent.restore.class_set_at).filter(|revision| *revision != Default::default()).map(wire_revision),
+        vacated: wire_vacated(&intent.vacated),
+        secrets: wire_secrets(&intent.secrets),
+        copy: intent.copy.as_ref().map(wire_copy),
+    }
+}
+
+fn copy(wire: &v1::CopyIntent) -> Result<CopyIntent, Unknown> {
+    let side = match WireSide::try_from(wire.side) {
+        Ok(WireSide::Source | WireSide::ReattachingSource) => Side::Source,
+        Ok(WireSide::Target | WireSide::ReattachingTarget) => Side::Target,
+        Ok(WireSide::Unspecified) | Err(_) => return Err(Unknown("copy.side")),
+    };
+    let peer = match &wire.peer_fingerprint[..] {
+        [] => None,
+        bytes => Some(Digest(bytes.try_into().map_err(|_| Unknown("copy.peer_fingerprint"))?)),
+    };
+    Ok(CopyIntent {
+        migration: wire.migration.as_ref().and_then(revision).ok_or(Unknown("copy.migration"))?,
+        side,
+        stage: stage(wire.stage)?,
+        peer,
+        peer_address: wire.peer_address.clone(),
+        max_rate: Some(wire.max_rate).filter(|rate| *rate > 0),
+        leave: wire.leave.clone(),
+        forward_to: wire.forward_to.as_ref().map(|entry| entry.addresses.clone()),
+        reattach: wire.reattach.as_ref().map(reattach).transpose()?,
+    })
+}
+
+/// Converts the intent of a volume copy, for the agent of the source or the target.
+fn wire_copy(copy: &CopyIntent) -> v1::CopyIntent {
+    let side = match (copy.side, &copy.reattach) {
+        (Side::Source, None) => WireSide::Source,
+        (Side::Target, None) => WireSide::Target,
+        // Older agents would ignore `reattach`, and treat the disks like copies. They do not act on a side that they do not know.
+        (Side::Source, Some(_)) => WireSide::ReattachingSource,
+        (Side::Target, Some(_)) => WireSide::ReattachingTarget,
+    };
+    v1::CopyIntent {
+        migration: Some(wire_revision(copy.migration)),
+        side: side.into(),
+        stage: wire_stage(copy.stage).into(),
+        peer_fingerprint: copy.peer.map(|digest| digest.0.to_vec().into()).unwrap_or_default(),
+        peer_address: copy.peer_address.clone(),
+        max_rate: copy.max_rate.unwrap_or(0),
+        leave: copy.leave.clone(),
+        forward_to: copy.forward_to.clone().map(|addresses| v1::ClusterEntry { addresses }),
+        reattach: copy.reattach.as_ref().map(wire_reattach),
+    }
+}
+
+fn reattach(wire: &v1::ReattachIntent) -> Result<ReattachIntent, Unknown> {
+    let name = |text: &String| Name::new(text).map_err(|_| Unknown("copy.reattach"));
+    let volumes = wire.volumes.iter().map(name).collect::<Result<Vec<_>, _>>()?;
+    Ok(ReattachIntent { peer: name(&wire.peer)?, volumes: Some(volumes).filter(|volumes| !volumes.is_empty()) })
+}
+
+/// The part of an intent about disks that are reattached.
+fn wire_reattach(reattach: &ReattachIntent) -> v1::ReattachIntent {
+    v1::ReattachIntent { peer: reattach.peer.to_string(), volumes: reattach.volumes.iter().flatten().map(ToString::to_string).collect() }
+}
+
+/// An entry that cannot be read is left out. The tenant's disks then keep their protection.
+fn vacated(wire: &[v1::VacatedCluster]) -> Vacated {
+    Vacated(wire.iter().filter_map(|entry| Name::new(&entry.cluster).ok().zip(revision(entry.revision.as_ref()?))).collect())
+}
+
+/// The clusters that no longer name a tenant's disks.
+fn wire_vacated(vacated: &Vacated) -> Vec<v1::VacatedCluster> {
+    vacated
+        .0
+        .iter()
+        .map(|(cluster, revision)| v1::VacatedCluster { cluster: cluster.to_string(), revision: Some(wire_revision(*revision)) })
+        .collect()
+}
+
+fn secrets(wire: &v1::SecretsIntent) -> Result<SecretsIntent, Unknown> {
+    let name = |name: &String| Name::new(name).map_err(|_| Unknown("secrets.name"));
+    let given = |secret: &v1::SecretIntent| {
+        Ok(SecretIntent {
+            name: name(&secret.name)?,
+            version: secret.version.as_ref().and_then(revision).ok_or(Unknown("secrets.version"))?,
+            sealed: Some(secret.sealed.to_vec()).filter(|sealed| !sealed.is_empty()),
+            peer_needs_copy: secret.peer_needs_copy,
+        })
+    };
+    Ok(SecretsIntent {
+        given: wire.given.iter().map(given).collect::<Result<_, Unknown>>()?,
+        deleted: wire.deleted.iter().map(name).collect::<Result<_, _>>()?,
+        peer: wire.peer_key[..].try_into().ok().map(PublicKey),
+    })
+}
+
+/// The secrets in a tenant's intent; `None` if the tenant never had a secret.
+fn wire_secrets(secrets: &SecretsIntent) -> Option<v1::SecretsIntent> {
+    let given = |secret: &SecretIntent| v1::SecretIntent {
+        name: secret.name.to_string(),
+        version: Some(wire_revision(secret.version)),
+        sealed: secret.sealed.clone().unwrap_or_default().into(),
+        peer_needs_copy: secret.peer_needs_copy,
+    };
+    (*secrets != SecretsIntent::default()).then(|| v1::SecretsIntent {
+        given: secrets.given.iter().map(given).collect(),
+        deleted: secrets.deleted.iter().map(Name::to_string).collect(),
+        peer_key: secrets.peer.map(|key| key.0.to_vec()).unwrap_or_default().into(),
+    })
+}
+
+fn stage(number: i32) -> Result<Stage, Unknown> {
+    match v1::MigrationStage::try_from(number) {
+        Ok(v1::MigrationStage::Reserve) => Ok(Stage::Reserve),
+        Ok(v1::MigrationStage::PreCopy) => Ok(Stage::PreCopy),
+        Ok(v1::MigrationStage::Quiesce) => Ok(Stage::Quiesce),
+        Ok(v1::MigrationStage::FinalCopy) => Ok(Stage::FinalCopy),
+        Ok(v1::MigrationStage::Activate) => Ok(Stage::Activate),
+        Ok(v1::MigrationStage::Soak) => Ok(Stage::Soak),
+        Ok(v1::MigrationStage::Cleanup) => Ok(Stage::Cleanup),
+        Ok(v1::MigrationStage::RollBack) => Ok(Stage::RollBack),
+        Ok(v1::MigrationStage::Unspecified | v1::MigrationStage::Queued) | Err(_) => Err(Unknown("copy.stage")),
+    }
+}
+
+pub(crate) fn wire_stage(stage: Stage) -> v1::MigrationStage {
+    match stage {
+        Stage::Reserve => v1::MigrationStage::Reserve,
+        Stage::PreCopy => v1::MigrationStage::PreCopy,
+        Stage::Quiesce => v1::MigrationStage::Quiesce,
+        Stage::FinalCopy => v1::MigrationStage::FinalCopy,
+        Stage::Activate => v1::MigrationStage::Activate,
+        Stage::Soak => v1::MigrationStage::Soak,
+        Stage::Cleanup => v1::MigrationStage::Cleanup,
+        Stage::RollBack => v1::MigrationStage::RollBack,
+    }
+}
+
+fn role(wire: &v1::TenantIntent) -> Result<Role, Unknown> {
+    match WireRole::try_from(wire.role) {
+        Ok(WireRole::Run) => Ok(Role::Run),
+        Ok(WireRole::Hold) => Ok(Role::Hold),
+        Ok(WireRole::Receive) => Ok(Role::Receive),
+        Ok(WireRole::Stopped) => Ok(Role::Stopped),
+        Ok(WireRole::Absent) => Ok(Role::Absent),
+        Ok(WireRole::Unspecified) | Err(_) => Err(Unknown("role")),
+    }
+}
+
+fn wire_role(role: Role) -> WireRole {
+    match role {
+        Role::Run => WireRole::Run,
+        Role::Hold => WireRole::Hold,
+        Role::Receive => WireRole::Receive,
+        Role::Stopped => WireRole::Stopped,
+        Role::Absent => WireRole::Absent,
+    }
+}
+
+fn volume(wire: &v1::VolumeIntent) -> Result<VolumeIntent, Unknown> {
+    let uid = match wire.uid.as_str() {
+        "" => None,
+        uid => Some(uid.parse().map_err(|_| Unknown("volumes.uid"))?),
+    };
+    let name = Name::new(&wire.name).map_err(|_| Unknown("volumes.name"))?;
+    Ok(VolumeIntent { name, size: Bytes(wire.size_bytes), storage: wire.storage.clone(), uid })
+}

@@ -1,0 +1,193 @@
+//! Converts the policy of the fleet.
+
+use std::collections::BTreeMap;
+
+use roadstead_api::v1;
+use roadstead_api::v1::move_policy::IfTooLong as WireIfTooLong;
+use roadstead_core::plan::PlanPolicy;
+use roadstead_core::policy::{IfTooLong, MoveBandwidth, MovePolicy, MovesAtOnce, Policy, PolicySpec, Quota};
+use roadstead_core::resources::{RESOURCE_COUNT, Resource};
+use roadstead_core::time::Millis;
+
+use crate::check::{At, Check, excerpt};
+use crate::movers::MAX_STOP;
+use crate::values::{wire_duration, wire_revision};
+use crate::{plan_policy, window};
+
+/// The most owners with their own quota.
+const MAX_QUOTAS: usize = 100_000;
+/// The upper limit for `max_pending`: each pending tenant costs memory on every replica.
+const MAX_PENDING: u32 = 1_000_000;
+/// The upper limit for `pending_tries_per_batch`: each attempt delays the answers of the batch by some microseconds.
+const MAX_TRIES: u32 = 65_536;
+/// The upper limit for `silent_after`.
+const MAX_SILENCE: Millis = Millis::from_secs(24 * 3600);
+/// The upper limit for `request_window`.
+pub(crate) const MAX_WINDOW: Millis = Millis::from_secs(24 * 3600);
+/// The upper limit for `max_rounds`.
+const MAX_ROUNDS: u32 = 10_000;
+/// The upper limit for moves at once: each move costs a query and some messages a second.
+const MAX_AT_ONCE: u32 = 10_000;
+/// The upper limit for `max_requests`: each recorded request id costs about 100 bytes on every replica.
+const MAX_REQUESTS: u32 = 20_000_000;
+
+/// The policy. Missing fields get their defaults.
+pub fn policy(check: &mut Check, wire: Option<&v1::Policy>) -> Option<PolicySpec> {
+    let top = At::Top("policy");
+    let wire = check.required(top, wire)?;
+    let at = top.field("spec");
+    let spec = check.required(at, wire.spec.as_ref())?;
+    let default = PolicySpec::default();
+    let default_quota = match &spec.default_quota {
+        None => Some(Quota::default()),
+        Some(wire) => quota(check, at.field("default_quota"), wire),
+    };
+    let quotas = quotas(check, at.field("quotas"), &spec.quotas);
+    let max_pending = check.within(at.field("max_pending"), spec.max_pending.unwrap_or(default.max_pending), 0, MAX_PENDING);
+    let tries = spec.pending_tries_per_batch.unwrap_or(default.pending_tries_per_batch);
+    let tries = check.within(at.field("pending_tries_per_batch"), tries, 1, MAX_TRIES);
+    let silent_after = match &spec.silent_after {
+        None => Some(default.silent_after),
+        Some(length) => check.duration(at.field("silent_after"), length, MAX_SILENCE),
+    };
+    let request_window = match &spec.request_window {
+        None => Some(default.request_window),
+        Some(length) => check.duration(at.field("request_window"), length, MAX_WINDOW),
+    };
+    let max_requests = check.within(at.field("max_requests"), spec.max_requests.unwrap_or(default.max_requests), 1, MAX_REQUESTS);
+    let (silent_after, request_window) = (silent_after?, request_window?);
+    if silent_after < Millis::from_secs(1) {
+        return check.refuse(at.field("silent_after"), "must be at least 1 s, because clusters would become silent between two reports");
+    }
+    if request_window < Millis::from_secs(1) {
+        return check.refuse(at.field("request_window"), "must be at least 1 s, because retries would not be recognised");
+    }
+    Some(PolicySpec {
+        default_quota: default_quota?,
+        quotas: quotas?,
+        max_pending: max_pending?,
+        pending_tries_per_batch: tries?,
+        silent_after,
+        request_window,
+        max_requests: max_requests?,
+    })
+}
+
+/// The part of the policy for moves; `Some(None)` if the request leaves it unchanged.
+pub fn moves(check: &mut Check, wire: Option<&v1::Policy>) -> Option<Option<MovePolicy>> {
+    let Some(wire) = wire.and_then(|wire| wire.spec.as_ref()?.moves.as_ref()) else { return Some(None) };
+    let spec = At::Top("policy").field("spec");
+    let top = spec.field("moves");
+    let bandwidth = bandwidth(check, top.field("bandwidth"), wire.bandwidth.unwrap_or_default());
+    let at = top.field("at_once");
+    let (default, given) = (MovePolicy::DEFAULT.at_once, wire.at_once.unwrap_or_default());
+    let mut limit = |name, given: Option<u32>, default| check.within(at.field(name), given.unwrap_or(default), 1, MAX_AT_ONCE);
+    let fleet = limit("fleet", given.fleet, default.fleet);
+    let cluster = limit("cluster", given.cluster, default.cluster);
+    let shard = limit("shard", given.shard, default.shard);
+    let link = limit("link", given.link, default.link);
+    let at_once = MovesAtOnce { fleet: fleet?, cluster: cluster?, shard: shard?, link: link? };
+    let max_stop = check.optional(top.field("max_stop"), wire.max_stop.as_ref(), |check, at, length| check.duration(at, length, MAX_STOP));
+    let rounds = wire.max_rounds.unwrap_or(MovePolicy::DEFAULT.max_rounds);
+    let max_rounds = check.within(top.field("max_rounds"), rounds, 1, MAX_ROUNDS);
+    let window = window::window(check, top.field("window"), &wire.window);
+    let if_too_long = match check.known::<WireIfTooLong>(top.field("if_too_long"), wire.if_too_long)? {
+        WireIfTooLong::GoOn => IfTooLong::GoOn,
+        WireIfTooLong::Unspecified | WireIfTooLong::Wait => IfTooLong::Wait,
+        WireIfTooLong::Abort => IfTooLong::Abort,
+    };
+    Some(Some(MovePolicy {
+        at_once,
+        bandwidth: bandwidth?,
+        max_stop: max_stop?.unwrap_or(MovePolicy::DEFAULT.max_stop),
+        max_rounds: max_rounds?,
+        if_too_long,
+        window: window?,
+    }))
+}
+
+fn bandwidth(check: &mut Check, at: At<'_>, given: v1::MoveBandwidth) -> Option<MoveBandwidth> {
+    let default = MovePolicy::DEFAULT.bandwidth;
+    let mut limit = |name, given: Option<u64>, default| match given {
+        None => Some(default),
+        Some(0) => Some(None),
+        Some(rate) => check.quantity(at.field(name), rate).map(Some),
+    };
+    let (fleet, link) = (limit("fleet", given.fleet, default.fleet), limit("link", given.link, default.link));
+    Some(MoveBandwidth { fleet: fleet?, link: link? })
+}
+
+fn quotas(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, v1::Quota>) -> Option<BTreeMap<roadstead_core::id::Owner, Quota>> {
+    if wire.len() > MAX_QUOTAS {
+        return check.refuse(at, format_args!("has {} entries; the maximum is {MAX_QUOTAS}", wire.len()));
+    }
+    let mut whole = true;
+    let mut quotas = BTreeMap::new();
+    for (owner, wire) in wire {
+        let shown = excerpt(owner);
+        match (check.owner(at.key(&shown), owner), quota(check, at.key(&shown), wire)) {
+            (Some(owner), Some(quota)) => drop(quotas.insert(owner, quota)),
+            (None, _) | (_, None) => whole = false,
+        }
+    }
+    whole.then_some(quotas)
+}
+
+fn quota(check: &mut Check, at: At<'_>, wire: &v1::Quota) -> Option<Quota> {
+    let mut resources = [None; RESOURCE_COUNT];
+    let mut whole = true;
+    let map = at.field("resources");
+    for (name, amount) in &wire.resources {
+        let shown = excerpt(name);
+        let resource = crate::cluster::resource(check, map.key(&shown), name);
+        match (resource, check.quantity(map.key(&shown), *amount)) {
+            (Some(resource), Some(amount)) => resources[resource as usize] = Some(amount),
+            (None, _) | (_, None) => whole = false,
+        }
+    }
+    whole.then_some(Quota { tenants: wire.tenants, resources })
+}
+
+/// The policy with its revision.
+#[must_use]
+pub fn wire(policy: &Policy, moves: &MovePolicy, plans: &PlanPolicy) -> v1::Policy {
+    let spec = &policy.spec;
+    let spec = v1::PolicySpec {
+        default_quota: (spec.default_quota != Quota::default()).then(|| wire_quota(&spec.default_quota)),
+        quotas: spec.quotas.iter().map(|(owner, quota)| (owner.to_string(), wire_quota(quota))).collect(),
+        max_pending: Some(spec.max_pending),
+        pending_tries_per_batch: Some(spec.pending_tries_per_batch),
+        silent_after: Some(wire_duration(spec.silent_after)),
+        request_window: Some(wire_duration(spec.request_window)),
+        max_requests: Some(spec.max_requests),
+        moves: Some(wire_moves(moves)),
+        plans: Some(plan_policy::wire(plans)),
+    };
+    v1::Policy { spec: Some(spec), revision: Some(wire_revision(policy.changed)) }
+}
+
+fn wire_moves(policy: &MovePolicy) -> v1::MovePolicy {
+    let MovesAtOnce { fleet, cluster, shard, link } = policy.at_once;
+    let MoveBandwidth { fleet: fleet_rate, link: link_rate } = policy.bandwidth;
+    v1::MovePolicy {
+        at_once: Some(v1::MovesAtOnce { fleet: Some(fleet), cluster: Some(cluster), shard: Some(shard), link: Some(link) }),
+        bandwidth: Some(v1::MoveBandwidth { fleet: Some(fleet_rate.unwrap_or(0)), link: Some(link_rate.unwrap_or(0)) }),
+        max_stop: Some(wire_duration(policy.max_stop)),
+        max_rounds: Some(policy.max_rounds),
+        if_too_long: match policy.if_too_long {
+            IfTooLong::GoOn => WireIfTooLong::GoOn,
+            IfTooLong::Wait => WireIfTooLong::Wait,
+            IfTooLong::Abort => WireIfTooLong::Abort,
+        }
+        .into(),
+        window: policy.window.as_ref().map(ToString::to_string).unwrap_or_default(),
+    }
+}
+
+fn wire_quota(quota: &Quota) -> v1::Quota {
+    let resources = Resource::ALL.into_iter().zip(quota.resources);
+    v1::Quota {
+        tenants: quota.tenants,
+        resources: resources.filter_map(|(resource, amount)| Some((resource.name().to_owned(), amount?))).collect(),
+    }
+}

@@ -1,0 +1,259 @@
+//! Messages that are read and written again stay the same. Every field has a value of its own, so a lost or swapped field shows.
+
+use prost_types::{Duration, Timestamp};
+use roadstead_api::v1;
+use roadstead_core::id::Name;
+
+use crate::check::{At, Check};
+use crate::{class, cluster, details, intent, inventory, json, movers, observation, tenant};
+
+const AT: At<'static> = At::Top("message");
+const TENANT_UID: &str = "000100000000002a";
+const VOLUME_UID: &str = "0c9ee5b2-52b8-4d7c-9a5e-2f3a1b0c4d5e";
+
+fn checked<T>(read: impl FnOnce(&mut Check) -> Option<T>) -> T {
+    Check::all(read).expect("the message is valid")
+}
+
+fn revision(index: u64) -> Option<v1::Revision> {
+    Some(v1::Revision { incarnation: 1, index })
+}
+
+fn duration(seconds: i64) -> Option<Duration> {
+    Some(Duration { seconds, nanos: 0 })
+}
+
+fn resources(first: u64) -> Option<v1::Resources> {
+    Some(v1::Resources {
+        cpu_millicores: first,
+        memory_bytes: first + 1,
+        pods: first + 2,
+        storage_bytes: first + 3,
+        attachments: first + 4,
+    })
+}
+
+fn pod_size(first: u64) -> Option<v1::PodSize> {
+    Some(v1::PodSize { cpu_millicores: first, memory_bytes: first + 1 })
+}
+
+fn requests() -> Option<v1::Requests> {
+    Some(v1::Requests { total: resources(500), largest_pod: pod_size(100) })
+}
+
+fn nodes() -> Vec<v1::NodeSize> {
+    vec![v1::NodeSize { allocatable: pod_size(40), largest_free: pod_size(30), count: 3 }]
+}
+
+fn own_cluster() -> Name {
+    Name::new("eu-1").unwrap()
+}
+
+#[test]
+fn an_intent_stays_the_same() {
+    let secret = v1::SecretIntent { name: "smtp".into(), version: revision(5), sealed: vec![1, 2].into(), peer_needs_copy: true };
+    let copy = v1::CopyIntent {
+        migration: revision(6),
+        side: v1::copy_intent::Side::ReattachingTarget.into(),
+        stage: v1::MigrationStage::FinalCopy.into(),
+        peer_fingerprint: vec![3; 32].into(),
+        peer_address: "mover.example:7430".into(),
+        max_rate: 1000,
+        leave: vec!["cache".into()],
+        forward_to: Some(v1::ClusterEntry { addresses: vec!["entry.example".into()] }),
+        reattach: Some(v1::ReattachIntent { peer: "eu-2".into(), volumes: vec!["data".into()] }),
+    };
+    let wire = v1::TenantIntent {
+        uid: TENANT_UID.into(),
+        epoch: revision(2),
+        shard: 7,
+        role: v1::tenant_intent::Role::Receive.into(),
+        name: "acme".into(),
+        owner: "acme-gmbh".into(),
+        class: "shop".into(),
+        version: "1.2".into(),
+        values_json: r#"{"plan":"small"}"#.into(),
+        hostnames: vec!["acme.example".into()],
+        volumes: vec![v1::VolumeIntent { name: "data".into(), size_bytes: 9, storage: "fast".into(), uid: VOLUME_UID.into() }],
+        requests: requests(),
+        removal_agreed: true,
+        awaits_reports: true,
+        class_set_at: revision(3),
+        vacated: vec![v1::VacatedCluster { cluster: "eu-3".into(), revision: revision(4) }],
+        secrets: Some(v1::SecretsIntent { given: vec![secret], deleted: vec!["old".into()], peer_key: vec![4; 32].into() }),
+        copy: Some(copy),
+    };
+    assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
+}
+
+#[test]
+fn a_class_stays_the_same_for_the_service_and_for_agents() {
+    let given = v1::Class {
+        name: "shop".into(),
+        version: "1.2".into(),
+        requests: requests(),
+        volumes: vec![v1::VolumeSpec { name: "data".into(), size_bytes: 9, storage: "fast".into(), grow: true }],
+        retain: duration(60),
+        values_schema_json: r#"{"type":"object"}"#.into(),
+        template_json: "{}".into(),
+        ..v1::Class::default()
+    };
+    let version = checked(|check| class::class(check, Some(&given)));
+    let stored = class::wire(&version, 0);
+    assert_eq!(class::class_unchecked(&stored).unwrap(), version);
+    assert_eq!(v1::Class { revision: None, digest: String::new(), ..stored }, given);
+}
+
+#[test]
+fn a_tenants_spec_stays_the_same() {
+    let wire = v1::TenantSpec {
+        owner: "acme-gmbh".into(),
+        class: "shop".into(),
+        version: "1.2".into(),
+        values_json: r#"{"plan":"small"}"#.into(),
+        hostnames: vec!["acme.example".into()],
+        volumes: vec![v1::VolumeSize { name: "data".into(), size_bytes: 9 }],
+        desired: v1::Desired::Hibernated.into(),
+        priority: 3,
+        deletion_protection: true,
+        deadline: Some(Timestamp { seconds: 1_800_000_000, nanos: 5_000_000 }),
+        constraints: Some(v1::Constraints { regions: vec!["eu".into()], ..v1::Constraints::default() }),
+    };
+    assert_eq!(tenant::wire_spec(&checked(|check| tenant::spec(check, "acme", Some(&wire)))), wire);
+}
+
+#[test]
+fn a_clusters_spec_stays_the_same() {
+    let spec = v1::ClusterSpec {
+        uid: "uid".into(),
+        provider: "metal".into(),
+        region: "eu-west".into(),
+        zones: vec!["a".into()],
+        residency: "eu".into(),
+        labels: [("tier".into(), "gold".into())].into(),
+        pool: "home".into(),
+        dedicated_to: vec!["acme-gmbh".into()],
+        tenant_cap: 100,
+        high_water: 80,
+        shard_cap: 20,
+        max_shards: 6,
+        overcommit_percent: [("cpu".into(), 200)].into(),
+        cordoned: true,
+        ..v1::ClusterSpec::default()
+    };
+    let wire = v1::Cluster { name: "eu-1".into(), spec: Some(spec), ..v1::Cluster::default() };
+    assert_eq!(cluster::wire_without_status(&checked(|check| cluster::cluster(check, Some(&wire)))), wire);
+}
+
+#[test]
+fn an_inventory_stays_the_same() {
+    let capacity = v1::Capacity { allocatable: resources(100), used_by_others: resources(10), nodes: nodes() };
+    assert_eq!(inventory::wire_capacity(&checked(|check| inventory::capacity(check, AT, &capacity))), capacity);
+    assert_eq!(inventory::wire_capacity(&inventory::capacity_unchecked(&capacity)), capacity);
+    let growth = v1::GrowthRoom { total: resources(50), nodes: nodes() };
+    assert_eq!(inventory::wire_growth(&checked(|check| inventory::growth(check, AT, &growth))), growth);
+    let volumes = v1::StaticVolumes {
+        free: [("local".into(), v1::FreeVolumes { sizes: [(9, 2)].into() })].into(),
+        bound: [(TENANT_UID.into(), 1)].into(),
+        ..v1::StaticVolumes::default()
+    };
+    assert_eq!(inventory::wire_static_volumes(&checked(|check| inventory::static_volumes(check, AT, &volumes))), volumes);
+    let info = v1::ClusterInfo { version: "v1.34".into(), agent_version: "0.1".into(), nodes: 4, ready_nodes: 3, orphans: 2, held_back: 1 };
+    assert_eq!(inventory::wire_info(&inventory::info(&info)), info);
+}
+
+#[test]
+fn a_clusters_details_stay_the_same() {
+    use v1::network_policies::Upheld;
+    let group = v1::GrowthGroup { name: "apps".into(), nodes: Some(2), room: pod_size(8), held_back: true };
+    let wire = v1::ClusterDetails {
+        network_policies: Some(v1::NetworkPolicies {
+            ingress: Upheld::Yes.into(),
+            egress: Upheld::No.into(),
+            why: "probed".into(),
+            since: None,
+        }),
+        growth: Some(v1::Growth { room: pod_size(16), groups: vec![group] }),
+        open_nodes: 4,
+        zones: vec![v1::NodeCount { name: "a".into(), nodes: 5 }],
+        taints: vec![v1::NodeCount { name: "gpu".into(), nodes: 6 }],
+        memory_pressure: 1,
+        disk_pressure: 2,
+        pid_pressure: 3,
+    };
+    assert_eq!(details::wire(&checked(|check| details::details(check, AT, &wire)), None), wire);
+}
+
+#[test]
+fn an_observed_tenant_stays_the_same() {
+    let trouble = v1::Trouble { kind: v1::trouble::Kind::VolumeLost.into(), why: "deleted".into(), since: None, stop_loses_volume: true };
+    let wire = v1::SeenTenant {
+        uid: TENANT_UID.into(),
+        epoch: revision(2),
+        observed: v1::observed_tenant::Observed::HandedOver.into(),
+        volumes: vec![v1::TenantVolume { name: "data".into(), uid: VOLUME_UID.into() }],
+        trouble: Some(trouble),
+        ..v1::SeenTenant::default()
+    };
+    let request = v1::ObserveRequest { uid: "uid".into(), tenants: vec![wire.clone()], ..v1::ObserveRequest::default() };
+    let read = checked(|check| observation::observation(check, &own_cluster(), &request));
+    assert_eq!(observation::wire_seen_tenant(&read.tenants[0], Some(read.report.tenants[0].phase), ""), wire);
+}
+
+#[test]
+fn a_mover_stays_the_same() {
+    let volume = v1::SeenVolume {
+        name: "data".into(),
+        size_bytes: 9,
+        bound: true,
+        driver: "csi".into(),
+        zones: vec!["a".into()],
+        ..Default::default()
+    };
+    let wire = v1::SeenMover {
+        uid: TENANT_UID.into(),
+        epoch: revision(2),
+        fingerprint: vec![1; 32].into(),
+        address: "mover.example:7430".into(),
+        round: Some(v1::CopyRound {
+            number: 3,
+            last: true,
+            root: vec![2; 32].into(),
+            files: 4,
+            bytes: 5,
+            sent_bytes: 6,
+            duration: duration(7),
+        }),
+        trouble: "the disk is full".into(),
+        check: Some(v1::MoveCheck {
+            obstacles: vec!["a port is taken".into()],
+            max_stop: duration(8),
+            ready_within: duration(9),
+            stop_within: duration(10),
+            volumes: Some(v1::SeenVolumes { items: vec![volume] }),
+        }),
+        outlook: v1::TroubleOutlook::Lasts.into(),
+        differences: vec!["a file".into()],
+    };
+    let request = v1::ObserveRequest { movers: vec![wire.clone()], ..v1::ObserveRequest::default() };
+    let copies = checked(|check| movers::copies(check, &own_cluster(), &request)).unwrap();
+    let findings = movers::findings(&copies, &request.movers).remove(0).findings;
+    let volumes = movers::observed_volumes(&request.movers).remove(0).volumes;
+    assert_eq!(movers::wire_mover(&copies.movers[0], findings.trouble.unwrap().1, &findings.differences, Some(&volumes)), wire);
+}
+
+#[test]
+fn the_progress_of_a_copy_stays_the_same() {
+    let progress = v1::CopyProgress { round: 1, bytes_done: 2, bytes_left: 3, bytes_per_second: 4, dirty_per_second: Some(5) };
+    let wire = v1::SeenCopy { uid: TENANT_UID.into(), epoch: revision(2), progress: Some(progress) };
+    let request = v1::ObserveRequest { copies: vec![wire.clone()], ..v1::ObserveRequest::default() };
+    let read = checked(|check| movers::progress(check, &own_cluster(), &request)).unwrap();
+    assert_eq!(movers::wire_seen_copy(&read.copies[0]), wire);
+}
+
+#[test]
+fn a_message_in_json_stays_the_same() {
+    let text = r#"{"pageSize":5,"pageToken":"","consistency":"CONSISTENCY_STALE"}"#;
+    let message = json::from_json(json::method("FleetService", "ListClusters").unwrap().input(), text.as_bytes()).unwrap();
+    assert_eq!(String::from_utf8(json::to_json(&message).unwrap()).unwrap(), text);
+}

@@ -1,0 +1,43 @@
+//! Converts the secrets that callers give to tenants: their values, and agents' reports about them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use roadstead_api::v1;
+use roadstead_core::id::Name;
+use roadstead_core::secret::{PublicKey, Resealed, Sealed, SecretValues, SecretsReport};
+
+use crate::check::{At, Check};
+
+/// The most copies in one report of an agent.
+const MAX_RESEALED: usize = 1000;
+
+/// The values of a secret.
+pub fn values(check: &mut Check, wire: &BTreeMap<String, Bytes>) -> Option<SecretValues> {
+    match SecretValues::new(wire.iter().map(|(key, value)| (key.clone(), value.to_vec())).collect()) {
+        Ok(values) => Some(values),
+        Err(problem) => check.refuse(At::Top("values"), problem),
+    }
+}
+
+/// What an observation says about secrets. `own` is the cluster that the agent's certificate names.
+pub fn secrets_report(check: &mut Check, own: &Name, wire: &v1::ObserveRequest) -> Option<Option<SecretsReport>> {
+    check.optional(At::Top("secrets"), wire.secrets.as_ref(), |check, at, secrets| {
+        let key = public_key(check, at.field("key"), &secrets.key);
+        let resealed = check.list(at.field("resealed"), &secrets.resealed, MAX_RESEALED, resealed);
+        Some(SecretsReport { cluster: own.clone(), uid: wire.uid.clone(), key: key?, resealed: resealed? })
+    })
+}
+
+fn resealed(check: &mut Check, at: At<'_>, wire: &v1::ResealedSecret) -> Option<Resealed> {
+    let tenant = check.tenant_uid(at.field("uid"), &wire.uid)?;
+    let name = check.name(at.field("name"), &wire.name)?;
+    let version = check.required(at.field("version"), wire.version.as_ref())?;
+    let version = check.revision(at.field("version"), version)?;
+    let key = public_key(check, at.field("key"), &wire.key)?;
+    Some(Resealed { tenant, name, version, copy: Sealed { key, bytes: wire.sealed.to_vec() } })
+}
+
+fn public_key(check: &mut Check, at: At<'_>, bytes: &[u8]) -> Option<PublicKey> {
+    bytes.try_into().ok().map(PublicKey).or_else(|| check.refuse(at, "must have 32 bytes"))
+}
