@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use crate::fields::at;
 use crate::kinds;
-use crate::manifests::at;
 use crate::rendered::Manifest;
 
 /// The annotation of a workload in a cluster that adjusts the resources of containers: a hash of the rendered resources. The agent compares

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::check::{MAX_EXAMPLES, rendered, samples};
 use crate::class::Class;
 use crate::finding::{Finding, Findings};
 use crate::pod_requests::whole;
 use crate::rendered::{Manifest, ObjectId, Rendered};
+use crate::samples::{MAX_EXAMPLES, rendered, samples};
 use crate::units::bytes_for_people;
 use crate::untried::{self, Version};
 

@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::{Incarnation, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
-use serde_json::{Value, json};
+use roadstead_core::id::Revision;
+use serde_json::Value;
 
 use crate::change::FirstRendered;
 use crate::class::Class;
@@ -17,35 +16,19 @@ use crate::kinds;
 use crate::manifest_text;
 use crate::manifests::{FILE_LIMITS, VERBATIM, named};
 use crate::open_ports::OpenPort;
-use crate::operator_volumes;
+use crate::operator_quota;
 use crate::pod_requests::sum;
 use crate::pods;
 use crate::reachability;
 use crate::references::unresolved;
-use crate::render::{RenderError, restarts, try_render};
+use crate::render::{RenderError, restarts};
 use crate::rendered::{Manifest, ObjectId, Rendered, StopStep};
+use crate::samples::{Sample, in_epoch, rendered, samples, tenant_of};
 use crate::secrets;
 use crate::services;
-use crate::site::{Site, TrafficEntry};
+use crate::site::TrafficEntry;
 use crate::units::bytes_for_people;
 use crate::volume_use::{Shared, check_replicas, find_hidden, find_shared, overlapping_updates, unmounted};
-
-/// Maximum number of examples. The whole class is rendered with each example.
-pub(crate) const MAX_EXAMPLES: usize = 16;
-
-/// Maximum number of enum members that are checked, over all properties. The whole class is rendered with each member.
-pub(crate) const MAX_CHOICES: usize = 32;
-
-/// Values with which a class is checked, and their name in messages.
-pub(crate) struct Sample {
-    name: String,
-    pub(crate) values: Value,
-}
-
-/// Name of the values of a tenant that sets no values.
-const DEFAULTS: &str = "the default values";
-/// Name of values in which each number is raised to its maximum.
-const LARGEST: &str = "the largest values";
 
 /// Returns all problems for which a class is refused. If the list is empty, tenants of the class can be rendered, and request no more
 /// resources than the class declares.
@@ -60,7 +43,7 @@ pub fn check(class: &Class) -> Vec<Finding> {
         );
     }
     static_rules(class, &mut findings);
-    operator_volumes::check(class, &mut findings);
+    operator_quota::check(class, &mut findings);
     let (mut excess, mut shared, mut first) = (Excess::default(), Shared::default(), FirstRendered::default());
     for (index, sample) in samples.iter().enumerate() {
         match rendered(class, &sample.values) {
@@ -108,7 +91,7 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     find_hidden(&rendered, true, &mut findings);
     unmounted(class, &rendered).into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
     secrets::warnings(&class.template.secrets, &mut findings);
-    operator_volumes::warnings(class, &rendered, &mut findings);
+    operator_quota::warnings(class, &rendered, &mut findings);
     interpreted_values::warnings(class, &mut findings);
     pods::warnings(&rendered, &mut findings);
     restarts::warnings(class, &rendered, &mut findings);
@@ -150,71 +133,6 @@ pub fn is_unreachable(class: &Class) -> bool {
     class.template.expose.is_none() && !class.objects.is_empty() && !has_address
 }
 
-/// Returns the sets of values with which a class is checked, without duplicates. The defaults and the examples are each used as written and
-/// with the largest numbers. The first set with the largest numbers is also used with each member of the enums.
-pub(crate) fn samples(class: &Class, findings: &mut Findings) -> Vec<Sample> {
-    let schema = &class.schema;
-    let mut samples = Vec::new();
-    let (nothing, mut defaults) = (json!({}), json!({}));
-    let too_much = schema.fill_defaults(&mut defaults).err();
-    let (without, with) = (schema.violations(&nothing), schema.violations(&defaults));
-    for wrong in with.iter().filter(|wrong| !without.contains(wrong)) {
-        findings.add("spec.values", format!("the default of {} {}", wrong.field, wrong.problem));
-    }
-    if let Some(Finding { field, problem }) = &too_much {
-        findings.add("spec.values", format!("the default of {field}: {problem}"));
-    } else if with.is_empty() {
-        samples.push(Sample { name: DEFAULTS.to_owned(), values: defaults });
-    }
-    let examples = schema.examples();
-    if examples.len() > MAX_EXAMPLES {
-        findings.add("spec.values", format!("has {} examples, but at most {MAX_EXAMPLES} are allowed: remove some", examples.len()));
-    }
-    for (index, example) in examples.iter().take(MAX_EXAMPLES).enumerate() {
-        let mut values = example.clone();
-        if let Err(Finding { field, problem }) = schema.fill_defaults(&mut values) {
-            findings.add("spec.values", format!("examples[{index}]: {field}: {problem}"));
-            continue;
-        }
-        match schema.violations(&values).first() {
-            Some(wrong) => findings.add("spec.values", format!("examples[{index}]: {} {}", wrong.field, wrong.problem)),
-            None => samples.push(Sample { name: format!("examples[{index}]"), values }),
-        }
-    }
-    add_largest(class, &mut samples, findings);
-    samples
-}
-
-/// Adds a copy of each sample with the largest numbers, and a sample for each member of an enum. A number is not raised if it has no
-/// maximum, or if the schema refuses its maximum.
-fn add_largest(class: &Class, samples: &mut Vec<Sample>, findings: &mut Findings) {
-    let schema = &class.schema;
-    let raised = |sample: &Sample| {
-        let mut values = sample.values.clone();
-        let name = if sample.name == DEFAULTS { LARGEST.to_owned() } else { format!("{} and {LARGEST}", sample.name) };
-        if let Err(Finding { field, problem }) = schema.fill_maxima(&mut values) {
-            findings.add("spec.values", format!("{name}: {field}: {problem}"));
-        }
-        Sample { name, values }
-    };
-    let mut further: Vec<Sample> = samples.iter().map(raised).collect();
-    let Some(first) = further.first().map(|sample| sample.values.clone()) else { return };
-    let chosen = schema.choices().into_iter().take(MAX_CHOICES).map(|(property, member)| {
-        let (name, mut values) = (format!("{property} {member} and {LARGEST}"), first.clone());
-        if let Some(object) = values.as_object_mut() {
-            object.insert(property.to_owned(), member);
-        }
-        Sample { name, values }
-    });
-    further.extend(chosen);
-    for sample in further {
-        // Skip values that the schema refuses: no tenant can have them.
-        if samples.iter().all(|known| known.values != sample.values) && schema.violations(&sample.values).is_empty() {
-            samples.push(sample);
-        }
-    }
-}
-
 /// Checks rules that do not depend on values. `Class::parse` does not check these rules, so that class versions in use stay valid.
 fn static_rules(class: &Class, findings: &mut Findings) {
     for file in &class.template.files {
@@ -240,55 +158,6 @@ fn without_hostnames(class: &Class, sample: &Sample, first: &mut FirstRendered, 
         Ok(rendered) => first.compare(&rendered, "hostnames", findings),
         Err(error) => findings.add(field_of(&error), format!("{error} (for a tenant without hostnames)")),
     }
-}
-
-/// Renders a tenant of the class in a cluster that has routes and every kind of storage.
-pub(crate) fn rendered(class: &Class, values: &Value) -> Result<Rendered, RenderError> {
-    in_epoch(class, values, Revision::default())
-}
-
-fn in_epoch(class: &Class, values: &Value, epoch: Revision) -> Result<Rendered, RenderError> {
-    let entry = TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() };
-    tenant_of(class, values, vec!["tenant.example".to_owned()], entry, epoch)
-}
-
-fn tenant_of(class: &Class, values: &Value, hostnames: Vec<String>, entry: TrafficEntry, epoch: Revision) -> Result<Rendered, RenderError> {
-    let volume = |spec: &roadstead_core::class::VolumeSpec| VolumeIntent {
-        name: spec.name.clone(),
-        size: spec.size,
-        storage: spec.storage.clone(),
-        uid: None,
-    };
-    let volumes: Vec<VolumeIntent> = class.volumes.iter().map(volume).collect();
-    let mut requests = class.requests;
-    requests.total.storage.0 = volumes.iter().fold(requests.total.storage.0, |sum, volume| sum.saturating_add(volume.size.0));
-    let tenant = TenantIntent {
-        id: TenantId::new(Incarnation(0), 1),
-        epoch,
-        shard: ShardId(0),
-        role: Role::Run,
-        name: class.name.clone(),
-        owner: Owner::new(class.name.as_str()).expect("every name is also a valid owner"),
-        class: class.name.clone(),
-        version: class.version.clone(),
-        values: values.to_string(),
-        hostnames,
-        volumes,
-        requests,
-        removal_approved: false,
-        restore: Default::default(),
-        vacated: Default::default(),
-        secrets: Default::default(),
-        copy: None,
-    };
-    let site = Site {
-        cluster: "any".to_owned(),
-        region: "any".to_owned(),
-        storage: class.volumes.iter().map(|volume| (volume.storage.clone(), "any".to_owned())).collect(),
-        entry,
-        ..Site::default()
-    };
-    try_render(class, &tenant, &site)
 }
 
 /// The field of the class's document that an error is about.

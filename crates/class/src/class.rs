@@ -6,6 +6,7 @@ use roadstead_core::class::{ClassVersion, VolumeSpec};
 use roadstead_core::id::Name;
 use roadstead_core::resources::Requests;
 
+use crate::digest::hex;
 use crate::expression;
 use crate::finding::{Finding, Findings};
 use crate::given_secret::GivenSecret;
@@ -15,9 +16,6 @@ use crate::rendered::{SecretSource, StopStep, has_probes};
 use crate::schema::Schema;
 use crate::template::Template;
 use crate::volumes::{ReplicaVolumes, VolumeMode, VolumeSettings};
-
-/// Number of bytes in a digest. With this length, two different classes never have the same digest.
-const DIGEST_BYTES: usize = 16;
 
 /// One immutable version of a class.
 #[derive(Clone, Debug)]
@@ -168,9 +166,4 @@ pub fn class_digest(version: &ClassVersion) -> String {
         field(&number.to_le_bytes());
     }
     hex(&hasher)
-}
-
-/// The first [`DIGEST_BYTES`] of a hash in hexadecimal digits.
-pub(crate) fn hex(hasher: &blake3::Hasher) -> String {
-    hasher.finalize().to_hex()[..DIGEST_BYTES * 2].to_owned()
 }

@@ -1,6 +1,6 @@
-//! Reads fields of Kubernetes objects. A field that is missing or has another type is read as empty.
+//! Reads and adds fields of Kubernetes objects. A field that is missing or has another type is read as empty.
 
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 /// The init containers and containers of a pod, with their names.
 pub(crate) fn containers(pod: &Value) -> impl Iterator<Item = (&str, &Value)> {
@@ -15,4 +15,18 @@ pub(crate) fn list<'v>(owner: &'v Value, field: &str) -> impl Iterator<Item = &'
 /// The text at a JSON pointer.
 pub(crate) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The value at a path.
+pub(crate) fn at<'v>(value: &'v Value, path: &[&str]) -> Option<&'v Value> {
+    path.iter().try_fold(value, |value, step| value.get(step))
+}
+
+/// The map under a key, created if it is missing.
+pub(crate) fn entry<'m>(map: &'m mut Map<String, Value>, key: &str) -> &'m mut Map<String, Value> {
+    let value = map.entry(key).or_insert_with(|| json!({}));
+    if !value.is_object() {
+        *value = json!({});
+    }
+    value.as_object_mut().expect("the value was just replaced by a map if it was none")
 }

@@ -1,12 +1,9 @@
 //! Secrets that a class asks for, and that callers give to each tenant through the API.
 //!
-//! Rendering knows only their names and keys. The agent opens the tenant's secrets, and adds them with [`Rendered::give`].
+//! Rendering knows only their names and keys. The agent opens the tenant's secrets, and adds them with [`crate::Rendered::give`].
 
 use roadstead_core::id::Revision;
 use roadstead_core::secret::SecretValues;
-
-use crate::class::hex;
-use crate::rendered::{Rendered, SecretPlan, SecretSource};
 
 /// A secret that a class asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,37 +44,6 @@ impl GivenContent {
         match self {
             Self::Unknown | Self::Deleted => String::new(),
             Self::Unreadable(version) | Self::Values(version, _) => version.to_string(),
-        }
-    }
-}
-
-impl SecretPlan {
-    /// What the class asks for, if callers give this secret.
-    #[must_use]
-    pub fn given(&self) -> Option<&GivenSecret> {
-        match &self.source {
-            SecretSource::Given(given) => Some(given),
-            SecretSource::Copy { .. } | SecretSource::Generate { .. } | SecretSource::Texts => None,
-        }
-    }
-}
-
-impl Rendered {
-    /// Adds the content of each given secret, which `content_of` returns for the secret's name. The digest follows the versions of the
-    /// secrets, and does not depend on their values.
-    pub fn give(&mut self, content_of: impl Fn(&str) -> GivenContent) {
-        for plan in &mut self.secrets {
-            if let SecretSource::Given(given) = &mut plan.source {
-                given.content = content_of(&plan.manifest.id.name);
-                let state = match given.content {
-                    GivenContent::Unknown => continue,
-                    GivenContent::Deleted => "deleted",
-                    GivenContent::Unreadable(_) => "unreadable",
-                    GivenContent::Values(..) => "set",
-                };
-                let text = format!("{} {} {state} {}", self.digest, plan.manifest.id.name, given.content.version());
-                self.digest = hex(blake3::Hasher::new().update(text.as_bytes()));
-            }
         }
     }
 }

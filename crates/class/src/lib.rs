@@ -5,14 +5,15 @@
 //!
 //! Modules in reading order:
 //!
-//! 1. reading a class: `template` (its settings) with `volumes`, `operator_volumes`, `secrets`, `expose` and `open_ports`, `manifests` (its
-//!    objects), `kinds` (which kinds are allowed), `class`;
-//! 2. a tenant's values: `schema`, `expression`, `budget` (limits on the work and memory of rendering);
-//! 3. `render`, with the result in `rendered`, `secret_text` and `given_secret`, and the cluster's settings in `site`; `pod_requests` (the sum of
-//!    what pods request);
-//! 4. refusing a class before it is stored: `check`, with `pods`, `pod_security`, `pod_limits`, `field_types`, `references`,
-//!    `services`, `reachability`, `volume_use` and `interpreted_values`, and `change` (from an earlier version);
-//! 5. `import`, which writes a class for the manifests of an application.
+//! 1. terms that all others use: `finding`, `fields`, `nearest`, `digest`, `names`, `units`, `cidr`, `kinds` (which kinds are allowed);
+//! 2. a tenant's values: `schema`, `secret_text`, `budget` (limits on the work and memory of rendering), `expression`;
+//! 3. the result of rendering, in `given_secret`, `rendered` and `cede`, and the cluster's settings in `site`;
+//! 4. reading a class: `manifests` (its objects), `template` (its settings) with `entries`, `volumes`, `operator_volumes`, `secrets`,
+//!    `expose` and `open_ports`, and `class`;
+//! 5. `render`, with `pod_requests` (the sum of what pods request), `references` and `services`;
+//! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
+//!    `change` with `untried` (from an earlier version), and `check`;
+//! 7. `import`, which writes a class for the manifests of an application.
 //!
 //! **Messages.** An agent that cannot render a tenant reports the text of the finding or [`RenderError`], and the placement service stores
 //! this text as the tenant's trouble. The exceptions are the findings of [`check()`] and [`check_change()`], which are never stored.
@@ -20,41 +21,46 @@
 mod finding;
 mod fields;
 mod nearest;
+mod digest;
+mod names;
 mod units;
 mod cidr;
+mod kinds;
 mod schema;
+mod secret_text;
 mod budget;
 mod expression;
-mod kinds;
-mod secret_text;
-mod rendered;
 mod given_secret;
+mod rendered;
+mod cede;
 mod site;
+mod yaml_problems;
+mod manifest_text;
+mod manifests;
+mod entries;
 mod volumes;
 mod operator_volumes;
 mod secrets;
 mod expose;
 mod open_ports;
-mod cede;
 mod template;
-mod yaml_problems;
-mod manifest_text;
-mod manifests;
 mod class;
-mod render;
 mod pod_requests;
+mod references;
+mod services;
+mod render;
 mod pod_security;
 mod pod_limits;
 mod pods;
 mod field_types;
-mod references;
-mod services;
 mod reachability;
 mod volume_use;
+mod operator_quota;
 mod interpreted_values;
-mod check;
+mod samples;
 mod untried;
 mod change;
+mod check;
 pub mod import;
 
 pub use budget::{IN_USE_FACTOR, MAX_RENDERED_BYTES, MAX_WORK_BYTES, VALUE_BYTES};
@@ -63,27 +69,26 @@ pub use change::check_change;
 pub use check::{check, is_unreachable, notes, warnings};
 pub use cidr::parse_cidr;
 pub use class::{Class, class_digest};
+pub use entries::MAX_ENTRIES;
 pub use expression::{MAX_EXPRESSION_CHARS, MAX_STEPS, MAX_TEXT_BYTES, unquoted_expression_hint};
 pub use finding::Finding;
 pub use given_secret::{GivenContent, GivenSecret};
 pub use kinds::{RULES as ROLE_RULES, is_custom_resource, reaches_beyond_namespace, scales};
 pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
+pub use names::{EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, may_be_namespace_of, namespace_of};
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
 pub use render::certificates::{ISSUED_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};
-pub use render::{
-    EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, RenderError, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, may_be_namespace_of, namespace_of, render,
-    try_render,
-};
+pub use render::{RenderError, render, try_render};
 pub use rendered::{CededField, Exec, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan, SecretSource, StopStep};
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};
 pub use secrets::SECRET_CHARS;
 pub use site::{LISTENER_SET, METADATA_ADDRESSES, Site, TrafficEntry};
-pub use template::{MAX_ENTRIES, PodSecurity};
+pub use template::PodSecurity;
 pub use units::{quantity_factor, suffix_factor};
 pub use volume_use::uses_claim;
 pub use volumes::{AccessMode, MAX_REPLICA_VOLUMES, VolumeMode, replica_volume};

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::expression;
+use crate::fields::at;
 use crate::finding::Findings;
 use crate::kinds::{self, RULES, Verdict};
 use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, is_helm_template};
-use crate::template::File;
 use crate::yaml_problems::YamlLimits;
 
 /// Maximum number of objects in a class. A typical tenant has a dozen objects, and up to a thousand tenants share an API server.
@@ -274,11 +275,6 @@ pub(crate) fn problems(kind: &str, body: &Value) -> Vec<String> {
     found
 }
 
-/// The value at a path.
-pub(crate) fn at<'v>(value: &'v Value, path: &[&str]) -> Option<&'v Value> {
-    path.iter().try_fold(value, |value, step| value.get(step))
-}
-
 fn role(body: &Value, found: &mut Vec<String>) {
     // Remove duplicates: three long lists would give a very large number of combinations.
     let list = |rule: &Value, field: &str| -> BTreeSet<String> {
@@ -324,4 +320,14 @@ fn binding(body: &Value, found: &mut Vec<String>) {
             ));
         }
     }
+}
+
+/// One manifest file.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct File {
+    /// The path of the file, as written in the document.
+    pub(crate) file: String,
+    /// One or several YAML documents.
+    pub(crate) content: String,
 }

@@ -8,8 +8,8 @@ use roadstead_core::id::Name;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::entries::{MAX_ENTRIES, read};
 use crate::finding::Findings;
-use crate::template::{MAX_ENTRIES, Protocol, read};
 
 /// An open port.
 #[derive(Clone, Debug, PartialEq)]
@@ -114,4 +114,22 @@ fn sources(field: &str, value: Value, findings: &mut Findings) -> Option<Sources
         findings.add(format!("{field}.namespaces"), format!("{name:?} is not the name of a namespace: {error}"));
     }
     Some(Sources::Only { cidrs, namespaces })
+}
+
+/// Transport protocol of a port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Protocol {
+    #[default]
+    Tcp,
+    Udp,
+}
+
+impl Protocol {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "TCP",
+            Self::Udp => "UDP",
+        }
+    }
 }

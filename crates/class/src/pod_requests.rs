@@ -6,8 +6,8 @@
 use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests};
 use serde_json::Value;
 
+use crate::fields::at;
 use crate::kinds;
-use crate::manifests::at;
 use crate::rendered::{ObjectId, Rendered};
 use crate::units::{bytes, millicores};
 

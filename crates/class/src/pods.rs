@@ -8,10 +8,9 @@ use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
 use crate::class::Class;
-use crate::fields::{containers, list, text};
+use crate::fields::{at, containers, list, text};
 use crate::finding::Findings;
 use crate::kinds;
-use crate::manifests::at;
 use crate::pod_limits;
 use crate::pod_security;
 use crate::rendered::{Manifest, Rendered};

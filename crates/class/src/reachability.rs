@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::class::Class;
-use crate::fields::{containers, list};
+use crate::fields::{at, containers, list};
 use crate::finding::Findings;
 use crate::kinds;
-use crate::manifests::{at, scalars};
+use crate::manifests::scalars;
 use crate::open_ports::{OpenPort, Sources};
 use crate::pods::selects;
-use crate::render::certificates::secret_of;
+use crate::references::secret_of;
 use crate::rendered::{Manifest, Rendered};
 use crate::services;
 

@@ -4,13 +4,12 @@
 use serde_json::{Value, json};
 
 use crate::class::Class;
-use crate::fields::{containers, list, text};
+use crate::fields::{at, containers, list, text};
 use crate::finding::Finding;
 use crate::kinds;
-use crate::manifests::at;
 use crate::nearest::closest_name;
-use crate::render::certificates::secret_of;
 use crate::rendered::{Manifest, ObjectId, Rendered, SecretSource};
+use crate::site::CERTIFICATE;
 
 /// Objects that clusters create in every namespace.
 pub const PROVIDED: [(&str, &str); 4] = [
@@ -178,4 +177,9 @@ fn may_have_key(rendered: &Rendered, object: &Value, key: &str) -> bool {
         SecretSource::Given(given) => given.keys.iter().any(|asked| asked == key),
         SecretSource::Copy { .. } => true,
     })
+}
+
+/// The name of the Secret that cert-manager writes for an object; `None` if the object is no Certificate.
+pub(crate) fn secret_of(object: &Value) -> Option<&str> {
+    object["spec"]["secretName"].as_str().filter(|_| object["apiVersion"] == CERTIFICATE.0 && object["kind"] == CERTIFICATE.1)
 }

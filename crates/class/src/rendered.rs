@@ -9,7 +9,8 @@ use roadstead_core::reconcile::Part;
 use roadstead_core::time::Millis;
 use serde_json::Value;
 
-use crate::given_secret::GivenSecret;
+use crate::digest::hex;
+use crate::given_secret::{GivenContent, GivenSecret};
 use crate::kinds::scales;
 use crate::secret_text::{GeneratedValue, SecretText};
 
@@ -78,6 +79,15 @@ impl SecretPlan {
     /// The generated values that the texts contain.
     pub fn generated_values(&self) -> impl Iterator<Item = &GeneratedValue> {
         self.texts.values().flat_map(SecretText::generated_values)
+    }
+
+    /// What the class asks for, if callers give this secret.
+    #[must_use]
+    pub fn given(&self) -> Option<&GivenSecret> {
+        match &self.source {
+            SecretSource::Given(given) => Some(given),
+            SecretSource::Copy { .. } | SecretSource::Generate { .. } | SecretSource::Texts => None,
+        }
     }
 }
 
@@ -232,6 +242,24 @@ impl Rendered {
         let secrets = self.secrets.iter().map(|secret| &secret.manifest);
         let bounds = std::iter::once(&self.namespace).chain(part(Part::Bounds));
         bounds.chain(part(Part::Secrets)).chain(secrets).chain(self.volumes.values()).chain(part(Part::Workloads)).chain(part(Part::Routes))
+    }
+
+    /// Adds the content of each given secret, which `content_of` returns for the secret's name. The digest follows the versions of the
+    /// secrets, and does not depend on their values.
+    pub fn give(&mut self, content_of: impl Fn(&str) -> GivenContent) {
+        for plan in &mut self.secrets {
+            if let SecretSource::Given(given) = &mut plan.source {
+                given.content = content_of(&plan.manifest.id.name);
+                let state = match given.content {
+                    GivenContent::Unknown => continue,
+                    GivenContent::Deleted => "deleted",
+                    GivenContent::Unreadable(_) => "unreadable",
+                    GivenContent::Values(..) => "set",
+                };
+                let text = format!("{} {} {state} {}", self.digest, plan.manifest.id.name, given.content.version());
+                self.digest = hex(blake3::Hasher::new().update(text.as_bytes()));
+            }
+        }
     }
 }
 

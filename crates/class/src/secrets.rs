@@ -9,14 +9,14 @@ use roadstead_core::secret::{self, MAX_KEY_CHARS, MAX_KEYS, MAX_SECRETS};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::entries::{MAX_ENTRIES, each, is_object, read};
 use crate::expression::{self, ExpressionError, Piece};
 use crate::finding::Findings;
 use crate::given_secret::{GivenContent, GivenSecret};
 use crate::manifests::OnChange;
-use crate::render::is_object_name;
+use crate::names::is_object_name;
 use crate::rendered::SecretSource;
 use crate::secret_text::{GeneratedValue, SecretText, TextPart};
-use crate::template::{MAX_ENTRIES, each, is_object, read};
 
 /// Allowed lengths of a generated secret in characters.
 pub const SECRET_CHARS: std::ops::RangeInclusive<u32> = 8..=1024;

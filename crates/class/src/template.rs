@@ -9,21 +9,19 @@ use roadstead_core::class::MAX_TEMPLATE_BYTES;
 use roadstead_core::id::Name;
 use roadstead_core::time::Millis;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::cidr::Cidr;
+use crate::entries::{MAX_ENTRIES, each, is_object, read};
 use crate::expose::{self, Expose, ExposeDoc};
 use crate::finding::Findings;
-use crate::open_ports::{self, OpenPort};
+use crate::manifests::File;
+use crate::open_ports::{self, OpenPort, Protocol};
 use crate::operator_volumes::{self, OperatorVolume};
 use crate::rendered::{CededField, Exec, ReadyCondition, StopStep};
 use crate::secrets::{self, Secrets};
 use crate::units::duration;
 use crate::volumes;
-
-/// Maximum number of entries in each list of a class: secrets, egress rules, steps, ceded fields, processes.
-pub const MAX_ENTRIES: usize = 64;
 
 /// Pod Security levels of Kubernetes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -50,16 +48,6 @@ impl PodSecurity {
     }
 }
 
-/// One manifest file.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct File {
-    /// The path of the file, as written in the document.
-    pub(crate) file: String,
-    /// One or several YAML documents.
-    pub(crate) content: String,
-}
-
 /// An allowed destination of traffic.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Egress {
@@ -67,24 +55,6 @@ pub(crate) struct Egress {
     /// Allowed ports; empty for all.
     pub(crate) ports: Vec<u16>,
     pub(crate) protocol: Protocol,
-}
-
-/// Transport protocol of a port.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub(crate) enum Protocol {
-    #[default]
-    Tcp,
-    Udp,
-}
-
-impl Protocol {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Tcp => "TCP",
-            Self::Udp => "UDP",
-        }
-    }
 }
 
 /// A process of the local interpreter; its strings may contain expressions.
@@ -253,31 +223,6 @@ impl Template {
     }
 }
 
-/// Converts a value to a type, or adds a finding.
-pub(crate) fn read<T: DeserializeOwned>(field: &str, value: Value, findings: &mut Findings) -> Option<T> {
-    serde_json::from_value(value).map_err(|error| findings.add(field, error.to_string())).ok()
-}
-
-/// Converts the entries of a list with `one`. Omits an entry if `one` returns `None`, which means that the entry is malformed.
-pub(crate) fn each<T>(
-    field: &str,
-    value: Value,
-    findings: &mut Findings,
-    mut one: impl FnMut(&str, Value, &mut Findings) -> Option<T>,
-) -> Vec<T> {
-    let Value::Array(values) = value else {
-        findings.add(field, "must be a list");
-        return Vec::new();
-    };
-    // Manifests have a different limit, which applies to the objects of all files together.
-    if values.len() > MAX_ENTRIES && !field.ends_with("manifests") {
-        findings.add(field, format!("has {} entries, at most {MAX_ENTRIES} are allowed", values.len()));
-        return Vec::new();
-    }
-    let entries = values.into_iter().enumerate();
-    entries.filter_map(|(index, value)| one(&format!("{field}[{index}]"), value, findings)).collect()
-}
-
 fn within(field: &str, text: Option<String>, findings: &mut Findings) -> Option<Millis> {
     let text = text?;
     let length = duration(&text).filter(|length| length.0 > 0);
@@ -332,11 +277,4 @@ fn step(field: &str, value: Value, findings: &mut Findings) -> Option<StopStep> 
         findings.add(field, format!("{target:?} is neither a Deployment nor a StatefulSet: write it as in StatefulSet/db"));
     }
     Some(step)
-}
-
-/// Whether a text has the form `Deployment/web`.
-pub(crate) fn is_object(text: &str) -> bool {
-    text.split_once('/').is_some_and(|(kind, name)| {
-        kind.starts_with(|c: char| c.is_ascii_uppercase()) && kind.chars().all(|c| c.is_ascii_alphanumeric()) && !name.is_empty()
-    })
 }

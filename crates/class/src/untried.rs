@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use crate::cede::cede;
 use crate::class::Class;
-use crate::fields::containers;
+use crate::fields::{at, containers};
 use crate::finding::Findings;
 use crate::kinds;
-use crate::manifests::{ON_CHANGE, OnChange, at};
+use crate::manifests::{ON_CHANGE, OnChange};
 use crate::references::{Reference, Usage, of_pod};
 use crate::rendered::{Manifest, Rendered, SecretPlan, SecretSource};
 

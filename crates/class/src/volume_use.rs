@@ -8,10 +8,9 @@ use roadstead_core::id::Name;
 use serde_json::Value;
 
 use crate::class::Class;
-use crate::fields::{containers, list, text};
+use crate::fields::{at, containers, list, text};
 use crate::finding::{Finding, Findings};
 use crate::kinds;
-use crate::manifests::at;
 use crate::pod_requests::{most_pods, whole};
 use crate::pods::selects;
 use crate::rendered::{Manifest, ObjectId, Rendered};

@@ -8,16 +8,16 @@ use roadstead_core::resources::{Bytes, Requests};
 use roadstead_core::time::Millis;
 use serde_json::{Map, Value, json};
 
-use super::Imported;
 use super::draft::{Draft, Note, Object, Topic, valid_name};
 use super::volumes::Volume;
-use crate::check::{check, rendered, samples, warnings};
+use crate::check::{check, warnings};
 use crate::class::Class;
 use crate::finding::{Finding, Findings};
 use crate::manifest_text::{self, Booleans};
 use crate::manifests::FILE_LIMITS;
 use crate::operator_volumes::{OperatorVolume, totals};
 use crate::pod_requests::total_requests;
+use crate::samples::{rendered, samples};
 use crate::template::PodSecurity;
 use crate::units::bytes_text;
 
@@ -172,4 +172,15 @@ fn yaml(object: &Object) -> String {
         let escaped = |c: char| if needs_escape(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
         format!("{:#}\n", object.body).chars().map(escaped).collect()
     })
+}
+
+/// An imported class.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Imported {
+    /// Name of the class.
+    pub name: Name,
+    /// The class as YAML, with the notes as comments.
+    pub document: String,
+    /// The notes, sorted by topic.
+    pub notes: Vec<Note>,
 }

@@ -7,9 +7,9 @@ use std::fmt;
 use roadstead_core::id::{MAX_NAME_LEN, Name};
 use serde_json::{Value, json};
 
-use crate::fields::text;
+use crate::fields::{at, text};
 use crate::kinds;
-use crate::manifests::{at, scalars};
+use crate::manifests::scalars;
 
 /// What a note is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -24,6 +24,7 @@ mod document;
 
 use roadstead_core::id::Name;
 
+pub use document::Imported;
 pub use draft::{Note, Topic};
 pub use input::{MAX_INPUT_BYTES, Source};
 
@@ -40,17 +41,6 @@ pub struct Options {
     pub max_replicas: u32,
     /// Whether the class may use the Pod Security level `privileged`.
     pub allow_privileged: bool,
-}
-
-/// An imported class.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Imported {
-    /// Name of the class.
-    pub name: Name,
-    /// The class as YAML, with the notes as comments.
-    pub document: String,
-    /// The notes, sorted by topic.
-    pub notes: Vec<Note>,
 }
 
 /// Converts manifests to a class.

@@ -6,14 +6,12 @@ use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Object, Topic};
 use super::route_settings::RouteSettings;
+use super::services::Backend;
 use crate::fields::{list, text};
 use crate::services::is_public;
 
 /// Ports on which applications usually serve HTTP.
 const HTTP_PORTS: [u16; 4] = [80, 8080, 8000, 3000];
-
-/// The name of a Service and one of its ports.
-pub(super) type Backend = (String, u16);
 
 /// How requests reach a tenant.
 pub(super) struct Network {

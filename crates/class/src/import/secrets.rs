@@ -13,8 +13,7 @@ use super::credentials::{Secrets, is_credential, is_setting, searched};
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::secret_references::{self, Location, Replacement};
 use super::secret_texts::{Connection, Public};
-use crate::references;
-use crate::render::certificates::secret_of;
+use crate::references::{self, secret_of};
 
 /// Lengths of generated values, in characters. Within this range, a generated value is as long as the value in the input, because some
 /// applications check the length.

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::draft::{Draft, Notes, Object, Topic, free_name, items_mut, remove, set};
-use super::network::Backend;
 use crate::fields::list;
 use crate::reachability::has_no_client;
 use crate::services::{is_public, is_unset, protocol};
@@ -120,3 +119,6 @@ fn make_internal(service: &mut Object, notes: &mut Notes) {
         remove(&mut service.body, &format!("/spec/{field}"));
     }
 }
+
+/// The name of a Service and one of its ports.
+pub(super) type Backend = (String, u16);

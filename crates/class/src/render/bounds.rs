@@ -4,13 +4,13 @@ use roadstead_core::resources::RESOURCE_COUNT;
 use serde_json::{Value, json};
 
 use super::certificates::SOLVER_REQUEST;
-use super::{RenderError, RenderedObject, Renderer};
-use crate::cidr::Cidr;
+use super::error::RenderError;
+use super::peers::namespace;
+use super::renderer::{RenderedObject, Renderer};
 use crate::manifests::ACCOUNT;
 use crate::operator_volumes;
 use crate::rendered::Manifest;
 use crate::services;
-use crate::site::TrafficEntry;
 use crate::units::bytes_text;
 
 /// The quota exceeds the class's requests by this fraction (one fourth): during a rolling update, terminating pods still count towards the
@@ -107,26 +107,6 @@ impl Renderer<'_> {
         Ok(policies)
     }
 
-    /// The network policy peers for traffic from the cluster's entry (its Ingress controller or Gateway); `None` if there is no entry.
-    pub(super) fn entry_peers(&self) -> Result<Option<Vec<Value>>, RenderError> {
-        let own = match &self.site.entry {
-            TrafficEntry::None => return Ok(None),
-            TrafficEntry::Ingress { from_namespace, .. } => from_namespace,
-            TrafficEntry::Gateway { namespace, .. } => namespace,
-        };
-        let mut peers = vec![namespace(own)];
-        for from in self.site.entry_from.iter().filter(|from| *from != own) {
-            let is_cidr = from.contains('/');
-            peers.push(if is_cidr { json!({"ipBlock": {"cidr": self.address("entry", from)?.to_string()}}) } else { namespace(from) });
-        }
-        Ok(Some(peers))
-    }
-
-    /// Parses an address from the cluster's settings.
-    pub(super) fn address(&self, which: &'static str, text: &str) -> Result<Cidr, RenderError> {
-        text.parse().map_err(|problem| RenderError::Site { cluster: self.site.cluster.clone(), which, address: text.to_owned(), problem })
-    }
-
     fn egress(&self) -> Result<Vec<Value>, RenderError> {
         let cluster = || self.site.cluster.clone();
         let denied = self.site.denied.iter().map(|denied| self.address("denied", denied)).collect::<Result<Vec<_>, _>>()?;
@@ -148,9 +128,4 @@ impl Renderer<'_> {
         };
         self.class.template.egress.iter().map(rule).collect()
     }
-}
-
-/// A network policy peer: all pods of a namespace.
-pub(super) fn namespace(name: &str) -> Value {
-    json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}}})
 }

@@ -5,7 +5,8 @@
 
 use serde_json::{Value, json};
 
-use super::{RenderError, Renderer};
+use super::error::RenderError;
+use super::renderer::Renderer;
 use crate::rendered::Manifest;
 use crate::site::{CERTIFICATE, LISTENER_SET, TrafficEntry};
 
@@ -30,11 +31,6 @@ pub fn certificate_name(hostname: &str) -> String {
     let head: String =
         hostname.chars().take(HOSTNAME_CHARS).map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
     format!("tls-{head}-{}", &blake3::hash(hostname.as_bytes()).to_hex()[..HASH_DIGITS])
-}
-
-/// The name of the Secret that cert-manager writes for an object; `None` if the object is no Certificate.
-pub(crate) fn secret_of(object: &Value) -> Option<&str> {
-    object["spec"]["secretName"].as_str().filter(|_| object["apiVersion"] == CERTIFICATE.0 && object["kind"] == CERTIFICATE.1)
 }
 
 impl Renderer<'_> {
@@ -73,5 +69,11 @@ impl Renderer<'_> {
         let listeners: Vec<Value> = self.issued_hostnames().iter().map(listener).collect();
         let spec = json!({"parentRef": {"name": gateway, "namespace": namespace}, "listeners": listeners});
         (!listeners.is_empty()).then(|| self.own(LISTENER_SET.0, LISTENER_SET.1, LISTENERS, json!({"spec": spec})))
+    }
+
+    /// Names of the Secrets with the certificates of the hostnames.
+    pub(super) fn certificate_secrets(&self) -> Vec<String> {
+        let own = self.class.template.expose.iter().filter_map(|expose| expose.certificate.clone());
+        own.chain(self.issued_hostnames().iter().map(|hostname| certificate_name(hostname))).collect()
     }
 }

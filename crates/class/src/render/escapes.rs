@@ -10,6 +10,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use crate::expression::Insertion;
+use crate::fields::entry;
 
 /// The annotation of an object in which a value was escaped. Objects that earlier releases have created lack it.
 pub const ESCAPED_ANNOTATION: &str = "roadstead.dev/escaped";
@@ -54,7 +55,7 @@ pub(super) fn escaped(body: &Value, insertions: &Insertions, values: &TenantValu
         return None;
     }
     let metadata = escaped.get_mut("metadata")?.as_object_mut()?;
-    super::workloads::entry(metadata, "annotations").insert(ESCAPED_ANNOTATION.to_owned(), json!("true"));
+    entry(metadata, "annotations").insert(ESCAPED_ANNOTATION.to_owned(), json!("true"));
     Some(escaped)
 }
 

@@ -3,13 +3,14 @@
 //! The pod runs while the tenant counts as stopped, so it must never mount a volume of the tenant.
 
 use core::net::IpAddr;
-
 use roadstead_core::routes::is_entry_address;
 use serde_json::{Value, json};
 
-use super::{RenderError, Renderer, TENANT_LABEL};
+use super::error::RenderError;
+use super::renderer::Renderer;
 use crate::cidr::Cidr;
 use crate::manifests::ACCOUNT;
+use crate::names::TENANT_LABEL;
 use crate::rendered::Manifest;
 use crate::units::bytes_text;
 

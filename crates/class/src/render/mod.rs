@@ -1,192 +1,52 @@
 //! Renders all objects of one tenant in one cluster.
 //!
-//! Modules in reading order: this module (expressions, volumes), `secrets`, `workloads` (settings that Roadstead adds to a class's objects),
-//! `restarts` (after a change of a ConfigMap), `escapes` (values stay text),
-//! `bounds` (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved),
-//! `certificates`, `route_settings`, `routes` (hostnames).
+//! Modules in reading order: `error`, `escapes` (values stay text), `evaluation` (expressions), `renderer` (the input), `restarts` (after a
+//! change of a ConfigMap), `workloads` (settings that Roadstead adds to a class's objects), `peers`, `certificates`, `secrets`, `bounds`
+//! (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved), `route_settings`, `routes`
+//! (hostnames), this module (namespace, volumes, and the whole tenant).
 
-mod secrets;
-mod workloads;
-pub(crate) mod restarts;
+mod error;
 pub(crate) mod escapes;
+mod evaluation;
+mod renderer;
+pub(crate) mod restarts;
+mod workloads;
+mod peers;
+pub(crate) mod certificates;
+mod secrets;
 mod bounds;
 mod open_ports;
 pub(crate) mod forwarder;
-pub(crate) mod certificates;
 mod route_settings;
 mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::{Name, TenantId};
+use roadstead_core::id::Name;
 use roadstead_core::intent::{TenantIntent, VolumeIntent};
-use roadstead_core::orphans::NAME_IN_NAMESPACE;
 use roadstead_core::reconcile::Part;
 use roadstead_core::time::Millis;
 use serde_json::{Map, Value, json};
 
+use self::error::too_much;
 use self::escapes::{Insertions, TenantValues};
-use crate::budget::{Exceeded, IN_USE_FACTOR, VALUE_BYTES};
-use crate::class::{Class, hex};
+use self::evaluation::Evaluation;
+use self::renderer::{RenderedObject, Renderer};
+use crate::budget::IN_USE_FACTOR;
+use crate::class::Class;
+use crate::digest::hex;
 use crate::expression::{self, Engine, ExpressionError, Failure};
 use crate::finding::Finding;
-use crate::manifests::{Object, problems};
+use crate::manifests::problems;
+use crate::names::{
+    EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name, namespace_of,
+};
 use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
 use crate::site::Site;
 use crate::units::bytes_text;
 use crate::volumes::VolumeMode;
 
-/// Maximum length of an object's name (RFC 1123 subdomain).
-const MAX_OBJECT_NAME: usize = 253;
-/// Maximum length of a label's value.
-const MAX_LABEL_VALUE: usize = 63;
-
-/// Label with the tenant's UID, on all of its objects.
-pub const TENANT_LABEL: &str = "roadstead.dev/tenant";
-/// Label with the tenant's name, on its namespace.
-pub const NAME_LABEL: &str = "roadstead.dev/name";
-/// Label with the tenant's shard, on its namespace.
-pub const SHARD_LABEL: &str = "roadstead.dev/shard";
-/// Label with the tenant's epoch, on its namespace.
-pub const EPOCH_LABEL: &str = "roadstead.dev/epoch";
-/// Label with the tenant's owner, on its namespace, if the owner is a valid label value.
-pub const OWNER_LABEL: &str = "roadstead.dev/owner";
-/// Label with the volume's name, on its claim.
-pub const VOLUME_LABEL: &str = "roadstead.dev/volume";
-
-/// Why a tenant cannot be rendered.
-///
-/// An agent reports this text as the tenant's trouble, and the placement service stores it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RenderError {
-    /// The class does not accept the tenant's values.
-    #[error("{field}: {problem}")]
-    Values {
-        /// The field, for example `spec.values.web`.
-        field: String,
-        /// The reason.
-        problem: String,
-    },
-    /// An expression in a manifest cannot be evaluated.
-    #[error("{file}: {object}: {path}: {expression}: {problem}")]
-    Expression {
-        /// The manifest's file.
-        file: String,
-        /// Kind and name as written in the class.
-        object: String,
-        /// Path in the object, for example `spec.replicas`.
-        path: String,
-        /// The expression with its braces.
-        expression: String,
-        /// The reason.
-        problem: String,
-    },
-    /// An expression of a local process cannot be evaluated.
-    #[error("local.{process}: {expression}: {problem}")]
-    Local {
-        /// The process.
-        process: String,
-        /// The expression with its braces.
-        expression: String,
-        /// The reason.
-        problem: String,
-    },
-    /// The class's limit for how long a move may stop the tenant is not a valid duration.
-    #[error("quiesce.maxStop: {0}")]
-    MaxStop(String),
-    /// A setting of the class is not valid for this tenant.
-    #[error("{problem}")]
-    Setting {
-        /// The field of the class, for example `spec.secrets`.
-        field: &'static str,
-        /// The entry of the field, and its problem.
-        problem: String,
-    },
-    /// An object is not valid after its expressions were evaluated.
-    #[error("{file}: {object}: {problem}")]
-    Object {
-        /// The manifest's file.
-        file: String,
-        /// Kind and name.
-        object: String,
-        /// The problem.
-        problem: String,
-    },
-    /// All objects together are too large.
-    #[error(
-        "the tenant's objects have more than {most} bytes, counting {VALUE_BYTES} for each value in addition to its text: use fewer or smaller objects"
-    )]
-    TooLarge {
-        /// The limit in bytes.
-        most: u64,
-    },
-    /// The expressions together need too much work.
-    #[error(
-        "{at}: the tenant's expressions up to this one process more than {most} bytes: use fewer or smaller split, sort and join operations"
-    )]
-    TooMuchWork {
-        /// The object's field or local process at which the limit was exceeded.
-        at: String,
-        /// The limit in bytes.
-        most: u64,
-    },
-    /// The cluster maps no StorageClass to a volume's kind of storage.
-    #[error(
-        "volume {volume}: cluster {cluster} maps no StorageClass to storage `{kind}`: run `roadstead join {cluster} --apply --storage {kind}=STORAGECLASS`"
-    )]
-    Storage {
-        /// Volume.
-        volume: Name,
-        /// Kind of storage.
-        kind: String,
-        /// Cluster.
-        cluster: String,
-    },
-    /// The class allows traffic to addresses that the cluster denies to every tenant.
-    #[error("egress to {cidr} is not allowed, because cluster {cluster} denies {denied} to every tenant: remove it from the class")]
-    Denied {
-        /// The class's block of addresses.
-        cidr: String,
-        /// The denied block of addresses.
-        denied: String,
-        /// Cluster.
-        cluster: String,
-    },
-    /// The cluster's settings contain a malformed address.
-    #[error("cluster {cluster}: {which} address {address:?}: {problem}")]
-    Site {
-        /// Cluster.
-        cluster: String,
-        /// The kind of address, for example `DNS`.
-        which: &'static str,
-        /// The malformed address.
-        address: String,
-        /// The reason.
-        problem: String,
-    },
-    /// The manifests lack the Service that the class exposes.
-    #[error("network.expose: the manifests contain no Service {service} with port {port} and a selector: add it, or correct the name")]
-    Expose {
-        /// Service.
-        service: String,
-        /// Port.
-        port: u16,
-    },
-}
-
-/// Name of a tenant's namespace: the first characters of the tenant's name, and its UID, which makes the name unique.
-#[must_use]
-pub fn namespace_of(name: &Name, id: TenantId) -> String {
-    let head: String = name.as_str().chars().take(NAME_IN_NAMESPACE).collect();
-    format!("{head}-{id}")
-}
-
-/// Whether a namespace with this name can belong to the tenant with this UID. Labels alone do not prove this: a copy of a namespace has the
-/// same labels, but another name.
-#[must_use]
-pub fn may_be_namespace_of(namespace: &str, uid: &str) -> bool {
-    namespace.strip_suffix(uid).is_some_and(|head| head.ends_with('-'))
-}
+pub use self::error::RenderError;
 
 /// Renders all objects of a tenant.
 ///
@@ -256,25 +116,6 @@ fn values_of(class: &Class, tenant: &TenantIntent) -> Result<Value, RenderError>
     }
     class.schema.fill_defaults(&mut values).map_err(wrong)?;
     Ok(values)
-}
-
-/// An object of the class after its expressions were evaluated.
-struct RenderedObject {
-    id: ObjectId,
-    body: Value,
-    /// Whether a change of the object's data restarts the pods that use it.
-    restarts_pods: bool,
-    /// Only for fields that may contain `$`.
-    insertions: Insertions,
-}
-
-/// The input for rendering one tenant.
-struct Renderer<'a> {
-    class: &'a Class,
-    tenant: &'a TenantIntent,
-    site: &'a Site,
-    namespace: String,
-    uid: String,
 }
 
 impl Renderer<'_> {
@@ -387,20 +228,6 @@ impl Renderer<'_> {
         Manifest { id, body }
     }
 
-    /// An object in the tenant's namespace that Roadstead creates itself. `fields` contains all fields except apiVersion, kind and
-    /// metadata.
-    fn own(&self, api_version: &str, kind: &str, name: &str, fields: Value) -> Manifest {
-        let mut body = json!({
-            "apiVersion": api_version,
-            "kind": kind,
-            "metadata": {"name": name, "namespace": self.namespace, "labels": {TENANT_LABEL: self.uid}},
-        });
-        if let (Some(body), Value::Object(fields)) = (body.as_object_mut(), fields) {
-            body.extend(fields);
-        }
-        Manifest { id: ObjectId { api_version: api_version.to_owned(), kind: kind.to_owned(), name: name.to_owned() }, body }
-    }
-
     fn volumes(&self) -> Result<BTreeMap<Name, Manifest>, RenderError> {
         let claim = |volume: &VolumeIntent| {
             let settings = self.class.volume_settings(&volume.name);
@@ -431,107 +258,10 @@ impl Renderer<'_> {
     }
 }
 
-/// Evaluates the expressions of one object.
-struct Evaluation<'a> {
-    engine: &'a Engine,
-    context: &'a minijinja::Value,
-    object: &'a Object,
-}
-
-impl Evaluation<'_> {
-    /// Evaluates all expressions in a value. Keys of maps are never expressions.
-    fn values(&self, value: &Value, path: &mut String, insertions: &mut Insertions) -> Result<Value, RenderError> {
-        let length = path.len();
-        let room = |text: usize| self.engine.grow(text).map_err(|exceeded| self.failed(path, Failure::Exceeded(exceeded)));
-        match value {
-            Value::Null | Value::Bool(_) | Value::Number(_) => room(0).map(|()| value.clone()),
-            Value::String(text) if self.object.is_verbatim => room(text.len()).map(|()| value.clone()),
-            Value::String(text) => {
-                let mut inserted = Vec::new();
-                let made = expression::evaluate_with_insertions(self.engine, text, self.context, &mut inserted);
-                let made = made.map_err(|failure| self.failed(path, failure))?;
-                if !inserted.is_empty() && (made.is_array() || made.is_object() || made.as_str().is_some_and(|text| text.contains('$'))) {
-                    insertions.insert(path.clone(), inserted);
-                }
-                Ok(made)
-            }
-            Value::Array(items) => {
-                room(0)?;
-                let mut made = Vec::with_capacity(items.len());
-                for (index, item) in items.iter().enumerate() {
-                    path.push_str(&format!("[{index}]"));
-                    made.push(self.values(item, path, insertions)?);
-                    path.truncate(length);
-                }
-                Ok(Value::Array(made))
-            }
-            Value::Object(fields) => {
-                room(fields.keys().map(String::len).sum())?;
-                let mut made = Map::new();
-                for (name, field) in fields {
-                    path.push_str(if length == 0 { "" } else { "." });
-                    path.push_str(name);
-                    made.insert(name.clone(), self.values(field, path, insertions)?);
-                    path.truncate(length);
-                }
-                Ok(Value::Object(made))
-            }
-        }
-    }
-
-    fn failed(&self, path: &str, failure: Failure) -> RenderError {
-        let name = self.object.body.pointer("/metadata/name").and_then(Value::as_str).unwrap_or("?");
-        let (file, object) = (self.object.file.clone(), format!("{}/{name}", self.object.kind));
-        match failure {
-            Failure::Expression(ExpressionError { expression, problem }) => {
-                RenderError::Expression { file, object, path: path.to_owned(), expression, problem }
-            }
-            Failure::Exceeded(exceeded) => too_much(exceeded, || format!("{file}: {object}: {path}")),
-        }
-    }
-}
-
-/// Evaluates a text in a `field` of the class. `at` names the text in messages.
-fn setting(engine: &Engine, context: &minijinja::Value, field: &'static str, at: &str, text: &str) -> Result<Value, RenderError> {
-    expression::evaluate(engine, text, context).map_err(|failure| match failure {
-        Failure::Expression(ExpressionError { expression, problem }) => {
-            RenderError::Setting { field, problem: format!("{at}: {expression}: {problem}") }
-        }
-        Failure::Exceeded(exceeded) => too_much(exceeded, || at.to_owned()),
-    })
-}
-
-fn too_much(exceeded: Exceeded, at: impl FnOnce() -> String) -> RenderError {
-    match exceeded {
-        Exceeded::Work(most) => RenderError::TooMuchWork { at: at(), most },
-        Exceeded::Size(most) => RenderError::TooLarge { most },
-    }
-}
-
 /// Whether a StatefulSet deletes the claims of its replicas when it is deleted or scaled down.
 fn deletes_claims(stateful_set: &Value) -> bool {
     let policy = stateful_set.pointer("/spec/persistentVolumeClaimRetentionPolicy").and_then(Value::as_object);
     policy.into_iter().flatten().any(|(_, policy)| policy != "Retain")
-}
-
-/// Whether a text is a valid label value.
-fn is_label_value(text: &str) -> bool {
-    let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-    text.len() <= MAX_LABEL_VALUE
-        && edge(text.chars().next())
-        && edge(text.chars().next_back())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-}
-
-/// Whether a text is a valid object name (RFC 1123 subdomain).
-pub(crate) fn is_object_name(text: &str) -> bool {
-    let label = |label: &str| {
-        !label.is_empty()
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-            && label.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
-    };
-    text.len() <= MAX_OBJECT_NAME && text.split('.').all(label)
 }
 
 fn digest_of(rendered: &Rendered) -> String {

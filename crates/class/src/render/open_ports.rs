@@ -2,11 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::bounds::namespace;
-use super::{RenderError, RenderedObject, Renderer, is_label_value, is_object_name, setting};
+use super::error::RenderError;
+use super::evaluation::setting;
+use super::peers::namespace;
+use super::renderer::{RenderedObject, Renderer};
 use crate::cidr::Cidr;
 use crate::expression::Engine;
 use crate::fields::list;
+use crate::names::{is_label_value, is_object_name};
 use crate::open_ports::{OpenPort, Sources, Target};
 use crate::rendered::Manifest;
 use crate::services::{self, is_unset};

@@ -3,9 +3,10 @@
 
 use serde_json::{Value, json};
 
-use super::RenderedObject;
-use super::workloads::entry;
-use crate::class::{Class, hex};
+use super::renderer::RenderedObject;
+use crate::class::Class;
+use crate::digest::hex;
+use crate::fields::entry;
 use crate::finding::Findings;
 use crate::kinds;
 use crate::manifests::{ON_CHANGE, OnChange};

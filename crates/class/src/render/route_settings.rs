@@ -1,7 +1,7 @@
 //! Body size and time-out of routes. An Ingress has no fields for them, so each controller reads its own annotations. An HTTPRoute has a
 //! field for the time-out only.
 
-use super::Renderer;
+use super::renderer::Renderer;
 use crate::expose::Expose;
 use crate::site::TrafficEntry;
 

@@ -7,9 +7,10 @@ use roadstead_core::migration::Side;
 use serde_json::{Value, json};
 
 use super::certificates::{LISTENERS, certificate_name};
+use super::error::RenderError;
 use super::forwarder::{FORWARDER, FORWARDER_PORT};
+use super::renderer::{RenderedObject, Renderer};
 use super::route_settings::ingress_annotations;
-use super::{RenderError, RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::rendered::Manifest;
 use crate::site::{LISTENER_SET, TrafficEntry};
@@ -33,12 +34,6 @@ impl Renderer<'_> {
             Some(_) if objects.iter().any(|object| object.id.name == FORWARDER) => Vec::new(),
             Some(addresses) => [self.forwarder(addresses)?, self.routes_to(expose, FORWARDER, FORWARDER_PORT)].concat(),
         })
-    }
-
-    /// Names of the Secrets with the certificates of the hostnames.
-    pub(super) fn certificate_secrets(&self) -> Vec<String> {
-        let own = self.class.template.expose.iter().filter_map(|expose| expose.certificate.clone());
-        own.chain(self.issued_hostnames().iter().map(|hostname| certificate_name(hostname))).collect()
     }
 
     fn routes_to(&self, expose: &Expose, service: &str, port: u16) -> Vec<Manifest> {

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::certificates::secret_of;
-use super::{RenderError, RenderedObject, Renderer, setting};
+use super::error::RenderError;
+use super::evaluation::setting;
+use super::renderer::{RenderedObject, Renderer};
 use crate::expression::Engine;
 use crate::fields::list;
 use crate::manifests::OnChange;
+use crate::references::secret_of;
 use crate::rendered::{SecretPlan, SecretSource};
 use crate::secret_text::{SecretText, TextPart};
 use crate::secrets::Secret;

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use roadstead_core::id::Name;
 use serde_json::{Map, Value, json};
 
-use super::{RenderedObject, Renderer, TENANT_LABEL, VOLUME_LABEL};
+use super::renderer::{RenderedObject, Renderer};
 use crate::cede::{RESOURCES_ANNOTATION, resources_hash};
+use crate::fields::{at, entry};
 use crate::kinds;
-use crate::manifests::{ACCOUNT, at};
+use crate::manifests::ACCOUNT;
+use crate::names::{TENANT_LABEL, VOLUME_LABEL};
 use crate::pod_requests::{autoscaler_of, number, replicas};
 use crate::rendered::{CededField, Manifest, ObjectId};
 use crate::volumes::VolumeMode;
@@ -147,15 +149,6 @@ fn least(workload: &RenderedObject, all: &[RenderedObject]) -> u64 {
 /// The `name` of each entry of a list.
 fn names(list: Option<&Value>) -> impl Iterator<Item = &str> {
     list.and_then(Value::as_array).into_iter().flatten().filter_map(|entry| entry.get("name")?.as_str())
-}
-
-/// The map under a key, created if it is missing.
-pub(super) fn entry<'m>(map: &'m mut Map<String, Value>, key: &str) -> &'m mut Map<String, Value> {
-    let value = map.entry(key).or_insert_with(|| json!({}));
-    if !value.is_object() {
-        *value = json!({});
-    }
-    value.as_object_mut().expect("the value was just replaced by a map if it was none")
 }
 
 fn at_mut<'v>(value: &'v mut Value, path: &[&str]) -> Option<&'v mut Map<String, Value>> {

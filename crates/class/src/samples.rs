@@ -1,0 +1,146 @@
+//! The sets of values with which a class is checked, and the tenant and cluster that they are rendered for.
+
+use roadstead_core::id::{Incarnation, Owner, Revision, ShardId, TenantId};
+use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
+use serde_json::{Value, json};
+
+use crate::class::Class;
+use crate::finding::{Finding, Findings};
+use crate::render::{RenderError, try_render};
+use crate::rendered::Rendered;
+use crate::site::{Site, TrafficEntry};
+
+/// Maximum number of examples. The whole class is rendered with each example.
+pub(crate) const MAX_EXAMPLES: usize = 16;
+/// Maximum number of enum members that are checked, over all properties. The whole class is rendered with each member.
+pub(crate) const MAX_CHOICES: usize = 32;
+/// Name of the values of a tenant that sets no values.
+const DEFAULTS: &str = "the default values";
+/// Name of values in which each number is raised to its maximum.
+const LARGEST: &str = "the largest values";
+
+/// Values with which a class is checked, and their name in messages.
+pub(crate) struct Sample {
+    pub(crate) name: String,
+    pub(crate) values: Value,
+}
+
+/// Returns the sets of values with which a class is checked, without duplicates. The defaults and the examples are each used as written and
+/// with the largest numbers. The first set with the largest numbers is also used with each member of the enums.
+pub(crate) fn samples(class: &Class, findings: &mut Findings) -> Vec<Sample> {
+    let schema = &class.schema;
+    let mut samples = Vec::new();
+    let (nothing, mut defaults) = (json!({}), json!({}));
+    let too_much = schema.fill_defaults(&mut defaults).err();
+    let (without, with) = (schema.violations(&nothing), schema.violations(&defaults));
+    for wrong in with.iter().filter(|wrong| !without.contains(wrong)) {
+        findings.add("spec.values", format!("the default of {} {}", wrong.field, wrong.problem));
+    }
+    if let Some(Finding { field, problem }) = &too_much {
+        findings.add("spec.values", format!("the default of {field}: {problem}"));
+    } else if with.is_empty() {
+        samples.push(Sample { name: DEFAULTS.to_owned(), values: defaults });
+    }
+    let examples = schema.examples();
+    if examples.len() > MAX_EXAMPLES {
+        findings.add("spec.values", format!("has {} examples, but at most {MAX_EXAMPLES} are allowed: remove some", examples.len()));
+    }
+    for (index, example) in examples.iter().take(MAX_EXAMPLES).enumerate() {
+        let mut values = example.clone();
+        if let Err(Finding { field, problem }) = schema.fill_defaults(&mut values) {
+            findings.add("spec.values", format!("examples[{index}]: {field}: {problem}"));
+            continue;
+        }
+        match schema.violations(&values).first() {
+            Some(wrong) => findings.add("spec.values", format!("examples[{index}]: {} {}", wrong.field, wrong.problem)),
+            None => samples.push(Sample { name: format!("examples[{index}]"), values }),
+        }
+    }
+    add_largest(class, &mut samples, findings);
+    samples
+}
+
+/// Adds a copy of each sample with the largest numbers, and a sample for each member of an enum. A number is not raised if it has no
+/// maximum, or if the schema refuses its maximum.
+fn add_largest(class: &Class, samples: &mut Vec<Sample>, findings: &mut Findings) {
+    let schema = &class.schema;
+    let raised = |sample: &Sample| {
+        let mut values = sample.values.clone();
+        let name = if sample.name == DEFAULTS { LARGEST.to_owned() } else { format!("{} and {LARGEST}", sample.name) };
+        if let Err(Finding { field, problem }) = schema.fill_maxima(&mut values) {
+            findings.add("spec.values", format!("{name}: {field}: {problem}"));
+        }
+        Sample { name, values }
+    };
+    let mut further: Vec<Sample> = samples.iter().map(raised).collect();
+    let Some(first) = further.first().map(|sample| sample.values.clone()) else { return };
+    let chosen = schema.choices().into_iter().take(MAX_CHOICES).map(|(property, member)| {
+        let (name, mut values) = (format!("{property} {member} and {LARGEST}"), first.clone());
+        if let Some(object) = values.as_object_mut() {
+            object.insert(property.to_owned(), member);
+        }
+        Sample { name, values }
+    });
+    further.extend(chosen);
+    for sample in further {
+        // Skip values that the schema refuses: no tenant can have them.
+        if samples.iter().all(|known| known.values != sample.values) && schema.violations(&sample.values).is_empty() {
+            samples.push(sample);
+        }
+    }
+}
+
+/// Renders a tenant of the class in a cluster that has routes and every kind of storage.
+pub(crate) fn rendered(class: &Class, values: &Value) -> Result<Rendered, RenderError> {
+    in_epoch(class, values, Revision::default())
+}
+
+pub(crate) fn in_epoch(class: &Class, values: &Value, epoch: Revision) -> Result<Rendered, RenderError> {
+    let entry = TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() };
+    tenant_of(class, values, vec!["tenant.example".to_owned()], entry, epoch)
+}
+
+pub(crate) fn tenant_of(
+    class: &Class,
+    values: &Value,
+    hostnames: Vec<String>,
+    entry: TrafficEntry,
+    epoch: Revision,
+) -> Result<Rendered, RenderError> {
+    let volume = |spec: &roadstead_core::class::VolumeSpec| VolumeIntent {
+        name: spec.name.clone(),
+        size: spec.size,
+        storage: spec.storage.clone(),
+        uid: None,
+    };
+    let volumes: Vec<VolumeIntent> = class.volumes.iter().map(volume).collect();
+    let mut requests = class.requests;
+    requests.total.storage.0 = volumes.iter().fold(requests.total.storage.0, |sum, volume| sum.saturating_add(volume.size.0));
+    let tenant = TenantIntent {
+        id: TenantId::new(Incarnation(0), 1),
+        epoch,
+        shard: ShardId(0),
+        role: Role::Run,
+        name: class.name.clone(),
+        owner: Owner::new(class.name.as_str()).expect("every name is also a valid owner"),
+        class: class.name.clone(),
+        version: class.version.clone(),
+        values: values.to_string(),
+        hostnames,
+        volumes,
+        requests,
+        removal_approved: false,
+        restore: Default::default(),
+        vacated: Default::default(),
+        secrets: Default::default(),
+        copy: None,
+    };
+    let site = Site {
+        cluster: "any".to_owned(),
+        region: "any".to_owned(),
+        storage: class.volumes.iter().map(|volume| (volume.storage.clone(), "any".to_owned())).collect(),
+        entry,
+        ..Site::default()
+    };
+    try_render(class, &tenant, &site)
+}
