@@ -8,7 +8,8 @@ use roadstead_mover::{CopyKey, Error, Fingerprint, Identity, Outlook, Progress, 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::interpreter::{DesiredTenant, Failed};
+use crate::desired::DesiredTenant;
+use crate::failed::Failed;
 
 /// How the two sides of a copy reach each other.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,14 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_class::Rendered;
 use roadstead_core::cluster::{Capacity, ClusterEntry, GrowthRoom};
 use roadstead_core::id::{Name, Revision, TenantId};
-use roadstead_core::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::intent::VolumeIntent;
 use roadstead_core::observed::ClusterDetails;
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_core::shared_storage::VolumeFacts;
@@ -21,51 +19,8 @@ use roadstead_seal::ClusterKey;
 
 use crate::copier::{Copier, CopyPart, Reach};
 
-/// Time limit for all steps of a class together, if the class sets no limit.
-const STEPS_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The desired state of a tenant.
-#[derive(Clone, Debug)]
-pub struct DesiredTenant {
-    /// The tenant in the intent.
-    pub intent: TenantIntent,
-    /// The tenant's rendered objects, or why its class cannot be rendered. Without rendered objects, nothing is created, but the tenant can
-    /// still be stopped or removed.
-    pub rendered: Result<Arc<Rendered>, String>,
-}
-
-impl DesiredTenant {
-    /// The time limit for all steps of the class's `quiesce` together.
-    pub(crate) fn steps_timeout(&self) -> Duration {
-        let within = self.rendered.as_ref().ok().and_then(|rendered| rendered.stop_within);
-        within.map_or(STEPS_TIMEOUT, |within| Duration::from_millis(within.0))
-    }
-}
-
-/// Why a request or an action failed. The texts are for operators.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failed {
-    /// The cluster refuses the request until something changes. Causes are admission, quotas, other field managers and immutable fields.
-    #[error("{0}")]
-    Refused(String),
-    /// The API server is overloaded and has not processed the request. No action starts for the tenant's shard until `retry_after` has
-    /// passed.
-    #[error("{why}")]
-    Throttled {
-        /// The reason.
-        why: String,
-        /// The pause that the API server has asked for.
-        retry_after: Duration,
-    },
-    /// A retry may succeed, for example after a timeout.
-    #[error("{why}")]
-    Transient {
-        /// The reason.
-        why: String,
-        /// The pause that the API server has asked for, if any.
-        retry_after: Option<Duration>,
-    },
-}
+pub use crate::desired::DesiredTenant;
+pub use crate::failed::Failed;
 
 /// Facts about a cluster apart from its tenants.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,8 +2,9 @@
 //!
 //! [`roadstead_core::reconcile`] makes every decision, and [`roadstead_class`] renders the tenants' objects. This crate observes the
 //! cluster and carries out actions. Modules in reading order:
-//! - [`mod@interpreter`]: the trait that each kind of cluster implements;
+//! - `desired` and `failed`: a tenant's desired state, and why a request has failed;
 //! - [`copier`]: one side of a copy, for tenants that move to another cluster;
+//! - [`mod@interpreter`]: the trait that each kind of cluster implements;
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
 //! - [`forwarder`]: the program that forwards requests to the cluster that a tenant has moved to;
 //! - `diff`: the answer to `roadstead diff`;
@@ -20,8 +21,10 @@
 //! - [`lease`]: leader election among the agent's replicas;
 //! - [`run`](run()): runs interpreter, engine and session together.
 
-pub mod interpreter;
+mod desired;
+mod failed;
 pub mod copier;
+pub mod interpreter;
 pub mod mover_pod;
 pub mod forwarder;
 mod diff;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // a test that cannot continue should panic
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use kube::api::DynamicObject;
@@ -18,7 +18,9 @@ use super::observe::differences::has_secret;
 use super::observe::stop_blockers::{StopBlocker, foreign_work, is_vanished_recorded, stop_blocker, vanished};
 use super::observe::unread;
 use super::record::{Record, VanishedPod, core_object};
-use super::store::{Attachment, ClusterState, Confirmed, KindId, NAMESPACE, NO_NAMESPACE_VALID, NamespaceState, RESULT_VALID, Served};
+use super::store::{
+    Attachment, ClusterState, Confirmed, KindId, Lookup, NAMESPACE, NO_NAMESPACE_VALID, NamespaceState, RESULT_VALID, Served, Store,
+};
 use super::*;
 
 /// The name of the namespace.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use roadstead_core::id::Name;
 use roadstead_mover::{Error, Round, RoundReport, VolumePath};
 
+use super::cluster::{LocalInterpreter, lock};
 use super::tenant::{Tenant, VOLUME_PREFIX};
-use super::{LocalInterpreter, lock};
 use crate::copier::{Copier, CopyError, LocalCopier, Monitor, killed_note};
 use crate::interpreter::{DesiredTenant, Failed};
 

@@ -88,3 +88,8 @@ fn write_key(folder: &Path, key: &str, value: &[u8]) -> io::Result<()> {
     write_whole(&path, value)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600))
 }
+
+/// Whether a secret has all keys that are generated for it.
+pub(super) fn has_keys(folder: &Path, keys: &BTreeMap<String, u32>) -> bool {
+    read(folder).is_ok_and(|contents| keys.keys().all(|key| contents.contains_key(key)))
+}

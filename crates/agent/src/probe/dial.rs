@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::judge::{Judge, Reached};
-use super::{NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT};
+use super::ports::{NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT};
 
 /// Timeout of a connection attempt. Most networks drop denied packets, so that the attempt gets no answer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::{NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT};
+use super::ports::{NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT};
 
 /// Accepts connections until the process is ended.
 ///

@@ -2,23 +2,18 @@
 //!
 //! The test runs two pods in the agent's own namespace, with policies that `roadstead join` creates there. One pod [`listen`]s on three
 //! ports, and the other [`dial`]s them. Both policies allow the first port. The listener's policy denies ingress to the second port, and
-//! the dialer's policy denies egress to the third port. Modules in reading order: [`judge`] (the result; pure), [`mod@listen`] and
-//! [`mod@dial`] (what runs in the pods), [`pods`] (manifests and status), [`run`] (when and how to test).
+//! the dialer's policy denies egress to the third port. Modules in reading order: [`ports`], [`judge`] (the result; pure),
+//! [`mod@listen`] and [`mod@dial`] (what runs in the pods), [`pods`] (manifests and status), [`run`] (when and how to test).
 
-mod dial;
+mod ports;
 mod judge;
-mod run;
 mod listen;
+mod dial;
 mod pods;
+mod run;
 
 pub use dial::dial;
 pub use listen::listen;
 pub use pods::{DIALER, LABEL, LISTENER};
+pub use ports::{NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT};
 pub use run::{PROBE_INTERVAL, Probe, RETRY_INTERVAL};
-
-/// Both policies allow this port. If it cannot be reached, the network itself fails, and the test shows nothing about policies.
-pub const OPEN_PORT: u16 = 7431;
-/// The listener's policy denies ingress to this port.
-pub const NO_INGRESS_PORT: u16 = 7432;
-/// The dialer's policy denies egress to this port.
-pub const NO_EGRESS_PORT: u16 = 7433;

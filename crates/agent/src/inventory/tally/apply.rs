@@ -7,7 +7,8 @@ use roadstead_core::resources::Resource;
 
 use super::nodes::NodeSlot;
 use super::slots::Listed;
-use super::{NOWHERE, PodKept, Step, Tally, VolumeKept, share};
+use super::state::{NOWHERE, PodKept, Tally, VolumeKept};
+use super::sums::{Sums, share};
 use crate::inventory::growth::{AutoscalerStatus, NodePool};
 use crate::inventory::slim::{Attachment, DriverId, Namespace, Node, NodeDrivers, Pod, StorageCapacity, StorageClass, Volume};
 
@@ -76,7 +77,7 @@ impl Tally {
     }
 
     /// Adds a pod to a node, or removes it.
-    fn load(&mut self, node: u32, load: super::Sums, is_others: bool, adds: bool) {
+    fn load(&mut self, node: u32, load: Sums, is_others: bool, adds: bool) {
         self.adjust(node, |slot| {
             for (resource, amount) in load.into_iter().enumerate() {
                 let shift = |sum: &mut u128| *sum = if adds { *sum + amount } else { *sum - amount };
@@ -172,6 +173,36 @@ impl Tally {
         if before != self.is_others(number) && self.namespaces.references(number) > 1 {
             self.recount();
         }
+    }
+
+    /// Updates the sums after namespaces or volumes have started or stopped belonging to a counted tenant. Visits all pods and volumes.
+    /// Such changes are rare, because a namespace has its label before it has any contents.
+    pub(super) fn recount(&mut self) {
+        let mut pods = std::mem::take(&mut self.listed_pods);
+        for pod in pods.values_mut() {
+            let is_others = self.is_others(pod.namespace);
+            if is_others != pod.is_others {
+                self.count_pod(pod, false);
+                pod.is_others = is_others;
+                self.count_pod(pod, true);
+            }
+        }
+        self.listed_pods = pods;
+        self.recount_volumes();
+    }
+
+    pub(super) fn recount_volumes(&mut self) {
+        let mut volumes = std::mem::take(&mut self.listed_volumes);
+        for (name, volume) in volumes.iter_mut() {
+            let is_others = self.is_others_volume(name, volume.namespace);
+            let surplus = self.surplus(name, volume.size);
+            if (is_others, surplus) != (volume.is_others, volume.surplus) {
+                self.count_volume(volume, false);
+                (volume.is_others, volume.surplus) = (is_others, surplus);
+                self.count_volume(volume, true);
+            }
+        }
+        self.listed_volumes = volumes;
     }
 }
 
@@ -452,4 +483,17 @@ impl Counted for AutoscalerStatus {
     }
 
     fn leave(_kept: Self, _tally: &mut Tally) {}
+}
+
+/// An event of a kind's list or watch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step<K> {
+    /// A list begins. Objects that the list does not contain are removed at the end of the list.
+    ListBegan,
+    /// An object was listed, created or changed.
+    Changed(K),
+    /// An object was deleted.
+    Deleted(K),
+    /// The list has ended.
+    ListDone,
 }

@@ -6,8 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::UNLIMITED_ATTACHMENTS;
 use crate::inventory::slim::DriverId;
+
+/// The number of attachments for a node without a limit. The number is larger than the number of pods that a node can have, so attachments
+/// never limit a placement.
+pub const UNLIMITED_ATTACHMENTS: u64 = 1_000;
 
 /// The drivers of a node.
 #[derive(Debug, Default)]

@@ -3,8 +3,9 @@
 use roadstead_core::constraint::{TaintEffect, Toleration};
 use roadstead_core::resources::{Bytes, Millicores, PodSize, Resource, Resources};
 
+use super::census::{Census, taint_key};
 use super::drivers::Drivers;
-use super::{Census, Sums, narrowed, taint_key};
+use super::sums::{Sums, narrowed};
 use crate::inventory::slim::Node;
 
 /// A node. Its pods and drivers may be listed before the node itself.

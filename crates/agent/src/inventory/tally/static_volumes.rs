@@ -7,7 +7,8 @@ use roadstead_core::resources::Bytes;
 use roadstead_core::static_volumes::{MAX_SIZES, StaticVolumes};
 use roadstead_wire::values::tenant_id;
 
-use super::{ClassSlot, Tally};
+use super::state::Tally;
+use super::storage::ClassSlot;
 
 impl Tally {
     /// The static volumes that tenants can use. Visits every volume if tenants use static volumes.

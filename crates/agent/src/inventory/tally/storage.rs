@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use roadstead_core::resources::MAX_QUANTITY;
 
-use super::{Options, Slots};
+use super::options::Options;
+use super::slots::Slots;
 use crate::inventory::slim::StorageClass;
 
 /// The capacity of a class without a known limit: the largest quantity, which no sum of volumes reaches.

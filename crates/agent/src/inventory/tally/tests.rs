@@ -4,10 +4,14 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use roadstead_core::constraint::{TaintEffect, Toleration};
+use roadstead_core::constraint::{Taint, TaintEffect, Toleration};
+use roadstead_core::resources::{Bytes, Millicores, PodSize, Resources};
 
+use super::state::PodKept;
+use super::sums::Sums;
 use super::*;
-use crate::inventory::slim::{Attachment, Namespace, NodeDrivers, Pod, StorageCapacity, StorageClass, Volume};
+use crate::inventory::growth::Group;
+use crate::inventory::slim::{Attachment, DriverId, Namespace, NodeDrivers, Pod, StorageCapacity, StorageClass, Volume};
 
 const DISK: DriverId = DriverId(0);
 

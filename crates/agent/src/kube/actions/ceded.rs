@@ -21,7 +21,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::managed_fields::{has_stop_fields, is_kept_by_stop};
-use crate::kube::observe::differences::awaits_first_value;
+use crate::kube::observe::body::awaits_first_value;
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt};
 

@@ -17,7 +17,7 @@ use crate::kube::errors::{self, REQUEST_TIMEOUT};
 use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::strategy::ended_rolling_update;
-use crate::kube::observe::differences::body_to_apply;
+use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::namespace::namespace_body;
 use crate::kube::record::{api_group, core_object};
 use crate::kube::requests::{call, call_opt};
@@ -163,6 +163,28 @@ impl TenantWork<'_> {
         }
         let (before, after) = (yaml(&before), yaml(&after));
         Ok(Some(ObjectDiff { object: claim.id.to_string(), change: Change::Changed.into(), before, after, note: String::new() }))
+    }
+
+    /// Whether an object exists, and an immutable field keeps it from becoming like its rendering. Only the API server knows the defaults
+    /// of these fields, so a dry run decides.
+    pub(super) async fn is_unchangeable(&self, manifest: &Manifest) -> Result<bool, Failed> {
+        let (id, rendered) = (&manifest.id, self.rendered()?);
+        let body = self.read(|cluster| {
+            let ns = cluster.namespaces.get(&self.namespace)?;
+            check_object(cluster, ns, manifest, rendered, cluster.object(ns, id)?).err()?;
+            Some(body_to_apply(cluster, ns, rendered, manifest))
+        });
+        let Some(patch) = body.map(Patch::Apply) else { return Ok(false) };
+        let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
+        let params = PatchParams::apply(MANAGER).force().dry_run();
+        match tokio::time::timeout(REQUEST_TIMEOUT, api.patch(&id.name, &params, &patch)).await.map_err(|_| errors::timed_out(&what))? {
+            Ok(_) => Ok(false),
+            Err(kube::Error::Api(status)) if status.code == 422 => Ok(errors::immutable_advice(&status.message, &what).is_some()),
+            Err(error) => match errors::api_error(error, &what) {
+                Failed::Refused(_) => Ok(false),
+                later => Err(later),
+            },
+        }
     }
 }
 

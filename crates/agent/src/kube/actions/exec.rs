@@ -110,25 +110,6 @@ impl TenantWork<'_> {
         Ok(())
     }
 
-    /// The time that is left for the class's steps. The time limit starts with the first call of this method.
-    pub(super) fn time_left(&self) -> Duration {
-        self.writer.stop_timers.time_left(self.desired.intent.id, self.desired.steps_timeout())
-    }
-
-    /// Whether the time for the class's steps has passed. False before the first step.
-    pub(super) fn is_time_over(&self) -> bool {
-        self.writer.stop_timers.is_over(self.desired.intent.id, self.desired.steps_timeout())
-    }
-
-    /// Names and UIDs of a workload's pods that have not ended and are not being deleted.
-    pub(super) fn running_pods(&self, workload: &str) -> Vec<(String, String)> {
-        self.read(|cluster| {
-            let pods = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| &ns.pods);
-            let running = pods.filter(|(_, pod)| *pod.owner == *workload && !pod.ended && !pod.deleting);
-            running.map(|(name, pod)| (name.to_string(), pod.uid.to_string())).collect()
-        })
-    }
-
     /// The name of a pod's first container; `None` if the pod does not run.
     async fn first_container(&self, name: &str, uid: &str) -> Result<Option<String>, Failed> {
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);

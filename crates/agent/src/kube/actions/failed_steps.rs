@@ -1,14 +1,17 @@
-//! Reports steps of a class's `quiesce` that fail. The tenant stops without these steps, so only the notice shows the failure. Each stop
-//! causes at most one notice.
+//! Follows the steps of a class's `quiesce`, and reports those that fail or are late. The tenant stops without these steps, so only the
+//! notice shows the failure. Each stop causes at most one notice.
+
+use std::time::Duration;
 
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use roadstead_class::{Exec, StopStep};
+use roadstead_class::{Exec, ObjectId, StopStep};
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::observe::stop_blockers::foreign_work;
+use crate::kube::object::LiveObject;
+use crate::kube::observe::stop_blockers::{foreign_work, has_only_lingering_pods};
 use crate::kube::preflight::rights::is_allowed;
 
 /// The note of `roadstead diff`, and the obstacle of a move, for an agent without the permission for `pods/exec`.
@@ -100,5 +103,33 @@ impl TenantWork<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether a workload is scaled to zero and has no pods left.
+    pub(super) fn has_ended(&self, id: &ObjectId, live: &LiveObject) -> bool {
+        let workload = id.to_string();
+        self.read(|cluster| match cluster.namespaces.get(&self.namespace) {
+            Some(ns) if ns.pods.values().any(|pod| *pod.owner == *workload) => has_only_lingering_pods(ns, &id.kind, &id.name, live),
+            Some(_) | None => live.stopped,
+        })
+    }
+
+    /// The time that is left for the class's steps. The time limit starts with the first call of this method.
+    pub(super) fn time_left(&self) -> Duration {
+        self.writer.stop_timers.time_left(self.desired.intent.id, self.desired.steps_timeout())
+    }
+
+    /// Whether the time for the class's steps has passed. False before the first step.
+    pub(super) fn is_time_over(&self) -> bool {
+        self.writer.stop_timers.is_over(self.desired.intent.id, self.desired.steps_timeout())
+    }
+
+    /// Names and UIDs of a workload's pods that have not ended and are not being deleted.
+    pub(super) fn running_pods(&self, workload: &str) -> Vec<(String, String)> {
+        self.read(|cluster| {
+            let pods = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| &ns.pods);
+            let running = pods.filter(|(_, pod)| *pod.owner == *workload && !pod.ended && !pod.deleting);
+            running.map(|(name, pod)| (name.to_string(), pod.uid.to_string())).collect()
+        })
     }
 }

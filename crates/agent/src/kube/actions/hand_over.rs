@@ -14,11 +14,11 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::errors;
+use crate::kube::object::labels::{HANDED_OVER, HOLDER_ANNOTATION};
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secret_texts::{Generated, completed_body};
 use crate::kube::object::secrets;
-use crate::kube::observe::namespace::HANDED_OVER;
 use crate::kube::observe::stop_blockers::stop_blocker;
 use crate::kube::record::{Record, core_object};
 use crate::kube::requests::call;
@@ -125,7 +125,7 @@ impl TenantWork<'_> {
             return Err(errors::retry(format!("{what} is not claimed for tenant {tenant} in epoch {epoch}")));
         }
         // The watch may be behind, so the API server must confirm that only holders and lingering pods exist.
-        let holders = namespace.annotations().get(crate::kube::copies::manifests::HOLDER_ANNOTATION);
+        let holders = namespace.annotations().get(HOLDER_ANNOTATION);
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let pods = call("pods", pods.list(&ListParams::default())).await?;
         if let Some(pod) = pods

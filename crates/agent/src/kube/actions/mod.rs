@@ -1,26 +1,30 @@
 //! Carries out the actions that [`roadstead_core::reconcile`] decides on, for one tenant at a time.
 //!
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
-//! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `namespace`,
-//! `certificates` (keeps their Secrets), `prune` (deletes objects that are no longer rendered) with `record` (what was created),
-//! `exec` (commands of the class), `before_stop` (ceded values that a stop overwrites), `successors`, `put` (a part's objects), `first_mount`,
-//! `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move with a tenant), `unchangeable`,
-//! `jobs`, `stop`, `failed_steps`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), `diff` (what `put` would change), and this
-//! module (which method carries out an action).
+//! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
+//! `record` (what was created), `prune` (deletes objects that are no longer rendered), `failed_steps` and `exec` (the steps of a stop),
+//! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `put` (a part's
+//! objects), `namespace`, `first_mount`, `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move
+//! with a tenant), `unchangeable`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), and this module (which method
+//! carries out an action).
 
 mod stop_timers;
 mod writer;
 mod work;
 mod shared_disks;
 mod reattach;
-mod namespace;
 mod certificates;
-mod prune;
 mod record;
+mod prune;
+mod failed_steps;
 mod exec;
+mod diff;
+mod jobs;
 mod before_stop;
+mod stop;
 mod successors;
 mod put;
+mod namespace;
 mod first_mount;
 mod given_secrets;
 mod secrets;
@@ -28,13 +32,9 @@ mod volumes;
 mod receive;
 mod ceded;
 mod unchangeable;
-mod jobs;
-mod stop;
-mod failed_steps;
 mod created_secrets;
 mod kept_secrets;
 mod hand_over;
-mod diff;
 
 use roadstead_core::reconcile::{Action, NamespaceSeen, Part, may_bind_disks};
 

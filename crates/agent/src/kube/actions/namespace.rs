@@ -8,9 +8,9 @@ use serde_json::json;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors;
-use crate::kube::object::labels::parse_epoch;
+use crate::kube::object::labels::{CLASS_MARK, HANDED_OVER, RECEIVING, parse_epoch};
 use crate::kube::object::managed_fields::MANAGER;
-use crate::kube::observe::namespace::{CLASS_MARK, HANDED_OVER, RECEIVING, namespace_body};
+use crate::kube::observe::namespace::namespace_body;
 use crate::kube::record::{self, Record, core_object};
 use crate::kube::requests::{call, call_opt};
 

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
+use crate::kube::drift::Drift;
+use crate::kube::errors;
 use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER, has_stop_fields};
 use crate::kube::object::rolling_update::Replace;
 use crate::kube::object::strategy::ended_rolling_update;
@@ -18,7 +20,6 @@ use crate::kube::observe::repairs::is_repair;
 use crate::kube::observe::switching::opens;
 use crate::kube::observe::unread::note_before_change;
 use crate::kube::requests::call_opt;
-use crate::kube::{Drift, errors};
 
 impl TenantWork<'_> {
     /// Applies the objects of a part that differ from their rendering. When all objects of the part are ready, prunes the old objects.

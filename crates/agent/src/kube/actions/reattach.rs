@@ -16,9 +16,10 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::{MOVE_MANAGER, MovingVolume};
 use crate::kube::disks::marks::MarkedDisk;
-use crate::kube::disks::{self, COPY_OF_ANNOTATION, DISK_ANNOTATION, Disk};
+use crate::kube::disks::{self, COPY_OF_ANNOTATION, Disk};
 use crate::kube::errors;
 use crate::kube::object::Extra;
+use crate::kube::object::labels::DISK_ANNOTATION;
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt};
 

@@ -11,13 +11,12 @@ use serde_json::{Value, json};
 use super::jobs::may_have_runs;
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::Drift;
+use crate::kube::drift::Drift;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
 use crate::kube::observe::old_pods::{awaits_collection, holding_quota, holding_volumes};
 use crate::kube::observe::ownership::may_delete;
-use crate::kube::observe::stop_blockers::has_only_lingering_pods;
-use crate::kube::record::{PartName, RecordedObject};
+use crate::kube::record::PartName;
 use crate::kube::store::ClusterState;
 
 /// How an object is stopped.
@@ -49,21 +48,6 @@ pub(crate) fn is_stop_over(intent: &TenantIntent, seen: &TenantSeen) -> bool {
 }
 
 impl TenantWork<'_> {
-    /// Returns the existing objects of a part that are rendered or recorded.
-    pub(super) fn existing(&self, part: Part) -> Vec<(ObjectId, LiveObject)> {
-        let rendered =
-            self.desired.rendered.iter().flat_map(|rendered| rendered.parts.get(&part)).flatten().map(|manifest| manifest.id.clone());
-        self.read(|cluster| {
-            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Vec::new() };
-            let recorded =
-                ns.recorded().into_iter().flat_map(|record| &record.objects).filter(|object| object.part == PartName::from(part));
-            let mut ids: Vec<ObjectId> = rendered.chain(recorded.map(RecordedObject::id)).collect();
-            ids.sort();
-            ids.dedup();
-            ids.into_iter().filter_map(|id| cluster.object(ns, &id).cloned().map(|live| (id, live))).collect()
-        })
-    }
-
     /// Whether an action has anything left to do. The core requests `Unroute` and `Stop` repeatedly until the tenant counts as stopped.
     pub(crate) fn has_work(&self, action: &Action) -> bool {
         match action {
@@ -219,15 +203,6 @@ impl TenantWork<'_> {
             self.delete_pod(&name, uid).await?;
         }
         Ok(())
-    }
-
-    /// Whether a workload is scaled to zero and has no pods left.
-    pub(super) fn has_ended(&self, id: &ObjectId, live: &LiveObject) -> bool {
-        let workload = id.to_string();
-        self.read(|cluster| match cluster.namespaces.get(&self.namespace) {
-            Some(ns) if ns.pods.values().any(|pod| *pod.owner == *workload) => has_only_lingering_pods(ns, &id.kind, &id.name, live),
-            Some(_) | None => live.stopped,
-        })
     }
 }
 

@@ -3,7 +3,6 @@
 //! The checks of a class refuse such a change between two versions. But a name may leave the class and return with other fields, and a
 //! hibernated tenant or an old copy skips the versions in between.
 
-use kube::api::{Patch, PatchParams};
 use roadstead_class::Manifest;
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
@@ -11,10 +10,7 @@ use tracing::info;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::errors::{self, REQUEST_TIMEOUT};
 use crate::kube::object::LiveObject;
-use crate::kube::object::managed_fields::MANAGER;
-use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::ownership::may_delete;
 
 impl TenantWork<'_> {
@@ -65,27 +61,5 @@ impl TenantWork<'_> {
             }
         }
         Ok(is_found)
-    }
-
-    /// Whether an object exists, and an immutable field keeps it from becoming like its rendering. Only the API server knows the defaults
-    /// of these fields, so a dry run decides.
-    pub(super) async fn is_unchangeable(&self, manifest: &Manifest) -> Result<bool, Failed> {
-        let (id, rendered) = (&manifest.id, self.rendered()?);
-        let body = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
-            check_object(cluster, ns, manifest, rendered, cluster.object(ns, id)?).err()?;
-            Some(body_to_apply(cluster, ns, rendered, manifest))
-        });
-        let Some(patch) = body.map(Patch::Apply) else { return Ok(false) };
-        let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
-        let params = PatchParams::apply(MANAGER).force().dry_run();
-        match tokio::time::timeout(REQUEST_TIMEOUT, api.patch(&id.name, &params, &patch)).await.map_err(|_| errors::timed_out(&what))? {
-            Ok(_) => Ok(false),
-            Err(kube::Error::Api(status)) if status.code == 422 => Ok(errors::immutable_advice(&status.message, &what).is_some()),
-            Err(error) => match errors::api_error(error, &what) {
-                Failed::Refused(_) => Ok(false),
-                later => Err(later),
-            },
-        }
     }
 }

@@ -4,12 +4,14 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 use roadstead_class::{ObjectId, Rendered};
+use roadstead_core::reconcile::Part;
 
 use super::writer::Writer;
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::object::LiveObject;
 use crate::kube::observe::namespace::namespace_of;
 use crate::kube::observe::repairs::is_repair;
+use crate::kube::record::{PartName, RecordedObject};
 use crate::kube::requests::call_opt;
 use crate::kube::store::ClusterState;
 
@@ -57,5 +59,20 @@ impl<'a> TenantWork<'a> {
 
     pub(crate) fn rendered(&self) -> Result<&Rendered, Failed> {
         self.desired.rendered.as_deref().map_err(|why| Failed::Refused(why.clone()))
+    }
+
+    /// Returns the existing objects of a part that are rendered or recorded.
+    pub(super) fn existing(&self, part: Part) -> Vec<(ObjectId, LiveObject)> {
+        let rendered =
+            self.desired.rendered.iter().flat_map(|rendered| rendered.parts.get(&part)).flatten().map(|manifest| manifest.id.clone());
+        self.read(|cluster| {
+            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Vec::new() };
+            let recorded =
+                ns.recorded().into_iter().flat_map(|record| &record.objects).filter(|object| object.part == PartName::from(part));
+            let mut ids: Vec<ObjectId> = rendered.chain(recorded.map(RecordedObject::id)).collect();
+            ids.sort();
+            ids.dedup();
+            ids.into_iter().filter_map(|id| cluster.object(ns, &id).cloned().map(|live| (id, live))).collect()
+        })
     }
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::stop_timers::StopTimers;
 use crate::interpreter::Failed;
-use crate::kube::Drift;
+use crate::kube::drift::Drift;
 use crate::kube::errors::{self, REQUEST_TIMEOUT};
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER};

@@ -7,14 +7,14 @@ use roadstead_core::id::Name;
 use roadstead_core::reconcile::Action;
 use roadstead_core::shared_storage::{Backing, VolumeFacts};
 
-use super::MoveSettings;
 use super::volumes::{self, MovingVolume};
-use crate::interpreter::{DesiredTenant, Failed, Interpreter};
+use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
+use crate::kube::cluster::KubeInterpreter;
 use crate::kube::observe::namespace::namespace_of;
 use crate::kube::record::Record;
 use crate::kube::requests::call;
-use crate::kube::{KubeInterpreter, disks, errors};
+use crate::kube::{disks, errors};
 
 impl KubeInterpreter {
     /// In the source: the list of volumes for the target. Disks that are reattached are protected from deletion before they are listed.
@@ -94,10 +94,6 @@ impl KubeInterpreter {
             facts.extend(Name::new(&name).ok().map(|name| VolumeFacts { name, bytes, backing }));
         }
         Ok(facts)
-    }
-
-    fn move_settings(&self) -> Result<&MoveSettings, Failed> {
-        self.shared.copies.as_ref().map(|copies| &copies.settings).ok_or_else(|| Failed::Refused(self.move_problem()))
     }
 
     /// The tenant's record, and all claims in its namespace.

@@ -13,12 +13,12 @@ use roadstead_core::id::TenantId;
 use tracing::{debug, info};
 
 use super::Copies;
-use super::manifests::{MOVER_NAMESPACE, MOVES_LABEL};
+use super::manifests::MOVER_NAMESPACE;
 use super::pods::CopyPods;
 use super::room::ROOM_ANNOTATION;
 use crate::interpreter::Failed;
 use crate::kube::actions::Writer;
-use crate::kube::object::labels::parse_tenant;
+use crate::kube::object::labels::{MOVES_LABEL, parse_tenant};
 use crate::kube::requests::call;
 
 /// How often the pods are checked even if no copy has ended, for example because a pod could not be deleted.

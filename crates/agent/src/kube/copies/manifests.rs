@@ -8,19 +8,14 @@ use serde_json::{Value, json};
 
 use super::layout::Group;
 use super::{MoveSettings, scheduling};
+use crate::kube::object::labels::{HOLDER_ANNOTATION, MOVES_LABEL};
 
-/// The start of every holder's name, and the name of the holders' PriorityClass.
-pub const HOLDER: &str = "roadstead-holder";
+pub use crate::kube::object::labels::HOLDER;
+
 /// Namespace of all movers.
 pub const MOVER_NAMESPACE: &str = "roadstead-movers";
 /// The start of the command of all these pods, which the admission policy checks.
 pub const COMMAND: [&str; 2] = ["roadstead", "mover"];
-/// The label that names the tenant of a holder or mover. This label does not make a pod a part of the tenant.
-pub(crate) const MOVES_LABEL: &str = "roadstead.dev/moves";
-/// Annotation with UIDs of pods, separated by commas. A namespace lists its holders. A mover lists the pods whose volumes it mounts.
-pub(crate) const HOLDER_ANNOTATION: &str = "roadstead.dev/holder";
-/// The key of the taint that a cordoned node has.
-pub(crate) const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 /// Where the mover finds the volumes, secrets and working files.
 pub const FOLDERS: [&str; 3] = ["/volumes", "/secrets", "/scratch"];
 /// What the mover may do as root: read, write and create files of any owner, mode and type.

@@ -12,11 +12,12 @@ use tokio::sync::watch;
 
 use super::MoveSettings;
 use super::layout::{Access, Follower, Group};
-use super::manifests::{self, HOLDER_ANNOTATION, Mounts};
+use super::manifests::{self, Mounts};
 use super::pods::{CopyPods, POLL_INTERVAL, has_ended, name_of, node_of, uid_of};
 use super::scheduling::tolerates;
 use crate::interpreter::Failed;
 use crate::kube::errors;
+use crate::kube::object::labels::HOLDER_ANNOTATION;
 use crate::kube::requests::call;
 use crate::kube::store::NamespaceState;
 use crate::mover_pod::protocol::MountedVolume;

@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::MOVE_MANAGER;
-use super::manifests::{HOLDER_ANNOTATION, MOVER_NAMESPACE, MOVES_LABEL};
+use super::manifests::MOVER_NAMESPACE;
 use crate::interpreter::Failed;
 use crate::kube::actions::Writer;
 use crate::kube::errors;
+use crate::kube::object::labels::{HOLDER_ANNOTATION, MOVES_LABEL};
 use crate::kube::object::pods::SlimPod;
 use crate::kube::record::core_object;
 use crate::kube::requests::{call, call_opt};

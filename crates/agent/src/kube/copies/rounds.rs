@@ -28,8 +28,9 @@ use super::{MoveSettings, choose_relay, guard, left_behind};
 use crate::copier::{Copier, CopyError, CopyPart, Monitor};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
+use crate::kube::cluster::KubeInterpreter;
+use crate::kube::errors;
 use crate::kube::observe::namespace::namespace_of;
-use crate::kube::{KubeInterpreter, errors};
 use crate::mover_pod::protocol::{SecretData, Start};
 
 /// How long a target collects further failures after a stream has failed. All streams of a mover fail together, and should continue together.

@@ -17,8 +17,9 @@ use super::layout::{Access, Follower, Group, groups, split_exclusive};
 use super::totals::{Meter, combine};
 use super::volumes::MovingVolume;
 use super::*;
-use crate::kube::Kind;
 use crate::kube::disks::Disk;
+use crate::kube::kind::Kind;
+use crate::kube::object::labels::RECEIVING;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::record::{Record, RecordedVolume};
 use crate::kube::store::Store;
@@ -254,7 +255,7 @@ fn only_volumes_that_the_tenant_has_not_used_receive_data() {
         store.change_namespace("acme", |ns| ns.pods = pod.iter().map(|pod| ("db".into(), pod.clone())).collect());
         guard::refusal(&store.read(), "acme", TenantId(7), Revision { index, ..Revision::default() })
     };
-    let receiving = || json!({crate::kube::observe::namespace::RECEIVING: "true"});
+    let receiving = || json!({RECEIVING: "true"});
     assert_eq!(refusal(receiving(), 0, Some(SlimPod { is_named_holder: true, ..SlimPod::default() })), None);
     assert_eq!(refusal(receiving(), 0, Some(SlimPod { lingers: true, ..SlimPod::default() })), None);
     assert!(refusal(json!({}), 0, None).unwrap().contains("was started here"));

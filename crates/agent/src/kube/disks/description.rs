@@ -11,9 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::marks::{original_policy, retained};
-
-/// The annotation of a claim that waits for a disk: a [`Disk`] as JSON.
-pub(crate) const DISK_ANNOTATION: &str = "roadstead.dev/awaited-disk";
+use crate::kube::object::labels::DISK_ANNOTATION;
 
 /// The fields of a PersistentVolume's spec that describe the disk.
 const SPEC_FIELDS: [&str; 6] = ["csi", "capacity", "accessModes", "volumeMode", "mountOptions", "nodeAffinity"];

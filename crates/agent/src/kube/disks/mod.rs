@@ -16,7 +16,7 @@ mod description;
 use roadstead_core::id::TenantId;
 use roadstead_core::reconcile::{DiskSeen, DisksSeen, sharers_of};
 
-pub(crate) use self::description::{DISK_ANNOTATION, Disk, backing};
+pub(crate) use self::description::{Disk, backing};
 use self::marks::MarkedDisk;
 use super::object::Extra;
 use super::observe::namespace::namespace_of;

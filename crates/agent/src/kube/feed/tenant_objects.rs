@@ -18,9 +18,10 @@ use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
 use super::LONGEST_PAUSE;
+use crate::kube::errors;
+use crate::kube::kind::Kind;
 use crate::kube::object::version;
 use crate::kube::store::{KindId, NAMESPACE, Served, Store};
-use crate::kube::{Kind, errors};
 use crate::watch_stream;
 
 /// Pause before the agent checks again whether the cluster serves a kind.

@@ -1,6 +1,23 @@
-//! Reads the values of Roadstead's labels.
+//! The labels, annotations and names by which the agent recognises objects, and the values of its labels.
 
 use roadstead_core::id::{Incarnation, Revision, TenantId};
+
+/// The annotation of a namespace whose volumes receive data from another cluster. The tenant has never run with these volumes.
+pub(crate) const RECEIVING: &str = "roadstead.dev/receiving";
+/// The annotation with the epoch in which the tenant was handed over to another cluster.
+pub(crate) const HANDED_OVER: &str = "roadstead.dev/handed-over";
+/// The annotation with the tenant's [`roadstead_core::reconcile::ClassMark`].
+pub(crate) const CLASS_MARK: &str = "roadstead.dev/class-changed";
+/// The start of every holder's name, and the name of the holders' PriorityClass.
+pub const HOLDER: &str = "roadstead-holder";
+/// The label that names the tenant of a holder or mover. This label does not make a pod a part of the tenant.
+pub(crate) const MOVES_LABEL: &str = "roadstead.dev/moves";
+/// Annotation with UIDs of pods, separated by commas. A namespace lists its holders. A mover lists the pods whose volumes it mounts.
+pub(crate) const HOLDER_ANNOTATION: &str = "roadstead.dev/holder";
+/// The key of the taint that a cordoned node has.
+pub(crate) const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+/// The annotation of a claim that waits for a disk: a [`crate::kube::disks::Disk`] as JSON.
+pub(crate) const DISK_ANNOTATION: &str = "roadstead.dev/awaited-disk";
 
 /// Reads a tenant id: 16 hexadecimal digits.
 pub(crate) fn parse_tenant(label: &str) -> Option<TenantId> {

@@ -1,20 +1,20 @@
 //! One Kubernetes object: the few facts that the agent keeps in memory.
 //!
-//! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `compare` (whether these fields match
-//! the rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `claim_size`, `forwarder`
-//! (the pod that may run while a tenant is stopped).
+//! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `compare` (whether these fields match the
+//! rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `forwarder` (the pod that may run
+//! while a tenant is stopped), this module, `strategy`, `claim_size`.
 
 pub(crate) mod labels;
 pub(crate) mod managed_fields;
 pub(crate) mod compare;
 pub(crate) mod ready;
 pub(crate) mod secrets;
-pub(crate) mod strategy;
 pub(crate) mod secret_texts;
 pub(crate) mod pods;
 pub(crate) mod rolling_update;
-pub(crate) mod claim_size;
 pub(crate) mod forwarder;
+pub(crate) mod strategy;
+pub(crate) mod claim_size;
 
 use kube::api::DynamicObject;
 use roadstead_class::{EPOCH_LABEL, TENANT_LABEL, pod_size, scales};
@@ -22,12 +22,11 @@ use roadstead_core::id::{Epoch, TenantId};
 use roadstead_core::resources::PodSize;
 use serde_json::Value;
 
-use self::labels::{parse_epoch, parse_tenant};
+use self::labels::{DISK_ANNOTATION, parse_epoch, parse_tenant};
 use self::managed_fields::{FieldNames, ManagedFields, has_stop_fields};
 use self::rolling_update::RollingUpdate;
 use self::secrets::SlimSecret;
-use super::Kind;
-use super::disks::DISK_ANNOTATION;
+use super::kind::Kind;
 
 /// Annotation of a changed ConfigMap or Secret: the pods that had started with its earlier data. `observe::unread` has the format.
 pub(crate) const READ_BY_ANNOTATION: &str = "roadstead.dev/read-by";
@@ -165,7 +164,7 @@ impl LiveObject {
                 "StatefulSet" => rolling_update::has_partition(&live),
                 _ => false,
             },
-            has_other_strategy: strategy::has_other(&kind.kind, &live),
+            has_other_strategy: rolling_update::has_other_strategy(&kind.kind, &live),
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
             read_by: live["metadata"]["annotations"][READ_BY_ANNOTATION].as_str().map(Box::from),
             extra,

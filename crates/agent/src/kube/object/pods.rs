@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
 use kube::ResourceExt;
 
-use crate::kube::copies::manifests::{CORDON_TAINT, HOLDER, MOVES_LABEL};
+use super::labels::{CORDON_TAINT, HOLDER, MOVES_LABEL};
 
 /// Facts about a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -105,6 +105,19 @@ pub(crate) fn keeps_old_pods(set: &Value) -> bool {
     keeps_any_old_pod(set) && (has_gone_back || status["updatedReplicas"].as_u64().unwrap_or(0) == 0)
 }
 
+/// The field of `spec` that has a workload's strategy, and the strategy other than rolling updates.
+pub(super) fn other_strategy(kind: &str) -> Option<(&'static str, &'static str)> {
+    match kind {
+        "Deployment" => Some(("strategy", "Recreate")),
+        "StatefulSet" => Some(("updateStrategy", "OnDelete")),
+        _ => None,
+    }
+}
+
+pub(super) fn has_other_strategy(kind: &str, body: &Value) -> bool {
+    other_strategy(kind).is_some_and(|(field, other)| body["spec"][field]["type"] == other)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -12,18 +12,13 @@ use roadstead_class::{GeneratedValue, SecretPlan};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::secrets::{Hashes, body, hash, hashes};
+use super::secrets::{Hashes, body, hash, hashes, is_text};
 
 /// The annotation, as in `url,user:HASH`.
 pub(crate) const ANNOTATION: &str = "roadstead.dev/texts";
 
 /// The generated data of secrets by name, in the encoding of the API server.
 pub(crate) type Generated = BTreeMap<String, Value>;
-
-/// Whether the annotation lists a key as a text.
-pub(crate) fn is_text(annotation: Option<&str>, key: &str) -> bool {
-    annotation.and_then(|annotation| annotation.split_once(':')).is_some_and(|(keys, _)| keys.split(',').any(|other| other == key))
-}
 
 /// The data of a Secret without its texts.
 pub(crate) fn generated_part(secret: Secret) -> Value {

@@ -45,7 +45,7 @@ impl SlimSecret {
     /// One hash for all values except the texts, which may change.
     pub(crate) fn digest_without_texts(&self) -> String {
         let mut hashes = self.hashes.clone();
-        hashes.retain(|key, _| !super::secret_texts::is_text(self.texts.as_deref(), key));
+        hashes.retain(|key, _| !is_text(self.texts.as_deref(), key));
         digest(&hashes)
     }
 }
@@ -135,6 +135,11 @@ fn uses(value: &Value, secret: &str) -> bool {
         Value::Array(items) => items.iter().any(|item| uses(item, secret)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
     }
+}
+
+/// Whether [`SlimSecret::texts`] lists a key.
+pub(crate) fn is_text(annotation: Option<&str>, key: &str) -> bool {
+    annotation.and_then(|annotation| annotation.split_once(':')).is_some_and(|(keys, _)| keys.split(',').any(|other| other == key))
 }
 
 #[cfg(test)]

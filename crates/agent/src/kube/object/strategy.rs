@@ -4,32 +4,19 @@
 //! refuses them together with the new strategy.
 
 use roadstead_class::Manifest;
-use serde_json::Value;
 
 use super::LiveObject;
-
-/// The field of `spec` that has a workload's strategy, and the strategy other than rolling updates.
-fn other_strategy(kind: &str) -> Option<(&'static str, &'static str)> {
-    match kind {
-        "Deployment" => Some(("strategy", "Recreate")),
-        "StatefulSet" => Some(("updateStrategy", "OnDelete")),
-        _ => None,
-    }
-}
-
-pub(super) fn has_other(kind: &str, body: &Value) -> bool {
-    other_strategy(kind).is_some_and(|(field, other)| body["spec"][field]["type"] == other)
-}
+use super::rolling_update::{has_other_strategy, other_strategy};
 
 /// The field of the strategy, if a manifest ends the rolling updates of an existing workload.
 pub(crate) fn ended_rolling_update(manifest: &Manifest, live: &LiveObject) -> Option<&'static str> {
     let (kind, (field, _)) = (&manifest.id.kind, other_strategy(&manifest.id.kind)?);
-    (has_other(kind, &manifest.body) && !has_other(kind, &live.managed.to_value())).then_some(field)
+    (has_other_strategy(kind, &manifest.body) && !has_other_strategy(kind, &live.managed.to_value())).then_some(field)
 }
 
 /// The field of the strategy, if a manifest no longer names the other strategy that the agent has set. The patch that set it owns it too, so
 /// an apply without a strategy would keep it.
 pub(crate) fn dropped(manifest: &Manifest, live: &LiveObject) -> Option<&'static str> {
     let (kind, (field, _)) = (&manifest.id.kind, other_strategy(&manifest.id.kind).filter(|_| live.has_other_strategy)?);
-    (manifest.body["spec"][field]["type"].is_null() && has_other(kind, &live.managed.to_value())).then_some(field)
+    (manifest.body["spec"][field]["type"].is_null() && has_other_strategy(kind, &live.managed.to_value())).then_some(field)
 }

@@ -8,15 +8,12 @@ use roadstead_class::{Manifest, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
-use super::differences::check_object;
+use super::body::{check_body, own_body};
 use super::switching::{keep_backend, keep_open_for_service};
-use super::unescaped::kept_body;
 use super::{old_pods, quota_fit};
 use crate::kube::copies::room::Room;
-use crate::kube::object::Extra;
-use crate::kube::object::LiveObject;
 use crate::kube::object::compare::nano;
-use crate::kube::object::{secrets, strategy};
+use crate::kube::object::{Extra, LiveObject};
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The number of billionths in a whole unit.
@@ -31,40 +28,26 @@ pub(crate) fn desired_body<'a>(
     rendered: &'a Rendered,
     manifest: &'a Manifest,
 ) -> Cow<'a, Value> {
-    let hashes = |name: &str| secret_hashes(cluster, ns, name);
-    let mut body = secrets::with_restarts(kept_body(cluster, ns, rendered, manifest).unwrap_or(&manifest.body), rendered, &hashes);
+    let mut body = routed_body(cluster, ns, rendered, manifest);
     if manifest.id.kind == "ResourceQuota" {
         let (claims, bytes) = detached(cluster, ns, rendered);
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
         keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
     }
+    body
+}
+
+/// The [`own_body`], in which routes and network policies still lead to the pods that serve.
+fn routed_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Rendered, manifest: &'a Manifest) -> Cow<'a, Value> {
+    let mut body = own_body(cluster, ns, rendered, manifest);
     if manifest.id.kind == "NetworkPolicy" {
         keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
     }
     if matches!(manifest.id.kind.as_str(), "Ingress" | "HTTPRoute") {
         keep_backend(&mut body, cluster, ns, rendered, &manifest.id);
     }
-    if let Some(field) = cluster.object(ns, &manifest.id).and_then(|live| strategy::dropped(manifest, live)) {
-        body.to_mut()["spec"][field]["type"] = "RollingUpdate".into();
-    }
-    if manifest.id.kind == "Job"
-        && is_skipped(cluster, ns, manifest)
-        && let Some(spec) = body.to_mut()["spec"].as_object_mut()
-    {
-        spec.insert("completions".to_owned(), 0.into());
-        // These fields must not exceed the number of completions.
-        spec.retain(|field, _| field != "successPolicy" && field != "maxFailedIndexes");
-    }
     body
-}
-
-/// Whether a Job must not run. If the record was deleted, only the Job itself shows this. The completions of an `Indexed` Job can change, so
-/// its class may have set them to zero.
-fn is_skipped(cluster: &ClusterState, ns: &NamespaceState, job: &Manifest) -> bool {
-    let was_skipped = |live: &LiveObject| live.managed.to_value()["spec"]["completions"] == 0;
-    ns.recorded().is_some_and(|record| record.skips(job))
-        || job.body["spec"]["completionMode"] != "Indexed" && cluster.object(ns, &job.id).is_some_and(was_skipped)
 }
 
 /// Returns the number and the total bytes of detached claims. The class has dropped the volumes of these claims, but the tenant keeps the
@@ -115,7 +98,7 @@ fn is_updating(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered)
         || old_pods::prunable(cluster, ns, Part::Workloads, rendered).next().is_some() || old_pods::are_kept(cluster, ns, rendered);
     let is_done = |manifest: &Manifest| {
         let live = cluster.object(ns, &manifest.id).filter(|live| live.not_ready.is_none());
-        live.is_some_and(|live| check_object(cluster, ns, manifest, rendered, live).is_ok())
+        live.is_some_and(|live| check_body(&routed_body(cluster, ns, rendered, manifest), cluster, ns, manifest, rendered, live).is_ok())
     };
     has_pods && (has_old() || !rendered.part(Part::Workloads).all(is_done))
 }
@@ -126,14 +109,5 @@ fn raise_quota(quota: &mut Cow<'_, Value>, room: Room) {
         let Some(hard) = quota["spec"]["hard"].get(name).and_then(nano) else { continue };
         let sum = hard / (NANO / 1000) + more;
         quota.to_mut()["spec"]["hard"][name] = if sum % 1000 == 0 { (sum / 1000).to_string() } else { format!("{sum}m") }.into();
-    }
-}
-
-/// The hashes of the values of an existing secret.
-pub(super) fn secret_hashes(cluster: &ClusterState, ns: &NamespaceState, name: &str) -> Option<secrets::Hashes> {
-    let kind = cluster.kind_of("v1", "Secret")?;
-    match &ns.objects.get(&kind)?.get(name)?.extra {
-        Extra::Secret(slim) => Some(slim.hashes.clone()),
-        Extra::Nothing | Extra::Claim { .. } => None,
     }
 }

@@ -1,47 +1,19 @@
 //! Checks whether existing objects match their rendering.
 
-use roadstead_class::{CededField, EPOCH_LABEL, Manifest, Rendered, SecretPlan, SecretSource, adjusted_paths, cede, has_field};
+use roadstead_class::{EPOCH_LABEL, Manifest, Rendered, SecretPlan, SecretSource, cede};
 use roadstead_core::intent::Role;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
-use super::desired::{desired_body, secret_hashes};
+use super::body::{ceded, check_body};
+use super::desired::desired_body;
 use super::namespace::namespace_body;
-use super::quota_fit::must_shrink;
+use super::unescaped::secret_hashes;
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::compare::{Ceded, matches_rendering};
 use crate::kube::object::secrets::{self, SlimSecret};
 use crate::kube::object::{Extra, LiveObject, secret_texts};
 use crate::kube::store::{ClusterState, NamespaceState};
-
-/// Returns the paths of an object's fields that the class cedes to other managers. While the agent keeps the object stopped, the result
-/// omits the fields that the agent has set to stop it. It also omits `resources` that no longer fit the tenant's quota, and fields
-/// that [`awaits_first_value`].
-fn ceded<'a>(
-    cluster: &ClusterState,
-    ns: &NamespaceState,
-    rendered: &'a Rendered,
-    manifest: &Manifest,
-    live: &LiveObject,
-) -> Vec<&'a [String]> {
-    if live.managed.is_empty() || rendered.ceded.is_empty() {
-        return Vec::new();
-    }
-    let stops = |path: &[String]| live.held_stopped && (path == ["spec", "replicas"] || path == ["spec", "suspend"]);
-    let shrinks = |path: &[String]| path.iter().any(|step| step == "resources") && must_shrink(cluster, ns, rendered, manifest, live);
-    let fields = rendered.ceded_of(&manifest.id).filter(|field| !awaits_first_value(ns, manifest, field, live));
-    fields.map(|ceded| ceded.path.as_slice()).filter(|path| !stops(path) && !shrinks(path)).collect()
-}
-
-/// Whether a ceded field still has the value of a version that did not cede it, as after an undo. It then gets the class's value once.
-/// Replicas are only raised: a tenant that gets an autoscaler needs the pods that it has.
-pub(crate) fn awaits_first_value(ns: &NamespaceState, manifest: &Manifest, field: &CededField, live: &LiveObject) -> bool {
-    if ns.recorded().and_then(|record| record.ceded.as_ref()).is_none_or(|ceded| ceded.contains(&field.to_string())) {
-        return false;
-    }
-    let (managed, replicas) = (live.managed.to_value(), |body: &Value| body["spec"]["replicas"].as_u64().unwrap_or(1));
-    has_field(&managed, &field.path) && (field.path != ["spec", "replicas"] || replicas(&managed) < replicas(&manifest.body))
-}
 
 /// Returns the body to apply: the desired body, in which the ceded fields of an existing object keep their values.
 pub(crate) fn body_to_apply(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, manifest: &Manifest) -> Value {
@@ -76,12 +48,7 @@ pub(crate) fn check_object(
     rendered: &Rendered,
     live: &LiveObject,
 ) -> Result<(), String> {
-    let body = desired_body(cluster, ns, rendered, manifest);
-    let adjusted = adjusted_paths(manifest);
-    let mut ceded = ceded(cluster, ns, rendered, manifest, live);
-    ceded.extend(adjusted.iter().map(Vec::as_slice));
-    matches_rendering(&body, &live.managed, Ceded::new(&ceded)).map_err(|difference| difference.to_string())?;
-    if live.held_stopped { Err("the fields that keep it stopped".to_owned()) } else { Ok(()) }
+    check_body(&desired_body(cluster, ns, rendered, manifest), cluster, ns, manifest, rendered, live)
 }
 
 /// Whether a secret differs from its plan. Generated values are not compared.

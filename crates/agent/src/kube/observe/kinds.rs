@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use roadstead_class::Rendered;
 
 use crate::interpreter::Failed;
+use crate::kube::errors;
 use crate::kube::feed::cluster_objects::LISTS;
+use crate::kube::kind::{Kind, REQUIRED_KINDS};
 use crate::kube::record::api_group;
 use crate::kube::store::{ClusterState, NamespaceState, Served};
-use crate::kube::{Kind, REQUIRED_KINDS, errors};
 
 /// Checks that all required kinds were listed: kinds that any tenant may have, and kinds that may start pods.
 ///

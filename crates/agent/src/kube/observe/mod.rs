@@ -3,46 +3,48 @@
 //! The store may be out of date. Therefore a tenant, volume or secret only counts as lost, absent or stopped after the API server has
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
-//! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `switching`, `quota_fit`, `desired`
-//! (the desired objects), `unescaped`, `unread`, `differences`, `given`, `stop_blockers`, `repairs`, `routes`, `old_pods`,
-//! `failed_pods`, `stop_risks`, `jobs`, `parts`, this module (the whole tenant).
+//! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `old_pods`, `quota_fit`,
+//! `unescaped`, `body` (one object), `switching`, `desired` (the desired objects), `differences`, `given`, `repairs`, `unread`,
+//! `failed_pods`, `jobs`, `stop_blockers`, `stop_risks`, `routes`, `proof`, `comparison` (volumes), `parts`, this module (the whole
+//! tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
 pub(crate) mod ownership;
-pub(crate) mod switching;
+pub(crate) mod old_pods;
 mod quota_fit;
+mod unescaped;
+pub(crate) mod body;
+pub(crate) mod switching;
 pub(crate) mod desired;
 pub(crate) mod differences;
 pub(crate) mod given;
-pub(crate) mod stop_blockers;
 pub(crate) mod repairs;
-mod unescaped;
 pub(crate) mod unread;
-mod routes;
-pub(crate) mod old_pods;
 pub(crate) mod failed_pods;
-pub(crate) mod stop_risks;
 pub(crate) mod jobs;
-mod parts;
+pub(crate) mod stop_blockers;
+pub(crate) mod stop_risks;
+mod routes;
 pub(super) mod proof;
+mod comparison;
+mod parts;
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
-use roadstead_class::{Rendered, SecretPlan, SecretSource};
-use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
-use roadstead_core::intent::{Role, VolumeIntent};
+use roadstead_class::{Rendered, SecretPlan};
+use roadstead_core::id::{Name, TenantId};
+use roadstead_core::intent::Role;
 use roadstead_core::migration::{Side, Stage};
 use roadstead_core::observed::RISKY_STOP;
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
+use self::comparison::Comparison;
 use self::namespace::observe_namespace;
-use self::ownership::was_created_for;
+use self::repairs::rendering_hash;
 use self::stop_blockers::stop_blocker;
-use super::Drift;
-use super::object::claim_size::ClaimSize;
-use super::object::{Extra, LiveObject};
+use super::drift::Drift;
+use super::object::Extra;
 use super::record::{Record, core_object};
 use super::store::{ClusterState, Confirmed, Lookup, NO_NAMESPACE_VALID, NamespaceState, RESULT_VALID};
 use crate::given_secrets;
@@ -154,18 +156,6 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     if comparison.lookups.is_empty() { Ok(seen) } else { Err(comparison.lookups) }
 }
 
-/// A hash of everything that a tenant is compared with: its rendering, and the originals of its copied secrets.
-fn rendering_hash(cluster: &ClusterState, rendered: &Rendered) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    rendered.digest.hash(&mut hasher);
-    for plan in &rendered.secrets {
-        if let SecretSource::Copy { from } = &plan.source {
-            cluster.templates.get(from).hash(&mut hasher);
-        }
-    }
-    hasher.finish()
-}
-
 /// Whether the API server has confirmed that a namespace does not exist. The confirmation is only requested if the absence would be
 /// reported: as an absent or stopped tenant, or as lost volumes.
 fn is_namespace_absent(cluster: &ClusterState, desired: &DesiredTenant, namespace: &str) -> Result<bool, Vec<Lookup>> {
@@ -198,86 +188,5 @@ fn parts_without_namespace(desired: &DesiredTenant) -> BTreeMap<Part, PartSeen> 
             };
             Part::ALL.into_iter().filter(is_empty).map(|part| (part, PartSeen::Ready)).collect()
         }
-    }
-}
-
-/// The comparison of one tenant.
-struct Comparison<'a> {
-    cluster: &'a ClusterState,
-    ns: &'a NamespaceState,
-    rendered: Option<&'a Rendered>,
-    /// Lookups that the API server must answer first.
-    lookups: Vec<Lookup>,
-    namespace: &'a str,
-    tenant: TenantId,
-    drift: Drift,
-}
-
-impl Comparison<'_> {
-    /// Returns the names of the tenant's volumes with the names of their claims: volumes with a UID in the intent, rendered volumes and
-    /// recorded volumes.
-    fn claims(&self, known: &[VolumeIntent]) -> BTreeMap<Name, String> {
-        let known = known.iter().filter(|volume| volume.uid.is_some()).map(|volume| (volume.name.clone(), volume.name.to_string()));
-        let recorded = self.ns.recorded().into_iter().flat_map(|record| &record.volumes);
-        let recorded = recorded.filter_map(|(name, volume)| Some((Name::new(name).ok()?, volume.claim.clone())));
-        let rendered = self.rendered.iter().flat_map(|rendered| &rendered.volumes);
-        known.chain(rendered.map(|(name, claim)| (name.clone(), claim.id.name.clone()))).chain(recorded).collect()
-    }
-
-    fn claim(&self, name: &str) -> Option<&LiveObject> {
-        let kind = self.cluster.kind_of("v1", "PersistentVolumeClaim")?;
-        self.ns.objects.get(&kind)?.get(name)
-    }
-
-    /// The sizes of a rendered volume's claim.
-    fn claim_size(&self, volume: &Name) -> Option<ClaimSize> {
-        ClaimSize::of(self.claim(&self.rendered?.volumes.get(volume)?.id.name)?)
-    }
-
-    /// Finds volumes that are smaller than their size in the intent. If a claim must request another size, `seen` gets the volume's real
-    /// size, so that the core orders the change.
-    fn compare_sizes(&self, volumes: &[VolumeIntent], seen: &mut TenantSeen) {
-        for VolumeIntent { name, size, .. } in volumes {
-            let (Some(claim), Some(VolumeSeen::Present { bytes, .. })) = (self.claim_size(name), seen.volumes.get_mut(name)) else {
-                continue;
-            };
-            if claim.must_request(size.0) {
-                *bytes = claim.bytes;
-            }
-            if claim.reached() < size.0 {
-                seen.short_volumes.push((name.clone(), claim.reached()));
-            }
-        }
-    }
-
-    /// Compares a volume. `recorded` is the volume's UID in the record, and `known` its UID in the intent. If both are `None`, the claim
-    /// only belongs to the volume if it was created for the tenant in `epoch`.
-    fn volume(&self, claim: &str, recorded: Option<&str>, known: Option<VolumeUid>, epoch: Option<Epoch>) -> Result<VolumeSeen, Lookup> {
-        let live = self.claim(claim);
-        let was_created = |live: &LiveObject| epoch.is_none_or(|epoch| was_created_for(live, self.tenant, epoch));
-        if recorded.is_none() && known.is_none() && !live.is_some_and(was_created) {
-            return Ok(VolumeSeen::NeverCreated);
-        }
-        match live.map(|live| (&live.extra, live.uid.parse::<VolumeUid>(), &*live.uid)) {
-            Some((Extra::Claim { bytes, requested, lost: false, .. }, Ok(uid), text))
-                if recorded.is_none_or(|recorded| recorded == text) && known.is_none_or(|known| known == uid) =>
-            {
-                if live.is_some_and(|live| live.deleting) {
-                    return Ok(VolumeSeen::Deleting { uid });
-                }
-                // While the volume grows, return the size in the claim's request, so that the core does not order the growth again.
-                return Ok(VolumeSeen::Present { bytes: *bytes.max(requested), uid });
-            }
-            None | Some(_) => {}
-        }
-        let lookup = self.lookup("PersistentVolumeClaim", claim);
-        match self.cluster.lookups.confirm(&lookup, live, RESULT_VALID) {
-            Confirmed::AsSeen => Ok(VolumeSeen::Lost),
-            Confirmed::Unseen | Confirmed::NotYet => Err(lookup),
-        }
-    }
-
-    fn lookup(&self, kind: &'static str, name: &str) -> Lookup {
-        Lookup { tenant: self.tenant, namespace: self.namespace.to_owned(), kind, name: name.to_owned() }
     }
 }

@@ -7,18 +7,12 @@ use serde_json::{Value, json};
 
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::compare::{Ceded, matches_rendering};
+use crate::kube::object::labels::{CLASS_MARK, HANDED_OVER, RECEIVING};
 use crate::kube::record::PLAN;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The label that the API server adds to every namespace.
 const NAME_OF_NAMESPACE: &str = "kubernetes.io/metadata.name";
-
-/// The annotation of a namespace whose volumes receive data from another cluster. The tenant has never run with these volumes.
-pub(crate) const RECEIVING: &str = "roadstead.dev/receiving";
-/// The annotation with the epoch in which the tenant was handed over to another cluster.
-pub(crate) const HANDED_OVER: &str = "roadstead.dev/handed-over";
-/// The annotation with the tenant's [`roadstead_core::reconcile::ClassMark`].
-pub(crate) const CLASS_MARK: &str = "roadstead.dev/class-changed";
 
 /// The name of a tenant's namespace. The name depends only on the tenant and not on labels, because a copy of a namespace has the same
 /// labels.

@@ -6,15 +6,15 @@ use roadstead_core::intent::Role;
 use roadstead_core::migration::Stage;
 use roadstead_core::reconcile::{Part, PartSeen};
 
+use super::comparison::Comparison;
 use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_hash, secret_differs};
-use super::failed_pods;
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, was_generated};
 use super::stop_blockers::is_vanished_recorded;
-use super::{Comparison, given, jobs, old_pods};
+use super::{failed_pods, given, jobs, old_pods};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
-use crate::kube::Drift;
+use crate::kube::drift::Drift;
 use crate::kube::object::{Extra, secrets};
 use crate::kube::record::ceded_fields;
 use crate::kube::store::{Confirmed, RESULT_VALID, Served};

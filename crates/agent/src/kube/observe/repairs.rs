@@ -3,12 +3,12 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::PoisonError;
 
+use roadstead_class::{Rendered, SecretSource};
 use roadstead_core::intent::Role;
 use roadstead_core::reconcile::{Part, PartSeen, TenantSeen};
 
 use super::desired::desired_body;
 use super::old_pods::holding_volumes;
-use super::rendering_hash;
 use crate::interpreter::DesiredTenant;
 use crate::kube::store::{ClusterState, DesiredKey, NamespaceState};
 
@@ -36,4 +36,16 @@ pub(crate) fn is_repair(cluster: &ClusterState, namespace: &str, desired: &Desir
     let Some(ns) = cluster.namespaces.get(namespace) else { return false };
     let matched = *ns.matched.lock().unwrap_or_else(PoisonError::into_inner);
     matched.is_some() && matched == desired_key(cluster, ns, desired)
+}
+
+/// A hash of everything that a tenant is compared with: its rendering, and the originals of its copied secrets.
+pub(super) fn rendering_hash(cluster: &ClusterState, rendered: &Rendered) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    rendered.digest.hash(&mut hasher);
+    for plan in &rendered.secrets {
+        if let SecretSource::Copy { from } = &plan.source {
+            cluster.templates.get(from).hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }

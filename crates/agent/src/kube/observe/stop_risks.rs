@@ -6,8 +6,8 @@ use roadstead_core::reconcile::Part;
 use super::old_pods::is_serving;
 use super::stop_blockers::foreign_work;
 use super::{quota_fit, unread};
-use crate::kube::copies::manifests::CORDON_TAINT;
 use crate::kube::object::LiveObject;
+use crate::kube::object::labels::CORDON_TAINT;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The first reason for which a move should not stop a tenant.

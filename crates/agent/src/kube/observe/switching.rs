@@ -7,7 +7,7 @@ use roadstead_class::{Manifest, ObjectId, Rendered, scales};
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
-use super::differences::check_object;
+use super::body::{check_body, own_body};
 use super::old_pods::is_serving;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -62,7 +62,8 @@ fn outgoing_services(cluster: &ClusterState, ns: &NamespaceState, rendered: &Ren
     let stale: Vec<ObjectId> = ns.recorded().into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).collect();
     let own = || rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
     let is_ready = |it: &Manifest| {
-        cluster.object(ns, &it.id).is_some_and(|live| live.not_ready.is_none() && check_object(cluster, ns, it, rendered, live).is_ok())
+        let live = cluster.object(ns, &it.id).filter(|live| live.not_ready.is_none());
+        live.is_some_and(|live| check_body(&own_body(cluster, ns, rendered, it), cluster, ns, it, rendered, live).is_ok())
     };
     if stale.is_empty() || own().filter(|workload| selects(&successor.body, &workload.body)).all(is_ready) {
         return Vec::new();

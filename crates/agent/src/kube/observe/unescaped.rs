@@ -7,9 +7,9 @@ use roadstead_class::{ESCAPED_ANNOTATION, Manifest, Rendered, adjusted_paths};
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
-use super::desired::secret_hashes;
+use crate::kube::object::Extra;
 use crate::kube::object::compare::{Ceded, matches_rendering};
-use crate::kube::object::secrets::with_restarts;
+use crate::kube::object::secrets::{self, with_restarts};
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The body without escapes, if the existing object must keep it.
@@ -44,6 +44,15 @@ pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
         "{id}: Kubernetes expands `$(NAME)` or `$$` in a value of the tenant, which may reveal a secret; the next change of the pods \
          corrects this, and so does hibernating and waking the tenant"
     ))
+}
+
+/// The hashes of the values of an existing secret.
+pub(super) fn secret_hashes(cluster: &ClusterState, ns: &NamespaceState, name: &str) -> Option<secrets::Hashes> {
+    let kind = cluster.kind_of("v1", "Secret")?;
+    match &ns.objects.get(&kind)?.get(name)?.extra {
+        Extra::Secret(slim) => Some(slim.hashes.clone()),
+        Extra::Nothing | Extra::Claim { .. } => None,
+    }
 }
 
 #[cfg(test)]

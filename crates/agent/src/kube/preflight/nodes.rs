@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::admission::Admission;
 use crate::interpreter::Failed;
 use crate::inventory::AUTOSCALER_STATUS;
-use crate::kube::copies::manifests::CORDON_TAINT;
+use crate::kube::object::labels::CORDON_TAINT;
 use crate::kube::requests::{call, call_opt};
 
 /// What a pod needs of its node.

@@ -15,15 +15,16 @@ use kube::api::DynamicObject;
 use roadstead_core::id::TenantId;
 use tokio::sync::Notify;
 
-pub(crate) use self::lookup::{Confirmed, Lookup, NO_NAMESPACE_VALID, POD, RESULT_VALID};
-pub(crate) use self::state::{Attachment, ClusterState, DesiredKey, KindId, NamespaceState, Served};
 use self::state::{KindState, NamespaceObject};
-use super::Kind;
 use super::disks::marks::MarkedDisk;
+use super::kind::Kind;
 use super::object::managed_fields::FieldNames;
 use super::object::{LiveObject, version};
 use super::record::{self, Record};
 use crate::interpreter::Changes;
+
+pub(crate) use self::lookup::{Confirmed, Lookup, NO_NAMESPACE_VALID, POD, RESULT_VALID};
+pub(crate) use self::state::{Attachment, ClusterState, DesiredKey, KindId, NamespaceState, Served};
 
 /// The kind Namespace, which is always added first.
 pub(crate) const NAMESPACE: KindId = 0;

@@ -10,16 +10,14 @@ use roadstead_core::reconcile::{ClassMark, TenantSeen};
 
 use super::lookup::LookupResults;
 use super::unapplied::Unapplied;
-use crate::kube::Kind;
-use crate::kube::copies::manifests::HOLDER_ANNOTATION;
 use crate::kube::copies::room::{ROOM_ANNOTATION, Room};
 use crate::kube::disks::marks::MarkedDisk;
-use crate::kube::object::labels::{parse_epoch, parse_tenant};
+use crate::kube::kind::Kind;
+use crate::kube::object::labels::{CLASS_MARK, HANDED_OVER, HOLDER_ANNOTATION, RECEIVING, parse_epoch, parse_tenant};
 use crate::kube::object::managed_fields::FieldNames;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secrets::SlimSecret;
 use crate::kube::object::{Extra, LiveObject};
-use crate::kube::observe::namespace::{CLASS_MARK, HANDED_OVER, RECEIVING};
 use crate::kube::record::{Record, VanishedPod, api_group};
 
 /// An index into [`ClusterState::kinds`]. Zero is Namespace.

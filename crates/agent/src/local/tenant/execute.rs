@@ -1,10 +1,9 @@
 //! Carries out actions in a tenant's folder. The agent may end at any point: the next agent continues from the files that exist.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use rand::RngExt;
 use roadstead_class::{Rendered, SecretPlan, SecretSource, StopStep};
@@ -13,13 +12,15 @@ use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::reconcile::{ClassMark, Part, recorded_by_claim};
 use roadstead_mover::VolumePath;
 
+use super::observe::digest;
 use super::{IDENTITIES, Tenant, VOLUME_FILE, VOLUME_PREFIX, folder_identity, log, routes};
 use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::folders::{make_writable, mount_inside};
 use crate::local::process::{Process, Program};
 use crate::local::record::{self, Record, Started, Volume, write_whole};
-use crate::local::{remove_folder, secrets};
+use crate::local::remove_folder;
+use crate::local::secrets::{self, has_keys};
 
 /// The default of Kubernetes for the time between SIGTERM and SIGKILL.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
@@ -364,11 +365,6 @@ fn remove(path: &Path) -> io::Result<()> {
     removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// Whether a secret has all keys that are generated for it.
-pub(super) fn has_keys(folder: &Path, keys: &BTreeMap<String, u32>) -> bool {
-    secrets::read(folder).is_ok_and(|contents| keys.keys().all(|key| contents.contains_key(key)))
-}
-
 /// The size of a volume in the intent, in bytes.
 fn size_of(intent: &TenantIntent, name: &Name) -> u64 {
     intent.volumes.iter().find(|volume| volume.name == *name).map_or(0, |volume| volume.size.0)
@@ -380,13 +376,4 @@ fn grace_period(rendered: &Rendered, workload: &str) -> Duration {
     let seconds = manifests.find_map(|manifest| manifest.body["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_u64());
     let of_class = rendered.stop_within.map(|within| Duration::from_millis(within.0));
     seconds.map(Duration::from_secs).or(of_class).unwrap_or(GRACE_PERIOD)
-}
-
-/// A digest of the manifests of a part.
-pub(super) fn digest(rendered: &Rendered, part: Part) -> String {
-    let mut hasher = blake3::Hasher::new();
-    for manifest in rendered.part(part) {
-        hasher.update(manifest.body.to_string().as_bytes());
-    }
-    hasher.finalize().to_hex().to_string()
 }

@@ -4,9 +4,8 @@
 //! generated key, but neither a text nor a given secret overwrites its value.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fs, io};
 
 use roadstead_class::{SecretPlan, SecretSource};
 use roadstead_core::intent::Role;
@@ -16,7 +15,7 @@ use super::Tenant;
 use crate::given_secrets::{self, Change, Existing};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::local::record::write_whole;
-use crate::local::secrets;
+use crate::local::secrets::{self, has_keys};
 
 /// The generated keys, by the name of their secret.
 type GeneratedKeys = BTreeMap<String, BTreeSet<String>>;
@@ -68,7 +67,7 @@ impl Tenant {
         let generated = self.with_new_generated_keys(plans).unwrap_or_else(|| self.generated_keys());
         let lacks_key = |name: &String| {
             let mut own = plans.iter().filter(|plan| plan.manifest.id.name == *name);
-            own.any(|plan| matches!(&plan.source, SecretSource::Generate { keys } if !super::execute::has_keys(&self.secret(name), keys)))
+            own.any(|plan| matches!(&plan.source, SecretSource::Generate { keys } if !has_keys(&self.secret(name), keys)))
         };
         let is_lost = |name: &&String| self.record.secrets.contains(name) && (!self.secret(name).is_dir() || lacks_key(name));
         let Some(name) = generated.keys().find(is_lost) else {

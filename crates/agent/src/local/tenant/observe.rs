@@ -8,12 +8,11 @@ use roadstead_core::id::{Name, VolumeUid};
 use roadstead_core::intent::{Role, TenantIntent};
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
-use super::execute::{digest, has_keys};
 use super::{Findings, Tenant, original, routes};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::local::process::{Health, Program};
-use crate::local::secrets;
+use crate::local::secrets::{self, has_keys};
 
 impl Tenant {
     /// Compares what exists with the desired state. Without `desired`, only returns what exists.
@@ -178,4 +177,13 @@ impl Tenant {
         }
         PartSeen::Ready
     }
+}
+
+/// A digest of the manifests of a part.
+pub(super) fn digest(rendered: &Rendered, part: Part) -> String {
+    let mut hasher = blake3::Hasher::new();
+    for manifest in rendered.part(part) {
+        hasher.update(manifest.body.to_string().as_bytes());
+    }
+    hasher.finalize().to_hex().to_string()
 }

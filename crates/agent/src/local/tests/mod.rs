@@ -3,15 +3,20 @@
 mod copy;
 mod folder;
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use roadstead_api::v1;
 use roadstead_api::v1::observed_tenant::Observed;
 use roadstead_api::v1::tenant_intent::Role;
 use roadstead_api::v1::trouble::Kind;
+use roadstead_core::cluster::Capacity;
+use roadstead_core::reconcile::Part;
+use roadstead_core::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::tenant::Tenant;
 use super::*;
 use crate::engine::{CHANNEL_CAPACITY, Engine, ServiceEvent, Settings};
 

@@ -10,9 +10,9 @@ use tower::BoxError;
 
 use super::*;
 use crate::interpreter::DesiredTenant;
-use crate::kube::Kind;
 use crate::kube::actions::stop_timers::StopTimers;
 use crate::kube::actions::writer::Writer;
+use crate::kube::kind::Kind;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::record::{Record, StopCommand, core_object};
 use crate::kube::store::Store;
