@@ -236,6 +236,12 @@ impl Rendered {
         self.ceded.iter().filter(move |field| field.object == object)
     }
 
+    /// Whether other controllers manage this field of an object's `spec`, for example `replicas`.
+    #[must_use]
+    pub fn cedes(&self, id: &ObjectId, field: &str) -> bool {
+        self.ceded_of(id).any(|ceded| ceded.path == ["spec", field])
+    }
+
     /// All objects in the order in which they are created; secrets without their data.
     pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
         let part = |part| self.part(part);

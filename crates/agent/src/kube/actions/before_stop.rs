@@ -20,7 +20,7 @@ const ANNOTATION: &str = "roadstead.dev/before-stop";
 impl TenantWork<'_> {
     /// Notes the value of the field of `spec` that a stop is about to overwrite, if the class cedes the field.
     pub(super) async fn note_before_stop(&self, id: &ObjectId, field: &str) -> Result<(), Failed> {
-        if !self.desired.rendered.as_ref().is_ok_and(|rendered| is_ceded(rendered, id, field)) {
+        if !self.desired.rendered.as_ref().is_ok_and(|rendered| rendered.cedes(id, field)) {
             return Ok(());
         }
         let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
@@ -46,7 +46,7 @@ impl TenantWork<'_> {
     pub(super) async fn as_before_stop<'m>(&self, rendered: &Rendered, manifest: &'m Manifest) -> Result<Cow<'m, Manifest>, Failed> {
         let (id, mut resumed) = (&manifest.id, Cow::Borrowed(manifest));
         let is_stopped = || self.live(id).is_some_and(|live| live.held_stopped);
-        if let Some(field) = ["replicas", "suspend"].into_iter().find(|field| is_ceded(rendered, id, field)).filter(|_| is_stopped()) {
+        if let Some(field) = ["replicas", "suspend"].into_iter().find(|field| rendered.cedes(id, field)).filter(|_| is_stopped()) {
             let (_, api) = self.writer.api(id, &self.namespace)?;
             if let Some(noted) = call_opt(&id.to_string(), api.get(&id.name)).await?.as_ref().and_then(spec_before_stop) {
                 cede(&mut resumed.to_mut().body, &["spec", field].map(str::to_owned), &noted);
@@ -59,8 +59,4 @@ impl TenantWork<'_> {
 /// The part of a stopped object that its stop has overwritten, if it was noted.
 pub(super) fn spec_before_stop(object: &DynamicObject) -> Option<Value> {
     serde_json::from_str(object.annotations().get(ANNOTATION)?).ok()
-}
-
-fn is_ceded(rendered: &Rendered, id: &ObjectId, field: &str) -> bool {
-    rendered.ceded_of(id).any(|ceded| ceded.path == ["spec", field])
 }

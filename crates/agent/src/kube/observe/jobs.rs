@@ -33,6 +33,11 @@ pub(super) fn as_run(job: &str) -> Option<(&str, i64)> {
     Some((cron_job, minutes.parse::<i64>().ok().filter(|minutes| MINUTES.contains(minutes))? * 60))
 }
 
+/// The pods of a CronJob's runs, each with the scheduled time of its run.
+fn run_pods<'a>(ns: &'a NamespaceState, cron_job: &str) -> impl Iterator<Item = (i64, &'a SlimPod)> {
+    ns.pods.values().filter_map(move |pod| Some((as_run(&pod.owner).filter(|(name, _)| *name == cron_job)?.1, pod)))
+}
+
 /// Updates [`NamespaceState::failed_runs`] after a change of a pod.
 pub(crate) fn follow_run(ns: &mut NamespaceState, pod: &str) {
     let Some(job) = ns.pods.get(pod).filter(|pod| !pod.deleting).map(|pod| &*pod.owner) else { return };
@@ -66,10 +71,9 @@ struct Times {
 /// `None` if that run is trying again, or the CronJob was changed or has succeeded since.
 fn failed_run(ns: &NamespaceState, cron_job: &str, times: Times) -> Option<FailedRun> {
     let (scheduled, why) = ns.failed_runs.get(cron_job)?;
-    let runs = || ns.pods.values().filter_map(|pod| Some((as_run(&pod.owner).filter(|(name, _)| *name == cron_job)?.1, pod)));
     // A run of the old version may end after the change, so its beginning counts while its pod exists.
-    let succeeded = runs().filter(|(_, pod)| pod.succeeded).map(|(time, _)| time).max().unwrap_or(times.succeeded);
-    let is_retried = runs().any(|(time, pod)| time == *scheduled && pod.has_running_containers());
+    let succeeded = run_pods(ns, cron_job).filter(|(_, pod)| pod.succeeded).map(|(time, _)| time).max().unwrap_or(times.succeeded);
+    let is_retried = run_pods(ns, cron_job).any(|(time, pod)| time == *scheduled && pod.has_running_containers());
     let refutes_version = (succeeded..*scheduled).contains(&times.version.max(times.changed));
     (*scheduled > times.changed.max(succeeded) && !is_retried).then(|| FailedRun { why: why.clone(), refutes_version })
 }
@@ -108,17 +112,15 @@ pub(crate) fn stuck_run<'a>(ns: &'a NamespaceState, cron_job: &ObjectId, changed
     if cron_job.kind != "CronJob" {
         return None;
     }
-    let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == cron_job.name && scheduled <= changed_at);
-    let unstarted = ns.pods.values().filter(|pod| pod.cannot_start && !pod.deleting).map(|pod| &*pod.owner);
-    unstarted.filter(is_earlier).find(|job| failing_job(ns, job).is_some())?.strip_prefix("Job/")
+    let unstarted = run_pods(ns, &cron_job.name).filter(|(scheduled, pod)| *scheduled <= changed_at && pod.cannot_start && !pod.deleting);
+    unstarted.map(|(_, pod)| &*pod.owner).find(|job| failing_job(ns, job).is_some())?.strip_prefix("Job/")
 }
 
 /// Names a run from before its CronJob's last change that is still active long after that change. It may hang, or be a long backup.
 pub(super) fn long_old_run(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
     rendered.part(Part::Workloads).map(|manifest| &manifest.id).filter(|id| id.kind == "CronJob").find_map(|id| {
         let changed_at = Some(cluster.object(ns, id)?.changed_at).filter(|time| *time <= failed_pods::overdue(rendered))?;
-        let is_earlier = |job: &&str| as_run(job).is_some_and(|(name, scheduled)| name == id.name && scheduled < changed_at);
-        let job = ns.pods.values().filter(|pod| !pod.ended && !pod.deleting).map(|pod| &*pod.owner).find(is_earlier)?;
+        let job = &run_pods(ns, &id.name).find(|(scheduled, pod)| *scheduled < changed_at && !pod.ended && !pod.deleting)?.1.owner;
         Some(format!("{job} began before the last change of {id}, and keeps later runs from starting; if it hangs, delete it"))
     })
 }

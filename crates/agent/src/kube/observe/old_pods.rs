@@ -96,13 +96,12 @@ pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
 /// Names a workload that someone else has scaled to zero, and whose class names no replicas that the agent could restore.
 pub(super) fn scaled_down(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
     let is_down = |Manifest { id, body }: &&Manifest| {
-        let is_ceded = || rendered.ceded_of(id).any(|field| field.path == ["spec", "replicas"]);
         let is_zero = cluster.object(ns, id).is_some_and(|live| !live.wants_pods && !live.held_stopped);
         // Zero replicas turn an autoscaler off.
         let scales_it =
             |other: &Manifest| other.id.kind == "HorizontalPodAutoscaler" && other.body["spec"]["scaleTargetRef"]["name"] == id.name;
         let has_autoscaler = || body["spec"]["replicas"] != 0 && rendered.part(Part::Workloads).any(scales_it);
-        scales(&id.kind) && is_zero && (has_autoscaler() || body["spec"]["replicas"].is_null() && !is_ceded())
+        scales(&id.kind) && is_zero && (has_autoscaler() || body["spec"]["replicas"].is_null() && !rendered.cedes(id, "replicas"))
     };
     let id = &rendered.part(Part::Workloads).find(is_down)?.id;
     Some(format!("{id} was scaled to zero by hand, and stays so; scale it up again"))

@@ -17,8 +17,8 @@ fn is_of_version(ns: &NamespaceState, live: &LiveObject) -> bool {
 pub(in crate::kube) fn has_open_job(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, intent: &TenantIntent) -> bool {
     rendered.part(Part::Workloads).filter(|job| job.id.kind == "Job").any(|job| {
         let Some(live) = cluster.object(ns, &job.id).filter(|live| !live.is_complete()) else { return false };
-        let is_ceded = rendered.ceded_of(&job.id).any(|ceded| ceded.path == ["spec", "suspend"]);
-        job.body["spec"]["suspend"] != true || (is_ceded && (!live.stopped || (is_of_version(ns, live) && intent.copy.is_none())))
+        job.body["spec"]["suspend"] != true
+            || (rendered.cedes(&job.id, "suspend") && (!live.stopped || (is_of_version(ns, live) && intent.copy.is_none())))
     })
 }
 
