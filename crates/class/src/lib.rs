@@ -5,7 +5,7 @@
 //!
 //! Modules in reading order:
 //!
-//! 1. terms that all others use: `finding`, `fields`, `nearest`, `digest`, `names`, `units`, `cidr`, `kinds` (which kinds are allowed);
+//! 1. terms that all others use: `finding`, `fields`, `nearest`, `digest`, `names`, `quantity`, `units`, `cidr`, `kinds`;
 //! 2. a tenant's values: `schema`, `secret_text`, `budget` (limits on the work and memory of rendering), `expression`;
 //! 3. the result of rendering, in `given_secret`, `rendered` and `cede`, and the cluster's settings in `site`;
 //! 4. reading a class: `manifests` (its objects), `template` (its settings) with `entries`, `volumes`, `operator_volumes`, `secrets`,
@@ -23,6 +23,7 @@ mod fields;
 mod nearest;
 mod digest;
 mod names;
+mod quantity;
 mod units;
 mod cidr;
 mod kinds;
@@ -78,6 +79,7 @@ pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
 pub use names::{EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, may_be_namespace_of, namespace_of};
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
+pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
 pub use render::certificates::{ISSUED_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
@@ -89,7 +91,6 @@ pub use secret_text::{GeneratedValue, SecretText};
 pub use secrets::SECRET_CHARS;
 pub use site::{LISTENER_SET, METADATA_ADDRESSES, Site, TrafficEntry};
 pub use template::PodSecurity;
-pub use units::{quantity_factor, suffix_factor};
 pub use volume_use::uses_claim;
 pub use volumes::{AccessMode, MAX_REPLICA_VOLUMES, VolumeMode, replica_volume};
 pub use yaml_problems::{YamlLimits, exceeded_yaml_limit, plain_yaml_problem};

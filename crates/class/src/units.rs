@@ -1,29 +1,14 @@
-//! Parses the quantities of Kubernetes, and the durations in documents. Rounds all results up to integers.
+//! Reads and writes the amounts of CPU, bytes and time in classes. Rounds all results up to integers.
 
 use roadstead_core::time::Millis;
 use serde_json::Value;
 
+use crate::quantity::{SUFFIXES, WrittenQuantity};
+
 /// Maximum number of digits in a quantity. With this limit, 128 bits are enough for the calculations in this module.
 const MAX_DIGITS: usize = 18;
-/// The suffixes of quantities. Each suffix has a factor, given as numerator and denominator.
-const SUFFIXES: [(&str, u128, u128); 16] = [
-    ("", 1, 1),
-    ("n", 1, 1_000_000_000),
-    ("u", 1, 1_000_000),
-    ("m", 1, 1_000),
-    ("k", 1_000, 1),
-    ("M", 1_000_000, 1),
-    ("G", 1_000_000_000, 1),
-    ("T", 1_000_000_000_000, 1),
-    ("P", 1_000_000_000_000_000, 1),
-    ("E", 1_000_000_000_000_000_000, 1),
-    ("Ki", 1 << 10, 1),
-    ("Mi", 1 << 20, 1),
-    ("Gi", 1 << 30, 1),
-    ("Ti", 1 << 40, 1),
-    ("Pi", 1 << 50, 1),
-    ("Ei", 1 << 60, 1),
-];
+/// The largest exponent, which is that of the suffix `E`.
+const MAX_EXPONENT: u32 = 18;
 /// The units of durations, each with its length in milliseconds.
 const TIMES: [(&str, u64); 6] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000)];
 
@@ -43,35 +28,9 @@ fn scaled(value: &Value, scale: u128) -> Option<u64> {
         Value::Number(number) => number.to_string(),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
     };
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, suffix) = text.split_at(end);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = format!("{whole}{fraction}");
-    if digits.is_empty() || digits.len() > MAX_DIGITS || fraction.contains('.') {
-        return None;
-    }
-    let (times, over) = quantity_factor(suffix)?;
-    let numerator = digits.parse::<u128>().ok()?.checked_mul(times)?.checked_mul(scale)?;
-    let divisor = 10u128.checked_pow(u32::try_from(fraction.len()).ok()?)?.checked_mul(over)?;
-    u64::try_from(numerator.div_ceil(divisor)).ok()
-}
-
-/// The factor of a quantity's suffix as numerator and denominator. `None` if the suffix is unknown or an exponent such as `e3`.
-#[must_use]
-pub fn suffix_factor(suffix: &str) -> Option<(u128, u128)> {
-    SUFFIXES.iter().find(|(name, _, _)| *name == suffix).map(|(_, times, over)| (*times, *over))
-}
-
-/// The factor of a quantity's suffix or exponent as numerator and denominator. `None` if the text is neither a suffix nor an exponent such
-/// as `e3`.
-#[must_use]
-pub fn quantity_factor(suffix: &str) -> Option<(u128, u128)> {
-    if let Some(known) = suffix_factor(suffix) {
-        return Some(known);
-    }
-    let power: i32 = suffix.strip_prefix(['e', 'E'])?.parse().ok().filter(|power: &i32| power.abs() <= 18)?;
-    let factor = 10u128.checked_pow(power.unsigned_abs())?;
-    Some(if power < 0 { (1, factor) } else { (factor, 1) })
+    let quantity = WrittenQuantity::parse(&text, MAX_DIGITS).ok()?;
+    let (times, over) = quantity.factor(MAX_EXPONENT)?;
+    u64::try_from(quantity.digits.checked_mul(times)?.checked_mul(scale)?.div_ceil(over)).ok()
 }
 
 /// Parses a duration such as `20s`, `5m` or `1h30m`. Returns `None` if the duration is malformed.

@@ -3,12 +3,14 @@
 
 use std::borrow::Cow;
 
-use roadstead_class::quantity_factor;
+use roadstead_class::WrittenQuantity;
 use roadstead_core::resources::MAX_QUANTITY;
 use serde::{Deserialize, Deserializer};
 
 /// The largest number of digits that are parsed: enough for every 64-bit number. Drivers report unlimited storage as 2^63-1.
 const MAX_DIGITS: usize = 20;
+/// The largest exponent, which is that of the suffix `E`.
+const MAX_EXPONENT: u32 = 18;
 
 /// A quantity in thousandths, so that both CPU and bytes are integers; at most a thousand times [`MAX_QUANTITY`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,16 +29,9 @@ impl Quantity {
 
     /// Parses a quantity; `None` if it is negative or not a quantity.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-        let (number, suffix) = text.split_at(end);
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.len() + fraction.len() > MAX_DIGITS {
-            return None;
-        }
-        let digits = format!("{whole}{fraction}").parse::<u128>().ok()?;
-        let (times, over) = quantity_factor(suffix)?;
-        let divisor = 10u128.pow(u32::try_from(fraction.len()).ok()?).checked_mul(over)?;
-        Some(Self(digits.saturating_mul(times).saturating_mul(1000).div_ceil(divisor).min(u128::from(MAX_QUANTITY) * 1000)))
+        let quantity = WrittenQuantity::parse(text, MAX_DIGITS).ok()?;
+        let (times, over) = quantity.factor(MAX_EXPONENT)?;
+        Some(Self(quantity.digits.saturating_mul(times).saturating_mul(1000).div_ceil(over).min(u128::from(MAX_QUANTITY) * 1000)))
     }
 }
 

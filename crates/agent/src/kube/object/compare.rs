@@ -5,7 +5,7 @@
 //! and Secrets have no `generation`. Fields of other managers and defaults of the API server are ignored, except inside a value that can
 //! only be managed as a whole.
 
-use roadstead_class::{cede, selects_item, suffix_factor};
+use roadstead_class::{WrittenQuantity, cede, selects_item};
 use serde_json::Value;
 
 use super::managed_fields::{ItemKey, ManagedFields};
@@ -241,23 +241,11 @@ pub(crate) fn nano(value: &Value) -> Option<i128> {
         Value::Number(number) => number.to_string(),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
     };
-    let end = text.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '-' | '+'))).unwrap_or(text.len());
-    let (number, suffix) = text.split_at(end);
-    let (factor, divisor): (i128, i128) = match suffix_factor(suffix) {
-        Some((times, over)) => (i128::try_from(times).ok()?, i128::try_from(over).ok()?),
-        None => {
-            let exponent: i32 = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
-            let power = 10_i128.checked_pow(exponent.unsigned_abs())?;
-            if exponent < 0 { (1, power) } else { (power, 1) }
-        }
-    };
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if fraction.len() > 9 || (whole.is_empty() && fraction.is_empty()) {
-        return None;
-    }
-    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let scale = 10_i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    digits.checked_mul(factor)?.checked_mul(NANO)?.checked_div(divisor.checked_mul(scale)?)
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let quantity = WrittenQuantity::parse(text.strip_prefix(['-', '+']).unwrap_or(&text), usize::MAX).ok().filter(|it| it.decimals <= 9)?;
+    let (times, over) = quantity.factor(u32::MAX)?;
+    let amount = i128::try_from(quantity.digits.checked_mul(times)?).ok()?.checked_mul(NANO)?;
+    Some(sign * amount / i128::try_from(over).ok()?)
 }
 
 #[cfg(test)]
@@ -358,7 +346,8 @@ mod tests {
         for (one, other) in [("1", "1000m"), ("1Gi", "1024Mi"), ("0.5", "500m"), ("1e3", "1k"), ("1500000000", "1.5G"), ("2", "2.0")] {
             assert_eq!(nano(&json!(one)), nano(&json!(other)), "{one} {other}");
         }
-        for wrong in ["", "x", "1x", "1.0000000001", "Gi"] {
+        assert_eq!(["-1.5", "+1500m"].map(|text| nano(&json!(text))), [Some(-1_500_000_000), Some(1_500_000_000)]);
+        for wrong in ["", "x", "1x", "--1", "1.0000000001", "Gi"] {
             assert_eq!(nano(&json!(wrong)), None, "{wrong}");
         }
     }
