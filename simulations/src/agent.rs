@@ -5,19 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::cluster::{Capacity, GrowthRoom};
-use roadstead_core::id::{Incarnation, Name, Owner, Revision, ShardId, TenantId, VolumeUid};
-use roadstead_core::intent::{ClusterIntent, Role, TenantIntent};
-use roadstead_core::migration::Side;
-use roadstead_core::observed::{ClusterInfo, ObservedFacts, TroubleKind};
+use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::migration::Side;
+use roadstead_core::model::rollout::{ReadyReport, ReadyTenant};
+use roadstead_core::model::shared_storage::{ObservedVolumes, StorageAsk};
+use roadstead_core::model::{
+    Ask, Capacity, ClusterInfo, GrowthReport, GrowthRoom, Incarnation, Millis, Name, Observation, ObservedFacts, ObservedPhase,
+    ObservedTenant, Owner, Report, Requests, Revision, Role, RolloutAsk, ShardId, TenantId, Timestamp, TroubleKind, VolumeUid,
+};
 use roadstead_core::reconcile::{
     self, Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Round, Step, TenantSeen, VolumeSeen, reconcile,
 };
-use roadstead_core::request::{Ask, GrowthReport, Observation, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::resources::Requests;
-use roadstead_core::rollout::{ReadyReport, ReadyTenant, RolloutAsk};
-use roadstead_core::shared_storage::{ObservedVolumes, StorageAsk};
-use roadstead_core::time::{Millis, Timestamp};
 
 use crate::cluster::Cluster;
 use crate::fleet;

@@ -5,18 +5,15 @@ use std::collections::VecDeque;
 
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::{MemberId, MemberInfo};
-use roadstead_core::capacity::CapacityAsk;
-use roadstead_core::constraint::Constraints;
-use roadstead_core::id::{Incarnation, Name, Owner, RequestId, Revision};
-use roadstead_core::intent::ClusterIntent;
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::request::{Ask, Principal, Retry};
-use roadstead_core::resources::{Bytes, Requests};
-use roadstead_core::rollout::RolloutAsk;
-use roadstead_core::shared_storage::StorageAsk;
+use roadstead_core::model::capacity::CapacityAsk;
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::shared_storage::StorageAsk;
+use roadstead_core::model::{
+    Ask, Bytes, Constraints, Desired, Incarnation, Millis, Name, Owner, Principal, RequestId, Requests, Retry, Revision, RolloutAsk,
+    TenantSpec,
+};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::Millis;
 
 use crate::agent::Agent;
 use crate::fleet;

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use roadstead_core::id::{Epoch, Name, Revision, TenantId, VolumeUid};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{Epoch, Name, Revision, TenantId, Timestamp, VolumeUid};
 use roadstead_core::reconcile::{Action, ClassMark, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, recorded_by_claim};
-use roadstead_core::time::Timestamp;
 
 use crate::fleet;
 use crate::network::Micros;

@@ -5,17 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::{Epoch, Incarnation, Name, Revision, TenantId, VolumeUid};
-use roadstead_core::intent::{ClusterIntent, Role, of_tenant};
-use roadstead_core::migration::{Moving, Stage};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::occupancy::place_in;
-use roadstead_core::reconcile::UNFINISHED_COPY;
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::migration::{Moving, Stage};
+use roadstead_core::model::{
+    Desired, Epoch, FeatureLevel, Incarnation, Name, Phase, Revision, Role, Tenant, TenantId, Timestamp, TroubleKind, UNFINISHED_COPY,
+    VolumeUid, place_in,
+};
 use roadstead_core::reconcile::{Limits, TenantSeen, undone_class_change};
+use roadstead_core::rules::intent::of_tenant;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, Phase, Tenant};
-use roadstead_core::time::Timestamp;
 
 use crate::cluster::{Call, Cluster, Namespace, Pods};
 use crate::move_checks::MoveChecks;

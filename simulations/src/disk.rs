@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use roadstead_consensus::interface::{HardState, LogEntry, LogWrite, PersistedState};
 use roadstead_consensus::member::{GroupId, MemberId, MemberInfo, Membership};
-use roadstead_core::codec::{self, SnapshotReader};
-use roadstead_core::command::FIRST_LEVEL;
-use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{FIRST_LEVEL, Timestamp};
+use roadstead_core::state::{SnapshotReader, State};
 
 use crate::rng::Rng;
 
@@ -166,7 +164,7 @@ impl Disk {
 /// Encodes a state as a snapshot file.
 #[must_use]
 pub fn encode(membership: Membership, state: &State) -> SnapshotFile {
-    SnapshotFile { membership, chunks: codec::snapshot(state).collect() }
+    SnapshotFile { membership, chunks: roadstead_core::state::snapshot(state).collect() }
 }
 
 /// Decodes a snapshot's state.

@@ -2,16 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::id::{Name, Revision};
-use roadstead_core::policy::PolicySpec;
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::Ask;
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::shared_storage::StorageAsk;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::model::shared_storage::StorageAsk;
+use roadstead_core::model::{
+    Ask, Bytes, ClassVersion, ClusterSpec, Millicores, Millis, Name, PodSize, PolicySpec, PoolKind, PoolPolicy, PoolSpec, Requests,
+    Resources, Revision, TenantSpec, VolumeSpec,
+};
 
 use crate::caller::{REGISTERS, Task, register_name, tenant, value_in};
 use crate::linearizable::{Effect, Operation};

@@ -7,9 +7,7 @@ use raft::eraftpb::Entry;
 use roadstead_consensus::interface::LogEntry;
 use roadstead_core::apply::{Applied, Change};
 use roadstead_core::codec;
-use roadstead_core::command::{Batch, Done, Outcome, Rejection};
-use roadstead_core::id::{Incarnation, RequestId, Revision};
-use roadstead_core::request::Principal;
+use roadstead_core::model::{Batch, Done, Incarnation, Outcome, Principal, Rejection, RequestId, Revision};
 use roadstead_core::state::State;
 
 /// An applied entry.

@@ -6,8 +6,7 @@ use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Monotonic, RaftStatus, Ticket};
 use roadstead_consensus::member::{MemberId, MemberInfo};
 use roadstead_consensus::replica::Replica;
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::request::Request;
+use roadstead_core::model::{FeatureLevel, Request};
 
 use crate::disk::Disk;
 use crate::network::Micros;

@@ -6,11 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::id::{Incarnation, TenantId};
-use roadstead_core::migration::{Moving, Stage};
+use roadstead_core::model::migration::{Moving, Stage};
+use roadstead_core::model::{Incarnation, Phase, Tenant, TenantId, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
-use roadstead_core::time::Timestamp;
 
 use crate::cluster::{Cluster, Data, Namespace};
 use crate::verdict::Stats;

@@ -5,14 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::intent::{ClusterIntent, CopyIntent, TenantIntent};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{
+use roadstead_core::model::intent::{ClusterIntent, CopyIntent, TenantIntent};
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{
     CopyReport, Findings, FindingsReport, MoverState, MoverSupport, ObservedFindings, ObservedMover, Outlook, Round, Side, Stage,
 };
-use roadstead_core::request::Ask;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Ask, Millis, Revision, TenantId};
 
 use crate::cluster::{Cluster, Data};
 use crate::network::Micros;

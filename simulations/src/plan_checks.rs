@@ -6,15 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::command::{Command, Outcome};
 use roadstead_core::decide::explain_moves;
-use roadstead_core::group::{GroupCommand, GroupMove};
-use roadstead_core::id::{ClusterId, Name, TenantId};
-use roadstead_core::migration::{Moving, Stage};
-use roadstead_core::plan::{Move, MoveState, Plan, PlanCommand, Run, RunState, Skip, StoredPlan};
-use roadstead_core::shared_storage::needs_no_copy;
+use roadstead_core::model::group::{GroupCommand, GroupMove};
+use roadstead_core::model::migration::{Moving, Stage};
+use roadstead_core::model::plan::{Move, MoveState, Plan, PlanCommand, Run, RunState, Skip, StoredPlan};
+use roadstead_core::model::{ClusterId, Command, Name, Outcome, Phase, Tenant, TenantId};
+use roadstead_core::rules::shared_storage::needs_no_copy;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
 
 use crate::focus::FocusStats;
 use crate::transition::Transition;

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::command::Command;
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::intent::TenantIntent;
-use roadstead_core::migration::Stage;
-use roadstead_core::rollout::{FailureLimit, MemberStatus, Rollout, RolloutCommand, RolloutState};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::rollout::{FailureLimit, MemberStatus, Rollout, RolloutCommand, RolloutState};
+use roadstead_core::model::{Command, Phase, Revision, Tenant, TenantId};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
 
 use crate::fleet;
 use crate::focus::FocusStats;

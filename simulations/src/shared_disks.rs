@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::{Incarnation, Name, TenantId, VolumeUid};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::shared_storage::{Backing, DiskReach, SharedStorage, VolumeFacts};
+use roadstead_core::model::{Incarnation, Name, TenantId, VolumeUid};
 use roadstead_core::reconcile::{DiskSeen, DiskStep, DisksSeen, Sharers, disk_step, may_bind_disks, sharers_of};
-use roadstead_core::shared_storage::{Backing, DiskReach, SharedStorage, VolumeFacts};
 use roadstead_core::state::State;
 
 use crate::cluster::{Cluster, Volume};

@@ -3,13 +3,12 @@
 //!
 //! Only the money that is spent already comes from the product's accounts. The simulated pools have no horizon, and their volumes are free.
 
-use roadstead_core::capacity::{CapacityCommand, Month, Order, bills};
-use roadstead_core::command::{Command, Outcome};
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::Stage;
-use roadstead_core::plan::PlanCommand;
+use roadstead_core::model::capacity::{CapacityCommand, Month, Order};
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::PlanCommand;
+use roadstead_core::model::{Command, Name, Outcome, Phase, TenantId};
+use roadstead_core::rules::capacity::bills;
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
 
 use crate::transition::Transition;
 

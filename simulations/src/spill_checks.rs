@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::capacity::{Order, OrderStage};
-use roadstead_core::id::{Incarnation, Name};
+use roadstead_core::model::capacity::{Order, OrderStage};
+use roadstead_core::model::{Incarnation, Name, Timestamp};
 use roadstead_core::spill::model::ModelCloud;
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 
 use crate::cluster::Cluster;
 use crate::network::Micros;

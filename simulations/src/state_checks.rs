@@ -3,20 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::capacity::{CapacityAsk, CapacityCommand};
-use roadstead_core::cluster::Cluster;
-use roadstead_core::command::{Batch, Command, Envelope};
-use roadstead_core::history::{EventKind, TenantEvent};
-use roadstead_core::id::{ClusterId, Incarnation, Name, ShardId};
-use roadstead_core::migration::{Control, Stage};
-use roadstead_core::occupancy::{Place, place_in, places};
-use roadstead_core::plan::PlanCommand;
-use roadstead_core::request::{ObservedPhase, ObservedTenant, Principal, Report};
-use roadstead_core::resources::{Requests, Resources};
-use roadstead_core::rollout::RolloutCommand;
+use roadstead_core::model::capacity::{CapacityAsk, CapacityCommand};
+use roadstead_core::model::migration::{Control, Stage};
+use roadstead_core::model::plan::PlanCommand;
+use roadstead_core::model::rollout::RolloutCommand;
+use roadstead_core::model::{
+    Batch, Cluster, ClusterId, Command, Desired, Envelope, EventKind, Incarnation, Name, ObservedPhase, ObservedTenant, Phase, Place,
+    Principal, Report, Requests, Resources, ShardId, Tenant, TenantEvent, Timestamp, place_in, places,
+};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, Phase, Tenant};
-use roadstead_core::time::Timestamp;
 
 /// The data that the checks keep between entries.
 #[derive(Debug, Default)]

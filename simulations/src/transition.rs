@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use roadstead_core::apply::{Applied, Change, apply};
-use roadstead_core::command::{Batch, Command, Envelope, Outcome};
-use roadstead_core::id::TenantId;
-use roadstead_core::rollout::RolloutCommand;
+use roadstead_core::model::rollout::RolloutCommand;
+use roadstead_core::model::{Batch, Command, Envelope, Outcome, Tenant, TenantId};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Tenant;
 
 /// An entry that a replica has applied.
 #[derive(Clone, Copy, Debug)]

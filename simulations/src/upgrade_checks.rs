@@ -4,11 +4,8 @@
 use std::collections::BTreeSet;
 
 use roadstead_core::apply::Change;
-use roadstead_core::command::{Command, Outcome};
-use roadstead_core::history::EventKind;
-use roadstead_core::id::{ClusterId, Name};
-use roadstead_core::plan::{MoveState, Plan, Purpose, Run, RunState};
-use roadstead_core::tenant::{Phase, Tenant};
+use roadstead_core::model::plan::{MoveState, Plan, Purpose, Run, RunState};
+use roadstead_core::model::{ClusterId, Command, EventKind, Name, Outcome, Phase, Tenant};
 
 use crate::fleet::NEW_KUBERNETES;
 use crate::focus::FocusStats;

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 use roadstead_class::{Class, check};
 use roadstead_cli::document::files::load_text;
-use roadstead_core::class::ClassVersion;
+use roadstead_core::model::ClassVersion;
 use serde_json::json;
 
 static PARSER: LazyLock<fn(&[u8])> = LazyLock::new(|| match std::env::var("FUZZ_PARSER").as_deref() {

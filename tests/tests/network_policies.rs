@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, Client};
 use roadstead_agent::probe::{DIALER, LISTENER, NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT, Probe};
-use roadstead_core::observed::Enforced;
+use roadstead_core::model::Enforced;
 use roadstead_tests::group::binary;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::WholeCluster;

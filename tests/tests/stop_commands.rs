@@ -7,9 +7,8 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use roadstead_agent::interpreter::{DesiredTenant, Failed, Interpreter};
 use roadstead_class::{Exec, Manifest, StopStep};
-use roadstead_core::intent::Role;
+use roadstead_core::model::{Millis, Role};
 use roadstead_core::reconcile::{Action, Condition, Part};
-use roadstead_core::time::Millis;
 use roadstead_tests::testbed::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 
-use roadstead_core::migration::Side;
+use roadstead_core::model::migration::Side;
 use roadstead_mover::{CopyKey, Error, Fingerprint, Identity, Outlook, Progress, Round, RoundReport, Source, Target};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

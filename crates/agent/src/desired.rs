@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_class::Rendered;
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
 
 /// Time limit for all steps of a class together, if the class sets no limit.
 const STEPS_TIMEOUT: Duration = Duration::from_secs(60);

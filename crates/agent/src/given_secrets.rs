@@ -4,8 +4,10 @@
 //! cannot open it, the tenant keeps the secret that it has.
 
 use roadstead_class::{GivenContent, GivenSecret, Rendered, SecretPlan};
-use roadstead_core::intent::{Role, TenantIntent};
-use roadstead_core::secret::{SecretValues, how_to_get_key};
+use roadstead_core::model::Role;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::secret::SecretValues;
+use roadstead_core::rules::secret::how_to_get_key;
 
 /// What a cluster has under the name of a given secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

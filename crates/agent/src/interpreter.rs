@@ -7,14 +7,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_core::cluster::{Capacity, ClusterEntry, GrowthRoom};
-use roadstead_core::id::{Name, Revision, TenantId};
-use roadstead_core::intent::VolumeIntent;
-use roadstead_core::observed::ClusterDetails;
+use roadstead_core::model::intent::VolumeIntent;
+use roadstead_core::model::shared_storage::VolumeFacts;
+use roadstead_core::model::static_volumes::StaticVolumes;
+use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, GrowthRoom, Name, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, TenantSeen};
-use roadstead_core::shared_storage::VolumeFacts;
-use roadstead_core::static_volumes::StaticVolumes;
-use roadstead_core::time::Timestamp;
 use roadstead_seal::ClusterKey;
 
 use crate::copier::{Copier, CopyPart, Reach};

@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use roadstead_api::v1;
 use roadstead_api::v1::tenant_notice::Kind;
-use roadstead_core::intent::TenantIntent;
-use roadstead_core::notice::{MAX_NOTICE_BYTES, MAX_NOTICES};
-use roadstead_core::observed::one_line;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::notice::{MAX_NOTICE_BYTES, MAX_NOTICES};
+use roadstead_core::model::one_line;
 use roadstead_wire::values::wire_revision;
 use tracing::{info, warn};
 

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 use serde_json::Value;
 
 use crate::change::FirstRendered;

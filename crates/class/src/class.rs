@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::Name;
-use roadstead_core::resources::Requests;
+use roadstead_core::model::{ClassVersion, Name, Requests, VolumeSpec};
 
 use crate::digest::hex;
 use crate::expression;

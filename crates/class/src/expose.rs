@@ -2,7 +2,7 @@
 //!
 //! The placement service may store the messages of this module; see the documentation of this crate.
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 //!
 //! Rendering knows only their names and keys. The agent opens the tenant's secrets, and adds them with [`crate::Rendered::give`].
 
-use roadstead_core::id::Revision;
-use roadstead_core::secret::SecretValues;
+use roadstead_core::model::Revision;
+use roadstead_core::model::secret::SecretValues;
 
 /// A secret that a class asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The names and labels that identify a tenant's objects in a cluster, and the rules of Kubernetes for names.
 
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::orphans::NAME_IN_NAMESPACE;
+use roadstead_core::model::orphans::NAME_IN_NAMESPACE;
+use roadstead_core::model::{Name, TenantId};
 
 /// Maximum length of an object's name (RFC 1123 subdomain).
 const MAX_OBJECT_NAME: usize = 253;

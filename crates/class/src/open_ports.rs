@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde::Deserialize;
 use serde_json::Value;
 

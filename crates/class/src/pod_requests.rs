@@ -3,7 +3,7 @@
 //!
 //! Custom resources are not evaluated: the author of the class must account for the pods that their controllers create.
 
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests};
+use roadstead_core::model::{Bytes, Millicores, PodSize, Requests};
 use serde_json::Value;
 
 use crate::fields::at;

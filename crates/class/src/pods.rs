@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 

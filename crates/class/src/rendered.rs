@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use roadstead_core::id::Name;
+use roadstead_core::model::{Millis, Name};
 use roadstead_core::reconcile::Part;
-use roadstead_core::time::Millis;
 use serde_json::Value;
 
 use crate::digest::hex;

@@ -1,7 +1,7 @@
 //! The sets of values with which a class is checked, and the tenant and cluster that they are rendered for.
 
-use roadstead_core::id::{Incarnation, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::{Incarnation, Owner, Revision, Role, ShardId, TenantId};
 use serde_json::{Value, json};
 
 use crate::class::Class;
@@ -107,7 +107,7 @@ pub(crate) fn tenant_of(
     entry: TrafficEntry,
     epoch: Revision,
 ) -> Result<Rendered, RenderError> {
-    let volume = |spec: &roadstead_core::class::VolumeSpec| VolumeIntent {
+    let volume = |spec: &roadstead_core::model::VolumeSpec| VolumeIntent {
         name: spec.name.clone(),
         size: spec.size,
         storage: spec.storage.clone(),

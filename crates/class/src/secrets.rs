@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::Name;
-use roadstead_core::secret::{self, MAX_KEY_CHARS, MAX_KEYS, MAX_SECRETS};
+use roadstead_core::model::Name;
+use roadstead_core::model::secret::{self, MAX_KEY_CHARS, MAX_KEYS, MAX_SECRETS};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -1,13 +1,11 @@
-//! Parses the part of a class that the placement service does not evaluate: [`roadstead_core::class::ClassVersion::template`], written by
+//! Parses the part of a class that the placement service does not evaluate: [`roadstead_core::model::ClassVersion::template`], written by
 //! `apply`.
 //!
 //! The placement service may store the messages of this module; see the documentation of this crate.
 
 use std::collections::BTreeMap;
 
-use roadstead_core::class::MAX_TEMPLATE_BYTES;
-use roadstead_core::id::Name;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{MAX_TEMPLATE_BYTES, Millis, Name};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -1,6 +1,6 @@
 //! Reads and writes the amounts of CPU, bytes and time in classes. Rounds all results up to integers.
 
-use roadstead_core::time::Millis;
+use roadstead_core::model::Millis;
 use serde_json::Value;
 
 use crate::quantity::{SUFFIXES, WrittenQuantity};

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::class::VolumeSpec;
-use roadstead_core::id::Name;
+use roadstead_core::model::{Name, VolumeSpec};
 use serde_json::Value;
 
 use crate::class::Class;

@@ -24,7 +24,7 @@ use roadstead_cli::document::files::load;
 use roadstead_cli::pki::{Role, Subject};
 use roadstead_cli::trial::agents::{ModelClusters, capacities};
 use roadstead_cli::trial::{Trial, declare, replicas, until_reported, until_voters};
-use roadstead_core::request::{Ask, Principal, Request};
+use roadstead_core::model::{Ask, Principal, Request};
 use roadstead_server::server::RunningServer;
 use roadstead_wire::check::Check;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};

@@ -3,7 +3,7 @@
 //! `now` is the driver's monotonic time. A new leader continues from the time of the last applied entry, so replicated time neither jumps
 //! back nor stops when the leader changes.
 
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::{Millis, Timestamp};
 
 use crate::interface::Monotonic;
 

@@ -1,6 +1,6 @@
 //! Settings of a replica, and deliberate faults for tests of the simulator.
 
-use roadstead_core::command::{FeatureLevel, SUPPORTED_LEVEL};
+use roadstead_core::model::{FeatureLevel, SUPPORTED_LEVEL};
 
 /// Settings of a replica.
 #[derive(Clone, Debug)]

@@ -8,11 +8,8 @@
 use std::sync::Arc;
 
 use roadstead_core::apply::{Applied, apply};
-use roadstead_core::command::{Batch, FeatureLevel, Outcome};
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::request::Request;
+use roadstead_core::model::{Batch, ClusterId, FeatureLevel, Outcome, Request, Revision, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 
 use crate::member::{GroupId, MemberId, MemberInfo, Membership};
 

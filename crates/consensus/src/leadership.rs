@@ -3,11 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use roadstead_core::apply::Applied;
-use roadstead_core::command::{Batch, FeatureLevel};
 use roadstead_core::decide::{Contacts, WorkingCopy};
-use roadstead_core::id::Incarnation;
+use roadstead_core::model::{Batch, FeatureLevel, Incarnation, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 
 use crate::interface::{Monotonic, Ticket};
 use crate::member::{MemberChange, MemberId};

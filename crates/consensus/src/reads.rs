@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::command::Outcome;
+use roadstead_core::model::Outcome;
 
 use crate::interface::{Monotonic, Ticket};
 use crate::member::MemberId;

@@ -2,9 +2,7 @@
 //!
 //! An operator starts this offline step. The new group has its own id, so members of the old group that come back cannot disturb it.
 
-use roadstead_core::command::{Batch, Command, Envelope, FeatureLevel};
-use roadstead_core::id::Incarnation;
-use roadstead_core::request::Principal;
+use roadstead_core::model::{Batch, Command, Envelope, FeatureLevel, Incarnation, Principal};
 
 use crate::interface::{HardState, PersistedState};
 use crate::member::{GroupId, MemberInfo, Membership};

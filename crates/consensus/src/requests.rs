@@ -2,12 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use roadstead_core::approval;
-use roadstead_core::capacity::{CapacityAsk, WEEK_HOURS};
-use roadstead_core::command::{Batch, Outcome};
-use roadstead_core::id::RequestId;
-use roadstead_core::request::{Ask, Principal, Report, Request};
-use roadstead_core::rollout::RolloutAsk;
+use roadstead_core::model::capacity::{CapacityAsk, WEEK_HOURS};
+use roadstead_core::model::{Ask, Batch, Outcome, Principal, Report, Request, RequestId, RolloutAsk, approval};
 
 use crate::interface::Ticket;
 
@@ -235,7 +231,7 @@ fn approximate_report_bytes(report: &Report) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roadstead_core::request::Retry;
+    use roadstead_core::model::Retry;
 
     fn request(id: u128, fingerprint: u64) -> Request {
         let principal = Principal::new("client:test").unwrap();
@@ -282,7 +278,7 @@ mod tests {
         requests.add(Ticket(1), request(1, 1), 10);
         requests.add(Ticket(2), request(1, 1), 10);
         let pending = requests.next(10, 1_000_000).into_iter().map(Some).collect();
-        let batch = Batch { level: roadstead_core::command::FIRST_LEVEL, time: roadstead_core::time::Timestamp(0), commands: Vec::new() };
+        let batch = Batch { level: roadstead_core::model::FIRST_LEVEL, time: roadstead_core::model::Timestamp(0), commands: Vec::new() };
         requests.proposed(Proposal { index: 5, term: 2, batch, requests: pending, settled: Vec::new() });
         requests.add(Ticket(3), request(3, 1), 10);
         assert_eq!(requests.give_up(), (vec![Ticket(1), Ticket(2)], vec![Ticket(3)]));

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb::Entry;
-use roadstead_core::command::FeatureLevel;
+use roadstead_core::model::FeatureLevel;
 use roadstead_core::state::State;
 
 use crate::interface::{HardState, LogEntry, PersistedState};

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, Entry, EntryType};
 use roadstead_core::apply::{Applied, apply};
-use roadstead_core::codec::{self, SnapshotReader};
-use roadstead_core::command::{Batch, FeatureLevel};
-use roadstead_core::state::State;
+use roadstead_core::codec;
+use roadstead_core::model::{Batch, FeatureLevel};
+use roadstead_core::state::{SnapshotReader, State};
 
 use crate::member::{MemberChange, Membership};
 

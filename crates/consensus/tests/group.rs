@@ -7,10 +7,7 @@ use roadstead_consensus::interface::{Answer, Input};
 use roadstead_consensus::member::GroupId;
 use roadstead_consensus::recover::force_new_group;
 use roadstead_consensus::replica::Replica;
-use roadstead_core::codec;
-use roadstead_core::command::{Batch, Command, Envelope, FIRST_LEVEL, Outcome, SUPPORTED_LEVEL};
-use roadstead_core::id::Incarnation;
-use roadstead_core::request::{Ask, Principal};
+use roadstead_core::model::{Ask, Batch, Command, Envelope, FIRST_LEVEL, Incarnation, Outcome, Principal, SUPPORTED_LEVEL};
 
 #[test]
 fn a_single_voter_elects_itself_and_answers_after_apply() {
@@ -305,7 +302,7 @@ fn a_restored_backup_replaces_the_state_everywhere_in_one_step() {
     let leader = group.leader().unwrap();
     group.done(leader, write("a", 1, 1));
     let backup = group.replica(leader).state().clone();
-    let chunks: Vec<Vec<u8>> = codec::snapshot(&backup).collect();
+    let chunks: Vec<Vec<u8>> = roadstead_core::state::snapshot(&backup).collect();
     let (_, before) = group.done(leader, write("a", 2, 2));
     let ticket = group.ticket();
     group.input(leader, Input::Restore { ticket, state: Box::new(backup), chunks });
@@ -333,7 +330,7 @@ fn a_restore_interrupted_by_an_election_changes_nothing() {
     let first = group.leader().unwrap();
     group.done(first, write("a", 1, 1));
     let backup = group.replica(first).state().clone();
-    let mut chunks: Vec<Vec<u8>> = codec::snapshot(&backup).collect();
+    let mut chunks: Vec<Vec<u8>> = roadstead_core::state::snapshot(&backup).collect();
     // The leader sends only the first chunk.
     chunks.truncate(1);
     group.done(first, write("a", 2, 2));

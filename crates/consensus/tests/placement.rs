@@ -4,8 +4,7 @@ use crate::test_group::requests::{cluster, fleet, place};
 use crate::test_group::{TestGroup, small_config};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input, Ticket};
-use roadstead_core::command::{Done, Outcome};
-use roadstead_core::request::Ask;
+use roadstead_core::model::{Ask, Done, Outcome};
 
 /// A group of three voters with a fleet of `clusters` clusters.
 fn with_fleet(clusters: u32, cap: u32, config: Config) -> TestGroup {
@@ -59,7 +58,7 @@ fn a_stale_decision_is_repeated_without_an_error_to_the_client() {
         for number in 0..2 {
             let mut spec = cluster(number, 1_000);
             spec.region = region.to_owned();
-            let request = roadstead_core::request::Request {
+            let request = roadstead_core::model::Request {
                 ask: Ask::PutCluster { spec: Box::new(spec), expected: None },
                 retry: None,
                 ..place(0, false)

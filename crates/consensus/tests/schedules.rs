@@ -10,10 +10,8 @@ use crate::test_group::{TestGroup, info, member, small_config};
 use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input, Ticket};
 use roadstead_consensus::member::MemberId;
-use roadstead_core::codec;
-use roadstead_core::command::Outcome;
-use roadstead_core::id::Revision;
-use roadstead_core::state::State;
+use roadstead_core::model::{Outcome, Revision};
+use roadstead_core::state::{State, snapshot};
 
 const SEEDS: u64 = 150;
 const STEPS: u64 = 4_000;
@@ -157,7 +155,7 @@ impl Schedule {
         let (Some(backup), Some(leader)) = (self.backup.clone(), self.group.leader()) else { return };
         if self.dice.roll(10) == 0 {
             let ticket = self.group.ticket();
-            let chunks = codec::snapshot(&backup).collect();
+            let chunks = snapshot(&backup).collect();
             self.group.input(leader, Input::Restore { ticket, state: Box::new(backup), chunks });
         }
     }

@@ -51,7 +51,7 @@ fn a_write_with_a_single_voter() {
 #[test]
 fn a_write_with_three_voters() {
     let mut group = TestGroup::with_voters(3, small_config());
-    group.until("nothing more is proposed", |group| group.replica(member(1)).state().level() == roadstead_core::command::SUPPORTED_LEVEL);
+    group.until("nothing more is proposed", |group| group.replica(member(1)).state().level() == roadstead_core::model::SUPPORTED_LEVEL);
     group.deliver_all();
     group.eager_disks = false;
     play(
@@ -93,7 +93,7 @@ fn a_member_joins() {
 #[test]
 fn leadership_is_transferred() {
     let mut group = TestGroup::with_voters(3, small_config());
-    group.until("nothing more is proposed", |group| group.replica(member(1)).state().level() == roadstead_core::command::SUPPORTED_LEVEL);
+    group.until("nothing more is proposed", |group| group.replica(member(1)).state().level() == roadstead_core::model::SUPPORTED_LEVEL);
     group.deliver_all();
     play(
         "handover",

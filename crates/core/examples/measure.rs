@@ -8,19 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_core::apply::apply;
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::cluster::{Capacity, ClusterSpec};
-use roadstead_core::codec::{SnapshotReader, decode_batch, encode_batch, snapshot};
-use roadstead_core::command::{Batch, Command, Envelope, FIRST_LEVEL, Outcome, Placement};
-use roadstead_core::constraint::Constraints;
+use roadstead_core::codec::{decode_batch, encode_batch};
 use roadstead_core::decide::{Decision, WorkingCopy};
-use roadstead_core::id::{ClusterId, Name, Owner, RequestId, Revision, ShardId};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{Ask, Report, Request, Retry};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::{
+    Ask, Batch, Bytes, Capacity, ClassVersion, ClusterId, ClusterSpec, Command, Constraints, Desired, Envelope, FIRST_LEVEL, Millicores,
+    Millis, Name, Outcome, Owner, Placement, PodSize, PoolKind, PoolPolicy, PoolSpec, Report, Request, RequestId, Requests, Resources,
+    Retry, Revision, ShardId, TenantSpec, Timestamp, VolumeSpec,
+};
+use roadstead_core::state::{SnapshotReader, State, snapshot};
 
 /// The CPU time of this thread. Unlike the wall-clock time, it does not grow when other programs use the machine.
 #[derive(Clone, Copy)]

@@ -1,71 +1,27 @@
 //! All decisions of Roadstead, as pure functions.
 //!
-//! This crate uses no clock, no random numbers, no files and no sockets. The time is an argument ([`time::Timestamp`], taken from the
-//! replicated log), and callers describe their wishes in a [`request::Request`]. Modules in reading order:
+//! This crate uses no clock, no random numbers, no files and no sockets. The time is an argument ([`model::Timestamp`], taken from the
+//! replicated log). The modules are layers, and each imports only layers that come before it. `cargo xtask test purity` checks this.
 //!
-//! 1. Terms: [`id`], [`time`], [`window`], [`resources`], [`constraint`], [`cluster`], [`pool`], [`class`], [`tenant`], [`policy`], and [`occupancy`] (the
-//!    places of a tenant).
-//! 2. Decisions: [`ledger`] (limits and what counts against them), [`schedule`] (the choice of a cluster, and the reasons), [`decide`] (turns
-//!    requests into commands), [`migration`] (moving a tenant between clusters), [`drain`], [`group`] (tenants that move
-//!    together), [`shared_storage`] (moves without a copy),
-//!    [`rollout`] (changing the tenants of a class to another version).
-//!    [`headroom`] (room for a failure) and [`planner`] (which tenants should move) build on them.
-//! 3. State: [`request`], [`observed`], [`notice`], [`static_volumes`], [`join`], [`secret`] and [`approval`] (what operators and agents send),
-//!    [`command`], [`state`], [`apply`], [`history`], [`spec_change`], [`codec`].
-//! 4. Agents: [`intent`] (what should exist in a cluster), [`reconcile`] (what an agent does next), [`spill`] (what happens next to a rented cluster).
-//! 5. Traffic: [`routes`] (which cluster serves a hostname), [`hostnames`] (which owner may use it).
-//! 6. Rented clusters: [`capacity`] (orders, the bill, and the history for the forecast).
-//! 7. Plans: [`plan`] (stored plans and their progress), [`maintenance`] (when tenants may move).
-//! 8. [`sabotage`]: deliberate faults that the simulator must find.
+//! 1. [`model`]: terms, records, requests and commands. It decides nothing. [`codec`] encodes them.
+//! 2. [`ledger`]: limits, and what counts against them. [`schedule`] chooses a cluster with it.
+//! 3. [`state`]: the replicated state, with its indexes, its digest and its snapshots.
+//! 4. [`rules`]: checks, prices and next steps. They read the state, and never change it.
+//! 5. [`planner`]: which tenants should move. [`apply`]: the only code that changes the state. Neither knows the other.
+//! 6. [`decide`]: the leader, which turns requests and the passing of time into commands.
+//!
+//! Two modules need only the model: [`reconcile`] (what an agent does next) and [`spill`] (what happens next to a rented cluster).
+//! [`sabotage`] has the deliberate faults that the simulator must find, and every layer may import it.
 
-mod text;
-pub mod id;
-pub mod time;
-pub mod window;
-pub mod maintenance;
-pub mod resources;
-pub mod constraint;
-pub mod cluster;
-pub mod pool;
-pub mod capacity;
-pub mod class;
-pub mod tenant;
-pub mod policy;
-pub mod occupancy;
-pub mod migration;
-pub mod drain;
-pub mod group;
-pub mod rollout;
-pub mod shared_storage;
-pub mod plan;
-
+pub mod model;
+pub mod codec;
 pub mod ledger;
 pub mod schedule;
-pub mod headroom;
-pub mod planner;
-
-pub mod observed;
-pub mod notice;
-pub mod static_volumes;
-pub mod orphans;
-pub mod join;
-pub mod approval;
-pub mod secret;
-pub mod request;
-pub mod decide;
-mod level;
-pub mod command;
 pub mod state;
+pub mod rules;
+pub mod planner;
 pub mod apply;
-pub mod history;
-pub mod spec_change;
-mod digest;
-pub mod codec;
-
-pub mod intent;
-pub mod routes;
-pub mod hostnames;
+pub mod decide;
 pub mod reconcile;
 pub mod spill;
-
 pub mod sabotage;

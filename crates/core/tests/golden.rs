@@ -18,22 +18,17 @@ use std::path::PathBuf;
 
 use crate::common::*;
 use roadstead_core::apply::apply;
-use roadstead_core::approval::APPROVAL_LIFETIME;
-use roadstead_core::capacity::CapacityAsk;
-use roadstead_core::command::{Batch, Command, FeatureLevel, SUPPORTED_LEVEL};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::id::{Epoch, Incarnation};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{Control, Findings, MoveOptions, MoverState, MoverSupport, ObservedMover, Outlook};
-use roadstead_core::notice::NoticeKind;
-use roadstead_core::observed::{Enforced, TroubleKind};
-use roadstead_core::orphans::OrphansReport;
-use roadstead_core::policy::{MovePolicy, MovesAtOnce};
-use roadstead_core::pool::EgressPrice;
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
+use roadstead_core::model::approval::APPROVAL_LIFETIME;
+use roadstead_core::model::capacity::CapacityAsk;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{Control, Findings, MoveOptions, MoverState, MoverSupport, ObservedMover, Outlook};
+use roadstead_core::model::notice::NoticeKind;
+use roadstead_core::model::orphans::OrphansReport;
+use roadstead_core::model::{
+    Ask, Batch, Command, Constraints, EgressPrice, Enforced, Epoch, FeatureLevel, Incarnation, MovePolicy, MovesAtOnce, ObservedPhase,
+    ObservedTenant, Phase, Report, SUPPORTED_LEVEL, TenantSpec, Timestamp, TroubleKind,
+};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, TenantSpec};
-use roadstead_core::time::Timestamp;
 
 /// The number of commands that every level has.
 const COMMANDS: usize = 21;
@@ -112,7 +107,7 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     fleet.command(Command::UpdatePendingReason { id: fleet.tenant("t5").id, reason: vec![1, 2, 3] });
     fleet.observe("t0", ObservedPhase::Running);
-    let moved = roadstead_core::cluster::ClusterSpec { region: "us-1".to_owned(), ..cluster("c0", 2) };
+    let moved = roadstead_core::model::ClusterSpec { region: "us-1".to_owned(), ..cluster("c0", 2) };
     fleet.must(Ask::PutCluster { spec: Box::new(moved), expected: None });
     let protected = TenantSpec { deletion_protection: true, constraints: fleet.tenant("t1").spec.constraints, ..spec("t1") };
     fleet.must(Ask::UpdateTenant { spec: Box::new(protected), expected: None });
@@ -131,7 +126,7 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     fleet.must(Ask::PutClass { class: Box::new(class("2", 10)) });
     fleet.must(Ask::DeleteClass { name: name("shop"), version: "2".to_owned() });
     let mut policy = fleet.state.policy().spec.clone();
-    policy.quotas.insert(owner("acme"), roadstead_core::policy::Quota { tenants: Some(9), ..Default::default() });
+    policy.quotas.insert(owner("acme"), roadstead_core::model::Quota { tenants: Some(9), ..Default::default() });
     fleet.must(Ask::PutPolicy { spec: Box::new(policy), expected: None });
     if level >= FeatureLevel(4) {
         observe_and_purge(&mut fleet);

@@ -11,23 +11,16 @@ use std::path::PathBuf;
 
 use crate::common::*;
 use roadstead_core::apply::apply;
-use roadstead_core::class::{ClassVersion, MAX_TEMPLATE_BYTES, VolumeSpec};
-use roadstead_core::cluster::{Capacity, ClusterSpec, MAX_NODE_SIZES, NodeSize};
-use roadstead_core::command::{Batch, Command, Envelope, FeatureLevel, Outcome, Placement, Rejection};
-use roadstead_core::decide::resolve;
-use roadstead_core::id::{ClusterId, Epoch, Incarnation, Revision, ShardId, TenantId, VolumeUid};
-use roadstead_core::join::{Digest, JoinToken, MAX_UID_BYTES, TokenExchange, TokenUser};
-use roadstead_core::observed::{
-    ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_VERSION_BYTES, MAX_VOLUMES,
-    MAX_WHY_BYTES, ObservedFacts, TroubleKind,
+use roadstead_core::model::join::{Digest, JoinToken, MAX_UID_BYTES, TokenExchange, TokenUser};
+use roadstead_core::model::{
+    Ask, Batch, Bytes, Capacity, ClassVersion, ClusterDetails, ClusterId, ClusterInfo, ClusterSpec, Command, Enforced, Envelope, Epoch,
+    FeatureLevel, Growth, GrowthGroup, Incarnation, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_NODE_SIZES, MAX_QUANTITY, MAX_TEMPLATE_BYTES,
+    MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Millicores, Millis, NodeSize, Observation, ObservedFacts, ObservedPhase, Outcome,
+    Placement, PodSize, PolicySpec, PoolSpec, Quota, Rejection, Requests, Resources, Retry, Revision, ShardId, TenantId, TenantSpec,
+    Timestamp, TroubleKind, VolumeSpec, VolumeUid,
 };
-use roadstead_core::policy::{PolicySpec, Quota};
-use roadstead_core::pool::PoolSpec;
-use roadstead_core::request::{Ask, Observation, ObservedPhase, Retry};
-use roadstead_core::resources::{Bytes, MAX_QUANTITY, Millicores, PodSize, Requests, Resources};
+use roadstead_core::rules::resolve;
 use roadstead_core::state::State;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::{Millis, Timestamp};
 
 /// The feature level of the log.
 const LEVEL: FeatureLevel = FeatureLevel(8);

@@ -5,19 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::common::*;
 use proptest::prelude::*;
 use roadstead_core::apply::apply;
-use roadstead_core::codec::{SnapshotReader, decode_batch, decode_outcome, decode_request, encode_batch, snapshot};
-use roadstead_core::command::{Command, Outcome, SUPPORTED_LEVEL};
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::id::{ClusterId, Epoch, Incarnation, TenantId};
-use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{Control, MoveOptions, MoverState, MoverSupport, ObservedMover, Round, Side};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
-use roadstead_core::shared_storage::{Backing, DiskReach, ObservedVolumes, SharedStorage, StorageAsk, VolumeFacts, Way};
-use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::codec::{decode_batch, decode_outcome, decode_request, encode_batch};
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{Control, MoveOptions, MoverState, MoverSupport, ObservedMover, Round, Side};
+use roadstead_core::model::shared_storage::{Backing, DiskReach, ObservedVolumes, SharedStorage, StorageAsk, VolumeFacts, Way};
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, ClusterId, Command, Constraints, Epoch, Incarnation, Millis, ObservedPhase,
+    ObservedTenant, Outcome, Phase, Role, SUPPORTED_LEVEL, Tenant, TenantId, TenantSpec, Timestamp, TopologyKey, TroubleKind,
+};
+use roadstead_core::rules::intent::for_cluster;
+use roadstead_core::state::{SnapshotReader, State, snapshot};
 
 /// One random step. The numbers select a tenant, a cluster and so on.
 #[derive(Clone, Debug)]
@@ -113,7 +111,7 @@ fn side(fleet: &Fleet, tenant: u8, target: bool) -> Option<(TenantId, String, Ep
     Some((tenant.id, cluster, binding.epoch))
 }
 
-fn cluster_name(cluster: u8) -> roadstead_core::id::Name {
+fn cluster_name(cluster: u8) -> roadstead_core::model::Name {
     name(&format!("c{cluster}"))
 }
 
@@ -285,7 +283,7 @@ proptest! {
             let named: Vec<TenantId> = after.values().flat_map(|intent| intent.tenants.iter().map(|tenant| tenant.id)).collect();
             let bound = fleet.state.tenants_after(None).filter(|tenant| tenant.phase.binding().is_some());
             prop_assert_eq!(named.iter().copied().collect::<BTreeSet<_>>(), bound.map(|tenant| tenant.id).collect::<BTreeSet<_>>());
-            let places = |tenant: Tenant| roadstead_core::occupancy::places(&tenant).iter().filter(|place| place.is_old_copy()).count();
+            let places = |tenant: Tenant| roadstead_core::model::places(&tenant).iter().filter(|place| place.is_old_copy()).count();
             let moving = fleet.state.migrations().count() + fleet.state.tenants_with_old_copies().map(places).sum::<usize>();
             prop_assert_eq!(named.iter().collect::<BTreeSet<_>>().len() + moving, named.len(), "only moving tenants are in two clusters");
             let running = after.values().flat_map(|intent| &intent.tenants).filter(|tenant| tenant.role == Role::Run);

@@ -1,7 +1,7 @@
 //! When a cluster will be full: a straight line through its hourly peaks, by least squares.
 
-use roadstead_core::capacity::{FillHistory, HOUR, Hour, WEEK_HOURS};
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::capacity::{FillHistory, HOUR, Hour, WEEK_HOURS};
+use roadstead_core::model::{Millis, Timestamp};
 
 /// The fewest hours from which a trend is computed.
 const MIN_HOURS: usize = 6;

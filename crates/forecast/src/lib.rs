@@ -9,11 +9,9 @@ mod model;
 mod margins;
 mod fill;
 
-use roadstead_core::capacity::{ExpectedHour, Forecast, ForecastError, HOUR, Hour, Segment, SegmentForecast, WEEK_HOURS};
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::resources::RESOURCE_COUNT;
+use roadstead_core::model::capacity::{ExpectedHour, Forecast, ForecastError, HOUR, Hour, Segment, SegmentForecast, WEEK_HOURS};
+use roadstead_core::model::{FeatureLevel, Millis, RESOURCE_COUNT, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
 
 pub use fill::full_at;
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::capacity::{Forecast, Growth, Hour, MARGIN_PERMILLES, MARGIN_STEPS, Margins, Outlook, Pattern, STEP};
-use roadstead_core::capacity::{MAX_LEAVING_PERCENT, surprises, transient_permille};
-use roadstead_core::resources::{RESOURCE_COUNT, Resources};
+use roadstead_core::model::capacity::{
+    Forecast, Growth, Hour, MARGIN_PERMILLES, MARGIN_STEPS, MAX_LEAVING_PERCENT, Margins, Outlook, STEP,
+};
+use roadstead_core::model::{Millis, RESOURCE_COUNT, Resources};
+use roadstead_core::rules::capacity::{Pattern, surprises, transient_permille};
 use roadstead_core::state::State;
-use roadstead_core::time::Millis;
 
 /// The margins of each required region, then those of the whole fleet. `first` is the first hour of the history.
 pub(crate) fn all(state: &State, models: &Forecast, first: Hour) -> Vec<Margins> {

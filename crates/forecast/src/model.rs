@@ -3,7 +3,7 @@
 //! A pattern that is fitted to noise makes a forecast worse. So each model must first predict the newest part of the series from the older
 //! part, and a richer model is used only if it does that clearly better.
 
-use roadstead_core::capacity::{Model, WEEK_HOURS};
+use roadstead_core::model::capacity::{Model, WEEK_HOURS};
 use stlrs::{Mstl, Stl};
 
 const DAY_HOURS: usize = 24;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::capacity::{Growth, HISTORY_HOURS, Hour, STEPS_PER_HOUR, Segment};
+use roadstead_core::model::capacity::{Growth, HISTORY_HOURS, Hour, STEPS_PER_HOUR, Segment};
 use roadstead_core::state::State;
 
 /// The complete hours of the fleet's history.

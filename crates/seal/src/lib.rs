@@ -12,8 +12,8 @@ use hpke::aead::ChaCha20Poly1305;
 use hpke::kdf::HkdfSha256;
 use hpke::kem::X25519HkdfSha256;
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::secret::{PublicKey, Sealed, SecretValues};
+use roadstead_core::model::secret::{PublicKey, Sealed, SecretValues};
+use roadstead_core::model::{Name, TenantId};
 
 type Exchange = X25519HkdfSha256;
 

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::id::ClusterId;
+use roadstead_core::model::ClusterId;
 use tokio::sync::{mpsc, oneshot};
 
 /// How long an agent may take to answer. The agent sends the objects of a tenant to the API server of its cluster, as dry runs.

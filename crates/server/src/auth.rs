@@ -4,12 +4,9 @@
 
 use std::sync::Arc;
 
-use roadstead_core::command::Kind;
-use roadstead_core::hostnames::is_wildcard;
-use roadstead_core::id::{Name, Owner};
-use roadstead_core::occupancy::places;
+use roadstead_core::model::{Kind, Name, Owner, Tenant, TenantSpec, places};
+use roadstead_core::rules::hostnames::is_wildcard;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Tenant, TenantSpec};
 use roadstead_wire::check::excerpt;
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::identity::{Caller, Role};

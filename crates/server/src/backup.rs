@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 use roadstead_core::state::State;
 
 use crate::handle::{Handle, ReadError};

@@ -5,7 +5,8 @@ use std::sync::atomic::AtomicU64;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use roadstead_core::capacity::{Obstacle, OrderStage, bills, month_overrun};
+use roadstead_core::model::capacity::{Obstacle, OrderStage};
+use roadstead_core::rules::capacity::{bills, month_overrun};
 use roadstead_core::state::State;
 
 /// All stages of an order with their labels, so that stages without orders are reported as 0.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use roadstead_core::command::{FeatureLevel, SUPPORTED_LEVEL};
+use roadstead_core::model::{FeatureLevel, SUPPORTED_LEVEL};
 
 use crate::issuer::IssuerFiles;
 use crate::tls::TlsFiles;

@@ -3,9 +3,7 @@
 //! The terms are `cluster = "c"`, `shard = 3`, `owner = "o"`, `class = "shop"`, `version = "1.0.0"`, `phase = PENDING`, `misplaced = true`,
 //! `trouble = true`, `trouble = Blocked,VolumeLost`, `name : "prefix*"` and `name > "acme"`. Values without spaces need no quotation marks.
 
-use roadstead_core::id::{ClusterId, Owner};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::tenant::{Phase, Tenant};
+use roadstead_core::model::{ClusterId, Owner, Phase, Tenant, TroubleKind};
 use roadstead_wire::check::excerpt;
 use roadstead_wire::explain::trouble_name;
 

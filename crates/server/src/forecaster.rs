@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use roadstead_core::capacity::{CapacityAsk, Forecast};
-use roadstead_core::command::Outcome;
-use roadstead_core::decide::leader_principal;
-use roadstead_core::request::{Ask, Request};
+use roadstead_core::model::capacity::{CapacityAsk, Forecast};
+use roadstead_core::model::{Ask, Outcome, Request, Timestamp, leader_principal};
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 use tracing::warn;
 
 use crate::handle::Handle;

@@ -9,10 +9,8 @@ use std::time::Duration;
 use roadstead_api::v1;
 use roadstead_consensus::interface::RaftStatus;
 use roadstead_consensus::member::{GroupId, MemberId, MemberInfo};
-use roadstead_core::codec;
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::request::Request;
-use roadstead_core::state::State;
+use roadstead_core::model::{ClusterId, Request, Revision};
+use roadstead_core::state::{State, snapshot};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -188,7 +186,7 @@ impl Handle {
     /// [`SubmitError`].
     pub async fn restore(&self, state: Box<State>) -> Result<Revision, SubmitError> {
         let encoded = tokio::task::spawn_blocking(move || {
-            let chunks = codec::snapshot(&state).collect();
+            let chunks = snapshot(&state).collect();
             GroupChange::Restore { state, chunks }
         });
         self.change(encoded.await.map_err(|_| SubmitError::Stopping)?).await

@@ -11,8 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use roadstead_consensus::interface::{HardState, LogWrite, PersistedState};
 use roadstead_consensus::member::{GroupId, MemberId, MemberInfo};
 use roadstead_consensus::recover::force_new_group;
-use roadstead_core::command::{FIRST_LEVEL, SUPPORTED_LEVEL};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{FIRST_LEVEL, SUPPORTED_LEVEL, Timestamp};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 

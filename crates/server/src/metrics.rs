@@ -11,12 +11,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use roadstead_consensus::interface::RaftStatus;
-use roadstead_core::cluster::ClusterState;
-use roadstead_core::command::{Done, Outcome, Rejection};
-use roadstead_core::headroom::{Failure, headroom};
-use roadstead_core::plan::{MoveState, RunState};
-use roadstead_core::resources::Resources;
-use roadstead_core::rollout::RolloutState;
+use roadstead_core::model::plan::{MoveState, RunState};
+use roadstead_core::model::rollout::RolloutState;
+use roadstead_core::model::{ClusterState, Done, Failure, Outcome, Rejection, Resources};
+use roadstead_core::rules::headroom::headroom;
 use roadstead_core::state::State;
 
 use crate::capacity_metrics::CapacityMetrics;

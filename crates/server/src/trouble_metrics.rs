@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use roadstead_core::decide::{QueueReport, is_migration_in_trouble};
-use roadstead_core::migration::shown_trouble;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::plan::conflicting_planned_moves;
+use roadstead_core::decide::QueueReport;
+use roadstead_core::model::TroubleKind;
+use roadstead_core::rules::migration::{is_migration_in_trouble, shown_trouble};
+use roadstead_core::rules::plan::conflicting_planned_moves;
 use roadstead_core::state::State;
 
 /// All labels with their kinds of troubles, so that kinds without tenants are reported as 0.

@@ -12,16 +12,11 @@ use rcgen::{
     KeyUsagePurpose, RevokedCertParams, SanType, SerialNumber, date_time_ymd,
 };
 use roadstead_consensus::member::{MemberId, MemberInfo};
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::{Capacity, ClusterSpec, NodeSize};
-use roadstead_core::command::{Done, Outcome, SUPPORTED_LEVEL};
-use roadstead_core::id::{RequestId, Revision};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{Ask, Report, Request, Retry};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
+use roadstead_core::model::{
+    Ask, Bytes, Capacity, ClassVersion, ClusterSpec, Desired, Done, Millicores, Millis, NodeSize, Outcome, PodSize, PoolKind, PoolPolicy,
+    PoolSpec, Report, Request, RequestId, Requests, Resources, Retry, Revision, SUPPORTED_LEVEL, TenantSpec,
+};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::Millis;
 use roadstead_server::config::{Listen, ServerConfig, Tuning, free_loopback_address};
 use roadstead_server::handle::{Handle, SubmitError, Submitted};
 use roadstead_server::issuer::IssuerFiles;

@@ -3,14 +3,12 @@
 use std::iter::once;
 
 use roadstead_api::v1;
-use roadstead_core::capacity::{
-    self, Bill, Cloud, Hour, MAX_ORDER_MESSAGE_BYTES, Order, OrderReport, OrderStage, Progress, SegmentForecast, Shortage,
+use roadstead_core::model::capacity::{
+    Bill, Cloud, Hour, MAX_ORDER_MESSAGE_BYTES, Order, OrderReport, OrderStage, Progress, SegmentForecast, Shortage,
 };
-use roadstead_core::id::Name;
-use roadstead_core::observed::one_line;
-use roadstead_core::resources::Resource;
+use roadstead_core::model::{Name, Resource, Timestamp, one_line};
+use roadstead_core::rules::capacity;
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 
 use crate::check::{At, Check};
 use crate::cloud::wire_lead_time;

@@ -4,9 +4,7 @@ use std::fmt;
 
 use prost_types::{Duration, Timestamp as WireTimestamp};
 use roadstead_api::v1;
-use roadstead_core::id::{Epoch, Incarnation, Name, NameError, Owner, Revision, TenantId};
-use roadstead_core::resources::MAX_QUANTITY;
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::{Epoch, Incarnation, MAX_QUANTITY, Millis, Name, NameError, Owner, Revision, TenantId, Timestamp};
 
 use crate::errors::{ApiError, MAX_VIOLATIONS, Violation};
 

@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 
 use roadstead_api::v1;
 use roadstead_class::{Schema, class_digest};
-use roadstead_core::class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, VolumeSpec};
-use roadstead_core::constraint::limits::MAX_LABEL_LEN;
-use roadstead_core::id::{Name, Revision};
-use roadstead_core::resources::Bytes;
-use roadstead_core::time::Millis;
+use roadstead_core::model::limits::MAX_LABEL_LEN;
+use roadstead_core::model::{Bytes, ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, Millis, Name, Revision, VolumeSpec};
 
 use crate::check::{At, Check};
 use crate::errors::Unknown;

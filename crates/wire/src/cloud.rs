@@ -2,9 +2,8 @@
 
 use prost_types::Duration;
 use roadstead_api::v1;
-use roadstead_core::capacity::{Cloud, CloudQuota, LeadTime, Prices, SpendingLimit};
-use roadstead_core::id::Name;
-use roadstead_core::time::Millis;
+use roadstead_core::model::capacity::{Cloud, CloudQuota, LeadTime, Prices, SpendingLimit};
+use roadstead_core::model::{Millis, Name};
 
 use crate::check::{At, Check};
 use crate::cluster;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use roadstead_api::v1;
-use roadstead_core::cluster::{Cluster, ClusterSpec, ClusterState, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP};
-use roadstead_core::constraint::limits::{MAX_LABEL_LEN, MAX_TERMS, MAX_VALUES};
-use roadstead_core::id::{ClusterId, Name};
-use roadstead_core::resources::{RESOURCE_COUNT, Resource};
-use roadstead_core::shared_storage::declared_storage;
+use roadstead_core::model::limits::{MAX_LABEL_LEN, MAX_TERMS, MAX_VALUES};
+use roadstead_core::model::{
+    Cluster, ClusterId, ClusterSpec, ClusterState, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP, Name, RESOURCE_COUNT,
+    Resource,
+};
+use roadstead_core::rules::shared_storage::declared_storage;
 use roadstead_core::state::State;
 
 use crate::check::{At, Check, excerpt};

@@ -1,8 +1,8 @@
 //! Converts placement constraints.
 
 use roadstead_api::v1::{self, company_term, owner_limit, preference};
-use roadstead_core::constraint::limits::{MAX_LABEL_LEN, MAX_TERMS, MAX_VALUES, MAX_WEIGHT};
-use roadstead_core::constraint::{
+use roadstead_core::model::limits::{MAX_LABEL_LEN, MAX_TERMS, MAX_VALUES, MAX_WEIGHT};
+use roadstead_core::model::{
     AffinityKind, AffinityTarget, AffinityTerm, Constraints, Operator, OwnerLimit, OwnerLimitScope, Preference, PreferenceTerm,
     Requirement, Taint, TaintEffect, Toleration, TopologyKey,
 };

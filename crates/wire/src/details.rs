@@ -2,8 +2,7 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::network_policies::Upheld as WireUpheld;
-use roadstead_core::observed::{ClusterDetails, Enforced, Growth, GrowthGroup, MAX_WHY_BYTES, NetworkPolicies, Pressure, one_line};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{ClusterDetails, Enforced, Growth, GrowthGroup, MAX_WHY_BYTES, NetworkPolicies, Pressure, Timestamp, one_line};
 
 use crate::check::{At, Check};
 use crate::values::{pod_size, wire_pod_size, wire_timestamp};
@@ -86,7 +85,7 @@ fn growth(check: &mut Check, at: At<'_>, wire: &v1::Growth) -> Option<Growth> {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::observed::{MAX_DETAIL_BYTES, MAX_DETAILS};
+    use roadstead_core::model::{MAX_DETAIL_BYTES, MAX_DETAILS};
 
     use super::*;
 

@@ -6,9 +6,7 @@
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::command::{Kind, Rejection};
-use roadstead_core::id::ClusterId;
-use roadstead_core::observed::without_middle;
+use roadstead_core::model::{ClusterId, Kind, Rejection, without_middle};
 use roadstead_core::schedule;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -306,7 +304,7 @@ fn resource(kind: Kind, name: &str) -> Detail {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::id::Revision;
+    use roadstead_core::model::Revision;
 
     use super::*;
 

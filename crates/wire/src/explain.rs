@@ -1,13 +1,10 @@
 //! Converts explanations of placements and the events of tenants.
 
 use roadstead_api::v1;
-use roadstead_core::history::{EventKind, TenantEvent};
-use roadstead_core::id::ClusterId;
 use roadstead_core::ledger::Refusal;
-use roadstead_core::migration::AbortCause;
-use roadstead_core::observed::{Trouble, TroubleKind};
+use roadstead_core::model::migration::AbortCause;
+use roadstead_core::model::{ClusterId, EventKind, SpecChange, TenantEvent, Trouble, TroubleKind};
 use roadstead_core::schedule::{self, Cause, Explanation, Verdict};
-use roadstead_core::spec_change::SpecChange;
 
 use crate::values::{wire_revision, wire_timestamp};
 

@@ -5,8 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use roadstead_core::id::Owner;
-use roadstead_core::request::Principal;
+use roadstead_core::model::{Owner, Principal};
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 

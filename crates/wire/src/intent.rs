@@ -6,13 +6,12 @@
 use roadstead_api::v1;
 use roadstead_api::v1::copy_intent::Side as WireSide;
 use roadstead_api::v1::tenant_intent::Role as WireRole;
-use roadstead_core::id::{Name, Owner, ShardId};
-use roadstead_core::intent::{CopyIntent, RestoreGuard, Role, TenantIntent, VolumeIntent};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{Side, Stage};
-use roadstead_core::resources::Bytes;
-use roadstead_core::secret::{PublicKey, SecretIntent, SecretsIntent};
-use roadstead_core::shared_storage::{ReattachIntent, Vacated};
+use roadstead_core::model::intent::{CopyIntent, RestoreGuard, TenantIntent, VolumeIntent};
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::secret::{PublicKey, SecretIntent, SecretsIntent};
+use roadstead_core::model::shared_storage::{ReattachIntent, Vacated};
+use roadstead_core::model::{Bytes, Name, Owner, Role, ShardId};
 
 use crate::errors::Unknown;
 use crate::values::{requests_unchecked, revision, tenant_id, wire_requests, wire_revision};

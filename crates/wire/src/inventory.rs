@@ -1,10 +1,10 @@
 //! Converts what a cluster has: its capacity, its room to grow, its static volumes, and its versions and numbers of nodes.
 
 use roadstead_api::v1;
-use roadstead_core::cluster::{Capacity, GrowthRoom, MAX_NODE_SIZES, NodeSize};
-use roadstead_core::observed::{ClusterInfo, MAX_VERSION_BYTES, one_line};
-use roadstead_core::resources::{Bytes, MAX_QUANTITY, Resources};
-use roadstead_core::static_volumes::StaticVolumes;
+use roadstead_core::model::static_volumes::StaticVolumes;
+use roadstead_core::model::{
+    Bytes, Capacity, ClusterInfo, GrowthRoom, MAX_NODE_SIZES, MAX_QUANTITY, MAX_VERSION_BYTES, NodeSize, Resources, one_line,
+};
 
 use crate::check::{At, Check};
 use crate::values::{pod_size, pod_size_unchecked, resources, resources_unchecked, wire_pod_size, wire_resources};

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use roadstead_api::v1;
-use roadstead_core::id::Name;
-use roadstead_core::maintenance::{EVERY_DAY, MAX_NAMES, MAX_TIMES, MaintenanceWindow, WeeklyTime, WindowSpec};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::maintenance::{EVERY_DAY, MAX_NAMES, MAX_TIMES, MaintenanceWindow, WeeklyTime, WindowSpec};
+use roadstead_core::model::{Name, Timestamp};
 
 use crate::check::{At, Check, excerpt};
 use crate::values::{wire_duration, wire_revision};

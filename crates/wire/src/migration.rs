@@ -2,16 +2,13 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::control_migration_request::Action;
-use roadstead_core::decide::{self, PlannedMove};
-use roadstead_core::id::ClusterId;
-use roadstead_core::migration::{
-    Control, CopyProgress, MAX_LEFT_CLAIMS, Migration, MoveOptions, Moving, Stage, Step, differences, predicted_stop, troubles,
-};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::shared_storage::{Way, choices_of, queued_way, volume_plan, way_of_migration};
+use roadstead_core::decide::PlannedMove;
+use roadstead_core::model::migration::{Control, CopyProgress, MAX_LEFT_CLAIMS, Migration, MoveOptions, Moving, Stage, Step};
+use roadstead_core::model::shared_storage::Way;
+use roadstead_core::model::{ClusterId, Desired, Millis, Phase, Tenant, Timestamp, TroubleKind};
+use roadstead_core::rules::migration::{abort_time, differences, is_migration_in_trouble, next_step, predicted_stop, troubles};
+use roadstead_core::rules::shared_storage::{choices_of, queued_way, volume_plan, way_of_migration};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, Phase, Tenant};
-use roadstead_core::time::{Millis, Timestamp};
 
 use crate::check::{At, Check};
 use crate::intent::wire_stage;
@@ -63,7 +60,7 @@ pub fn wire_move(moving: &Moving, cluster_name: &dyn Fn(ClusterId) -> String) ->
 pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn Fn(ClusterId) -> String) -> Option<v1::Migration> {
     let Phase::Moving(moving) = tenant.phase else { return None };
     let record = state.migration_of(tenant.id)?;
-    let waits_for = match decide::next_step(state, tenant, now) {
+    let waits_for = match next_step(state, tenant, now) {
         Some(Err(waits)) => waits.message(volume_plan(state, tenant.id), tenant.spec.desired),
         Some(Ok(Step::CleanUp)) => "the target reports once more before the old volumes are deleted".to_owned(),
         Some(Ok(_)) | None => String::new(),
@@ -99,9 +96,9 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         source_trouble: if moving.stage.is_switched() { trouble_of_old_place(record) } else { record.source.trouble.clone() },
         target_trouble: if moving.stage.is_switched() { String::new() } else { record.target.trouble.clone() },
         troubles: troubles.iter().map(|trouble| wire_trouble(trouble, cluster_name(moving.binding(trouble.side).cluster))).collect(),
-        in_trouble: decide::is_migration_in_trouble(state, tenant, now),
+        in_trouble: is_migration_in_trouble(state, tenant, now),
         waited: Some(wire_duration(now.since(waits_since))),
-        aborts_in: decide::abort_time(state, tenant).map(|time| wire_duration(time.since(now))),
+        aborts_in: abort_time(state, tenant).map(|time| wire_duration(time.since(now))),
         differences: differences(state, tenant.id),
         unready: tenant.spec.desired == Desired::Running && !moving.is_running(),
         hibernated: tenant.spec.desired != Desired::Running,
@@ -155,7 +152,7 @@ pub fn wire_queued(
         hibernated: tenant.spec.desired != Desired::Running,
         old_copies: crate::old_copy::wire_all(state, tenant),
         waits_for,
-        in_trouble: decide::is_migration_in_trouble(state, tenant, now),
+        in_trouble: is_migration_in_trouble(state, tenant, now),
         ..v1::Migration::default()
     })
 }

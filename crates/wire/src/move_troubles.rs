@@ -1,9 +1,9 @@
 //! Converts the troubles of migrations.
 
 use roadstead_api::v1;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::TenantId;
-use roadstead_core::migration::{AbortCause, MoveTrouble};
+use roadstead_core::model::migration::AbortCause;
+use roadstead_core::model::{EventKind, TenantId};
+use roadstead_core::rules::migration::MoveTrouble;
 use roadstead_core::state::State;
 
 use crate::movers::wire_outlook;

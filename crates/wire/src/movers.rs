@@ -1,15 +1,13 @@
 //! Converts what agents report about moves: the state of movers, the checks of a move, and the progress of copies.
 
 use roadstead_api::v1;
-use roadstead_core::id::Name;
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{
     CopyProgress, CopyReport, Findings, MAX_ADDRESS_BYTES, MAX_OBSTACLES, MoveCheck, MoverState, MoverSupport, ObservedFindings,
     ObservedMover, ObservedProgress, Outlook, ProgressReport, Round, bounded_differences,
 };
-use roadstead_core::observed::{MAX_DETAIL_BYTES, MAX_TROUBLE_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, one_line};
-use roadstead_core::shared_storage::{Backing, DiskReach, MAX_DISK_ZONES, MAX_DRIVER_BYTES, ObservedVolumes, VolumeFacts};
-use roadstead_core::time::Millis;
+use roadstead_core::model::shared_storage::{Backing, DiskReach, MAX_DISK_ZONES, MAX_DRIVER_BYTES, ObservedVolumes, VolumeFacts};
+use roadstead_core::model::{MAX_DETAIL_BYTES, MAX_TROUBLE_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Millis, Name, one_line};
 
 use crate::check::{At, Check};
 use crate::observation::truncate_why;

@@ -3,10 +3,8 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::tenant_notice::Kind;
-use roadstead_core::id::Name;
-use roadstead_core::notice::{MAX_NOTICE_BYTES, MAX_NOTICES, Notice, NoticeKind, NoticeReport, ShortVolumes};
-use roadstead_core::observed::{MAX_VOLUMES, one_line};
-use roadstead_core::resources::Bytes;
+use roadstead_core::model::notice::{MAX_NOTICE_BYTES, MAX_NOTICES, Notice, NoticeKind, NoticeReport, ShortVolumes};
+use roadstead_core::model::{Bytes, MAX_VOLUMES, Name, one_line};
 
 use crate::check::{At, Check};
 use crate::report;

@@ -5,9 +5,10 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::trouble::Kind as WireKind;
-use roadstead_core::id::{Name, VolumeUid};
-use roadstead_core::observed::{MAX_TROUBLE_BYTES, MAX_VOLUMES, ObservedFacts, TroubleKind, one_line};
-use roadstead_core::request::{Observation, ObservedPhase, ObservedTenant, Report};
+use roadstead_core::model::{
+    MAX_TROUBLE_BYTES, MAX_VOLUMES, Name, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Report, TroubleKind, VolumeUid,
+    one_line,
+};
 
 use crate::check::{At, Check};
 use crate::values::wire_revision;
@@ -101,8 +102,7 @@ pub fn truncate_why(why: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::id::{Epoch, TenantId};
-    use roadstead_core::observed::{ClusterDetails, ClusterInfo, MAX_VERSION_BYTES, MAX_WHY_BYTES, NetworkPolicies};
+    use roadstead_core::model::{ClusterDetails, ClusterInfo, Epoch, MAX_VERSION_BYTES, MAX_WHY_BYTES, NetworkPolicies, TenantId};
 
     use super::*;
 

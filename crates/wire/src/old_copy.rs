@@ -1,9 +1,10 @@
 //! Converts the volumes that moves have left behind.
 
 use roadstead_api::v1;
-use roadstead_core::migration::{OldCopy, OldCopyEvent, OldCopyWait, old_copy_wait, old_volumes};
+use roadstead_core::model::Tenant;
+use roadstead_core::model::migration::{OldCopy, OldCopyEvent};
+use roadstead_core::rules::migration::{OldCopyWait, old_copy_wait, old_volumes};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Tenant;
 
 use crate::values::wire_timestamp;
 

@@ -5,18 +5,16 @@ use std::collections::BTreeMap;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 use roadstead_core::decide::explain_moves;
-use roadstead_core::headroom::Loss;
-use roadstead_core::id::ShardId;
-use roadstead_core::maintenance::Schedule;
-use roadstead_core::migration::Stage;
-use roadstead_core::observed::{TroubleKind, one_line};
-use roadstead_core::plan::{
-    MAX_STAYING, MAX_TEXT_BYTES, Move, MoveState, Order, Outlook, Plan, PlanControl, Purpose, Remaining, Run, RunState, Staying,
-    StoredPlan, awaited_departure, explain_upgrade, left_by_failover, remaining,
+use roadstead_core::decide::planning::Order;
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{
+    MAX_STAYING, MAX_TEXT_BYTES, Move, MoveState, Outlook, Plan, PlanControl, Purpose, Run, RunState, Staying, StoredPlan,
 };
+use roadstead_core::model::{Phase, ShardId, Timestamp, TroubleKind, one_line};
+use roadstead_core::rules::headroom::Loss;
+use roadstead_core::rules::maintenance::Schedule;
+use roadstead_core::rules::plan::{Remaining, awaited_departure, explain_upgrade, left_by_failover, remaining};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::Timestamp;
 
 use crate::check::{At, Check};
 use crate::cluster::orphan_warning;

@@ -3,10 +3,9 @@
 use roadstead_api::v1;
 use roadstead_api::v1::plan_policy::WhenShort as WireWhenShort;
 use roadstead_api::v1::rebalancer::Mode;
-use roadstead_core::headroom::{Failure, Survive, WhenShort};
-use roadstead_core::plan::{Limits, MAX_MOVES, PlanPolicy, Rebalancer, RebalancerMode};
-use roadstead_core::planner::{Bar, Budget, Canaries, Goals, MAX_CANARIES, MAX_WEIGHT};
-use roadstead_core::time::Millis;
+use roadstead_core::model::goals::{Bar, Budget, Canaries, Goals, MAX_CANARIES, MAX_WEIGHT};
+use roadstead_core::model::plan::{Limits, MAX_MOVES, PlanPolicy, Rebalancer, RebalancerMode};
+use roadstead_core::model::{Failure, Millis, Survive, WhenShort};
 
 use crate::check::{At, Check};
 use crate::values::wire_duration;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_api::v1::move_policy::IfTooLong as WireIfTooLong;
-use roadstead_core::plan::PlanPolicy;
-use roadstead_core::policy::{IfTooLong, MoveBandwidth, MovePolicy, MovesAtOnce, Policy, PolicySpec, Quota};
-use roadstead_core::resources::{RESOURCE_COUNT, Resource};
-use roadstead_core::time::Millis;
+use roadstead_core::model::plan::PlanPolicy;
+use roadstead_core::model::{
+    IfTooLong, Millis, MoveBandwidth, MovePolicy, MovesAtOnce, Policy, PolicySpec, Quota, RESOURCE_COUNT, Resource,
+};
 
 use crate::check::{At, Check, excerpt};
 use crate::movers::MAX_STOP;
@@ -117,7 +117,7 @@ fn bandwidth(check: &mut Check, at: At<'_>, given: v1::MoveBandwidth) -> Option<
     Some(MoveBandwidth { fleet: fleet?, link: link? })
 }
 
-fn quotas(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, v1::Quota>) -> Option<BTreeMap<roadstead_core::id::Owner, Quota>> {
+fn quotas(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, v1::Quota>) -> Option<BTreeMap<roadstead_core::model::Owner, Quota>> {
     if wire.len() > MAX_QUOTAS {
         return check.refuse(at, format_args!("has {} entries; the maximum is {MAX_QUOTAS}", wire.len()));
     }

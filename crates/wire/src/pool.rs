@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use roadstead_api::v1::{self, pool_spec};
-use roadstead_core::capacity::Cloud;
-use roadstead_core::pool::{EgressPrice, Pool, PoolKind, PoolPolicy, PoolSpec};
+use roadstead_core::model::capacity::Cloud;
+use roadstead_core::model::{EgressPrice, Pool, PoolKind, PoolPolicy, PoolSpec};
 use roadstead_core::state::State;
 
 use crate::check::{At, Check};

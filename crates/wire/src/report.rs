@@ -2,7 +2,7 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::observed_tenant::Observed;
-use roadstead_core::request::{ObservedPhase, ObservedTenant, Report};
+use roadstead_core::model::{ObservedPhase, ObservedTenant, Report};
 
 use crate::check::{At, Check};
 use crate::cluster::{MAX_TENANT_CAP, MAX_UID_LEN};

@@ -3,8 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prost::Message;
-use roadstead_core::id::RequestId;
-use roadstead_core::request::Retry;
+use roadstead_core::model::{RequestId, Retry};
 use uuid::{Uuid, Variant, Version};
 
 use crate::check::{At, Check, excerpt};

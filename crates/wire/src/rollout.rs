@@ -5,15 +5,15 @@ use roadstead_api::v1::cohort::Selector;
 use roadstead_api::v1::control_rollout_request::Action;
 use roadstead_api::v1::failure_limit::Limit;
 use roadstead_api::v1::rollout::State as WireState;
-use roadstead_core::command::Rejection;
-use roadstead_core::constraint::limits::MAX_LABEL_LEN;
-use roadstead_core::id::TenantId;
-use roadstead_core::rollout::{
-    BasisPoints, Cohort, Counts, Delay, Evidence, FailureLimit, MAX_COHORTS, MAX_LISTED, MemberStatus, Progress, Rollout, RolloutControl,
-    RolloutOptions, RolloutState, Skip, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo, move_wait,
+use roadstead_core::model::limits::MAX_LABEL_LEN;
+use roadstead_core::model::rollout::{
+    BasisPoints, Cohort, FailureLimit, MAX_COHORTS, MemberStatus, Rollout, RolloutControl, RolloutOptions, RolloutState, Skip,
+};
+use roadstead_core::model::{Millis, Rejection, TenantId, Timestamp};
+use roadstead_core::rules::rollout::{
+    Counts, Delay, Evidence, MAX_LISTED, Progress, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
 
 use crate::check::{At, Check};
 use crate::errors::rejection_error;

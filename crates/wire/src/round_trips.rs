@@ -2,7 +2,7 @@
 
 use prost_types::{Duration, Timestamp};
 use roadstead_api::v1;
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 
 use crate::check::{At, Check};
 use crate::{class, cluster, details, intent, inventory, json, movers, observation, tenant};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use roadstead_api::v1;
-use roadstead_core::id::Name;
-use roadstead_core::secret::{PublicKey, Resealed, Sealed, SecretValues, SecretsReport};
+use roadstead_core::model::Name;
+use roadstead_core::model::secret::{PublicKey, Resealed, Sealed, SecretValues, SecretsReport};
 
 use crate::check::{At, Check};
 

@@ -1,7 +1,7 @@
 //! Converts shared storage, and the ways of volumes.
 
 use roadstead_api::v1;
-use roadstead_core::shared_storage::{Choice, MAX_DRIVER_BYTES, MAX_SHARED_STORAGES, SharedStorage, Way, is_driver_name};
+use roadstead_core::model::shared_storage::{Choice, MAX_DRIVER_BYTES, MAX_SHARED_STORAGES, SharedStorage, Way, is_driver_name};
 
 use crate::check::{At, Check};
 

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roadstead_api::v1;
-use roadstead_core::hostnames::duplicates;
-use roadstead_core::id::{ClusterId, Name, VolumeUid};
-use roadstead_core::observed::{TenantFacts, Trouble, TroubleKind};
-use roadstead_core::resources::{Bytes, Requests};
+use roadstead_core::model::{
+    Binding, Bytes, ClusterId, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Name, Phase, Requests, Tenant, TenantFacts, TenantSpec, Trouble,
+    TroubleKind, VolumeUid,
+};
+use roadstead_core::rules::hostnames::duplicates;
 use roadstead_core::schedule;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Binding, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Phase, Tenant, TenantSpec};
 
 use crate::check::{At, Check, excerpt};
 use crate::class::MAX_VOLUMES;
@@ -165,9 +165,9 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     // Clients take any trouble of a tenant that should be stopped as a sign that it has not stopped yet.
     let should_run = tenant.spec.desired == Desired::Running && matches!(status.phase(), v1::Phase::Placed | v1::Phase::Running);
     if should_run && status.trouble.is_none() {
-        let stopped = roadstead_core::migration::shown_trouble(state, tenant).as_ref().map(wire_trouble);
+        let stopped = roadstead_core::rules::migration::shown_trouble(state, tenant).as_ref().map(wire_trouble);
         let warning = |why| v1::Trouble { kind: v1::trouble::Kind::Warning.into(), why, ..v1::Trouble::default() };
-        let lost = roadstead_core::migration::detached_loss(state, tenant).map(warning);
+        let lost = roadstead_core::rules::migration::detached_loss(state, tenant).map(warning);
         status.trouble = stopped.or(lost).or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
     }
     wire

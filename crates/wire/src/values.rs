@@ -4,10 +4,10 @@
 
 use prost_types::{Duration, Timestamp as WireTimestamp};
 use roadstead_api::v1;
-use roadstead_core::id::{ClusterId, Incarnation, Revision, TenantId};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
+use roadstead_core::model::{
+    Bytes, ClusterId, Incarnation, Millicores, Millis, PodSize, Requests, Resources, Revision, TenantId, Timestamp,
+};
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
 
 use crate::check::{At, Check};
 

@@ -2,8 +2,7 @@
 //! program, so every replica of a version finds the same offsets.
 
 use jiff::tz::TimeZone;
-use roadstead_core::time::{Millis, Timestamp};
-use roadstead_core::window::{MAX_OFFSETS, MAX_ZONE_BYTES, Window};
+use roadstead_core::model::{MAX_OFFSETS, MAX_ZONE_BYTES, Millis, Timestamp, Window};
 
 use crate::check::{At, Check, excerpt};
 

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 
 use roadstead_core::decide::forecast_drain;
-use roadstead_core::id::ClusterId;
-use roadstead_core::migration::Stage;
-use roadstead_core::plan::{Purpose, RunState, remaining};
-use roadstead_core::rollout::{MemberStatus, RolloutState, left_by_undo};
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{Purpose, RunState};
+use roadstead_core::model::rollout::{MemberStatus, RolloutState};
+use roadstead_core::model::{ClusterId, Phase, Tenant};
+use roadstead_core::rules::plan::remaining;
+use roadstead_core::rules::rollout::left_by_undo;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
 
 use crate::transition::Step;
 

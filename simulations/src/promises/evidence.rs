@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::command::Command;
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::intent::TenantIntent;
-use roadstead_core::rollout::{MemberStatus, Rollout, RolloutCommand, RolloutControl, RolloutState};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::rollout::{MemberStatus, Rollout, RolloutCommand, RolloutControl, RolloutState};
+use roadstead_core::model::{Command, Revision, TenantId};
 use roadstead_core::state::State;
 
 use crate::network::Micros;

@@ -4,8 +4,8 @@
 //! The checks state what must be true of states, commands and the answers that operators get. They call the product only to get these
 //! answers. Logs of earlier feature levels must keep their meaning, so the checks apply from feature level 12 on.
 
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::FeatureLevel;
+use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::state::State;
 
 use self::clock::IdleTime;

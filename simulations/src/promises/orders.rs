@@ -2,14 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::command::Command;
-use roadstead_core::decide::leader_principal;
-use roadstead_core::group::{GroupCommand, GroupMove};
-use roadstead_core::id::{ClusterId, Name};
-use roadstead_core::migration::Stage;
-use roadstead_core::plan::{PlanCommand, Purpose, RebalancerMode, Run, RunState};
+use roadstead_core::model::group::{GroupCommand, GroupMove};
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{PlanCommand, Purpose, RebalancerMode, Run, RunState};
+use roadstead_core::model::{ClusterId, Command, Name, Phase, Tenant, leader_principal};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
 
 use crate::transition::Step;
 

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::command::Command;
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::migration::{FindingsReport, Moving, Outlook, Side, Stage};
-use roadstead_core::observed::TroubleKind;
+use roadstead_core::model::migration::{FindingsReport, Moving, Outlook, Side, Stage};
+use roadstead_core::model::{Command, Phase, Revision, TenantId, TroubleKind};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
 
 use super::clock::{IdleTime, Stopwatches};
 use crate::transition::Step;
@@ -78,5 +75,5 @@ fn would_abort_help(state: &State, id: TenantId) -> bool {
         && migration.stop_began.is_some()
         && state.cluster_by_id(moving.source.cluster).is_some_and(|source| !source.silent)
         && trouble.is_none_or(|trouble| trouble.kind != TroubleKind::VolumeLost)
-        && state.tenant_by_id(id).is_none_or(|tenant| !roadstead_core::migration::abort_loses_data(state, &tenant))
+        && state.tenant_by_id(id).is_none_or(|tenant| !roadstead_core::rules::migration::abort_loses_data(state, &tenant))
 }

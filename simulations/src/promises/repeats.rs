@@ -1,12 +1,11 @@
 //! Repeating a command never passes a stop: only a request to resume lets a stopped or paused roll-out, plan, drain or move go on.
 
-use roadstead_core::command::Command;
-use roadstead_core::drain::DrainOrder;
-use roadstead_core::migration::{Control, Stage};
-use roadstead_core::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
-use roadstead_core::rollout::{Rollout, RolloutCommand, RolloutControl, RolloutState};
+use roadstead_core::model::drain::DrainOrder;
+use roadstead_core::model::migration::{Control, Stage};
+use roadstead_core::model::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
+use roadstead_core::model::rollout::{Rollout, RolloutCommand, RolloutControl, RolloutState};
+use roadstead_core::model::{Command, Phase};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
 
 use crate::transition::Step;
 

@@ -3,12 +3,12 @@
 //!
 //! The end of a run checks the rest: once the faults have ended, every operation must end.
 
-use roadstead_core::decide::{ITS_TURN, explain_moves, is_migration_in_trouble, next_step};
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::{Step, Waits as MoveWaits};
-use roadstead_core::plan::{MoveState, RunState};
+use roadstead_core::decide::{ITS_TURN, explain_moves};
+use roadstead_core::model::migration::Step;
+use roadstead_core::model::plan::{MoveState, RunState};
+use roadstead_core::model::{Name, Phase, Tenant, TenantId};
+use roadstead_core::rules::migration::{Waits as MoveWaits, is_migration_in_trouble, next_step};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
 
 use super::clock::{IdleTime, Stopwatches};
 use crate::plan_checks::window_applies;

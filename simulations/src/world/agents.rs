@@ -4,14 +4,10 @@ use std::collections::VecDeque;
 
 use roadstead_consensus::interface::Ticket;
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::decide::leader_principal;
-use roadstead_core::id::{ClusterId, Name, Revision};
-use roadstead_core::intent::ClusterIntent;
-use roadstead_core::migration::Stage;
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::{Ask, ClusterId, Name, Phase, Request, Revision, Tenant, Timestamp, leader_principal};
 use roadstead_core::reconcile::{Action, Part};
-use roadstead_core::request::{Ask, Request};
-use roadstead_core::tenant::{Phase, Tenant};
-use roadstead_core::time::Timestamp;
 
 use super::World;
 use super::events::{AgentEvent, Attempt, CallerEvent, Event, FaultEvent, MachineEvent, Work};

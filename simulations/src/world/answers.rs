@@ -1,9 +1,8 @@
 //! Checks the answers of replicas, and sends them to the callers.
 
 use roadstead_consensus::interface::{Answer, Ticket};
-use roadstead_core::command::Outcome;
-use roadstead_core::id::{Incarnation, Revision};
-use roadstead_core::intent;
+use roadstead_core::model::{Incarnation, Outcome, Revision};
+use roadstead_core::rules::intent;
 use roadstead_core::state::State;
 
 use super::World;

@@ -2,10 +2,8 @@
 //! a step of a migration.
 
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::history::EventKind;
-use roadstead_core::request::ObservedPhase;
+use roadstead_core::model::{EventKind, ObservedPhase, Phase};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
 
 use super::World;
 use crate::caller::Task;

@@ -1,10 +1,8 @@
 //! Handles callers' events: callers begin tasks, send attempts, time out, and receive replies.
 
 use roadstead_consensus::interface::{Answer, Input, Ticket};
-use roadstead_core::codec;
-use roadstead_core::command::{Done, Outcome};
-use roadstead_core::id::Revision;
-use roadstead_core::request::{Principal, Request};
+use roadstead_core::model::{Done, Outcome, Principal, Request, Revision};
+use roadstead_core::state::snapshot;
 
 use super::events::{Attempt, CallerEvent, Event, MachineEvent};
 use super::{ORIGIN_MS, World};
@@ -130,7 +128,7 @@ impl World {
             Task::RemoveMember(id) => self.input(machine, Input::RemoveMember { ticket, id }),
             Task::TransferLeadership => self.input(machine, Input::Transfer { ticket, to: None }),
             Task::Restore(state) => {
-                let chunks = codec::snapshot(&state).collect();
+                let chunks = snapshot(&state).collect();
                 self.restored = true;
                 self.input(machine, Input::Restore { ticket, state, chunks })
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 
 use super::World;
 use super::events::{AgentEvent, Event};

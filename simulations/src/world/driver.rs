@@ -5,8 +5,7 @@ use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Input, LogWrite, Output, RaftStatus};
 use roadstead_consensus::member::MemberId;
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::command::{FeatureLevel, SUPPORTED_LEVEL};
-use roadstead_core::id::Revision;
+use roadstead_core::model::{FeatureLevel, Revision, SUPPORTED_LEVEL};
 
 use super::World;
 use super::events::{Event, MachineEvent};

@@ -7,11 +7,9 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
 
 use roadstead_consensus::member::MemberId;
-use roadstead_core::command::{FeatureLevel, Outcome};
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::intent::ClusterIntent;
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::{ClusterId, FeatureLevel, Outcome, Retry, Revision};
 use roadstead_core::reconcile::Action;
-use roadstead_core::request::Retry;
 
 use super::spill::SpillEvent;
 use crate::caller::{Reply, Task};

@@ -3,20 +3,18 @@
 //! `rollouts` and `plans` draw the requests about roll-outs and plans. This file adds drains, the rebalancer's switch, and changes of
 //! the tenants that other operations are working on.
 
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::drain::DrainOrder;
-use roadstead_core::group::GroupRequest;
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::plan::{MoveState, Order, PlanControl, PlanPolicy, PlanRequest, Purpose, RebalancerMode, Run, make};
-use roadstead_core::policy::MovePolicy;
-use roadstead_core::request::Ask;
-use roadstead_core::rollout::{MemberStatus, RolloutAsk, RolloutControl};
-use roadstead_core::shared_storage::{StorageAsk, Way};
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::model::drain::DrainOrder;
+use roadstead_core::model::group::GroupRequest;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::plan::{MoveState, PlanControl, PlanPolicy, PlanRequest, Purpose, RebalancerMode, Run};
+use roadstead_core::model::rollout::{MemberStatus, RolloutControl};
+use roadstead_core::model::shared_storage::{StorageAsk, Way};
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, Constraints, Desired, Millis, MovePolicy, Name, Phase, RolloutAsk, Tenant, TenantId,
+    TenantSpec, TopologyKey, Window,
+};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, Phase, Tenant, TenantSpec};
-use roadstead_core::time::Millis;
-use roadstead_core::window::Window;
 
 use super::World;
 use super::plans::distant_window;

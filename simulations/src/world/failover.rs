@@ -4,8 +4,9 @@
 //! that.
 
 use roadstead_core::decide::explain_moves;
-use roadstead_core::plan::{Order, PlanControl, PlanRequest, Purpose, RunState, make};
-use roadstead_core::request::Ask;
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::model::Ask;
+use roadstead_core::model::plan::{PlanControl, PlanRequest, Purpose, RunState};
 use roadstead_core::state::State;
 
 use super::World;

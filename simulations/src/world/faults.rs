@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::request::Ask;
+use roadstead_core::model::Ask;
 
 use super::World;
 use super::events::{CallerEvent, Event, FaultEvent, MachineEvent};

@@ -1,7 +1,7 @@
 //! Connects a run that has a focus with its operator and its checks.
 
-use roadstead_core::plan::Automatic;
-use roadstead_core::request::Ask;
+use roadstead_core::decide::planning::Automatic;
+use roadstead_core::model::Ask;
 
 use super::World;
 use super::events::{Event, FaultEvent};

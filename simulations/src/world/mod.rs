@@ -12,7 +12,7 @@ use std::hash::{DefaultHasher, Hasher};
 use roadstead_consensus::interface::Ticket;
 use roadstead_consensus::member::MemberId;
 use roadstead_consensus::replica::Replica;
-use roadstead_core::id::{Name, Revision};
+use roadstead_core::model::{Name, Revision};
 use roadstead_core::state::State;
 
 use self::events::{Attempt, Event, EventQueue};

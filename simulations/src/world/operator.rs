@@ -1,13 +1,10 @@
 //! Simulated operators, who handle migrations that wait for a person.
 
-use roadstead_core::decide::{abort_time, next_step};
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::migration::{Control, Migration, Missing, OldCopy, OldCopyWait, Stage, Waits, abort_loses_data, old_copy_wait};
+use roadstead_core::model::migration::{Control, Migration, OldCopy, Stage};
+use roadstead_core::model::{Ask, Millis, Name, Phase, Tenant, TenantId};
 use roadstead_core::reconcile::ORPHAN_IN_TARGET;
-use roadstead_core::request::Ask;
+use roadstead_core::rules::migration::{Missing, OldCopyWait, Waits, abort_loses_data, abort_time, next_step, old_copy_wait};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
-use roadstead_core::time::Millis;
 
 use super::World;
 use super::events::{Event, FaultEvent};

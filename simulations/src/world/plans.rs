@@ -1,17 +1,11 @@
 //! The simulated operator who sets limits and a maintenance window, and who makes, applies and controls plans.
 
 use roadstead_core::decide::explain_moves;
-use roadstead_core::id::{Name, ShardId};
-use roadstead_core::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
-use roadstead_core::plan::{
-    Limits, Order, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState, make,
-};
-use roadstead_core::policy::{MovePolicy, MovesAtOnce};
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::Ask;
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::model::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
+use roadstead_core::model::plan::{Limits, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState};
+use roadstead_core::model::{Ask, EgressPrice, Millis, MovePolicy, MovesAtOnce, Name, PoolKind, PoolPolicy, PoolSpec, ShardId, Window};
 use roadstead_core::state::State;
-use roadstead_core::time::Millis;
-use roadstead_core::window::Window;
 
 use super::{ORIGIN_MS, World};
 use crate::cluster::Cluster;

@@ -1,12 +1,9 @@
 //! The simulated operator who begins and controls roll-outs.
 
-use roadstead_core::id::Owner;
-use roadstead_core::request::Ask;
-use roadstead_core::rollout::{
-    BasisPoints, Cohort, FailureLimit, RolloutAsk, RolloutControl, RolloutOptions, RolloutState, Start, select, select_undo,
-};
+use roadstead_core::model::rollout::{BasisPoints, Cohort, FailureLimit, RolloutControl, RolloutOptions, RolloutState, Start};
+use roadstead_core::model::{Ask, Millis, Owner, RolloutAsk};
+use roadstead_core::rules::rollout::{select, select_undo};
 use roadstead_core::state::State;
-use roadstead_core::time::Millis;
 
 use super::World;
 use crate::caller::tenant;

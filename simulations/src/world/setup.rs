@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::DefaultHasher;
 
 use roadstead_consensus::member::{GroupId, MemberId};
-use roadstead_core::command::{FIRST_LEVEL, SUPPORTED_LEVEL};
-use roadstead_core::id::{Name, Revision};
+use roadstead_core::model::{FIRST_LEVEL, Name, Revision, SUPPORTED_LEVEL};
 use roadstead_core::sabotage;
 
 use super::events::{CallerEvent, Event, EventQueue, FaultEvent, MachineEvent};

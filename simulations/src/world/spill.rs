@@ -5,16 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Order, OrderReport, OrderStage, Prices, Progress};
-use roadstead_core::id::{Incarnation, Name, Revision};
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::Ask;
-use roadstead_core::resources::Bytes;
+use roadstead_core::model::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Order, OrderReport, OrderStage, Prices, Progress};
+use roadstead_core::model::{Ask, Bytes, EgressPrice, Incarnation, Millis, Name, PoolKind, PoolPolicy, PoolSpec, Revision, Timestamp};
 use roadstead_core::sabotage::Fault;
 use roadstead_core::spill::model::{ModelCloud, Provider};
 use roadstead_core::spill::{Action, Contents, Seen, Step, Wanted, next};
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
 
 use super::World;
 use super::events::{CallerEvent, Event};

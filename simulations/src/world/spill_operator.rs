@@ -1,13 +1,12 @@
 //! What the operator does in runs that rent clusters: adds own clusters, saves money, and cleans up after a restore.
 
-use roadstead_core::capacity::{Cloud, Order, OrderStage};
-use roadstead_core::id::{Incarnation, Name};
-use roadstead_core::plan::{self, Halt, PlanControl, PlanRequest, Purpose, RunState};
-use roadstead_core::request::Ask;
+use roadstead_core::decide::planning;
+use roadstead_core::model::capacity::{Cloud, Order, OrderStage};
+use roadstead_core::model::plan::{Halt, PlanControl, PlanRequest, Purpose, RunState};
+use roadstead_core::model::{Ask, Incarnation, Millis, Name};
 use roadstead_core::spill::Seen;
 use roadstead_core::spill::model::ModelCloud;
 use roadstead_core::state::State;
-use roadstead_core::time::Millis;
 
 use super::World;
 use super::spill::{EGRESS_GB, put_pool};
@@ -46,8 +45,8 @@ impl World {
     /// these tenants.
     pub(super) fn save_money(&self, state: &State) -> Option<[Ask; 2]> {
         let drain = |order: &Order| {
-            let wish = plan::Order { soak: Some(SOAK), ..plan::Order::new(Purpose::Drain { cluster: order.name.clone() }) };
-            let plan = plan::make(state, &wish, self.seed).ok()?;
+            let wish = planning::Order { soak: Some(SOAK), ..planning::Order::new(Purpose::Drain { cluster: order.name.clone() }) };
+            let plan = planning::make(state, &wish, self.seed).ok()?;
             let egress = Some(plan.moves.iter().map(|planned| planned.price_micros).sum::<u64>()).filter(|sum| *sum > 2 * EGRESS_GB)?;
             let mut cloud = Cloud::clone(state.cloud(&order.pool)?);
             cloud.limit.month = Some(bill_without_egress_to_come(state, &order.pool) + egress * 2 / 3);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use roadstead_core::command::SUPPORTED_LEVEL;
+use roadstead_core::model::SUPPORTED_LEVEL;
 use roadstead_tests::process::{Process, free_address, until};
 use serde_json::Value;
 use tempfile::TempDir;

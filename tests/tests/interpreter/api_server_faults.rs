@@ -308,10 +308,10 @@ async fn swap(client: &Client, name: &str) -> Result<Option<String>> {
 async fn a_namespace_that_changed_since_it_was_read_is_not_deleted() -> Result<()> {
     const HOME: &str = "swapped";
     let world = World::start(Options { controllers: false, ..Options::default() }).await?;
-    let mut job = tenant(40, HOME, roadstead_core::intent::Role::Run);
+    let mut job = tenant(40, HOME, roadstead_core::model::Role::Run);
     world.change(&mut job, |rendered| drop(rendered.parts.remove(&Part::Workloads)));
     world.until_condition(&job, &Condition::Running).await?;
-    job.intent.role = roadstead_core::intent::Role::Absent;
+    job.intent.role = roadstead_core::model::Role::Absent;
     let namespaces: Api<Namespace> = Api::all(world.client());
     let epoch = |epoch: &str| Patch::Merge(json!({"metadata": {"labels": {"roadstead.dev/epoch": epoch}}}));
     let path = format!("/api/v1/namespaces/{HOME}");

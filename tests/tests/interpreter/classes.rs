@@ -10,7 +10,7 @@ use kube::api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Pos
 use kube::core::GroupVersionKind;
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
 use roadstead_class::{Site, TrafficEntry, certificate_name};
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use roadstead_core::reconcile::{Action, Condition, NamespaceSeen, Part};
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;

@@ -8,10 +8,9 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
 use roadstead_class::GivenContent;
-use roadstead_core::id::Revision;
-use roadstead_core::intent::Role;
+use roadstead_core::model::secret::SecretValues;
+use roadstead_core::model::{Revision, Role};
 use roadstead_core::reconcile::Condition;
-use roadstead_core::secret::SecretValues;
 use roadstead_tests::testbed::Options;
 use serde_json::{Value, json};
 

@@ -13,7 +13,7 @@ use roadstead_agent::kube::Drift;
 use roadstead_api::v1::ObjectDiff;
 use roadstead_api::v1::object_diff::Change;
 use roadstead_class::{CededField, ReadyCondition, StopStep};
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use roadstead_core::reconcile::{Action, Condition, NamespaceSeen, Part, PartSeen};
 use roadstead_tests::testbed::{NodeShape, Options, SimulatedNodes};
 use serde_json::json;

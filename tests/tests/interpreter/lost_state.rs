@@ -11,10 +11,8 @@ use k8s_openapi::api::core::v1::{ConfigMap, LimitRange, PersistentVolumeClaim, S
 use kube::Api;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use roadstead_agent::interpreter::{Failed, Interpreter, RecentRemovals};
-use roadstead_core::id::TenantId;
-use roadstead_core::intent::Role;
+use roadstead_core::model::{Role, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, Condition, NamespaceSeen, Part, volume_being_deleted};
-use roadstead_core::time::Timestamp;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 use serde_json::json;
@@ -103,7 +101,7 @@ async fn lost_volumes_and_secrets_are_not_created_again() -> Result<()> {
     world.until_condition(&lost, &Condition::VolumeLost(name("data"))).await?;
 
     // The stored generation never decreases.
-    let generation = |index| roadstead_core::id::Revision { index, ..Default::default() };
+    let generation = |index| roadstead_core::model::Revision { index, ..Default::default() };
     assert_eq!(world.kube.load_generation().await, Ok(generation(0)));
     world.kube.store_generation(generation(7)).await?;
     world.kube.store_generation(generation(9)).await?;
@@ -140,7 +138,7 @@ async fn an_agent_with_an_older_intent_than_another_agent_changes_nothing() -> R
     let new = old.another_agent().await?;
     let mut job = tenant(12, "fenced", Role::Run);
     old.until_reason(&job, "Deployment/web: has not been processed by its controller yet").await?;
-    let generation = |index| roadstead_core::id::Revision { index, ..Default::default() };
+    let generation = |index| roadstead_core::model::Revision { index, ..Default::default() };
     old.kube.store_generation(generation(4)).await?;
     new.kube.store_generation(generation(5)).await?;
 

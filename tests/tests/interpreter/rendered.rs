@@ -5,11 +5,10 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 use roadstead_agent::interpreter::DesiredTenant;
 use roadstead_class::{Class, Site, namespace_of, render};
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::{Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::time::Millis;
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::{
+    Bytes, ClassVersion, Millicores, Millis, Name, Owner, PodSize, Requests, Resources, Revision, Role, ShardId, TenantId, VolumeSpec,
+};
 use serde_json::{Value, json};
 
 use crate::interpreter::world::name;

@@ -2,10 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use roadstead_agent::interpreter::Interpreter;
-use roadstead_core::id::Revision;
-use roadstead_core::intent::Role;
+use roadstead_core::model::{ObservedPhase, Revision, Role};
 use roadstead_core::reconcile::{Action, presence};
-use roadstead_core::request::ObservedPhase;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::Options;
 

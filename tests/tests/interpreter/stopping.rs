@@ -18,11 +18,9 @@ use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Po
 use kube::core::GroupVersionKind;
 use roadstead_agent::interpreter::{DesiredTenant, Failed, Interpreter};
 use roadstead_class::{Exec, Manifest, StopStep};
-use roadstead_core::id::TenantId;
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{Side, Stage};
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{Millis, Role, TenantId};
 use roadstead_core::reconcile::{Action, Condition, Part, PartSeen};
-use roadstead_core::time::Millis;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::{ControlPlane, Options};
 use serde_json::{Value, json};

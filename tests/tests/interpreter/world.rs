@@ -17,11 +17,9 @@ use roadstead_agent::interpreter::{ClusterFacts, DesiredTenant, Failed, Interpre
 use roadstead_agent::kube::copies::MoveSettings;
 use roadstead_agent::kube::{Drift, KubeInterpreter, Settings};
 use roadstead_class::{Manifest, ObjectId, Rendered, SecretPlan, SecretSource};
-use roadstead_core::id::{Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{ClusterIntent, Role, TenantIntent, VolumeIntent};
+use roadstead_core::model::intent::{ClusterIntent, TenantIntent, VolumeIntent};
+use roadstead_core::model::{Bytes, Name, Owner, Requests, Revision, Role, ShardId, TenantId, Timestamp};
 use roadstead_core::reconcile::{ClusterSeen, Condition, Limits, Memory, Part, Step, TenantSeen, reconcile};
-use roadstead_core::resources::{Bytes, Requests};
-use roadstead_core::time::Timestamp;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::{ControlPlane, Options};
 use serde_json::{Value, json};

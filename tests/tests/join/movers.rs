@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use roadstead_agent::kube::copies::MoveSettings;
 use roadstead_agent::kube::copies::manifests::{MOVER_NAMESPACE, mover};
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use roadstead_tests::process::until;
 use serde_json::json;
 

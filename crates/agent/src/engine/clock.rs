@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::{Millis, Timestamp};
 use tokio::time::Instant;
 
 /// Wall time that follows the monotonic clock, so that it never jumps while the agent runs.

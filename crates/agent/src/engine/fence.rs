@@ -4,7 +4,7 @@
 //! action for that intent. [`roadstead_core::reconcile`] returns no actions for an intent whose generation is older than the stored
 //! generation.
 
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 
 use crate::interpreter::{Failed, Interpreter};
 

@@ -5,11 +5,9 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_class::{Class, Rendered, Site, render};
-use roadstead_core::class::ClassVersion;
-use roadstead_core::id::{Name, Revision, TenantId};
-use roadstead_core::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::{ClassVersion, Millis, Name, Revision, TenantId};
 use roadstead_core::reconcile::Part;
-use roadstead_core::time::Millis;
 use roadstead_seal::ClusterKey;
 use roadstead_wire::class::class_unchecked;
 use roadstead_wire::{intent, values};

@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_class::Site;
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use roadstead_core::reconcile::Limits;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

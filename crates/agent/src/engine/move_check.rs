@@ -1,8 +1,9 @@
 //! Checks a move before the first byte is copied. The same checks answer a dry run and guard the stage `Reserve`.
 
-use roadstead_core::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
+use roadstead_core::model::UNFINISHED_COPY;
+use roadstead_core::model::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
+use roadstead_core::model::shared_storage::VolumeFacts;
 use roadstead_core::reconcile::{self, Part, PartSeen, TenantSeen, VolumeSeen};
-use roadstead_core::shared_storage::VolumeFacts;
 use roadstead_wire::observation::truncate_why;
 
 use crate::copier::Reach;
@@ -32,7 +33,7 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
             let secrets = if is_source { given_secrets::move_obstacles(&tenant.intent, rendered) } else { Vec::new() };
             let known = match interpreter.observe(tenant) {
                 Ok(seen) if is_source => undone_class_change(tenant, &seen)
-                    .or_else(|| orphan(tenant, &seen, reconcile::UNFINISHED_COPY))
+                    .or_else(|| orphan(tenant, &seen, UNFINISHED_COPY))
                     .or_else(|| never_started(tenant, &seen).filter(|_| secrets.is_empty())),
                 Ok(seen) => orphan(tenant, &seen, reconcile::ORPHAN_IN_TARGET),
                 Err(failed) if is_source && is_after_restore(tenant) => return Err(failed),

@@ -7,10 +7,10 @@ mod task;
 
 use std::collections::BTreeMap;
 
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::migration::{CopyProgress, MoverState, ObservedMover, ObservedProgress, Outlook, Side, Stage};
+use roadstead_core::model::migration::{CopyProgress, MoverState, ObservedMover, ObservedProgress, Outlook, Side, Stage};
+use roadstead_core::model::shared_storage::VolumeFacts;
+use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::reconcile::TenantSeen;
-use roadstead_core::shared_storage::VolumeFacts;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::info;

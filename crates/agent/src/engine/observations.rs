@@ -7,7 +7,7 @@ use std::num::NonZero;
 use std::thread;
 use std::time::Duration;
 
-use roadstead_core::id::{Revision, TenantId};
+use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::reconcile::{ClusterSeen, TenantSeen};
 use tokio::runtime::Handle;
 use tokio::time::Instant;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
-use roadstead_core::orphans::MAX_ORPHANS;
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::orphans::MAX_ORPHANS;
+use roadstead_core::model::{Name, Role, TenantId};
 use roadstead_core::reconcile::VolumeSeen;
 use tracing::{info, warn};
 

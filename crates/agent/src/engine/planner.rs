@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use roadstead_core::id::{Revision, ShardId, TenantId};
-use roadstead_core::intent::ClusterIntent;
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::{Millis, Revision, ShardId, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, ClusterSeen, Condition, DEFAULT_READY_WITHIN, Limits, Memory, Round, Step, reconcile};
-use roadstead_core::time::{Millis, Timestamp};
 use tracing::{debug, info, warn};
 
 use crate::interpreter::{Failed, RecentRemovals};
@@ -140,7 +139,7 @@ impl Planner {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::id::Incarnation;
+    use roadstead_core::model::Incarnation;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 //! to the whole cluster: removals by other agents count, and so do removals before a restart of this agent. Therefore each removal is
 //! stored before it begins.
 
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use tracing::warn;
 
 use crate::interpreter::{Interpreter, RecentRemovals};
@@ -43,7 +43,7 @@ impl StoredRemovals {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::time::Timestamp;
+    use roadstead_core::model::Timestamp;
 
     use super::*;
     use crate::engine::tests::cluster::TestCluster;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_class::GivenContent;
-use roadstead_core::id::TenantId;
-use roadstead_core::intent::TenantIntent;
-use roadstead_core::secret::{SecretIntent, SecretValues};
+use roadstead_core::model::TenantId;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::secret::{SecretIntent, SecretValues};
 use roadstead_seal::{ClusterKey, seal};
 use roadstead_wire::values::wire_revision;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use roadstead_core::id::ShardId;
+use roadstead_core::model::ShardId;
 use tokio_util::sync::CancellationToken;
 
 /// The slot of a tenant. The tenant's worker has a copy.

@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use roadstead_api::v1;
-use roadstead_core::cluster::{Capacity, ClusterEntry, GrowthRoom};
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::intent::{Role, TenantIntent};
-use roadstead_core::migration::{MoverSupport, ObservedProgress};
-use roadstead_core::observed::{ClusterDetails, ClusterInfo};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::migration::{MoverSupport, ObservedProgress};
+use roadstead_core::model::static_volumes::StaticVolumes;
+use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
-use roadstead_core::static_volumes::StaticVolumes;
-use roadstead_core::time::Timestamp;
 
 use super::intent::ReceivedIntent;
 use super::movers::{MoverReport, Movers};

@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use roadstead_core::id::{ShardId, TenantId};
-use roadstead_core::intent::Role;
+use roadstead_core::model::{Role, ShardId, TenantId};
 use roadstead_core::reconcile::{Action, Part, PartSeen, Step, TenantSeen};
 use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::Instant;

@@ -13,8 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::cluster::{GrowthRoom, MAX_NODE_SIZES, NodeSize};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Resources};
+use roadstead_core::model::{Bytes, GrowthRoom, MAX_NODE_SIZES, Millicores, NodeSize, PodSize, Resources};
 use serde::Deserialize;
 
 use super::quantity::Quantity;

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use roadstead_core::resources::{Bytes, MAX_QUANTITY, Millicores, PodSize};
+use roadstead_core::model::{Bytes, MAX_QUANTITY, Millicores, PodSize};
 use serde::Deserialize;
 
 use super::quantity::Quantity;

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use roadstead_class::WrittenQuantity;
-use roadstead_core::resources::MAX_QUANTITY;
+use roadstead_core::model::MAX_QUANTITY;
 use serde::{Deserialize, Deserializer};
 
 /// The largest number of digits that are parsed: enough for every 64-bit number. Drivers report unlimited storage as 2^63-1.

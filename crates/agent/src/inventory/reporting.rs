@@ -10,8 +10,7 @@
 
 use std::time::Duration;
 
-use roadstead_core::cluster::Capacity;
-use roadstead_core::resources::Resource;
+use roadstead_core::model::{Capacity, Resource};
 
 use super::tally::Census;
 
@@ -107,7 +106,7 @@ impl ReportTimer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roadstead_core::resources::{Bytes, Millicores, Resources};
+    use roadstead_core::model::{Bytes, Millicores, Resources};
 
     const START: Duration = Duration::from_secs(100);
 

@@ -19,7 +19,7 @@ use futures::{FutureExt, Stream, StreamExt, future, stream};
 use kube::core::DynamicResourceScope;
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource};
-use roadstead_core::cluster::{Capacity, ClusterEntry};
+use roadstead_core::model::{Capacity, ClusterEntry};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};

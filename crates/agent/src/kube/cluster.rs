@@ -4,8 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kube::Client;
-use roadstead_core::id::TenantId;
-use roadstead_core::intent::Role;
+use roadstead_core::model::{Role, TenantId};
 use roadstead_core::reconcile::TenantSeen;
 use tokio::sync::watch::{self, Receiver};
 use tokio::task::JoinSet;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kube::core::Status;
-use roadstead_core::observed::without_middle;
+use roadstead_core::model::without_middle;
 
 use crate::interpreter::Failed;
 

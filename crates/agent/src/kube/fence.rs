@@ -24,9 +24,8 @@ use std::sync::{Mutex, PoisonError};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
-use roadstead_core::id::{Revision, TenantId};
+use roadstead_core::model::{Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, Part};
-use roadstead_core::time::Timestamp;
 use serde_json::json;
 
 use super::errors;

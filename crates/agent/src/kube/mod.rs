@@ -46,10 +46,10 @@ use std::collections::BTreeSet;
 
 use ::kube::Api;
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_core::id::{Name, Revision, TenantId};
-use roadstead_core::intent::VolumeIntent;
+use roadstead_core::model::intent::VolumeIntent;
+use roadstead_core::model::shared_storage::VolumeFacts;
+use roadstead_core::model::{Name, Revision, TenantId};
 use roadstead_core::reconcile::{Action, TenantSeen};
-use roadstead_core::shared_storage::VolumeFacts;
 use roadstead_seal::ClusterKey;
 
 use self::actions::{TenantWork, is_stop_over};

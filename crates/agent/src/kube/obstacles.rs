@@ -12,8 +12,9 @@ use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeCl
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use roadstead_class::{Manifest, Rendered, SecretSource, TENANT_LABEL, scales};
-use roadstead_core::intent::{CopyIntent, Role};
-use roadstead_core::migration::{Side, Stage};
+use roadstead_core::model::Role;
+use roadstead_core::model::intent::CopyIntent;
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::api::ObjectMeta;
 use roadstead_class::{Manifest, ObjectId, Rendered, TENANT_LABEL};
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use roadstead_core::reconcile::Part;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube::api::DynamicObject;
 use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, Rendered, SecretPlan, SecretSource, TENANT_LABEL};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 

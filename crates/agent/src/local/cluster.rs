@@ -8,10 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use roadstead_class::namespace_of;
-use roadstead_core::cluster::Capacity;
-use roadstead_core::id::TenantId;
+use roadstead_core::model::{Capacity, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, Part};
-use roadstead_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::TryLockError;
 use std::time::{Duration, Instant};
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use roadstead_mover::{Error, Round, RoundReport, VolumePath};
 
 use super::cluster::{LocalInterpreter, lock};

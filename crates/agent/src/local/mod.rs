@@ -21,12 +21,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_core::cluster::{ClusterEntry, GrowthRoom};
-use roadstead_core::id::{Incarnation, Revision, TenantId};
-use roadstead_core::migration::Side;
-use roadstead_core::observed::ClusterDetails;
+use roadstead_core::model::migration::Side;
+use roadstead_core::model::static_volumes::StaticVolumes;
+use roadstead_core::model::{ClusterDetails, ClusterEntry, GrowthRoom, Incarnation, Revision, TenantId};
 use roadstead_core::reconcile::{Action, TenantSeen};
-use roadstead_core::static_volumes::StaticVolumes;
 use roadstead_mover::{Link, Source, Target};
 use roadstead_seal::ClusterKey;
 use tracing::warn;

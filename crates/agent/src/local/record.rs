@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use roadstead_core::id::{Epoch, Incarnation, TenantId};
+use roadstead_core::model::{Epoch, Incarnation, TenantId};
 use roadstead_core::reconcile::ClassMark;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Decides whether NetworkPolicies are enforced, from the ports that could be reached. One attempt is not enough: enforcement begins some
 //! time after a pod has started, and networks fail at times.
 
-use roadstead_core::observed::{Enforced, NetworkPolicies};
+use roadstead_core::model::{Enforced, NetworkPolicies};
 
 /// A policy counts as enforced after this many consecutive rounds in which the open port was reachable and the denied port was unreachable.
 const ENFORCED_AFTER: u32 = 3;

@@ -1,7 +1,7 @@
 //! The manifests of the two pods, and their status.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
-use roadstead_core::observed::NetworkPolicies;
+use roadstead_core::model::NetworkPolicies;
 use serde_json::{Value, json};
 
 /// The label by which the policies select the pods. Its value is `listener` or `dialer`.
@@ -113,7 +113,7 @@ pub(super) fn result(message: &str) -> Option<NetworkPolicies> {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::observed::Enforced;
+    use roadstead_core::model::Enforced;
 
     use super::*;
 

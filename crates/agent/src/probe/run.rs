@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Client};
-use roadstead_core::observed::{Enforced, NetworkPolicies};
+use roadstead_core::model::{Enforced, NetworkPolicies};
 use roadstead_wire::observation::truncate_why;
 use serde_json::Value;
 use tokio::sync::watch;

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::{Name, Revision};
-use roadstead_core::resources::{Bytes, Requests};
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Bytes, ClassVersion, Millis, Name, Requests, Revision, VolumeSpec};
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Note, Object, Topic, valid_name};

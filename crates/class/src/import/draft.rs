@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use roadstead_core::id::{MAX_NAME_LEN, Name};
+use roadstead_core::model::{MAX_NAME_LEN, Name};
 use serde_json::{Value, json};
 
 use crate::fields::{at, text};

@@ -22,7 +22,7 @@ mod workloads;
 mod expressions;
 mod document;
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 
 pub use document::Imported;
 pub use draft::{Note, Topic};

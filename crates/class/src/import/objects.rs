@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::class::MAX_TEMPLATE_BYTES;
+use roadstead_core::model::MAX_TEMPLATE_BYTES;
 use serde_json::{Value, json};
 
 use super::draft::{Draft, Notes, Object, Topic, items_mut, prepend, remove, set};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde_json::{Value, json};
 
 use super::credentials::{Secrets, is_credential, is_setting, searched};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Notes, Object, Topic, containers_mut, free_name, items_mut, prepend, remove, set};

@@ -1,6 +1,6 @@
 //! Objects that limit a tenant: quota, limit range, network policies, service account.
 
-use roadstead_core::resources::RESOURCE_COUNT;
+use roadstead_core::model::RESOURCE_COUNT;
 use serde_json::{Value, json};
 
 use super::certificates::SOLVER_REQUEST;

@@ -1,6 +1,6 @@
 //! Why a tenant cannot be rendered.
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 
 use crate::budget::{Exceeded, VALUE_BYTES};
 

@@ -3,7 +3,7 @@
 //! The pod runs while the tenant counts as stopped, so it must never mount a volume of the tenant.
 
 use core::net::IpAddr;
-use roadstead_core::routes::is_entry_address;
+use roadstead_core::model::routes::is_entry_address;
 use serde_json::{Value, json};
 
 use super::error::RenderError;

@@ -22,10 +22,9 @@ mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::id::Name;
-use roadstead_core::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::{Millis, Name};
 use roadstead_core::reconcile::Part;
-use roadstead_core::time::Millis;
 use serde_json::{Map, Value, json};
 
 use self::error::too_much;

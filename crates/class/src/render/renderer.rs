@@ -1,6 +1,6 @@
 //! The input for rendering one tenant. The neighbouring modules add the methods that render each kind of object.
 
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
 use serde_json::{Value, json};
 
 use super::escapes::Insertions;

@@ -3,7 +3,7 @@
 //! When the tenant moves away, the same objects lead to the forwarder. The routes keep their names, because some clouds would create new
 //! load balancers for renamed routes.
 
-use roadstead_core::migration::Side;
+use roadstead_core::model::migration::Side;
 use serde_json::{Value, json};
 
 use super::certificates::{LISTENERS, certificate_name};

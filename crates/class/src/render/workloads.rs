@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde_json::{Map, Value, json};
 
 use super::renderer::{RenderedObject, Renderer};

@@ -1,12 +1,12 @@
 //! Classes, tenants and clusters for tests.
 
 use roadstead_class::{Class, Finding, Site, TrafficEntry};
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::{Incarnation, Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{CopyIntent, Role, TenantIntent, VolumeIntent};
-use roadstead_core::migration::{Side, Stage};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::time::Millis;
+use roadstead_core::model::intent::{CopyIntent, TenantIntent, VolumeIntent};
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{
+    Bytes, ClassVersion, Incarnation, Millicores, Millis, Name, Owner, PodSize, Requests, Resources, Revision, Role, ShardId, TenantId,
+    VolumeSpec,
+};
 use serde_json::{Value, json};
 
 /// The documents in examples/.

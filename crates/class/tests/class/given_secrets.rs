@@ -1,8 +1,8 @@
 //! Tests of the secrets that callers give to each tenant.
 
 use roadstead_class::{GivenContent, check_change, render};
-use roadstead_core::id::Revision;
-use roadstead_core::secret::SecretValues;
+use roadstead_core::model::Revision;
+use roadstead_core::model::secret::SecretValues;
 use serde_json::{Value, json};
 
 use crate::fixtures::{class_of, site, tenant};

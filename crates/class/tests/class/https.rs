@@ -1,7 +1,7 @@
 //! Tests of certificates from the cluster's issuer, and of the body size and time-out of routes.
 
 use roadstead_class::{Class, Rendered, Site, TrafficEntry, render, warnings};
-use roadstead_core::migration::Stage;
+use roadstead_core::model::migration::Stage;
 use serde_json::{Value, json};
 
 use crate::fixtures::{self, class_of};

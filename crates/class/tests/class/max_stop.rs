@@ -1,7 +1,7 @@
 //! Tests of the limit for how long a move may stop a tenant. A class sets a fixed limit, or takes the limit from the tenant's values.
 
 use roadstead_class::render;
-use roadstead_core::time::Millis;
+use roadstead_core::model::Millis;
 use serde_json::json;
 
 use crate::fixtures::{class_of, site, tenant, workload};

@@ -1,7 +1,7 @@
 //! Tests of rendering.
 
 use roadstead_class::{Class, RenderError, Rendered, Site, TrafficEntry, check, namespace_of, render};
-use roadstead_core::id::{Incarnation, Name, Owner, TenantId};
+use roadstead_core::model::{Incarnation, Name, Owner, TenantId};
 use serde_json::{Value, json};
 
 use crate::fixtures::{self, class_of, workload};
@@ -285,7 +285,7 @@ fn hostnames_are_routed_by_the_clusters_ingress_or_gateway() {
     assert_eq!(ingress["from"][0]["namespaceSelector"]["matchLabels"]["kubernetes.io/metadata.name"], json!("gateways"));
     // An HTTPRoute may have at most 16 hostnames.
     let names: Vec<String> = (0..20).map(|number| format!("shop-{number}.acme.example")).collect();
-    let many = roadstead_core::intent::TenantIntent { hostnames: names.clone(), ..tenant.clone() };
+    let many = roadstead_core::model::intent::TenantIntent { hostnames: names.clone(), ..tenant.clone() };
     let many = render(&class, &many, &site(TrafficEntry::Gateway { name: "public".to_owned(), namespace: "gateways".to_owned() })).unwrap();
     let routed = ["HTTPRoute/tenant", "HTTPRoute/tenant-2"].map(|route| body(&many, route)["spec"]["hostnames"].clone());
     assert_eq!(routed, [json!(names[..16]), json!(names[16..])]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use roadstead_class::{FORWARDER, Site, TrafficEntry, render};
-use roadstead_core::migration::Stage;
+use roadstead_core::model::migration::Stage;
 use serde_json::{Value, json};
 
 use crate::fixtures::{self, class_of};

@@ -1,7 +1,7 @@
 //! Stored class versions must always render the same objects. Never change the classes or the digests of this test.
 
 use roadstead_class::{Class, Site, TrafficEntry, render};
-use roadstead_core::migration::Stage;
+use roadstead_core::model::migration::Stage;
 use serde_json::json;
 
 use crate::fixtures::{self, class_of, workload};

@@ -1,8 +1,7 @@
 //! Compares a document with the server's object.
 
 use roadstead_api::v1;
-use roadstead_core::id::Name;
-use roadstead_core::policy::PolicySpec as CorePolicy;
+use roadstead_core::model::{Name, PolicySpec as CorePolicy};
 use roadstead_wire::check::Check;
 use roadstead_wire::cloud;
 
@@ -71,7 +70,7 @@ pub struct Change {
 #[must_use]
 pub fn model_uid(cluster: &str) -> String {
     let uid = format!("model-{cluster}");
-    if uid.len() <= roadstead_core::join::MAX_UID_BYTES { uid } else { cluster.to_owned() }
+    if uid.len() <= roadstead_core::model::join::MAX_UID_BYTES { uid } else { cluster.to_owned() }
 }
 
 impl Change {

@@ -8,10 +8,9 @@ use std::path::Path;
 
 use roadstead_api::v1;
 use roadstead_class::{Class, Finding, MAX_REPLICA_VOLUMES, replica_volume};
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::{Name, Revision};
-use roadstead_core::resources::{Bytes as CoreBytes, Millicores, PodSize, Requests as CoreRequests, Resources};
-use roadstead_core::time::Millis;
+use roadstead_core::model::{
+    Bytes as CoreBytes, ClassVersion, Millicores, Millis, Name, PodSize, Requests as CoreRequests, Resources, Revision, VolumeSpec,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -221,8 +220,8 @@ impl ClassSpec {
     /// Checks rules that involve several fields, and the objects that the class would create for a tenant. Returns the problems that apply only to
     /// new versions of a class. Existing versions are exempt, because they may be older than these rules.
     pub fn check(&self, name: &str, findings: &mut Findings) -> Vec<Finding> {
-        if self.version.is_empty() || self.version.len() > roadstead_core::class::MAX_VERSION_LEN {
-            findings.add("spec.version", format!("must have from 1 to {} characters", roadstead_core::class::MAX_VERSION_LEN));
+        if self.version.is_empty() || self.version.len() > roadstead_core::model::MAX_VERSION_LEN {
+            findings.add("spec.version", format!("must have from 1 to {} characters", roadstead_core::model::MAX_VERSION_LEN));
         } else if let Some(bad) = self.version.chars().find(|c| !(c.is_ascii_alphanumeric() || ".-+_".contains(*c))) {
             findings.add("spec.version", format!("{bad:?} is not allowed: use letters, digits and any of . - + _"));
         }

@@ -1,7 +1,7 @@
 //! Constraints in documents, and their conversion to and from the API's messages.
 
 use roadstead_api::v1;
-use roadstead_core::constraint::limits::{MAX_LABEL_LEN, MAX_TERMS};
+use roadstead_core::model::limits::{MAX_LABEL_LEN, MAX_TERMS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

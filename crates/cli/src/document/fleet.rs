@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use roadstead_api::v1;
-use roadstead_core::shared_storage::is_driver_name;
+use roadstead_core::model::shared_storage::is_driver_name;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::inventory;
 use schemars::JsonSchema;

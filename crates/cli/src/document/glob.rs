@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 
 /// Size limit of a manifest file.
-const MAX_FILE_BYTES: u64 = roadstead_core::class::MAX_TEMPLATE_BYTES as u64;
+const MAX_FILE_BYTES: u64 = roadstead_core::model::MAX_TEMPLATE_BYTES as u64;
 
 /// Reads the files below `folder` that match `pattern`, sorted by name. Returns their paths relative to `folder` and their contents.
 ///

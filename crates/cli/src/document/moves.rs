@@ -2,7 +2,7 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::move_policy::IfTooLong as WireIfTooLong;
-use roadstead_core::policy::MovePolicy as CorePolicy;
+use roadstead_core::model::MovePolicy as CorePolicy;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

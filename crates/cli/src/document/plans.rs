@@ -5,7 +5,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::plan_policy::WhenShort as WireWhenShort;
 use roadstead_api::v1::rebalancer::Mode as WireMode;
-use roadstead_core::plan::PlanPolicy as CorePolicy;
+use roadstead_core::model::plan::PlanPolicy as CorePolicy;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -6,8 +6,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use roadstead_core::id::{Name, Owner};
-use roadstead_core::resources::MAX_QUANTITY;
+use roadstead_core::model::{MAX_QUANTITY, Name, Owner};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};

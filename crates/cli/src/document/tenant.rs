@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use roadstead_api::v1;
-use roadstead_core::tenant::MAX_VALUES_BYTES;
+use roadstead_core::model::MAX_VALUES_BYTES;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -184,7 +184,7 @@ impl From<&v1::TenantSpec> for TenantSpec {
 /// # Errors
 /// The name is not valid. The message says why.
 pub fn checked_name(text: &str) -> Result<Label, String> {
-    roadstead_core::id::Name::new(text)
+    roadstead_core::model::Name::new(text)
         .map(|name| Label(name.as_str().to_owned()))
         .map_err(|error| format!("the name `{}`: {error}", super::read::shortened(text)))
 }

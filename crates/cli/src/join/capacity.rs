@@ -2,7 +2,7 @@
 
 use clap::Args;
 use roadstead_agent::inventory::Options;
-use roadstead_core::constraint::{TaintEffect, Toleration};
+use roadstead_core::model::{TaintEffect, Toleration};
 
 use super::merged;
 use crate::document::quantity::Bytes;

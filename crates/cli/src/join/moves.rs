@@ -2,7 +2,7 @@
 
 use clap::Args;
 use roadstead_agent::kube::copies::MoveSettings;
-use roadstead_core::shared_storage::is_driver_name;
+use roadstead_core::model::shared_storage::is_driver_name;
 
 use super::SiteSettings;
 

@@ -6,10 +6,7 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_class::Class;
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::{Name, Revision};
-use roadstead_core::resources::{Bytes, Requests};
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Bytes, ClassVersion, Millis, Name, Requests, Revision, VolumeSpec};
 
 use super::Kind;
 use super::references::StorageKinds;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use roadstead_class::{Site, TrafficEntry, parse_cidr};
-use roadstead_core::id::Name;
-use roadstead_core::routes::is_entry_address;
+use roadstead_core::model::Name;
+use roadstead_core::model::routes::is_entry_address;
 
 use super::merged;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_class::namespace_of;
-use roadstead_core::id::{Name, TenantId};
+use roadstead_core::model::{Name, TenantId};
 use serde::Serialize;
 
 use super::dash_or;

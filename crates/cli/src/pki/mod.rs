@@ -14,7 +14,7 @@ pub mod verbs;
 
 use std::fmt;
 
-use roadstead_core::id::{Name, Owner};
+use roadstead_core::model::{Name, Owner};
 use roadstead_wire::identity::{OWNER_HOST, SCHEME};
 pub use roadstead_wire::identity::{REPLICA_DNS_NAME, Role};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::capacity::{OrderReport, Progress};
+use roadstead_core::model::capacity::{OrderReport, Progress};
 use roadstead_core::spill::Action;
 
 use super::round::Outcome;

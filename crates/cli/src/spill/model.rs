@@ -5,10 +5,9 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 
 use roadstead_api::v1;
-use roadstead_core::id::Name;
+use roadstead_core::model::{Millis, Name, Timestamp};
 use roadstead_core::spill::model::{ModelCloud, Provider};
 use roadstead_core::spill::{Action, Contents, Seen};
-use roadstead_core::time::{Millis, Timestamp};
 
 use super::round::{Outcome, round};
 use super::template::{ModelTemplate, Template};

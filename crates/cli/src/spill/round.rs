@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::capacity::{OrderReport, OrderStage, Progress};
+use roadstead_core::model::capacity::{OrderReport, OrderStage, Progress};
 use roadstead_core::spill::{Action, Seen, Step, Wanted, next, refusal};
 
 use super::{ActionError, Cloud, Job, Sightings};

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Parser;
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use roadstead_consensus::member::MemberInfo;
-use roadstead_core::command::SUPPORTED_LEVEL;
+use roadstead_core::model::SUPPORTED_LEVEL;
 use roadstead_server::config::free_loopback_address;
 use roadstead_server::lifecycle;
 use roadstead_server::log::Backend;

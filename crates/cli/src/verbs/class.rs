@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Source, Topic, import};
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 
 use crate::document::files::{MAX_PROBLEMS, load_text};
 use crate::failure::Failure;

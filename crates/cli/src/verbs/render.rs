@@ -6,10 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_class::{Class, RenderError, Rendered, Site, TrafficEntry, render};
-use roadstead_core::class::VolumeSpec;
-use roadstead_core::id::{Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
-use roadstead_core::resources::Bytes;
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::{Bytes, Name, Owner, Revision, Role, ShardId, TenantId, VolumeSpec};
 use serde_json::{Value, json};
 
 use super::apply::Input;

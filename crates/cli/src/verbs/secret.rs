@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::secret::{State, Use};
-use roadstead_core::secret::{MAX_SECRET_BYTES, SecretValues};
+use roadstead_core::model::secret::{MAX_SECRET_BYTES, SecretValues};
 use serde::Serialize;
 
 use crate::apply::put::send;

@@ -1,7 +1,6 @@
 //! Tests that messages and tables show the actual state of an object, not only the requested state.
 
-use roadstead_core::id::Name;
-use roadstead_core::request::Report;
+use roadstead_core::model::{Name, Report};
 use roadstead_server::metrics::Metrics;
 
 use super::*;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft::StateRole;
 use raft::eraftpb::Entry;
 use roadstead_core::apply::Applied;
-use roadstead_core::command::Batch;
+use roadstead_core::model::Batch;
 
 use super::Replica;
 use crate::interface::Output;

@@ -6,11 +6,8 @@
 
 use raft::StateRole;
 use roadstead_core::codec;
-use roadstead_core::command::{Batch, Command, Envelope, FeatureLevel, Outcome, Rejection};
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::request::Principal;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{Batch, ClusterId, Command, Envelope, FeatureLevel, Outcome, Principal, Rejection, Revision, Timestamp};
 
 use super::{MAX_UNCOMMITTED_BYTES, Replica};
 use crate::interface::Answer;

@@ -1,7 +1,7 @@
 //! Changes the group's members, one change at a time. New members are learners at first.
 
 use raft::{Progress, ProgressState};
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 
 use super::Replica;
 use crate::interface::{Answer, Ticket};

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::HardState as RaftHardState;
 use raft::{RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
-use roadstead_core::command::FeatureLevel;
+use roadstead_core::model::FeatureLevel;
 use roadstead_core::state::State;
 
 use crate::clock::Clock;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
-use roadstead_core::command::FeatureLevel;
+use roadstead_core::model::FeatureLevel;
 
 use super::Replica;
 use crate::interface::Output;

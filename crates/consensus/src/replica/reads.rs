@@ -1,8 +1,7 @@
 //! Queues arriving requests and reads, and serves linearizable reads.
 
 use raft::StateRole;
-use roadstead_core::command::{Outcome, Rejection};
-use roadstead_core::request::Request;
+use roadstead_core::model::{Outcome, Rejection, Request};
 
 use super::Replica;
 use crate::interface::{Answer, Output, Ticket};

@@ -3,8 +3,7 @@
 //! See docs/decisions/0005-restore.md. Nothing else is proposed until the restore is done; requests wait.
 
 use roadstead_core::codec;
-use roadstead_core::command::{Batch, Command, Envelope};
-use roadstead_core::id::{Incarnation, Revision};
+use roadstead_core::model::{Batch, Command, Envelope, Incarnation, Revision};
 use roadstead_core::state::State;
 
 use super::{MAX_UNCOMMITTED_BYTES, Replica};

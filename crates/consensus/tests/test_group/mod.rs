@@ -16,10 +16,7 @@ use roadstead_consensus::config::Config;
 use roadstead_consensus::interface::{Answer, Input, Monotonic, Output, PersistedState, RaftStatus, Ticket};
 use roadstead_consensus::member::{GroupId, MemberId, MemberInfo};
 use roadstead_consensus::replica::Replica;
-use roadstead_core::command::{FIRST_LEVEL, FeatureLevel, Outcome};
-use roadstead_core::id::Revision;
-use roadstead_core::request::Request;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{FIRST_LEVEL, FeatureLevel, Outcome, Request, Revision, Timestamp};
 
 use self::disk::{File, TestDisk};
 use self::requests::ORIGIN_MS;

@@ -2,15 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::{Capacity, ClusterSpec};
-use roadstead_core::id::{Name, Owner, RequestId, Revision};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{Ask, Principal, Report, Request, Retry};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
+use roadstead_core::model::{
+    Ask, Bytes, Capacity, ClassVersion, ClusterSpec, Desired, Millicores, Millis, Name, Owner, PodSize, PoolKind, PoolPolicy, PoolSpec,
+    Principal, Report, Request, RequestId, Requests, Resources, Retry, Revision, TenantSpec,
+};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::Millis;
 
 /// Wall-clock time at which every test group is created.
 pub const ORIGIN_MS: u64 = 1_700_000_000_000;

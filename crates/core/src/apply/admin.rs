@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, not_found};
-use crate::cluster::{Cluster, Drain};
-use crate::command::{Done, FeatureLevel, Kind, Rejection};
-use crate::id::{ClusterId, Incarnation, Name, TenantId};
-use crate::tenant::Phase;
+use super::applier::{Applier, CommandResult};
+use crate::model::{Cluster, ClusterId, Done, Drain, FeatureLevel, Incarnation, Kind, Name, Phase, Rejection, TenantId, not_found};
 
 impl Applier<'_> {
     /// Purges deleted tenants whose retention has passed, drops waiting tenants whose deadline has passed, and removes expired approvals.
@@ -106,7 +103,7 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// While any cluster is fenced, intents remove no tenant (see [`crate::intent::of_tenant`]). When the last fence ends, this function
+    /// While any cluster is fenced, intents remove no tenant (see [`crate::rules::intent::of_tenant`]). When the last fence ends, this function
     /// gives every cluster's intent a new generation, so that agents receive the removals.
     pub(super) fn resume_removals(&mut self) {
         if self.state.fenced_count() > 0 || self.state.level() < FeatureLevel::OBSERVED_FACTS {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Applier, Change};
-use crate::capacity::{Egress, FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MAX_SEGMENTS, STEP, Segment, present_rent};
-use crate::id::ClusterId;
-use crate::occupancy::places;
-use crate::tenant::Phase;
+use super::Change;
+use super::applier::Applier;
+use crate::model::capacity::{FillHistory, Growth, HISTORY_HOURS, HOUR, Hour, MAX_SEGMENTS, STEP, Segment};
+use crate::model::{ClusterId, Phase, places};
+use crate::rules::capacity::{Egress, present_rent};
 
 /// The maximum number of old hours that one entry removes from the history: twice as many as an entry can add.
 const MAX_EXPIRED_HOURS: usize = 2 * (MAX_SEGMENTS + 1);

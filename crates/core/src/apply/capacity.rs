@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use super::cluster::check_cluster_limits;
-use super::{Applier, Change, CommandResult, check_egress, check_pool, in_use, invalid, not_found};
-use crate::capacity::{
-    Account, Arrival, BilledCurrency, CapacityAsk, CapacityCommand, Cloud, Failure, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, Obstacle,
-    Order, OrderNumber, OrderReport, OrderStage, Progress, RoomAtHome, Shortage, Size, billed_currency, obstacle,
-};
-use crate::cluster::Cluster;
-use crate::command::{FeatureLevel, Kind, Rejection};
-use crate::id::Name;
+use super::Change;
+use super::applier::{Applier, CommandResult};
 use crate::ledger::Site;
-use crate::pool::PoolSpec;
+use crate::model::capacity::{
+    Account, Arrival, BilledCurrency, CapacityAsk, CapacityCommand, Cloud, Failure, Obstacle, Order, OrderNumber, OrderReport, OrderStage,
+    Progress, RoomAtHome, Shortage,
+};
+use crate::model::{Cluster, FeatureLevel, Millis, Name, Rejection};
+use crate::rules::capacity::{Size, billed_currency, check_capacity_ask, is_leaving, obstacle};
 use crate::state::State;
-use crate::time::Millis;
 
 impl Applier<'_> {
     pub(super) fn capacity(&mut self, command: &CapacityCommand) -> CommandResult {
@@ -230,93 +227,4 @@ fn holds_its_tenants(state: &State, order: &Order, cloud: &Cloud, nodes: u32) ->
         let used = state.ledger().used(cluster.id).to_array();
         used.into_iter().zip(Site::new(&smaller, None).limit).all(|(used, limit)| used <= limit)
     })
-}
-
-fn is_leaving(report: &OrderReport) -> bool {
-    matches!(report.progress, Progress::Deleting | Progress::Gone)
-}
-
-/// Whether a report would change the state.
-pub(crate) fn is_new_order_report(state: &State, name: &Name, report: &OrderReport) -> bool {
-    state.order(name.as_str()).map_or(!is_leaving(report), |order| order.after_report(report, state.time()).0 != *order)
-}
-
-/// Checks a request about rented capacity.
-pub(crate) fn check_capacity_ask(state: &State, ask: &CapacityAsk) -> Result<(), Rejection> {
-    if state.level() < FeatureLevel::SPILLOVER {
-        return Err(invalid("spec.cloud", "not every replica can rent clusters yet; upgrade all replicas first"));
-    }
-    match ask {
-        CapacityAsk::PutPool { spec, egress, cloud, .. } => {
-            check_pool(spec)?;
-            check_egress(state, *egress)?;
-            check_cloud(state, spec, cloud.as_deref())
-        }
-        CapacityAsk::Report { order, pool, report } => check_order_report(state, order, pool, report),
-        CapacityAsk::PutForecast(forecast) => forecast.check(),
-        CapacityAsk::ConfirmOrders { .. } => Ok(()),
-    }
-}
-
-/// Checks that a pool may have these cloud settings, or none.
-pub(super) fn check_cloud(state: &State, spec: &PoolSpec, cloud: Option<&Cloud>) -> Result<(), Rejection> {
-    let Some(cloud) = cloud else { return check_no_orders(state, &spec.name) };
-    cloud.check(spec)?;
-    check_cluster_limits(&cloud.cluster)?;
-    let billed = billed_currency(state, &spec.name, state.time()).filter(|_| state.level() >= FeatureLevel::BILLED_CURRENCY);
-    if let Some(billed) = billed.filter(|billed| *billed != cloud.prices.currency) {
-        let problem = format!(
-            "must stay {billed}, because the pool has bills in {billed}; convert the prices to {billed}, or save the output of `roadstead \
-             get spend -o json`, delete the pool with its bills, and declare it again"
-        );
-        return Err(invalid("spec.cloud.currency", problem));
-    }
-    // A restore can bring back a pool with an earlier currency. The other settings of such pools must stay changeable.
-    let is_kept = state.cloud(&spec.name).is_some_and(|known| known.prices.currency == cloud.prices.currency);
-    if is_kept && state.level() >= FeatureLevel::BILLED_CURRENCY {
-        return Ok(());
-    }
-    match state.clouds().find(|(pool, other)| **pool != spec.name && other.prices.currency != cloud.prices.currency) {
-        Some((pool, other)) => {
-            Err(invalid("spec.cloud.currency", format!("must be {}, as in pool {:?}", other.prices.currency, pool.as_str())))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Rejects a change that would leave an order without the settings of its pool.
-pub(super) fn check_no_orders(state: &State, pool: &Name) -> Result<(), Rejection> {
-    let Some(order) = state.orders_of(pool).next() else { return Ok(()) };
-    let problem = format!("it still rents cluster {:?}; set its quota to 0, and wait until its orders have ended", order.name.as_str());
-    Err(in_use(Kind::Pool, pool.as_str(), problem))
-}
-
-/// Rejects the deletion of a rented cluster that has namespaces of unknown tenants, because their volumes would be deleted with it.
-/// The deletion of an own cluster tells scripts that its machines may go, so it is rejected too while its agent reports.
-pub(super) fn check_no_orphans(state: &State, cluster: &Cluster) -> Result<(), Rejection> {
-    let orphans = state.orphan_count(cluster.id);
-    if orphans > 0 && cluster.rented.is_none() && !cluster.silent && state.level() >= FeatureLevel::COMPLETE_DRAINS {
-        let problem = format!("it has {orphans} orphans, which may run; save their data and delete their namespaces first, or forget it");
-        return Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem));
-    }
-    if cluster.rented.is_none() || orphans == 0 {
-        return Ok(());
-    }
-    // Rejections are stored for retries, so older levels keep their text.
-    let first = if state.level() >= FeatureLevel::COMPLETE_DRAINS { "save their data and" } else { "adopt them or" };
-    let problem = format!("it is rented, and would be destroyed with {orphans} orphans; {first} delete their namespaces first");
-    Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem))
-}
-
-fn check_order_report(state: &State, name: &Name, pool: &Name, report: &OrderReport) -> Result<(), Rejection> {
-    if report.message.len() > MAX_ORDER_MESSAGE_BYTES || report.nodes.max(report.ready_nodes) > 2 * MAX_CLOUD_NODES {
-        return Err(invalid("report", "its message is too long, or it has more nodes than a cluster can have"));
-    }
-    if state.order(name.as_str()).is_some() || is_leaving(report) {
-        return Ok(());
-    }
-    if state.cluster(name.as_str()).is_some() {
-        return Err(in_use(Kind::Cluster, name.as_str(), "the service did not order it"));
-    }
-    state.cloud(pool).map(|_| ()).ok_or_else(|| not_found(Kind::Pool, pool.as_str()))
 }

@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use super::capacity::check_no_orphans;
-use super::{Applier, CommandResult, expect, in_use, invalid, not_found};
-use crate::cluster::{Cluster, ClusterSpec, Drain};
-use crate::command::{Done, FeatureLevel, Kind, Rejection};
-use crate::drain::{DrainOrder, DrainSettings};
-use crate::id::{ClusterId, Name, Revision, TenantId};
-use crate::state::State;
-use crate::tenant::{Phase, Tenant};
-
-/// The largest allowed overcommit in percent. A greater value is probably a mistake.
-const MAX_OVERCOMMIT_PERCENT: u32 = 10_000;
+use super::Change;
+use super::applier::{Applier, CommandResult};
+use crate::model::drain::{DrainOrder, DrainSettings};
+use crate::model::{
+    Cluster, ClusterId, ClusterSpec, Done, Drain, FeatureLevel, Kind, Name, Phase, Revision, Tenant, TenantId, expect, not_found,
+};
+use crate::rules::migration::{check_drain, check_drain_order};
+use crate::rules::{check_cluster_spec, check_delete, check_no_orphans};
 
 impl Applier<'_> {
     pub(super) fn put_cluster(&mut self, spec: &ClusterSpec, expected: Option<Revision>) -> CommandResult {
@@ -138,7 +135,7 @@ impl Applier<'_> {
             self.forget_tenant(cluster.id, id);
         }
         self.state.remove_cluster(cluster.id);
-        self.changes.push(super::Change::Cluster { before: Some(cluster), after: None });
+        self.changes.push(Change::Cluster { before: Some(cluster), after: None });
         self.end_order_of(name);
         Ok(self.done())
     }
@@ -176,88 +173,5 @@ impl Applier<'_> {
             }
             Phase::Pending { .. } => {}
         }
-    }
-}
-
-/// Checks whether the drain of a cluster can begin or stop. Returns the cluster.
-pub(crate) fn check_drain(state: &State, name: &Name, stop: bool) -> Result<Arc<Cluster>, Rejection> {
-    let cluster = state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?;
-    let refused = |problem: &str| Err(in_use(Kind::Cluster, name.as_str(), problem));
-    if state.level() < FeatureLevel::MIGRATION {
-        return refused("not every replica can move tenants yet; upgrade all replicas first");
-    }
-    if stop && state.drain_of(cluster.id).is_none() {
-        return refused("it is not being drained");
-    }
-    Ok(cluster.clone())
-}
-
-/// Checks an order to drain a cluster. Returns the cluster.
-pub(crate) fn check_drain_order(state: &State, DrainOrder::V1 { name, .. }: &DrainOrder) -> Result<Arc<Cluster>, Rejection> {
-    if state.level() < FeatureLevel::COMPLETE_DRAINS {
-        return Err(invalid("soak", "not every replica supports a soak time for drains yet; upgrade all replicas first"));
-    }
-    check_drain(state, name, false)
-}
-
-/// Rejects the deletion of a cluster that still has tenants, unless `forget` is set.
-pub(crate) fn check_delete(name: &Name, tenants: usize, forget: bool) -> Result<(), Rejection> {
-    if tenants == 0 || forget {
-        return Ok(());
-    }
-    let problem = format!("{tenants} tenants are bound to it; delete them or let them go first, or forget it if it is gone for good");
-    Err(in_use(Kind::Cluster, name.as_str(), problem))
-}
-
-/// Checks the limits, the pool and the UID in a cluster's spec.
-pub(crate) fn check_cluster_spec(state: &State, spec: &ClusterSpec) -> Result<(), Rejection> {
-    if state.pool(spec.pool.as_str()).is_none() {
-        return Err(not_found(Kind::Pool, spec.pool.as_str()));
-    }
-    if state.cluster(spec.name.as_str()).is_none() && state.order(spec.name.as_str()).is_some() {
-        return Err(in_use(Kind::Cluster, spec.name.as_str(), "a rented cluster with this name is being deleted; choose another name"));
-    }
-    // In another pool, the rent would go on, but the cluster's tenants would no longer come home.
-    let changes_pool = state.cluster(spec.name.as_str()).is_some_and(|known| known.spec.pool != spec.pool);
-    let order = state.order(spec.name.as_str()).filter(|_| changes_pool && state.level() >= FeatureLevel::FIXED_POOLS);
-    if let Some(order) = order.filter(|order| order.pool != spec.pool) {
-        return Err(invalid("spec.pool", format!("must stay {}, which rents this cluster", order.pool)));
-    }
-    check_cluster_limits(spec)?;
-    check_identity(state, spec)
-}
-
-/// Checks the limits in a cluster's spec. These checks do not need the state.
-pub(super) fn check_cluster_limits(spec: &ClusterSpec) -> Result<(), Rejection> {
-    if spec.tenant_cap == 0 || spec.shard_cap == 0 || spec.max_shards == 0 {
-        return Err(invalid("spec.tenant_cap", "tenant_cap, shard_cap and max_shards must be at least 1"));
-    }
-    if spec.high_water > spec.tenant_cap {
-        return Err(invalid("spec.high_water", format!("must be at most the tenant cap of {}", spec.tenant_cap)));
-    }
-    let room = u64::from(spec.shard_cap) * u64::from(spec.max_shards);
-    if room < u64::from(spec.tenant_cap) {
-        let problem =
-            format!("{} shards of {} hold {room}, less than the tenant cap of {}", spec.max_shards, spec.shard_cap, spec.tenant_cap);
-        return Err(invalid("spec.max_shards", problem));
-    }
-    if spec.overcommit_percent.iter().any(|percent| *percent == 0 || *percent > MAX_OVERCOMMIT_PERCENT) {
-        return Err(invalid("spec.overcommit_percent", format!("must be from 1 to {MAX_OVERCOMMIT_PERCENT}")));
-    }
-    Ok(())
-}
-
-/// A cluster's UID cannot be changed, and no two clusters may have the same UID.
-fn check_identity(state: &State, spec: &ClusterSpec) -> Result<(), Rejection> {
-    if spec.uid.is_empty() {
-        return Ok(());
-    }
-    if let Some(known) = state.cluster(spec.name.as_str()) {
-        super::report::check_uid(known, &spec.uid)?;
-    }
-    let twin = state.clusters().find(|other| other.spec.uid == spec.uid && other.spec.name != spec.name);
-    match twin {
-        None => Ok(()),
-        Some(twin) => Err(invalid("spec.uid", format!("{:?} is the uid of cluster {:?}", spec.uid, twin.spec.name.as_str()))),
     }
 }

@@ -2,13 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Applier;
-use crate::command::FeatureLevel;
-use crate::history::EventKind;
-use crate::id::{ClusterId, TenantId};
-use crate::observed::Trouble;
-use crate::spec_change::SpecChange;
-use crate::tenant::{Tenant, TenantSpec};
+use super::applier::Applier;
+use crate::model::{ClusterId, EventKind, FeatureLevel, SpecChange, Tenant, TenantId, TenantSpec, Trouble};
 
 impl Applier<'_> {
     /// Adds an event to a tenant's history. The tenant's revision and the intent of its cluster do not change, so the event causes no

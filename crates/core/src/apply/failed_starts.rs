@@ -1,17 +1,13 @@
 //! Records that a moved tenant fails to start, so that its old volumes stay until it has been ready ([`SoakEnd::AfterStart`]), and so that
-//! other tenants avoid its target ([`failed_targets`]).
+//! other tenants avoid its target ([`failed_targets()`]).
 
 use std::sync::Arc;
 
-use super::Applier;
-use super::migration::migration_of;
-use crate::command::FeatureLevel;
-use crate::id::{ClusterId, Name};
-use crate::migration::{
-    AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage, failed_targets, has_failed_start, last_failed_start, was_changed_in,
-};
-use crate::plan::Run;
-use crate::tenant::{Desired, Phase, Tenant};
+use super::applier::Applier;
+use crate::model::migration::{AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage};
+use crate::model::plan::Run;
+use crate::model::{ClusterId, Desired, FeatureLevel, Name, Phase, Tenant};
+use crate::rules::migration::{failed_targets, has_failed_start, last_failed_start, migration_of, was_changed_in};
 
 impl Applier<'_> {
     /// Call this after the tenant's trouble has changed.

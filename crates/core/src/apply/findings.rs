@@ -2,17 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, check_uid, invalid, not_found};
-use crate::command::{FeatureLevel, Kind, Rejection};
-use crate::history::EventKind;
-use crate::id::{ClusterId, TenantId};
-use crate::migration::{
-    AbortCause, FindingsReport, MAX_DIFFERENCES, Moving, ObservedFindings, Outlook, Side, Stage, StoredFindings, bounded_differences,
-    differences, known_findings, troubles,
-};
-use crate::observed::{MAX_TROUBLE_BYTES, MAX_WHY_BYTES};
-use crate::state::State;
-use crate::tenant::Phase;
+use super::applier::{Applier, CommandResult};
+use crate::model::migration::{AbortCause, FindingsReport, Moving, Outlook, Side, StoredFindings, bounded_differences};
+use crate::model::{EventKind, FeatureLevel, Kind, TenantId, not_found};
+use crate::rules::check_uid;
+use crate::rules::migration::{check_findings, differences, known_findings, side_with_news, troubles};
 
 impl Applier<'_> {
     pub(super) fn report_findings(&mut self, report: &FindingsReport) -> CommandResult {
@@ -49,26 +43,4 @@ impl Applier<'_> {
         let cluster = self.state.cluster_by_id(moving.binding(trouble.side).cluster)?;
         Some(AbortCause::Obstacle { side: trouble.side, what: format!("in {}: {}", cluster.spec.name, trouble.why) })
     }
-}
-
-/// The side of the reporting cluster in a tenant's migration; `None` if the reported findings are outdated or known.
-pub(crate) fn side_with_news(state: &State, cluster: ClusterId, seen: &ObservedFindings) -> Option<Side> {
-    let Phase::Moving(moving) = state.tenant_by_id(seen.id)?.phase else { return None };
-    let side = moving.side_of(cluster)?;
-    let is_current = moving.stage <= Stage::FinalCopy && moving.binding(side).epoch == seen.epoch;
-    (is_current && known_findings(state, seen.id, side).findings != seen.findings).then_some(side)
-}
-
-/// Rejects findings with lists or texts that are too long.
-pub(crate) fn check_findings(movers: &[ObservedFindings]) -> Result<(), Rejection> {
-    for (index, ObservedFindings { findings, .. }) in movers.iter().enumerate() {
-        if findings.trouble.as_ref().is_some_and(|(why, _)| why.len() > MAX_TROUBLE_BYTES) {
-            return Err(invalid(&format!("movers[{index}].trouble"), format!("is longer than {MAX_TROUBLE_BYTES} bytes")));
-        }
-        if findings.differences.len() > MAX_DIFFERENCES || findings.differences.iter().any(|text| text.len() > MAX_WHY_BYTES) {
-            let problem = format!("may contain {MAX_DIFFERENCES} texts of {MAX_WHY_BYTES} bytes");
-            return Err(invalid(&format!("movers[{index}].differences"), problem));
-        }
-    }
-    Ok(())
 }

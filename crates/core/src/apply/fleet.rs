@@ -2,22 +2,14 @@
 
 use std::sync::Arc;
 
-use super::capacity::{check_cloud, check_no_orders};
-use super::{Applier, Change, CommandResult, expect, in_use, invalid, not_found};
-use crate::capacity::Cloud;
-use crate::class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN};
-use crate::command::{Done, FeatureLevel, Kind, Rejection};
-use crate::id::{Name, Revision};
-use crate::policy::{MovePolicy, MovesAtOnce, Policy, PolicySpec};
-use crate::pool::{EgressPrice, Pool, PoolSpec};
-use crate::resources::{MAX_QUANTITY, PodSize};
-use crate::state::State;
-use crate::time::Millis;
-
-/// The shortest allowed `request_window`. With a shorter window, a retry after a fail-over would be refused.
-const MIN_REQUEST_WINDOW: Millis = Millis::from_secs(60);
-/// The smallest allowed `max_requests`.
-const MIN_REQUESTS: u32 = 1000;
+use super::Change;
+use super::applier::{Applier, CommandResult};
+use crate::model::capacity::Cloud;
+use crate::model::migration::OldCopy;
+use crate::model::{
+    ClassVersion, Done, EgressPrice, Kind, MovePolicy, Name, Policy, PolicySpec, Pool, PoolSpec, Revision, expect, in_use, not_found,
+};
+use crate::rules::{check_class_version, check_cloud, check_egress, check_move_policy, check_no_orders, check_policy, check_pool, rollout};
 
 impl Applier<'_> {
     pub(super) fn put_pool(&mut self, spec: &PoolSpec, expected: Option<Revision>) -> CommandResult {
@@ -103,14 +95,14 @@ impl Applier<'_> {
         if tenants > 0 {
             return Err(in_use(Kind::Class, &full, format!("{tenants} tenants use it; update or delete them first")));
         }
-        let renders_it = |copy: &crate::migration::OldCopy| copy.spec.class == *name && copy.spec.version == version;
+        let renders_it = |copy: &OldCopy| copy.spec.class == *name && copy.spec.version == version;
         if let Some(tenant) = self.state.tenants_with_old_copies().find(|tenant| tenant.old_copies.iter().any(renders_it)) {
             let tenant = &tenant.spec.name;
             let problem =
                 format!("an old copy of tenant {tenant} uses it; wait for its soak time, or run `roadstead migration finish {tenant}`");
             return Err(in_use(Kind::Class, &full, problem));
         }
-        super::rollout::check_no_rollout(self.state, name)?;
+        rollout::check_no_rollout(self.state, name)?;
         let before = self.state.remove_class(name, version);
         self.state.records.failed_versions.remove(&(name.clone(), version.to_owned()));
         if self.state.classes().all(|class| class.name != *name) {
@@ -151,77 +143,4 @@ impl Applier<'_> {
         let (moves, plans) = (Arc::new(self.state.move_policy().clone()), Arc::new(self.state.plan_policy().clone()));
         self.changes.push(Change::Policy { after, moves, plans });
     }
-}
-
-pub(crate) fn check_pool(spec: &PoolSpec) -> Result<(), Rejection> {
-    if spec.price_micros > crate::resources::MAX_QUANTITY {
-        return Err(invalid("spec.price_micros", format!("must be at most {}", crate::resources::MAX_QUANTITY)));
-    }
-    Ok(())
-}
-
-/// Rejects a price for traffic if it is too high, or if the feature level does not support such prices yet.
-pub(crate) fn check_egress(state: &State, egress: EgressPrice) -> Result<(), Rejection> {
-    if state.level() < FeatureLevel::MIGRATION {
-        return Err(invalid("spec.egress_price_micros", "not every replica can move tenants yet; upgrade all replicas first"));
-    }
-    if egress.0 > MAX_QUANTITY {
-        return Err(invalid("spec.egress_price_micros", format!("must be at most {MAX_QUANTITY}")));
-    }
-    Ok(())
-}
-
-/// Rejects policy values that would break the service.
-pub(crate) fn check_policy(spec: &PolicySpec) -> Result<(), Rejection> {
-    if spec.request_window < MIN_REQUEST_WINDOW {
-        return Err(invalid("spec.request_window", format!("must be at least {} s", MIN_REQUEST_WINDOW.0 / 1000)));
-    }
-    if spec.max_requests < MIN_REQUESTS {
-        return Err(invalid("spec.max_requests", format!("must be at least {MIN_REQUESTS}")));
-    }
-    if spec.silent_after.0 == 0 {
-        return Err(invalid("spec.silent_after", "must be more than 0"));
-    }
-    if spec.pending_tries_per_batch == 0 {
-        return Err(invalid("spec.pending_tries_per_batch", "must be at least 1"));
-    }
-    Ok(())
-}
-
-/// Rejects limits that would let no tenant move.
-pub(crate) fn check_move_policy(state: &State, policy: &MovePolicy) -> Result<(), Rejection> {
-    if state.level() < FeatureLevel::MIGRATION {
-        return Err(invalid("spec.moves", "not every replica can move tenants yet; upgrade all replicas first"));
-    }
-    let MovesAtOnce { fleet, cluster, shard, link } = policy.at_once;
-    match [("fleet", fleet), ("cluster", cluster), ("shard", shard), ("link", link)].into_iter().find(|(_, limit)| *limit == 0) {
-        Some((name, _)) => Err(invalid(&format!("spec.moves.at_once.{name}"), "must be at least 1")),
-        None => Ok(()),
-    }
-}
-
-/// Checks a class version. These checks do not need the state.
-pub(crate) fn check_class_version(class: &ClassVersion) -> Result<(), Rejection> {
-    if class.version.is_empty() || class.version.len() > MAX_VERSION_LEN {
-        return Err(invalid("spec.version", format!("must have 1 to {MAX_VERSION_LEN} characters")));
-    }
-    let bytes = class.template.len() + class.values_schema.len();
-    if bytes > MAX_TEMPLATE_BYTES {
-        return Err(invalid("spec", format!("template and schema have {bytes} bytes, at most {MAX_TEMPLATE_BYTES} are allowed")));
-    }
-    if class.requests.total.to_array().iter().any(|amount| *amount > MAX_QUANTITY) {
-        return Err(invalid("spec.requests", format!("no amount may be more than {MAX_QUANTITY}")));
-    }
-    if !class.requests.largest_pod.fits(PodSize { cpu: class.requests.total.cpu, memory: class.requests.total.memory }) {
-        return Err(invalid("spec.requests.largestPod", "cannot be larger than the sum over all pods"));
-    }
-    for (position, volume) in class.volumes.iter().enumerate() {
-        if class.volumes[..position].iter().any(|other| other.name == volume.name) {
-            return Err(invalid(&format!("spec.volumes[{position}].name"), format!("{:?} is named twice", volume.name.as_str())));
-        }
-        if volume.size.0 > MAX_QUANTITY {
-            return Err(invalid(&format!("spec.volumes[{position}].size"), format!("must be at most {MAX_QUANTITY} bytes")));
-        }
-    }
-    Ok(())
 }

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::migration::{check_departure, migration_of};
-use super::{Applier, Change, CommandResult};
-use crate::command::{FeatureLevel, Placement, Rejection};
-use crate::group::{GroupCommand, GroupMove, MAX_GROUP, MoveGroup, Trial, moved_with};
-use crate::id::{ClusterId, TenantId};
-use crate::migration::{AbortCause, Control, Migration, MoveOptions, RequestedMove, settled_place};
-use crate::shared_storage::Way;
-use crate::tenant::{Phase, Tenant};
+use super::Change;
+use super::applier::{Applier, CommandResult};
+use crate::model::group::{GroupCommand, GroupMove, MAX_GROUP, MoveGroup};
+use crate::model::migration::{AbortCause, Control, Migration, MoveOptions, RequestedMove};
+use crate::model::shared_storage::Way;
+use crate::model::{ClusterId, FeatureLevel, Phase, Placement, Rejection, Tenant, TenantId};
+use crate::rules::group::{Trial, moved_with};
+use crate::rules::migration::{check_departure, migration_of};
+use crate::state::settled_place;
 
 impl Applier<'_> {
     pub(super) fn group_command(&mut self, GroupCommand::V1(command): &GroupCommand) -> CommandResult {

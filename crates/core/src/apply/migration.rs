@@ -2,28 +2,28 @@
 
 use std::sync::Arc;
 
-use super::{
-    Applier, Change, CommandResult, check_uid, invalid, loses_volume_if_stopped, moving_after, not_found, why_target_is_forbidden,
+use super::Change;
+use super::applier::{Applier, CommandResult};
+use crate::model::migration::{
+    AbortCause, After, CopyReport, Deletion, Migration, MoveOptions, Moving, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step,
+    Turn,
 };
-use crate::cluster::Cluster;
-use crate::command::{FeatureLevel, Kind, Placement, Rejection};
-use crate::history::EventKind;
-use crate::id::{ClusterId, Revision, TenantId, VolumeUid};
-use crate::migration::{
-    AbortCause, After, CopyReport, Deletion, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoveOptions, MoverState, Moving, ObservedMover,
-    ObservedProgress, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step, Turn, abort_loses_data, blocked_targets, check,
-    doubt_about_target, lost_detached, may_have_lost_source, may_return_from_soak, needs_old_volumes, settled_place, source_awaits_start,
-    source_waits_for_old_copy, was_changed_in, why_source_is_needed,
+use crate::model::shared_storage::{VolumePlan, Way};
+use crate::model::{
+    Binding, ClusterId, EventKind, FeatureLevel, Kind, MAX_VOLUMES, ObservedPhase, ObservedTenant, Phase, Placement, Rejection, Revision,
+    Tenant, TenantId, VolumeUid, leader_principal, not_found, place_in, places,
 };
-use crate::observed::{MAX_VOLUMES, MAX_WHY_BYTES};
-use crate::occupancy::{place_in, places};
-use crate::plan::{Proof, proof_before_stop, refutation};
-use crate::request::{ObservedPhase, ObservedTenant};
-use crate::rollout::holds_repair_back;
-use crate::secret::are_readable_in;
-use crate::shared_storage::{VolumePlan, Way, volume_plan, way_of_next_move};
-use crate::state::State;
-use crate::tenant::{Binding, Phase, Tenant};
+use crate::rules::migration::{
+    abort_loses_data, check, check_copies, check_departure, doubt_about_target, is_new_progress, loses_volume_if_stopped, lost_detached,
+    may_have_lost_source, may_return_from_soak, migration_of, needs_old_volumes, place_without, record_after, source_awaits_start,
+    source_waits_for_old_copy, was_changed_in, why_target_is_forbidden,
+};
+use crate::rules::plan::{Proof, proof_before_stop, refutation};
+use crate::rules::rollout::holds_repair_back;
+use crate::rules::secret::are_readable_in;
+use crate::rules::shared_storage::{volume_plan, way_of_next_move};
+use crate::rules::{check_uid, moving_after};
+use crate::state::settled_place;
 
 impl Applier<'_> {
     pub(super) fn move_tenant(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions) -> CommandResult {
@@ -241,8 +241,7 @@ impl Applier<'_> {
             // cluster would start it with the version of the backup.
             Stage::Reserve | Stage::PreCopy => moving.source.epoch = self.revision(),
             // An owner must not keep a turn for ever, which other tenants' moves wait for.
-            Stage::Activate
-                if was_changed_in(self.state, tenant, &record) && self.principal != Some(&crate::decide::leader_principal()) => {}
+            Stage::Activate if was_changed_in(self.state, tenant, &record) && self.principal != Some(&leader_principal()) => {}
             // The new version gets the full time to become ready before the tenant returns.
             Stage::Activate => self.keep_migration(tenant.id, Migration { stage_since: self.time(), ..record }),
             Stage::Quiesce | Stage::FinalCopy | Stage::Soak | Stage::Cleanup | Stage::RollBack => {}
@@ -438,82 +437,4 @@ impl Applier<'_> {
             Some(Deletion { since, purge }) => Phase::Releasing { binding, since, purge },
         })
     }
-}
-
-/// The migration of a tenant, and its other place if the tenant can stay there after `cluster` is gone for good.
-pub(crate) fn place_without(state: &State, cluster: ClusterId, tenant: &Tenant) -> Option<(Moving, Binding)> {
-    let (moving, record) = migration_of(state, tenant)?;
-    let left = match moving.side_of(cluster)? {
-        Side::Target => moving.source,
-        Side::Source if moving.stage.is_switched() => moving.target,
-        // The target of a return still has the volumes from before the first move.
-        Side::Source if moving.is_return && !record.has_lost_copy() => moving.target,
-        // An abort has deleted the copy.
-        Side::Source
-            if moving.stage == Stage::RollBack
-                && moving.target_seen == Some(ObservedPhase::Absent)
-                && state.level() >= FeatureLevel::LAST_COPIES =>
-        {
-            return None;
-        }
-        // The last complete round is all that is left of the tenant's data.
-        Side::Source => record.has_complete_copy().then_some(moving.target)?,
-    };
-    Some((moving, left))
-}
-
-/// Checks that a tenant's phase and its old copies allow a move to `target`. `way` is the way that the request named, if any.
-pub(super) fn check_departure(state: &State, tenant: &Tenant, target: ClusterId, way: Option<Way>) -> Result<(), Rejection> {
-    let binding = settled_place(state, tenant).ok_or(Rejection::Stale)?;
-    let way = way.unwrap_or_else(|| way_of_next_move(state, tenant));
-    let is_blocked = blocked_targets(state, tenant, way).iter().any(|(cluster, _)| *cluster == target);
-    if target == binding.cluster || is_blocked || why_source_is_needed(state, tenant).is_some() {
-        return Err(Rejection::Stale);
-    }
-    Ok(())
-}
-
-/// The phase and the record of a tenant that moves.
-pub(crate) fn migration_of(state: &State, tenant: &Tenant) -> Option<(Moving, Migration)> {
-    let Phase::Moving(moving) = tenant.phase else { return None };
-    let record = state.migration_of(tenant.id).expect("a moving tenant has a migration");
-    Some((moving, record.clone()))
-}
-
-/// The reporting cluster's side, and the migration's record before the report; `None` if the report does not change the record.
-pub(crate) fn record_after(state: &State, cluster: &Cluster, seen: &ObservedMover) -> Option<(Side, Migration)> {
-    let tenant = state.tenant_by_id(seen.id)?;
-    let (moving, record) = migration_of(state, &tenant)?;
-    let side = moving.side_of(cluster.id)?;
-    let is_news = moving.binding(side).epoch == seen.epoch && *record.mover(side) != seen.state;
-    is_news.then_some((side, record))
-}
-
-/// Whether a report changes the stored progress of a tenant that moves out of the reporting cluster.
-pub(crate) fn is_new_progress(state: &State, cluster: ClusterId, seen: &ObservedProgress) -> bool {
-    let Some(Tenant { phase: Phase::Moving(moving), .. }) = state.tenant_by_id(seen.id) else { return false };
-    let is_source = (moving.source.cluster, moving.source.epoch) == (cluster, seen.epoch);
-    is_source && state.copy_progress(seen.id) != Some(seen.progress)
-}
-
-/// Checks the sizes of a report of movers.
-pub(crate) fn check_copies(report: &CopyReport) -> Result<(), Rejection> {
-    if report.support.as_ref().is_some_and(|support| support.problem.len() > MAX_WHY_BYTES) {
-        return Err(invalid("support.problem", format!("is longer than {MAX_WHY_BYTES} bytes")));
-    }
-    if report.support.as_ref().is_some_and(|support| support.relay.len() > MAX_ADDRESS_BYTES) {
-        return Err(invalid("support.relay", format!("is longer than {MAX_ADDRESS_BYTES} bytes")));
-    }
-    for (index, MoverState { address, trouble, check, .. }) in report.movers.iter().map(|seen| &seen.state).enumerate() {
-        if check.obstacles.len() > MAX_OBSTACLES || check.obstacles.iter().any(|obstacle| obstacle.len() > MAX_WHY_BYTES) {
-            let problem = format!("may contain {MAX_OBSTACLES} texts of {MAX_WHY_BYTES} bytes");
-            return Err(invalid(&format!("movers[{index}].check.obstacles"), problem));
-        }
-        for (field, text, most) in [("address", address, MAX_ADDRESS_BYTES), ("trouble", trouble, MAX_WHY_BYTES)] {
-            if text.len() > most {
-                return Err(invalid(&format!("movers[{index}].{field}"), format!("is longer than {most} bytes")));
-            }
-        }
-    }
-    Ok(())
 }

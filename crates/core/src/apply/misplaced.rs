@@ -1,19 +1,15 @@
 //! Checks whether a tenant's constraints still hold in the cluster and shard where the tenant is. If a constraint no longer holds, the
-//! tenant is marked as misplaced, but not moved. The same check keeps a migration from switching to a target that is no longer allowed.
+//! tenant is marked as misplaced, but not moved.
 
 use std::collections::BTreeSet;
 
-use super::{Applier, Change};
-use crate::command::FeatureLevel;
-use crate::group::{left_behind, ties, whereabouts};
-use crate::history::EventKind;
-use crate::id::{ClusterId, ShardId};
-use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
-use crate::migration::{Moving, Stage, has_lost_data};
-use crate::occupancy::places;
-use crate::schedule::{Cause, describe_refusal};
+use super::Change;
+use super::applier::Applier;
+use crate::ledger::{Ledger, Residents};
+use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, ShardId, Tenant, TenantSpec, places};
+use crate::rules::broken_constraints;
+use crate::rules::group::{ties, whereabouts};
 use crate::state::State;
-use crate::tenant::{Binding, Phase, Tenant, TenantSpec};
 
 impl Applier<'_> {
     /// Whether a tenant is misplaced after the record `after` has replaced `before`.
@@ -112,60 +108,9 @@ fn checked_place(state: &State, tenant: &Tenant) -> Option<Binding> {
     }
 }
 
-/// Why a tenant's constraints forbid the switch to its target, as a message for people; `None` if they allow it.
-///
-/// A return is never forbidden, and neither is the move of a tenant that has lost data: an abort would delete what may be the only copy.
-pub(crate) fn why_target_is_forbidden(state: &State, tenant: &Tenant, moving: &Moving) -> Option<String> {
-    let is_exempt = moving.stage > Stage::FinalCopy || moving.is_return || has_lost_data(state, tenant.id);
-    if state.level() < FeatureLevel::CONSTRAINTS_IN_MOVES || is_exempt {
-        return None;
-    }
-    let (spec, Binding { cluster, shard, .. }) = (&tenant.spec, moving.target);
-    let site = state.ledger().site(cluster)?;
-    if let Some(other) = left_behind(state, tenant, moving.target) {
-        return Some(format!("it must stay together with tenant {}, which does not move to {}", other.spec.name, site.spec.name));
-    }
-    let mut refusals = Vec::new();
-    site.refusals(spec, &mut refusals);
-    if !spec.constraints.affinity.is_empty() {
-        let mut ledger = state.ledger().clone();
-        ledger.remove_places(spec, &places(tenant));
-        let neighbours = Neighbours::of(&ledger, state, spec);
-        neighbours.cluster_refusals(site, cluster, &mut refusals);
-        neighbours.shard_refusals(site, cluster, shard, &mut refusals);
-    }
-    // An owner limit holds only when a place is chosen. The members of a group go on even if one of them is deleted.
-    let is_in_group = state.records.move_groups.get(&tenant.id).is_some();
-    let forbids = |refusal: &&Refusal| match Cause::of(refusal) {
-        Cause::Taint | Cause::OwnerLimit | Cause::SpendingLimit => false,
-        Cause::Together => !is_in_group,
-        _ => matches!(refusal, Refusal::Constraint { .. }),
-    };
-    let why = describe_refusal(refusals.iter().find(forbids)?);
-    Some(format!("the tenant's constraints no longer allow {}: {why}", site.spec.name))
-}
-
 /// Whether all constraints of a tenant hold in a shard. The ledger must not count this tenant.
 ///
 /// Taints are ignored, because they only keep new tenants out. The size of nodes is ignored, because it is a limit and not a constraint.
 fn constraints_hold(ledger: &Ledger, residents: &dyn Residents, spec: &TenantSpec, cluster: ClusterId, shard: ShardId) -> bool {
     broken_constraints(ledger, residents, spec, cluster, shard).is_empty()
-}
-
-/// See [`constraints_hold`].
-pub(crate) fn broken_constraints(
-    ledger: &Ledger,
-    residents: &dyn Residents,
-    spec: &TenantSpec,
-    cluster: ClusterId,
-    shard: ShardId,
-) -> Vec<Refusal> {
-    let Some(site) = ledger.site(cluster) else { return Vec::new() };
-    let neighbours = Neighbours::of(ledger, residents, spec);
-    let mut refusals = Vec::new();
-    site.refusals(spec, &mut refusals);
-    neighbours.cluster_refusals(site, cluster, &mut refusals);
-    neighbours.shard_refusals(site, cluster, shard, &mut refusals);
-    refusals.retain(|refusal| matches!(refusal, Refusal::Constraint { which, .. } if *which != "taint"));
-    refusals
 }

@@ -2,16 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, check_uid, invalid, not_found};
-use crate::command::{Kind, Rejection};
-use crate::history::{EventKind, TenantEvent};
-use crate::id::{ClusterId, Epoch, TenantId};
-use crate::notice::{MAX_NOTICE_BYTES, MAX_NOTICES, Notice, NoticeKind, NoticeReport, ShortVolumes, short_volumes};
-use crate::observed::MAX_VOLUMES;
-use crate::occupancy::place_in;
+use super::applier::{Applier, CommandResult};
+use crate::model::notice::{Notice, NoticeKind, NoticeReport};
+use crate::model::{EventKind, Kind, Millis, Tenant, TenantEvent, not_found, place_in};
+use crate::rules::{changes_short_volumes, check_notices, check_uid};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
-use crate::time::Millis;
 
 /// The same repair is recorded once within this time. Otherwise a script that keeps editing an object would fill the history.
 const REPEAT_REPAIR_AFTER: Millis = Millis::from_secs(3600);
@@ -50,22 +45,4 @@ fn is_recorded(state: &State, tenant: &Tenant, notice: &Notice) -> bool {
         known.number == notice.number || (is_same_repair && state.time().since(event.time) < REPEAT_REPAIR_AFTER)
     };
     state.events_of(tenant.id).0.iter().any(is_same)
-}
-
-/// Whether reported volume sizes concern the tenant's present place, and differ from the stored sizes.
-pub(crate) fn changes_short_volumes(state: &State, cluster: ClusterId, (id, epoch, volumes): &(TenantId, Epoch, ShortVolumes)) -> bool {
-    let is_here =
-        |tenant: Tenant| matches!(tenant.phase, Phase::Bound { binding, .. } if (binding.cluster, binding.epoch) == (cluster, *epoch));
-    short_volumes(state, *id) != volumes.0 && state.tenant_by_id(*id).is_some_and(is_here)
-}
-
-/// Rejects a report with lists or texts that are too long.
-pub(crate) fn check_notices(report: &NoticeReport) -> Result<(), Rejection> {
-    if report.notices.len() > MAX_NOTICES || report.notices.iter().any(|(_, notice)| notice.message.len() > MAX_NOTICE_BYTES) {
-        return Err(invalid("notices", format!("may have at most {MAX_NOTICES} items of at most {MAX_NOTICE_BYTES} bytes")));
-    }
-    if report.short_volumes.iter().any(|(.., volumes)| volumes.0.len() > MAX_VOLUMES) {
-        return Err(invalid("tenants.short_volumes", format!("may have at most {MAX_VOLUMES} items")));
-    }
-    Ok(())
 }

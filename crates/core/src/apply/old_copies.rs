@@ -1,23 +1,15 @@
-//! Creates, reuses and ends the old copies of tenants that move on in their soak time. [`crate::migration::OldCopy`] has the rules.
+//! Creates, reuses and ends the old copies of tenants that move on in their soak time. [`OldCopy`] has the rules.
 
 use std::sync::Arc;
 
-use super::migration::{migration_of, place_without};
-use super::{Applier, CommandResult, in_use};
-use crate::command::{Kind, Rejection};
-use crate::history::EventKind;
-use crate::id::{ClusterId, Name, Revision};
-use crate::migration::{
-    Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, SoakEnd, Stage, Step, best_copy, fallback, fallback_in,
-    half_written, is_half_written, needed_copy, old_copy_wait, source_as_old_copy,
+use super::applier::{Applier, CommandResult};
+use crate::model::migration::{Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, SoakEnd, Stage, Step};
+use crate::model::shared_storage::{Reattachment, Way};
+use crate::model::{Binding, ClusterId, EventKind, ObservedPhase, ObservedTenant, Phase, Rejection, Revision, Tenant, TenantFacts};
+use crate::rules::migration::{
+    broken_source, fallback, is_half_written, migration_of, needed_copy, old_copy_ending, old_copy_wait, source_as_old_copy,
 };
-use crate::observed::TenantFacts;
-use crate::occupancy::{Share, places};
-use crate::plan::has_data;
-use crate::request::{ObservedPhase, ObservedTenant};
-use crate::shared_storage::{Reattachment, Way, vacated_of};
-use crate::state::State;
-use crate::tenant::{Binding, Phase, Tenant};
+use crate::rules::shared_storage::vacated_of;
 
 impl Applier<'_> {
     /// Ends a migration in the stage `Soak` or `Cleanup`, and keeps its source as an old copy. Does nothing for other tenants. The caller
@@ -155,59 +147,6 @@ impl Applier<'_> {
         self.keep_tenant(tenant, [self.forgotten_event(cluster), EventKind::Placed { cluster: place.cluster, shard }]);
         None
     }
-}
-
-/// The tenant, and how a cluster's report ends its old copy there; `None` if the report ends no old copy.
-pub(crate) fn old_copy_ending(state: &State, cluster: ClusterId, seen: &ObservedTenant) -> Option<(Tenant, OldCopyEvent)> {
-    let tenant = state.tenants.with_old_copies().contains(&seen.id).then(|| state.tenant_by_id(seen.id))??;
-    let copy = tenant.old_copy_in(cluster)?;
-    if seen.phase == ObservedPhase::Absent {
-        return (copy.is_being_deleted() && seen.epoch == copy.binding.epoch).then_some((tenant, OldCopyEvent::Deleted));
-    }
-    // The tenant has been in this cluster again since a restored backup was taken. So the volumes may be the latest, and the recorded soak
-    // time says nothing about them.
-    let may_be_bound = seen.phase != ObservedPhase::Receiving;
-    let event = if may_be_bound { OldCopyEvent::UsedAgain } else { OldCopyEvent::Orphaned };
-    (seen.epoch > copy.binding.epoch).then_some((tenant, event))
-}
-
-/// Checks that every tenant that depends on an old copy when the cluster `lost` is forgotten has room beside that copy. Without room, the
-/// tenant would start with empty or broken volumes although intact ones exist.
-pub(crate) fn check_room_beside_copies(state: &State, name: &Name, lost: ClusterId) -> Result<(), Rejection> {
-    let mut ledger = state.ledger().clone();
-    for tenant in state.tenants_of_cluster(lost).filter(|tenant| depends_on_old_copy(state, tenant, lost)) {
-        let Some(copy) = best_copy(state, &tenant, lost) else { continue };
-        ledger.remove_places(&tenant.spec, &places(&tenant));
-        let Some((_, place)) = fallback_in(state, &ledger, &tenant, lost) else {
-            let other = state.cluster_by_id(copy.binding.cluster).map_or("", |cluster| cluster.spec.name.as_str());
-            let problem = format!(
-                "tenant {} has its last intact copy in {other}, which has no room to run it; make room there, or delete the tenant first",
-                tenant.spec.name
-            );
-            return Err(in_use(Kind::Cluster, name.as_str(), problem));
-        };
-        ledger.add(&tenant.spec, Share::Full, place.cluster, place.shard);
-    }
-    Ok(())
-}
-
-/// Whether only old copies can have the data of a tenant that is not deleted, after the cluster `lost` is gone.
-fn depends_on_old_copy(state: &State, tenant: &Tenant, lost: ClusterId) -> bool {
-    matches!(tenant.phase, Phase::Bound { .. } | Phase::Moving(Moving { deletion: None, .. }))
-        && tenant.old_copy_in(lost).is_none()
-        && places(tenant).iter().any(|place| has_data(state, tenant, place.binding.cluster))
-        && (place_without(state, lost, tenant).is_none() || broken_source(state, tenant, lost).is_some())
-}
-
-/// The cluster that a tenant has left for the cluster `lost`, if it has lost a volume or is deleting its volumes, or if a return has half
-/// overwritten them.
-fn broken_source(state: &State, tenant: &Tenant, lost: ClusterId) -> Option<ClusterId> {
-    let (moving, record) = migration_of(state, tenant)?;
-    if moving.is_return && moving.serving().cluster == lost && half_written(state, tenant).is_some() {
-        return Some(moving.target.cluster);
-    }
-    let is_needed = moving.stage.is_switched() && moving.target.cluster == lost && !tenant.phase.is_purged();
-    (is_needed && (record.has_lost_copy() || moving.stage == Stage::Cleanup)).then_some(moving.source.cluster)
 }
 
 fn event_of(copy: &OldCopy, event: OldCopyEvent) -> EventKind {

@@ -2,21 +2,20 @@
 
 use std::sync::Arc;
 
-use super::migration::migration_of;
+use super::applier::{Applier, CommandResult};
 use super::precedence::is_turned_off;
-use super::{Applier, CommandResult, in_use, invalid, not_found};
-use crate::command::{FeatureLevel, Kind, Rejection};
-use crate::decide::leader_principal;
-use crate::history::EventKind;
-use crate::id::{Name, TenantId};
-use crate::migration::{AbortCause, Stage};
-use crate::plan::{
-    Approval, Ending, Halt, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState, Skip,
-    StoredPlan, is_unreachable, unlisted_loss,
+use crate::model::migration::{AbortCause, Stage};
+use crate::model::plan::{
+    Approval, Halt, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState, Skip,
+    StoredPlan,
 };
-use crate::request::Principal;
+use crate::model::{
+    EventKind, FeatureLevel, Kind, Name, Phase, Principal, Rejection, TenantId, in_use, invalid, leader_principal, not_found,
+};
+use crate::rules::check_fence;
+use crate::rules::migration::migration_of;
+use crate::rules::plan::{Ending, check_plans_supported, is_unreachable, unlisted_loss};
 use crate::state::State;
-use crate::tenant::Phase;
 
 impl Applier<'_> {
     pub(super) fn plan_command(&mut self, command: &PlanCommand) -> CommandResult {
@@ -102,7 +101,7 @@ impl Applier<'_> {
             }
             // These two reasons may have left the plan's migrations running.
             (PlanControl::Abort, RunState::Aborted) if matches!(run.halt, Some(Halt::Outranked(_) | Halt::TurnedOff)) => {
-                super::check_fence(self.state)?;
+                check_fence(self.state)?;
                 self.turn_back_moves_of(plan, &run);
                 return Ok(self.done());
             }
@@ -266,14 +265,6 @@ impl Applier<'_> {
     fn caller(&self) -> Principal {
         self.principal.expect("set before a command is applied").clone()
     }
-}
-
-/// Rejects everything about plans until all replicas support it.
-pub(crate) fn check_plans_supported(state: &State) -> Result<(), Rejection> {
-    if state.level() < FeatureLevel::PLANS {
-        return Err(invalid("spec", "not every replica supports plans and maintenance windows yet; upgrade all replicas first"));
-    }
-    Ok(())
 }
 
 /// Checks the size and the structure of a plan.

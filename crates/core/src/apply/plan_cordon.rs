@@ -2,16 +2,11 @@
 //!
 //! At most one active plan owns the cordon of a cluster ([`Run::has_cordoned`]). Only that plan may lift the cordon.
 
-use super::Applier;
-use crate::cluster::Cluster;
-use crate::command::FeatureLevel;
-use crate::history::EventKind;
-use crate::id::{ClusterId, Name};
-use crate::occupancy::place_in;
-use crate::plan::{Plan, Run};
+use super::applier::Applier;
+use crate::model::plan::{Plan, Run};
+use crate::model::{Cluster, ClusterId, EventKind, FeatureLevel, Name, Phase, Tenant, place_in};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
 
 impl Applier<'_> {
     /// Cordons the cluster of a plan. The plan owns the cordon if the cluster took tenants before.

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, check_move_policy, check_policy, expect, in_use, invalid, not_found};
-use crate::command::{Done, Kind};
-use crate::id::{Name, Revision};
-use crate::maintenance::{ClockLag, MAX_NAMES, MAX_TIMES, MAX_WINDOWS, MaintenanceWindow, WindowSpec};
-use crate::plan::PlanPolicy;
-use crate::policy::{MovePolicy, PolicySpec};
+use super::applier::{Applier, CommandResult};
+use crate::model::maintenance::{ClockLag, MAX_NAMES, MAX_TIMES, MAX_WINDOWS, MaintenanceWindow, WindowSpec};
+use crate::model::plan::PlanPolicy;
+use crate::model::{Done, Kind, MovePolicy, Name, PolicySpec, Revision, expect, in_use, invalid, not_found};
+use crate::rules::{check_move_policy, check_policy};
 
 impl Applier<'_> {
     pub(super) fn put_plan_policy(

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult};
-use crate::capacity::check_planned_egress;
-use crate::command::{FeatureLevel, Placement, Rejection};
-use crate::history::EventKind;
-use crate::id::{Name, TenantId};
-use crate::migration::{MoveOptions, Stage, fallback, settled_place};
-use crate::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip, for_restart, has_data, is_unreachable};
+use super::applier::{Applier, CommandResult};
+use crate::model::migration::{MoveOptions, Stage};
+use crate::model::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip};
+use crate::model::{EventKind, FeatureLevel, Name, Phase, Placement, Rejection, Tenant, TenantId};
+use crate::rules::capacity::check_planned_egress;
+use crate::rules::migration::{fallback, has_data};
+use crate::rules::plan::{for_restart, is_unreachable};
 use crate::sabotage::{self, Fault};
-use crate::state::State;
-use crate::tenant::{Phase, Tenant};
+use crate::state::{State, settled_place};
 
 impl Applier<'_> {
     pub(super) fn begin_planned_move(&mut self, name: &Name, index: u32, id: TenantId, placement: &Placement) -> CommandResult {

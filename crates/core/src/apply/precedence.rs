@@ -4,12 +4,9 @@
 //! No migration is rolled back during the wait after a restore: the tenant may have been switched since the backup, and a roll-back would
 //! delete its latest data.
 
-use super::Applier;
-use crate::command::{FeatureLevel, Rejection};
-use crate::decide::leader_principal;
-use crate::history::EventKind;
-use crate::id::{ClusterId, Name, TenantId};
-use crate::plan::{Halt, MoveState, Plan, Purpose, RebalancerMode, Run, RunState};
+use super::applier::Applier;
+use crate::model::plan::{Halt, MoveState, Plan, Purpose, RebalancerMode, Run, RunState};
+use crate::model::{ClusterId, EventKind, FeatureLevel, Name, Rejection, TenantId, leader_principal};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 

@@ -2,14 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, not_found};
-use crate::approval::{APPROVAL_LIFETIME, RemovalApproval};
-use crate::command::{Kind, Rejection};
-use crate::history::EventKind;
-use crate::id::{ClusterId, Epoch, Name, TenantId};
-use crate::occupancy::{Role, place_in};
+use super::applier::{Applier, CommandResult};
+use crate::model::approval::{APPROVAL_LIFETIME, RemovalApproval};
+use crate::model::{ClusterId, Epoch, EventKind, Kind, Name, Rejection, Role, Tenant, TenantId, not_found, place_in};
 use crate::state::State;
-use crate::tenant::Tenant;
 
 impl Applier<'_> {
     /// Approves the removal of tenants. Tenants that should no longer be removed are skipped, and so are tenants whose epoch has changed

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use super::loses_volume_if_stopped;
-use crate::command::FeatureLevel;
-use crate::rollout::failed_versions;
+use crate::model::{Desired, FeatureLevel, Tenant, TenantSpec};
+use crate::rules::migration::loses_volume_if_stopped;
+use crate::rules::rollout::failed_versions;
 use crate::state::State;
-use crate::tenant::{Desired, Tenant, TenantSpec};
 
 /// Changes a backup before it replaces the state of a group.
 pub fn take_over(backup: &mut State, replaced: &State) {

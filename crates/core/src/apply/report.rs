@@ -1,18 +1,13 @@
 //! Reports of agents about capacity and phases. Reported facts are accepted even if they exceed a limit. A tenant's reported phase is
 //! ignored if its epoch differs from the tenant's epoch, or if the tenant is not placed in the reporting cluster.
 
-use super::restored::{has_moved, is_data_claim};
-use super::tenant::all_shards;
-use super::{Applier, CommandResult, invalid, not_found};
-use crate::cluster::Cluster;
-use crate::command::{Done, FeatureLevel, Kind, Rejection};
-use crate::history::EventKind;
-use crate::id::{ClusterId, ShardId};
-use crate::observed::ObservedFacts;
-use crate::occupancy::{Place, Role, place_in, places};
-use crate::request::{ObservedPhase, ObservedTenant, Report};
-use crate::state::State;
-use crate::tenant::{Binding, Phase, Tenant};
+use super::applier::{Applier, CommandResult};
+use super::restored::is_data_claim;
+use crate::model::{
+    Binding, Cluster, ClusterId, Done, EventKind, Kind, ObservedFacts, ObservedPhase, ObservedTenant, Phase, Rejection, Report, ShardId,
+    Tenant, not_found, place_in, places,
+};
+use crate::rules::{all_shards, check_uid, has_later_epoch, has_moved, is_restoring, may_be_adopted};
 
 impl Applier<'_> {
     /// Applies a report. `facts` are the facts that came with the report; only claims after a restore use them.
@@ -155,39 +150,4 @@ impl Applier<'_> {
         self.keep_cluster(after);
         Ok(self.done())
     }
-}
-
-/// Whether a pending tenant may be bound to a cluster because the cluster reports the tenant. `cluster` is the cluster's record before the
-/// report.
-///
-/// Such a binding is allowed only from a restore until every cluster has reported. At any other time, a cluster could obtain the values of
-/// a pending tenant by reporting that tenant.
-pub(crate) fn may_be_adopted(state: &State, cluster: &Cluster) -> bool {
-    is_restoring(state, cluster) || state.level() < FeatureLevel::ADOPT_ONLY_AFTER_RESTORE
-}
-
-/// Whether the service still waits for clusters to report after a restore. `cluster` is the record from before the current report, so the
-/// result is also true for the last of these reports.
-pub(crate) fn is_restoring(state: &State, cluster: &Cluster) -> bool {
-    cluster.fenced || state.fenced_count() > 0
-}
-
-/// Whether a cluster reports a tenant with a newer epoch than the tenant's binding has. This happens if the tenant was bound again after
-/// the restored backup was taken.
-pub(crate) fn has_later_epoch(state: &State, place: &Place, seen: &ObservedTenant) -> bool {
-    // A purge may have begun before the newer epoch was known: while a waived cluster was away, the retention time of the backup may have
-    // ended for a tenant that was undeleted since.
-    seen.phase.has_latest_data()
-        && (place.role != Role::Absent || state.level() >= FeatureLevel::RESTORED_DELETIONS)
-        && state.level() >= FeatureLevel::OBSERVED_FACTS
-        && seen.epoch > place.binding.epoch
-}
-
-/// A cluster's UID never changes. A report with another UID comes from another cluster, such as a copy.
-pub(crate) fn check_uid(cluster: &Cluster, uid: &str) -> Result<(), Rejection> {
-    if cluster.spec.uid.is_empty() || cluster.spec.uid == uid {
-        return Ok(());
-    }
-    let known = &cluster.spec.uid;
-    Err(invalid("uid", format!("{uid:?} is not the known {known:?} of this cluster: is it a copy?")))
 }

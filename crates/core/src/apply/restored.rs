@@ -10,20 +10,16 @@
 
 use std::sync::Arc;
 
-use super::Applier;
-use super::migration::migration_of;
-use super::report::{has_later_epoch, is_restoring};
-use crate::cluster::Cluster;
-use crate::command::FeatureLevel;
-use crate::history::EventKind;
-use crate::id::{ClusterId, Epoch, TenantId};
-use crate::migration::{After, ClaimedVolumes, DataClaim, Migration, MoveOptions, Moving, OldCopyEvent, Sighting, Stage, Step};
-use crate::observed::{ObservedFacts, TenantFacts};
-use crate::occupancy::{Role, place_in, places};
-use crate::request::{ObservedPhase, ObservedTenant};
-use crate::shared_storage::permitted_drivers;
+use super::applier::Applier;
+use crate::model::migration::{After, Migration, MoveOptions, Moving, OldCopyEvent, Stage, Step};
+use crate::model::{
+    Binding, ClaimedVolumes, Cluster, ClusterId, DataClaim, Desired, Epoch, EventKind, FeatureLevel, ObservedFacts, ObservedPhase,
+    ObservedTenant, Phase, Role, Sighting, Tenant, TenantFacts, TenantId, place_in,
+};
+use crate::rules::migration::migration_of;
+use crate::rules::shared_storage::permitted_drivers;
+use crate::rules::{has_later_epoch, has_waiver, is_newer_place, is_restoring, moving_after};
 use crate::state::State;
-use crate::tenant::{Binding, Desired, Phase, Tenant};
 
 impl Applier<'_> {
     /// Records what a cluster's complete report shows about a tenant. The report must already have been applied to the tenant, or
@@ -260,53 +256,6 @@ pub(super) fn is_data_claim(state: &State, cluster: &Cluster, seen: &ObservedTen
             .is_some_and(|after| (after.source, after.target) != (moving.source, moving.target)),
         (Some(place), _) => has_later_epoch(state, &place, seen),
     }
-}
-
-/// The phase of a moving tenant after a cluster's report; `None` if the report changes nothing. For `is_restoring`, see
-/// [`Moving::observed`].
-pub(crate) fn moving_after(
-    state: &State,
-    tenant: &Tenant,
-    cluster: ClusterId,
-    seen: &ObservedTenant,
-    is_restoring: bool,
-) -> Option<Moving> {
-    let Phase::Moving(mut moving) = tenant.phase else { return None };
-    let is_newer = seen.epoch > moving.binding(moving.side_of(cluster)?).epoch;
-    if is_newer && !tenant.phase.is_purged() && state.level() >= FeatureLevel::RESTORED_DELETIONS {
-        // A cluster that has handed the tenant over has the only complete copy until its target has started the tenant.
-        let may_be_latest = seen.phase.has_latest_data() || seen.phase == ObservedPhase::HandedOver;
-        // This report comes too late to be compared with the others. With a new epoch, the migration would delete or overwrite the volumes.
-        if may_be_latest && !is_restoring && has_waiver(state) && cluster != moving.serving().cluster {
-            return None;
-        }
-        // The deletion gave the serving cluster its epoch, so the tenant was undeleted after the backup.
-        if seen.phase.has_latest_data() && seen.epoch > moving.serving().epoch {
-            moving.deletion = None;
-        }
-    }
-    moving.observed(cluster, seen, tenant.spec.desired, is_restoring, state.revision())
-}
-
-/// Whether an operator has waived a report since the last restore.
-pub(super) fn has_waiver(state: &State) -> bool {
-    state.records.waived_in.get(&()).is_some_and(|waived| **waived == state.incarnation())
-}
-
-/// Whether the tenant moved to the reporting cluster after the backup was taken, so that the restored state has no place for it there.
-pub(crate) fn has_moved(state: &State, cluster: &Cluster, tenant: &Tenant, seen: &ObservedTenant) -> bool {
-    seen.phase.has_latest_data()
-        && is_newer_place(tenant, seen.epoch)
-        && is_restoring(state, cluster)
-        && state.level() >= FeatureLevel::MIGRATION
-}
-
-/// Whether this epoch is newer than all of the tenant's places, and so was assigned after the backup. Always false for a tenant that is
-/// being purged, because a purge cannot be undone.
-fn is_newer_place(tenant: &Tenant, epoch: Epoch) -> bool {
-    let places = places(tenant);
-    let is_purged = !places.is_empty() && places.iter().all(|place| place.role == Role::Absent || place.is_old_copy());
-    !is_purged && places.iter().all(|place| epoch > place.binding.epoch)
 }
 
 /// Whether a moving tenant is still in the cluster where it should run. This can be true even if the other cluster reports a later

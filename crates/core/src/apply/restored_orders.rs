@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use super::Applier;
-use crate::capacity::Order;
-use crate::command::FeatureLevel;
-use crate::id::Incarnation;
-use crate::state::{AwaitedOrders, State};
+use super::applier::Applier;
+use crate::model::capacity::Order;
+use crate::model::{AwaitedOrders, FeatureLevel, Incarnation};
+use crate::rules::ends_wait_for_orders;
 
 impl Applier<'_> {
     /// Begins to wait for the list, if any pool may have rented a cluster.
@@ -51,9 +50,4 @@ impl Applier<'_> {
         }
         self.state.records.awaited_orders.remove(&());
     }
-}
-
-/// Whether the service waits for a list of rented clusters that was made in this incarnation.
-pub(crate) fn ends_wait_for_orders(state: &State, incarnation: Incarnation) -> bool {
-    state.records.awaited_orders.get(&()).is_some_and(|awaited| awaited.0 == incarnation)
 }

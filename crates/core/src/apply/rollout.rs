@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, check_uid, in_use, not_found};
-use crate::command::{Done, FeatureLevel, Kind, Rejection};
-use crate::id::{ClusterId, Name};
-use crate::observed::{Trouble, TroubleKind};
-use crate::rollout::{
-    Evidence, IdleReport, Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Relapse, Rollout, RolloutCommand, RolloutControl,
-    RolloutRetry, RolloutState, evidence, is_stopped_by_move, is_troubled, reports_readiness, silent_cluster, soaking_members,
+use super::applier::{Applier, CommandResult};
+use crate::model::rollout::{
+    IdleReport, Member, MemberStatus, ReadyReport, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry, RolloutState,
 };
-use crate::sabotage::{self, Fault};
+use crate::model::{ClusterId, Desired, Done, FeatureLevel, Kind, Name, Tenant, Trouble, TroubleKind, not_found};
+use crate::rules::check_uid;
+use crate::rules::rollout::{
+    Evidence, Progress, check_rollout_control, evidence, is_stopped_by_move, is_troubled, member_becoming_idle, member_becoming_ready,
+    proves_version, reports_readiness, silent_cluster, soaking_members,
+};
 use crate::state::State;
-use crate::tenant::{Desired, Tenant, TenantSpec};
 
 impl Applier<'_> {
     pub(super) fn rollout(&mut self, command: &RolloutCommand) -> CommandResult {
@@ -262,80 +262,4 @@ fn cohort_to_resume(state: &State, rollout: &Rollout) -> u8 {
         && evidence(state, rollout, state.time()) == Evidence::Missing;
     let waiting = state.members_of(&rollout.class).filter(|(_, member)| is_blocked && member.status == MemberStatus::Waiting);
     waiting.map(|(_, member)| member.cohort).filter(|cohort| *cohort > rollout.cohort).min().unwrap_or(rollout.cohort)
-}
-
-/// The roll-out of a class, and its state after an operator's change.
-pub(crate) fn check_rollout_control<'a>(
-    state: &'a State,
-    class: &Name,
-    control: RolloutControl,
-) -> Result<(&'a Rollout, RolloutState), Rejection> {
-    let rollout = state.rollout_of(class.as_str()).ok_or_else(|| in_use(Kind::Class, class.as_str(), "it has no roll-out"))?;
-    let next = match (control, rollout.state.has_ended()) {
-        (RolloutControl::Abort, true) => rollout.state,
-        (RolloutControl::Abort, false) => RolloutState::Aborted,
-        (RolloutControl::Pause | RolloutControl::Resume, true) => {
-            return Err(in_use(Kind::Class, class.as_str(), "its roll-out has ended; begin a new roll-out"));
-        }
-        (RolloutControl::Pause, false) if rollout.state == RolloutState::Running => RolloutState::Paused,
-        (RolloutControl::Pause, false) => rollout.state,
-        (RolloutControl::Resume, false) => RolloutState::Running,
-    };
-    Ok((rollout, next))
-}
-
-/// Rejects the deletion of a class version that a roll-out or its undo may still need.
-pub(super) fn check_no_rollout(state: &State, class: &Name) -> Result<(), Rejection> {
-    match state.rollout_of(class.as_str()) {
-        Some(known) if !known.state.has_ended() => Err(rollout_in_progress(class.as_str())),
-        Some(_) | None => Ok(()),
-    }
-}
-
-pub(super) fn rollout_in_progress(class: &str) -> Rejection {
-    in_use(Kind::Class, class, format!("its roll-out has not ended; wait for it, or end it with `roadstead rollout abort {class}`"))
-}
-
-/// Rejects a spec that brings back a version that a roll-out has replaced. Such a spec usually comes from an outdated document.
-pub(super) fn check_keeps_rollout(state: &State, spec: &TenantSpec) -> Result<(), Rejection> {
-    let rolled = state.tenants.id_of(spec.name.as_str()).and_then(|id| state.rolled_out(id));
-    let is_replaced = rolled.is_some_and(|rolled| rolled.replaced.contains(&spec.version)) && !sabotage::has(Fault::ApplyUndoesRollout);
-    let tenant = is_replaced.then(|| state.tenant(spec.name.as_str())).flatten();
-    let Some(tenant) = tenant.filter(|tenant| tenant.spec.class == spec.class) else { return Ok(()) };
-    let problem = format!(
-        "a roll-out has replaced its version {} by {}; `roadstead rollout --write FILES` updates the documents, and `roadstead apply \
-         --undo-rollout` applies the replaced version",
-        spec.version, tenant.spec.version
-    );
-    Err(in_use(Kind::Tenant, spec.name.as_str(), problem))
-}
-
-/// Whether a report is the first that shows a tenant ready with its present version.
-pub(crate) fn proves_version(state: &State, cluster: ClusterId, seen: &ReadyTenant) -> bool {
-    let is_current = |tenant: Tenant| {
-        tenant.spec.version == seen.version && tenant.phase.binding().is_some_and(|at| (at.cluster, at.epoch) == (cluster, seen.epoch))
-    };
-    state.has_untried_version(seen.id) && state.tenant_by_id(seen.id).is_some_and(is_current)
-}
-
-/// The class and the member that a report makes ready; `None` if the report changes nothing, or is about another place, epoch or version.
-pub(crate) fn member_becoming_ready(state: &State, cluster: ClusterId, seen: &ReadyTenant) -> Option<(Name, Member)> {
-    let tenant = state.tenant_by_id(seen.id)?;
-    let (binding, rollout) = (tenant.phase.binding()?, state.rollout_of(tenant.spec.class.as_str())?);
-    let is_of_version = tenant.spec.version == seen.version || sabotage::has(Fault::AcceptOldReadiness);
-    let is_current = binding.cluster == cluster && binding.epoch == seen.epoch && is_of_version && rollout.has_changed(state, &tenant);
-    // The report may have been sent before the tenant was hibernated, deleted, or stopped by its move.
-    let is_stopped = state.level() >= FeatureLevel::FAILED_VERSIONS
-        && (tenant.spec.desired != Desired::Running || tenant.phase.is_deleted() || is_stopped_by_move(&tenant));
-    let member = state.member_of(&rollout.class, seen.id).filter(|_| is_current && !is_stopped)?;
-    match member.status {
-        MemberStatus::Changing { .. } | MemberStatus::Unverified | MemberStatus::Failed { .. } => Some((tenant.spec.class, member.clone())),
-        MemberStatus::Waiting | MemberStatus::Ready { .. } | MemberStatus::Skipped(_) => None,
-    }
-}
-
-/// Like [`member_becoming_ready`], for a report that the tenant is scaled to zero. A failure stays, because nothing has refuted it.
-pub(crate) fn member_becoming_idle(state: &State, cluster: ClusterId, seen: &ReadyTenant) -> Option<(Name, Member)> {
-    let is_awaited = |member: &Member| matches!(member.status, MemberStatus::Changing { .. }) && member.relapse.is_none();
-    member_becoming_ready(state, cluster, seen).filter(|(_, member)| is_awaited(member) && state.level() >= FeatureLevel::FAILED_VERSIONS)
 }

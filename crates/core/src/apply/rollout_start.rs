@@ -3,17 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::rollout::rollout_in_progress;
-use super::{Applier, CommandResult, in_use, invalid, not_found};
-use crate::command::{FeatureLevel, Kind, Rejection};
-use crate::id::TenantId;
-use crate::rollout::{
-    FailedVersion, MAX_MEMBERS, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start, has_failed, troubled_after_undo,
-    troubled_canary, troubled_with,
-};
-use crate::sabotage::{self, Fault};
+use super::applier::{Applier, CommandResult};
+use crate::model::rollout::{FailedVersion, Member, MemberStatus, RolledOut, Rollout, RolloutState, Start};
+use crate::model::{FeatureLevel, Tenant, TenantId};
+use crate::rules::rollout::{check_rollout_start, check_rollout_stop, has_failed, troubled_after_undo, troubled_with};
 use crate::state::State;
-use crate::tenant::Tenant;
 
 impl Applier<'_> {
     pub(super) fn start_rollout(&mut self, start: &Start, is_retry: bool) -> CommandResult {
@@ -126,57 +120,4 @@ fn troubled_tenants(
 
 fn last_cohort(start: &Start) -> u8 {
     u8::try_from(start.options.cohorts.len().saturating_sub(1)).unwrap_or(u8::MAX)
-}
-
-/// Rejects a roll-out that would pass a stop: a failure of its version, or an operator's abort of the same roll-out.
-///
-/// A retry passes both, but does not replace a stopped roll-out of its version. Otherwise a pipeline that always retries would reach further
-/// tenants with each run.
-pub(crate) fn check_rollout_stop(state: &State, start: &Start, is_retry: bool) -> Result<(), Rejection> {
-    let Start { class, version, .. } = start;
-    let refused = |problem: String| Err(in_use(Kind::Class, class.as_str(), problem));
-    let retry = format!("`roadstead rollout {class}@{version} --retry`");
-    match state.rollout_of(class.as_str()).filter(|latest| latest.version == *version && !latest.is_undo) {
-        _ if start.is_undo => Ok(()),
-        Some(latest) if latest.state == RolloutState::Stopped && !sabotage::has(Fault::RestartStoppedRollout) => refused(format!(
-            "its roll-out of version {version} has stopped; roll out a corrected version, return with `roadstead rollout undo {class}`, \
-             or go on with `roadstead rollout resume {class}`"
-        )),
-        Some(latest) if !latest.state.has_ended() => Ok(()),
-        _ if is_retry => Ok(()),
-        _ if has_failed(state, class, version) => refused(format!(
-            "a roll-out of version {version} has stopped or was undone, or has left tenants that were not ready; roll out a corrected version, or \
-             try this version again with {retry}"
-        )),
-        Some(latest) if latest.state == RolloutState::Aborted && latest.options == start.options => {
-            refused(format!("an operator has aborted this roll-out of version {version}; {retry} begins it again"))
-        }
-        _ if state.level() < FeatureLevel::FAILED_VERSIONS || start.members.is_empty() => Ok(()),
-        Some(_) | None => troubled_canary(state, class, version).map_or(Ok(()), |Tenant { spec, .. }| {
-            let name = spec.name;
-            refused(format!(
-                "tenant {name} has or had a trouble with version {version}, and no tenant runs well with it; see `roadstead events {name}`, or try \
-                 this version on further tenants with {retry}"
-            ))
-        }),
-    }
-}
-
-/// Checks that a roll-out is valid, and that no other roll-out of its class is in progress.
-pub(crate) fn check_rollout_start(state: &State, start: &Start) -> Result<(), Rejection> {
-    let class = start.class.as_str();
-    if state.level() < FeatureLevel::ROLLOUTS {
-        return Err(in_use(Kind::Class, class, "not every replica supports roll-outs yet; upgrade all replicas first"));
-    }
-    start.options.check()?;
-    if start.members.len() > MAX_MEMBERS || start.members.iter().any(|chosen| usize::from(chosen.cohort) >= start.options.cohorts.len()) {
-        return Err(invalid("members", format!("must be at most {MAX_MEMBERS}, each in one of the cohorts")));
-    }
-    if state.class(class, &start.version).is_none() {
-        return Err(not_found(Kind::Class, &format!("{class}@{}", start.version)));
-    }
-    match state.rollout_of(class) {
-        Some(known) if !known.state.may_be_replaced() => Err(rollout_in_progress(class)),
-        Some(_) | None => Ok(()),
-    }
 }

@@ -4,15 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Applier, CommandResult};
-use crate::command::{FeatureLevel, Rejection};
-use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
-use crate::resources::Requests;
-use crate::rollout::{
-    Evidence, Member, MemberStatus, Progress, RolledOut, Rollout, RolloutState, RolloutStep, evidence, has_trouble, is_broken,
-    reports_readiness,
-};
-use crate::tenant::TenantSpec;
+use super::applier::{Applier, CommandResult};
+use crate::model::rollout::{Member, MemberStatus, RolledOut, Rollout, RolloutState, RolloutStep};
+use crate::model::{ClusterId, FeatureLevel, Name, Rejection, Requests, Revision, ShardId, TenantId, TenantSpec};
+use crate::rules::rollout::{Evidence, Progress, evidence, has_trouble, is_broken, reports_readiness};
 
 type Shards = BTreeSet<(ClusterId, ShardId)>;
 

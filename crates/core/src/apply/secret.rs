@@ -2,18 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Applier, CommandResult, check_uid, in_use, invalid, not_found};
-use crate::cluster::Cluster;
-use crate::command::{Kind, Rejection};
-use crate::history::EventKind;
-use crate::id::{ClusterId, Name, TenantId};
-use crate::occupancy::place_in;
-use crate::secret::{
-    MAX_KEYS, MAX_SEALED_BYTES, MAX_SECRETS, Resealed, Sealed, SecretCommand, SecretsReport, StoredSecret, TenantSecrets, check_supported,
-    is_key, peer_of, recipients,
-};
-use crate::state::State;
-use crate::tenant::Tenant;
+use super::applier::{Applier, CommandResult};
+use crate::model::secret::{MAX_SECRETS, SecretCommand, SecretsReport, StoredSecret, TenantSecrets};
+use crate::model::{ClusterId, EventKind, TenantId};
+use crate::rules::secret::{check_secret, reporting_cluster, tenant_that_needs};
 
 impl Applier<'_> {
     pub(super) fn secret(&mut self, command: &SecretCommand) -> CommandResult {
@@ -77,70 +69,4 @@ impl Applier<'_> {
             self.state.drop_unused_copies(&tenant);
         }
     }
-}
-
-/// Checks a command against the state.
-pub(crate) fn check_secret(state: &State, command: &SecretCommand) -> Result<(), Rejection> {
-    check_supported(state)?;
-    match command {
-        SecretCommand::Put { tenant, name, keys, copies } => check_put(state, &find(state, *tenant)?, name, keys, copies),
-        SecretCommand::Delete { tenant, name } => {
-            let tenant = find(state, *tenant)?;
-            let exists = state.secrets_of(tenant.id).is_some_and(|secrets| secrets.given.contains_key(name));
-            if exists { Ok(()) } else { Err(not_found(Kind::Secret, &format!("{}/{name}", tenant.spec.name))) }
-        }
-        SecretCommand::Report(report) => {
-            reporting_cluster(state, report)?;
-            report.resealed.iter().try_for_each(|resealed| check_size("secrets.resealed", &resealed.copy))
-        }
-    }
-}
-
-/// Whether a report changes the state.
-pub(crate) fn has_news_about_secrets(state: &State, report: &SecretsReport) -> bool {
-    reporting_cluster(state, report).is_ok_and(|cluster| {
-        let is_needed = |resealed| tenant_that_needs(state, cluster.id, resealed).is_some();
-        state.secret_key(cluster.id) != Some(report.key) || report.resealed.iter().any(is_needed)
-    })
-}
-
-fn check_put(state: &State, tenant: &Tenant, name: &Name, keys: &[String], copies: &[Sealed]) -> Result<(), Rejection> {
-    let refused = |problem: String| Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), problem));
-    if !(1..=MAX_KEYS).contains(&keys.len()) || !keys.iter().all(|key| is_key(key)) {
-        return Err(invalid("values", format!("must have 1 to {MAX_KEYS} valid keys")));
-    }
-    copies.iter().try_for_each(|copy| check_size("values", copy))?;
-    if !copies.iter().map(|copy| copy.key).eq(recipients(state, tenant)?) {
-        return refused("its clusters or their keys have changed since the secret was encrypted: set the secret again".to_owned());
-    }
-    let is_full = |secrets: &TenantSecrets| secrets.given.len() >= MAX_SECRETS && !secrets.given.contains_key(name);
-    if state.secrets_of(tenant.id).is_some_and(is_full) {
-        return refused(format!("it has {MAX_SECRETS} secrets, which is the limit: delete one first"));
-    }
-    Ok(())
-}
-
-fn check_size(field: &str, copy: &Sealed) -> Result<(), Rejection> {
-    if copy.bytes.len() > MAX_SEALED_BYTES { Err(invalid(field, format!("is longer than {MAX_SEALED_BYTES} bytes"))) } else { Ok(()) }
-}
-
-fn find(state: &State, id: TenantId) -> Result<Tenant, Rejection> {
-    state.tenant_by_id(id).ok_or_else(|| not_found(Kind::Tenant, &id.to_string()))
-}
-
-fn reporting_cluster<'a>(state: &'a State, report: &SecretsReport) -> Result<&'a Cluster, Rejection> {
-    let name = report.cluster.as_str();
-    let cluster = state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?;
-    check_uid(cluster, &report.uid)?;
-    Ok(cluster)
-}
-
-/// The tenant, if its other cluster lacks this copy, and if the reporting cluster can have made the copy. So an agent never replaces a copy,
-/// and never touches a tenant that has no place in its cluster.
-fn tenant_that_needs(state: &State, reporting: ClusterId, resealed: &Resealed) -> Option<Tenant> {
-    let tenant = state.tenant_by_id(resealed.tenant).filter(|tenant| place_in(tenant, reporting).is_some())?;
-    let secret = state.secrets_of(tenant.id)?.given.get(&resealed.name).filter(|secret| secret.version == resealed.version)?;
-    let peer_key = state.secret_key(peer_of(&tenant, reporting)?);
-    let is_needed = peer_key == Some(resealed.copy.key) && secret.copy_for(peer_key).is_none();
-    (is_needed && secret.copy_for(state.secret_key(reporting)).is_some()).then_some(tenant)
 }

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use super::migration::migration_of;
-use super::{Applier, CommandResult, check_fence};
-use crate::cluster::{Cluster, ClusterSpec};
-use crate::command::Rejection;
-use crate::id::{ClusterId, Revision, TenantId};
-use crate::migration::{AbortCause, Migration, Moving, Side, Stage, Step};
-use crate::shared_storage::{
-    Choice, Chosen, ClusterStorage, Reattachment, SharedStorage, StorageCommand, VolumePlan, Way, can_reattach, check_drivers,
-    check_storage, declared_storage, permitted_drivers, vacated_of, volume_plan, way_of_migration,
+use super::applier::{Applier, CommandResult};
+use crate::model::migration::{AbortCause, Moving, Side, Step};
+use crate::model::shared_storage::{Choice, Chosen, ClusterStorage, Reattachment, SharedStorage, StorageCommand, Way};
+use crate::model::{Cluster, ClusterId, ClusterSpec, Rejection, Revision, Tenant, TenantId};
+use crate::rules::check_fence;
+use crate::rules::migration::awaits_choice;
+use crate::rules::shared_storage::{
+    can_reattach, check_drivers, check_storage, declared_storage, permitted_drivers, vacated_of, volume_plan,
 };
-use crate::state::State;
-use crate::tenant::Tenant;
 
 impl Applier<'_> {
     pub(super) fn storage_command(&mut self, command: &StorageCommand) -> CommandResult {
@@ -114,11 +111,4 @@ impl Applier<'_> {
         let vacated = vacated_of(self.state, id).with(cluster.spec.name.clone(), self.revision());
         self.state.records.vacated.insert(id, Arc::new(vacated));
     }
-}
-
-/// A migration whose volumes have no ways yet, and the way that its caller wants.
-pub(crate) fn awaits_choice(state: &State, id: TenantId) -> Option<(Tenant, Moving, Migration, Way)> {
-    let tenant = state.tenant_by_id(id).filter(|_| volume_plan(state, id) == VolumePlan::Undecided)?;
-    let (moving, record) = migration_of(state, &tenant).filter(|(moving, _)| moving.stage == Stage::Reserve)?;
-    Some((tenant, moving, record, way_of_migration(state, id)?))
 }

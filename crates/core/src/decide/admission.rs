@@ -1,15 +1,12 @@
-//! Keeps new tenants from using up the room that the policy reserves for a failure (see [`crate::headroom`]).
+//! Keeps new tenants from using up the room that the policy reserves for a failure (see [`crate::rules::headroom`]).
 //!
 //! Only the leader checks the headroom. [`crate::apply`] does not: headroom is no hard limit, and moves and adoptions may use it.
 
-use crate::command::Placement;
-use crate::headroom::{Survive, WhenShort, is_used_up_by, protected};
-use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::{Ledger, Refusal, Residents};
-use crate::pool::PoolKind;
-use crate::schedule::{self, Explanation, PlacementCache, Unplaceable};
+use crate::model::{ClusterId, Name, Owner, Placement, PoolKind, ShardId, Survive, Tenant, TenantSpec, WhenShort};
+use crate::rules::headroom::{is_used_up_by, protected};
+use crate::schedule::{self, Cause, Explanation, PlacementCache, Unplaceable};
 use crate::state::State;
-use crate::tenant::{Tenant, TenantSpec};
 
 /// The headroom that a waiting tenant must leave. A tenant that has lost its cluster may use the headroom: it is kept for such tenants.
 #[must_use]
@@ -17,7 +14,7 @@ pub fn headroom_to_keep(state: &State, tenant: &Tenant) -> Option<Survive> {
     state.survive().filter(|_| !tenant.waits_again() && tenant.phase.binding().is_none())
 }
 
-/// Like [`schedule::place`], but keeps the headroom for `survive`.
+/// Like [`crate::schedule::place()`], but keeps the headroom for `survive`.
 pub(super) fn place(
     cache: &mut PlacementCache,
     ledger: &Ledger,
@@ -32,7 +29,7 @@ pub(super) fn place(
     }
 }
 
-/// Like [`schedule::explain`], but keeps the headroom for `survive`.
+/// Like [`crate::schedule::explain`], but keeps the headroom for `survive`.
 #[must_use]
 pub fn explain_admission(ledger: &Ledger, residents: &dyn Residents, spec: &TenantSpec, survive: Option<Survive>) -> Explanation {
     let explanation = schedule::explain(ledger, residents, spec);
@@ -80,4 +77,21 @@ impl Residents for ShortFleet<'_> {
         let detail = "the remaining room is kept for a failure; see `roadstead get headroom`".to_owned();
         Some(Refusal::Constraint { which: "headroom", detail })
     }
+}
+
+/// Whether a cluster would take a tenant now. Resources come first, because they are cheap to check.
+pub(super) fn has_room(ledger: &Ledger, residents: &dyn Residents, spec: &TenantSpec, cluster: ClusterId) -> bool {
+    ledger.site(cluster).is_some_and(|site| ledger.has_room(spec.requests.total.to_array(), cluster, site))
+        && check_cluster(ledger, residents, spec, cluster).is_ok()
+}
+
+/// Whether a cluster would take a tenant now, in its first shard with room.
+///
+/// # Errors
+/// The first cause for which the cluster refuses the tenant.
+pub(super) fn check_cluster(ledger: &Ledger, residents: &dyn Residents, spec: &TenantSpec, cluster: ClusterId) -> Result<(), Cause> {
+    let shard = ledger.site(cluster).and_then(|site| ledger.first_shard_with_room(cluster, site.spec.max_shards));
+    // If no shard has room, check shard 0 anyway: the cluster may refuse the tenant for a cause that comes before `Cause::Shards`.
+    ledger.check(residents, spec, cluster, shard.unwrap_or(ShardId(0))).map_err(|refusal| Cause::of(&refusal))?;
+    shard.map(|_| ()).ok_or(Cause::Shards)
 }

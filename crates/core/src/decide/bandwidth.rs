@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use super::WorkingCopy;
-use super::move_counts::{Link, Route, link};
-use crate::command::Command;
-use crate::id::TenantId;
-use crate::shared_storage::{VolumePlan, volume_plan};
+use super::move_counts::Route;
+use crate::model::shared_storage::VolumePlan;
+use crate::model::{Command, TenantId};
+use crate::rules::migration::{Link, link};
+use crate::rules::shared_storage::volume_plan;
 use crate::state::State;
 
 /// The minimum rate of a copy, in bytes per second, unless a limit itself is lower. At a lower rate, a copy would hardly keep up with an idle tenant.

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 
 use super::Contacts;
 use super::soak_reports::{TROUBLE_WITHIN, interval_during_soaks};
-use crate::id::{ClusterId, Revision, TenantId};
-use crate::migration::{OldCopy, SoakEnd, Stage, needs_old_volumes, old_copy_wait, old_volumes, source_awaits_start};
+use crate::model::migration::{OldCopy, SoakEnd, Stage};
+use crate::model::{ClusterId, Millis, Phase, Revision, Tenant, TenantId, Timestamp};
+use crate::rules::migration::{needs_old_volumes, old_copy_wait, old_volumes, source_awaits_start};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
-use crate::time::{Millis, Timestamp};
 
 /// The time that an agent gets to notice a lost volume.
 const NOTICE_WITHIN: Millis = Millis::from_secs(1);

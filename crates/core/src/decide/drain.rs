@@ -6,20 +6,17 @@
 use std::collections::BTreeMap;
 
 use super::WorkingCopy;
-use super::begin::{Pass, check_movable, held_by_trouble, refused};
 use super::group::{Members, queued_group};
-use crate::apply::check_stop;
-use crate::command::Rejection;
-use crate::group::{groups_of, may_have_companions, possible_members};
-use crate::history::EventKind;
-use crate::id::{ClusterId, TenantId};
-use crate::maintenance::{Closed, Schedule, closed_clusters};
-use crate::migration::{AbortCause, MoveOptions, Stage, avoided_targets, recent_obstacles, settled_place};
-use crate::plan::{MoveState, RunState};
-use crate::shared_storage::{Way, needs_no_copy, way_of_next_move};
-use crate::state::State;
-use crate::tenant::{Phase, Tenant};
-use crate::time::{Millis, Timestamp};
+use super::pass::Pass;
+use crate::model::migration::{AbortCause, MoveOptions, Stage};
+use crate::model::plan::{MoveState, RunState};
+use crate::model::shared_storage::Way;
+use crate::model::{ClusterId, EventKind, Millis, Phase, Rejection, Tenant, TenantId, Timestamp};
+use crate::rules::group::{groups_of, may_have_companions, possible_members};
+use crate::rules::maintenance::{Closed, Schedule, closed_clusters};
+use crate::rules::migration::{avoided_targets, check_movable, check_stop, held_by_trouble, recent_obstacles, refused};
+use crate::rules::shared_storage::{needs_no_copy, way_of_next_move};
+use crate::state::{State, settled_place};
 
 /// How long a tenant stays in a draining cluster after its migration was aborted. Without this pause, a lasting problem would cause an
 /// endless series of copies.

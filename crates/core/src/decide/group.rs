@@ -1,27 +1,25 @@
-//! Finds one target for tenants that must stay together, and begins their moves at once. See [`crate::group`].
+//! Finds one target for tenants that must stay together, and begins their moves at once. See [`crate::model::group`].
 //!
 //! A tenant moves in a group only if it finds no place alone.
 
 use std::collections::BTreeSet;
 
-use super::begin::{Pass, Target, close, refused};
 use super::move_counts::Route;
 use super::moves::MovedBy;
-use super::request::{Decided, find_cluster};
+use super::pass::Pass;
+use super::target::{Target, close};
+use super::working_copy::Decided;
 use super::{Decision, WorkingCopy};
-use crate::apply;
-use crate::command::{Command, Placement, Rejection};
-use crate::group::{
-    GroupCommand, GroupMove, GroupRequest, Trial, as_one_tenant, groups_of, may_have_companions, other_names, possible_members,
-};
-use crate::id::{ClusterId, Name, TenantId};
-use crate::maintenance::Schedule;
-use crate::migration::MoveOptions;
+use crate::model::group::{GroupCommand, GroupMove, GroupRequest};
+use crate::model::migration::MoveOptions;
+use crate::model::shared_storage::Way;
+use crate::model::{ClusterId, Command, Name, Placement, Rejection, Tenant, TenantId, Timestamp};
+use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions, other_names, possible_members};
+use crate::rules::maintenance::Schedule;
+use crate::rules::migration::{check_stop, refused};
+use crate::rules::{self, find_cluster};
 use crate::schedule::{Cause, describe_reason, describe_refusal};
-use crate::shared_storage::Way;
 use crate::state::State;
-use crate::tenant::Tenant;
-use crate::time::Timestamp;
 
 /// The maximum number of clusters in which one search tries a group, the best first.
 const MAX_TRIALS: usize = 32;
@@ -33,7 +31,7 @@ pub(super) type Members = Vec<(Tenant, Target)>;
 #[derive(Clone, Debug)]
 pub(super) struct NoTarget {
     /// The message about the first member.
-    pub(super) why: Rejection,
+    pub(crate) why: Rejection,
     /// Whether a cluster refuses the members for lack of room.
     pub(super) lacks_room: bool,
 }
@@ -42,11 +40,11 @@ impl WorkingCopy {
     /// Begins or queues the move of a tenant, with those of the named tenants that have to come along.
     pub(super) fn move_group(&mut self, state: &State, request: &GroupRequest, accepts_loss: bool, now: Timestamp) -> Decided {
         let GroupRequest { name, with, to, options, way } = request;
-        let (tenant, options, way) = (apply::find_tenant(state, name)?, MoveOptions { accepts_loss, ..options.clone() }, *way);
+        let (tenant, options, way) = (rules::find_tenant(state, name)?, MoveOptions { accepts_loss, ..options.clone() }, *way);
         let target = to.as_ref().map(|to| find_cluster(state, to)).transpose()?;
         let mut members = self.find_targets(state, &tenant, with, target, way)?;
         if !accepts_loss {
-            members.iter().try_for_each(|(member, _)| apply::check_stop(state, member))?;
+            members.iter().try_for_each(|(member, _)| check_stop(state, member))?;
         }
         if members.len() == 1 || state.queued_move(tenant.id).is_some() {
             return self.move_tenant_by(state, name, to.as_ref(), &options, way, now);

@@ -3,55 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::WorkingCopy;
+use super::working_copy::{Counted, Hold};
 use crate::apply::{Applied, Change};
-use crate::command::{Batch, Command, Done, Outcome, Placement};
-use crate::id::{ClusterId, ShardId, TenantId};
-use crate::ledger::Ledger;
-use crate::occupancy::{Place, Share, places};
-use crate::rollout::RolloutCommand;
-use crate::shared_storage::StorageCommand;
+use crate::model::rollout::RolloutCommand;
+use crate::model::shared_storage::StorageCommand;
+use crate::model::{Batch, ClusterId, Command, Done, Outcome, Placement, ShardId, Share, Tenant, TenantId, TenantSpec, places};
 use crate::state::State;
-use crate::tenant::{Tenant, TenantSpec};
-
-/// What the ledger counts for a tenant in one shard.
-#[derive(Clone, Debug)]
-pub(super) struct Counted {
-    pub(super) spec: TenantSpec,
-    pub(super) share: Share,
-    pub(super) cluster: ClusterId,
-    pub(super) shard: ShardId,
-}
-
-impl Counted {
-    /// What the ledger counts for a tenant in one of its places.
-    pub(super) fn in_place(tenant: &Tenant, Place { binding, share, .. }: Place) -> Self {
-        Self { spec: tenant.spec.clone(), share, cluster: binding.cluster, shard: binding.shard }
-    }
-
-    fn add_to(&self, ledger: &mut Ledger) {
-        ledger.add(&self.spec, self.share, self.cluster, self.shard);
-    }
-
-    fn remove_from(&self, ledger: &mut Ledger) {
-        ledger.remove(&self.spec, self.share, self.cluster, self.shard);
-    }
-}
-
-/// The reservation of a proposal in flight for an existing tenant.
-#[derive(Clone, Debug)]
-pub(super) struct Hold {
-    reserved: Counted,
-    /// What the ledger counted for the tenant before. While the reservation exists, the ledger counts `reserved` instead.
-    replaces: Option<Counted>,
-}
-
-impl Hold {
-    /// Whether the tenant counts in full only because of this hold.
-    fn is_arrival(&self) -> bool {
-        let full = |counted: &Counted| counted.share == Share::Full;
-        full(&self.reserved) && !self.replaces.as_ref().is_some_and(full)
-    }
-}
 
 /// For each command of a log entry: the tenant that the command created and placed, if any.
 ///

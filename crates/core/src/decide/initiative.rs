@@ -1,39 +1,14 @@
 //! Commands that the leader proposes without a request: placements of waiting tenants, expiries, clusters that became silent,
 //! steps of migrations, moves that can begin.
 
-use std::collections::BTreeMap;
-
-use super::WorkingCopy;
-use crate::command::{Command, Envelope};
-use crate::id::{ClusterId, Owner};
-use crate::request::Principal;
+use super::{Contacts, WorkingCopy};
+use crate::model::migration::Step;
+use crate::model::{Command, Envelope, Timestamp, leader_principal};
+use crate::rules::migration::{next_old_copy_step, next_step};
 use crate::state::State;
-use crate::time::Timestamp;
 
 /// The maximum number of expired tenants that one log entry handles: some milliseconds of work.
 const MAX_EXPIRED_PER_ENTRY: u32 = 1000;
-
-/// When the leader last received a message from each cluster's agent. Not replicated: every new leader begins with an empty table.
-#[derive(Clone, Debug, Default)]
-pub struct Contacts {
-    /// When the leader's term began. For agents that have sent no message since then, this time counts as the last contact.
-    pub term_began: Timestamp,
-    /// The last contact in this term, by cluster.
-    pub last_contact: BTreeMap<ClusterId, Timestamp>,
-}
-
-impl Contacts {
-    /// The last contact with a cluster's agent, or the beginning of the term.
-    pub(super) fn last(&self, cluster: ClusterId) -> Timestamp {
-        self.last_contact.get(&cluster).copied().unwrap_or(self.term_began)
-    }
-}
-
-/// The principal of commands that the leader proposes without a request.
-#[must_use]
-pub fn leader_principal() -> Principal {
-    Owner::new("replica:leader").expect("a legal name")
-}
 
 impl WorkingCopy {
     /// The next commands that the leader proposes without a request: a bounded number of placements of waiting tenants, expiries, silent
@@ -71,5 +46,20 @@ impl WorkingCopy {
         }
         self.expiring = true;
         Some(Command::Expire { limit: MAX_EXPIRED_PER_ENTRY })
+    }
+
+    /// The next step of each migration, if the evidence for that step exists.
+    fn step_migrations(&mut self, state: &State, contacts: &Contacts, now: Timestamp) -> Vec<Command> {
+        let (earlier, mut commands) = (std::mem::take(&mut self.clean_ups), Vec::new());
+        for id in self.moves.steppable(now) {
+            let Some(tenant) = state.tenant_by_id(id).filter(|_| !self.stepping.contains(&id)) else { continue };
+            let own = state.migration_of(id).and_then(|record| Some((record.id, next_step(state, &tenant, now)?.ok()?)));
+            let Some((migration, step)) = own.or_else(|| next_old_copy_step(state, &tenant, now)) else { continue };
+            if step != Step::CleanUp || self.clean_ups.is_confirmed(&earlier, state, &tenant, migration, contacts, now) {
+                self.stepping.insert(id);
+                commands.push(Command::StepMigration { id, migration, step });
+            }
+        }
+        commands
     }
 }

@@ -7,28 +7,24 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{ClusterId, Name, ShardId};
-use crate::policy::MovesAtOnce;
+use crate::model::{ClusterId, MovesAtOnce, Name, Phase, ShardId};
+use crate::rules::migration::{Link, link};
 use crate::state::State;
-use crate::tenant::Phase;
-
-/// The network between two regions, or within one region: provider and region of both ends, in ascending order.
-pub(super) type Link<'a> = [(&'a str, &'a str); 2];
 
 /// The clusters and the shard against whose limits a move counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Route {
     /// The cluster that the tenant leaves.
-    pub(super) source: ClusterId,
+    pub(crate) source: ClusterId,
     /// The tenant's shard in the source.
     pub(super) shard: ShardId,
     /// The cluster that the tenant goes to.
-    pub(super) target: ClusterId,
+    pub(crate) target: ClusterId,
 }
 
 impl Route {
     /// The route of a moving tenant; `None` unless the migration counts against the limits.
-    pub(super) fn of(phase: &Phase) -> Option<Self> {
+    pub(crate) fn of(phase: &Phase) -> Option<Self> {
         match phase {
             Phase::Moving(moving) if moving.stage.is_counted() => {
                 Some(Self { source: moving.source.cluster, shard: moving.source.shard, target: moving.target.cluster })
@@ -97,7 +93,7 @@ pub(super) struct MoveCounts<'a> {
 
 impl<'a> MoveCounts<'a> {
     /// Counts these moves. The limits come from the policy.
-    pub(super) fn new(state: &'a State, moves: impl IntoIterator<Item = Route>) -> Self {
+    pub(crate) fn new(state: &'a State, moves: impl IntoIterator<Item = Route>) -> Self {
         let limits = state.move_policy().at_once;
         let mut counts = Self { state, limits, fleet: 0, clusters: BTreeMap::new(), shards: BTreeMap::new(), links: BTreeMap::new() };
         moves.into_iter().filter(|route| route.is_live(state)).for_each(|route| counts.add(route));
@@ -141,7 +137,7 @@ impl<'a> MoveCounts<'a> {
     }
 
     /// Whether another move may begin.
-    pub(super) fn check(&self, route: Route) -> Result<(), LimitReached> {
+    pub(crate) fn check(&self, route: Route) -> Result<(), LimitReached> {
         self.check_source(route.source, route.shard)?;
         self.check_cluster(route.target)?;
         let (limit, link) = (self.limits.link, link(self.state, route.source, route.target));
@@ -167,12 +163,4 @@ impl<'a> MoveCounts<'a> {
     fn name(&self, cluster: ClusterId) -> Name {
         self.state.cluster_by_id(cluster).expect("a cluster with tenants exists").spec.name.clone()
     }
-}
-
-/// The network that a move uses; `None` if one of its clusters was deleted.
-pub(super) fn link(state: &State, source: ClusterId, target: ClusterId) -> Option<Link<'_>> {
-    let end = |cluster| state.cluster_by_id(cluster).map(|cluster| (&*cluster.spec.provider, &*cluster.spec.region));
-    let mut link = [end(source)?, end(target)?];
-    link.sort_unstable();
-    Some(link)
 }

@@ -1,19 +1,13 @@
 //! What a move would do: the target, the amount of data, the price, and what is missing.
 
-use super::begin::check_movable;
-use super::move_counts::{LimitReached, link};
 use super::moves::MovedBy;
-use super::request::find_cluster;
-use super::{WorkingCopy, apply};
-use crate::command::Rejection;
-use crate::id::{ClusterId, Name};
+use super::{LimitReached, WorkingCopy, group};
+use crate::model::shared_storage::{Choice, Way};
+use crate::model::{Binding, ClusterId, Name, Rejection, Tenant};
+use crate::rules::migration::{check_movable, loses_volume_if_stopped, price, volume_bytes};
+use crate::rules::{self, find_cluster};
 use crate::schedule::{self, Verdict, describe_reason, describe_refusal};
-use crate::shared_storage::{Choice, Way};
 use crate::state::State;
-use crate::tenant::{Binding, Tenant};
-
-/// Prices are per GB of 10^9 bytes, as providers charge them.
-const BYTES_PER_GB: u128 = 1_000_000_000;
 
 /// What a move would do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,12 +69,12 @@ pub fn forecast_move_with(
     to: Option<&Name>,
     way: Option<Way>,
 ) -> Result<MoveForecast, Rejection> {
-    let tenant = apply::find_tenant(state, name)?;
+    let tenant = rules::find_tenant(state, name)?;
     let to = to.map(|to| find_cluster(state, to)).transpose()?;
     let source = check_movable(state, &tenant)?;
     let working = WorkingCopy::new(state);
     let bytes = volume_bytes(state, &tenant);
-    let loses_volume = apply::loses_volume_if_stopped(state, &tenant);
+    let loses_volume = loses_volume_if_stopped(state, &tenant);
     let forecast = MoveForecast {
         source: source.cluster,
         target: to,
@@ -101,7 +95,7 @@ pub fn forecast_move_with(
             return Ok(MoveForecast { lacks, price_micros: to.map_or(0, |to| price(state, source.cluster, to, bytes)), ..forecast });
         }
     };
-    let routes = super::group::routes(&members);
+    let routes = group::routes(&members);
     let companions = members.into_iter().map(|(member, _)| member.spec.name).filter(|other| other != name).collect();
     let (route, limit) = (routes[0], working.moves.counts(state, MovedBy::Operator, state.time()).check_all(&routes).err());
     Ok(MoveForecast {
@@ -136,26 +130,4 @@ pub(super) fn missing(
         Some(Verdict::Refuses(refusals)) => refusals.iter().map(describe_refusal).collect(),
         Some(Verdict::Fits { .. }) | None => vec![describe_reason(reason, &name)],
     }
-}
-
-/// Size of a tenant's volumes.
-pub(crate) fn volume_bytes(state: &State, tenant: &Tenant) -> u64 {
-    let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version);
-    let sizes = class.iter().flat_map(|class| &class.volumes).map(|volume| tenant.spec.size_of(volume).0);
-    sizes.fold(0, u64::saturating_add)
-}
-
-/// Price of sending this many bytes from one cluster to another.
-pub(crate) fn price(state: &State, source: ClusterId, target: ClusterId, bytes: u64) -> u64 {
-    if link(state, source, target).is_none_or(|[from, to]| from == to) {
-        return 0;
-    }
-    egress_price(state, source, bytes)
-}
-
-/// Price of sending this many bytes from a cluster to another region.
-pub(crate) fn egress_price(state: &State, source: ClusterId, bytes: u64) -> u64 {
-    let pool = state.cluster_by_id(source).map(|cluster| &cluster.spec.pool);
-    let per_gb = pool.map_or(0, |pool| state.egress_price(pool).0);
-    u64::try_from(u128::from(per_gb) * u128::from(bytes) / BYTES_PER_GB).unwrap_or(u64::MAX)
 }

@@ -5,14 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::move_counts::{MoveCounts, Route};
-use super::next_step;
-use crate::id::{ClusterId, ShardId, TenantId};
-use crate::migration::{Moving, Stage, Turn, Waits, may_return_from_soak, old_copies_due};
-use crate::plan::Run;
+use crate::model::migration::{Moving, Stage, Turn};
+use crate::model::plan::Run;
+use crate::model::{ClusterId, Millis, Phase, ShardId, Tenant, TenantId, Timestamp};
+use crate::rules::migration::{Waits, may_return_from_soak, next_step, old_copies_due};
 use crate::sabotage::{self, Fault};
 use crate::state::State;
-use crate::tenant::{Phase, Tenant};
-use crate::time::{Millis, Timestamp};
 
 /// Time between two passes that begin moves.
 const PASS_EVERY: Millis = Millis::from_secs(1);
@@ -31,7 +29,7 @@ pub(super) enum MovedBy {
 }
 
 impl MovedBy {
-    pub(super) fn of(run: &Run) -> Self {
+    pub(crate) fn of(run: &Run) -> Self {
         if run.is_automatic() { Self::Leader } else { Self::Operator }
     }
 }
@@ -89,7 +87,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    pub(super) fn new(state: &State) -> Self {
+    pub(crate) fn new(state: &State) -> Self {
         let mut moves = Self::default();
         let ids = state.migrations().map(|(id, _)| id).chain(state.queued_moves().map(|(id, _)| id));
         for tenant in ids.filter_map(|id| state.tenant_by_id(id)).chain(state.tenants_with_old_copies()) {

@@ -9,29 +9,24 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-use super::WorkingCopy;
-use super::begin::Target;
 use super::group::{Members, routes};
-use super::move_counts::{LimitReached, MoveCounts, Route};
+use super::move_counts::{MoveCounts, Route};
 use super::move_forecast::missing;
-use crate::capacity::{Egress, Overdraft, check_planned_egress};
-use crate::command::Rejection;
-use crate::constraint::{AffinityKind, AffinityTarget};
-use crate::group::{groups_of, may_have_companions};
-use crate::id::{ClusterId, Epoch, Name, Owner, TenantId};
-use crate::maintenance::{Closed, Schedule};
-use crate::migration::{avoided_targets, blocked_targets, fallback, last_failed_start};
-use crate::observed::one_line;
-use crate::occupancy::place_in;
-use crate::plan::{
-    MAX_TEXT_BYTES, Move, MoveState, Plan, Proof, Purpose, Run, copy_cost, group_conflicts, has_data, proof, refutation, trials,
+use super::target::Target;
+use super::{LimitReached, WorkingCopy};
+use crate::model::plan::{MAX_TEXT_BYTES, Move, MoveState, Plan, Purpose, Run};
+use crate::model::{
+    AffinityKind, AffinityTarget, ClusterId, Desired, Epoch, Name, Owner, Phase, Rejection, Tenant, TenantId, Timestamp, one_line, place_in,
 };
+use crate::rules::capacity::{Egress, Overdraft, check_planned_egress};
+use crate::rules::group::{groups_of, may_have_companions};
+use crate::rules::maintenance::{Closed, Schedule};
+use crate::rules::migration::{avoided_targets, blocked_targets, check_movable, copy_cost, fallback, has_data, last_failed_start};
+use crate::rules::plan::{Proof, group_conflicts, proof, refutation, trials};
+use crate::rules::shared_storage::way_of_next_move;
 use crate::sabotage::{self, Fault};
 use crate::schedule::Cause;
-use crate::shared_storage::way_of_next_move;
 use crate::state::State;
-use crate::tenant::{Desired, Phase, Tenant};
-use crate::time::Timestamp;
 
 /// What a move waits for. The texts are messages for people.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,7 +100,7 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    pub(super) fn new(state: &'a State, plan: &'a Plan, run: &'a Run, owners: BTreeMap<Owner, u32>, now: Timestamp) -> Self {
+    pub(crate) fn new(state: &'a State, plan: &'a Plan, run: &'a Run, owners: BTreeMap<Owner, u32>, now: Timestamp) -> Self {
         let open = plan.moves.iter().zip(&run.moves).filter(|(_, state)| state.is_open());
         let wave = open.map(|(planned, _)| planned.wave).min().unwrap_or(0);
         let is_automatic = run.is_automatic();
@@ -135,7 +130,7 @@ impl<'a> Progress<'a> {
     }
 
     /// Makes all checks that need no search for a place, the cheapest first. Returns the tenant.
-    pub(super) fn check(&self, planned: &Move, counts: &MoveCounts<'_>) -> Result<Tenant, Turn> {
+    pub(crate) fn check(&self, planned: &Move, counts: &MoveCounts<'_>) -> Result<Tenant, Turn> {
         if let Some(cluster) = self.silent.filter(|_| self.is_automatic) {
             return never(format!("the agent of cluster {cluster} does not report; the next plan leaves this cluster out"));
         }
@@ -296,7 +291,7 @@ impl<'a> Progress<'a> {
 
     /// Whether a tenant whose last migration has not ended can begin a move of this plan.
     fn may_move_on(&self, tenant: &Tenant) -> bool {
-        !self.plan.purpose.is_failover() && super::check_movable(self.state, tenant).is_ok()
+        !self.plan.purpose.is_failover() && check_movable(self.state, tenant).is_ok()
     }
 
     /// No move may cost more than planned, so the whole plan stays within its budgets for bytes and money.

@@ -5,16 +5,15 @@
 use std::collections::BTreeMap;
 
 use super::WorkingCopy;
-use super::begin::Pass;
 use super::move_counts::MoveCounts;
 use super::moves::MovedBy;
+use super::pass::Pass;
 use super::plan_checks::{Progress, Turn};
-use crate::command::Command;
-use crate::group::{GroupCommand, GroupMove};
-use crate::id::{Name, Owner};
-use crate::plan::{Ending, MoveState, Plan, PlanCommand, Run, RunState, StoredPlan, awaited_departure};
+use crate::model::group::{GroupCommand, GroupMove};
+use crate::model::plan::{MoveState, Plan, PlanCommand, Run, RunState, StoredPlan};
+use crate::model::{Command, Name, Owner, Timestamp};
+use crate::rules::plan::{Ending, awaited_departure};
 use crate::state::State;
-use crate::time::Timestamp;
 
 /// What [`explain_moves`] returns for a move that nothing prevents.
 pub const ITS_TURN: &str = "it waits for its turn";

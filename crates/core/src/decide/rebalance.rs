@@ -4,8 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{ClusterId, Name, ShardId, TenantId};
-use crate::occupancy::Share;
+use crate::model::{ClusterId, Name, ShardId, Share, TenantId};
 use crate::planner::{self, Move};
 use crate::state::State;
 

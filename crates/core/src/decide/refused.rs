@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 use std::ops::Bound;
 
-use crate::id::TenantId;
+use crate::model::TenantId;
 use crate::schedule::{Cause, Reason};
 use crate::state::PendingKey;
 
@@ -101,7 +101,7 @@ impl Refused {
         self.by_cause.get(&cause).is_some_and(|keys| keys.contains(&key))
     }
 
-    pub(super) fn contains(&self, key: PendingKey) -> bool {
+    pub(crate) fn contains(&self, key: PendingKey) -> bool {
         self.causes.contains_key(&key.2)
     }
 
@@ -146,7 +146,7 @@ mod tests {
     use std::cmp::Reverse;
 
     use super::*;
-    use crate::time::Timestamp;
+    use crate::model::Timestamp;
 
     fn key(priority: i32, id: u64) -> PendingKey {
         (Reverse(priority), Timestamp(id), TenantId(id))

@@ -1,19 +1,18 @@
 //! Decides about reports that agents send. Most reports change nothing, and are answered without a log entry.
 
 use super::Decision;
-use super::request::{Decided, find_cluster};
-use crate::apply;
-use crate::cluster::Cluster;
-use crate::command::{Command, Done, FeatureLevel, Outcome, Rejection};
-use crate::id::Name;
-use crate::migration::{CopyReport, FindingsReport, ProgressReport};
-use crate::notice::NoticeReport;
-use crate::occupancy::{place_in, places};
-use crate::orphans::OrphansReport;
-use crate::request::{DetailsReport, EntryReport, GrowthReport, Observation, ObservedPhase, ObservedTenant, Report};
+use super::working_copy::Decided;
+use crate::model::migration::{CopyReport, FindingsReport, ProgressReport};
+use crate::model::notice::NoticeReport;
+use crate::model::orphans::OrphansReport;
+use crate::model::static_volumes::VolumesReport;
+use crate::model::{
+    Cluster, Command, DetailsReport, Done, EntryReport, FeatureLevel, GrowthReport, Name, Observation, ObservedPhase, ObservedTenant,
+    Outcome, Phase, Rejection, Report, place_in, places,
+};
+use crate::rules::migration::{check_copies, check_findings, is_new_progress, old_copy_ending, record_after, side_with_news};
+use crate::rules::{self, find_cluster};
 use crate::state::State;
-use crate::static_volumes::VolumesReport;
-use crate::tenant::Phase;
 
 pub(super) fn report(state: &State, report: &Report) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
@@ -34,20 +33,20 @@ pub(super) fn observe(state: &State, observation: &Observation) -> Decided {
         // The volumes of a claim have a newer epoch than the state knows, so only `apply` can use them.
         let is_awaited = report.complete == Some(state.incarnation()) && state.cluster_by_id(cluster).is_some_and(|known| known.fenced);
         info || (is_awaited && state.level() >= FeatureLevel::CLAIMED_VOLUMES)
-            || tenants.iter().any(|seen| apply::facts_after(state, cluster, seen).is_some())
+            || tenants.iter().any(|seen| rules::facts_after(state, cluster, seen).is_some())
     };
     if !has_news {
         return self::report(state, report);
     }
     reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_observation(state, &observation)?;
+    rules::check_observation(state, &observation)?;
     Ok(Decision::Propose(Command::Observe(Box::new(observation))))
 }
 
 /// While the feature level does not support details, they are dropped. The agent reports them again later.
 pub(super) fn report_details(state: &State, report: &DetailsReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_details(&report.details)?;
+    rules::check_details(&report.details)?;
     let is_known = state.details_of(cluster.id).is_some_and(|known| known.details == report.details);
     if is_known || state.level() < FeatureLevel::CLUSTER_DETAILS {
         return Ok(unchanged(cluster));
@@ -58,7 +57,7 @@ pub(super) fn report_details(state: &State, report: &DetailsReport) -> Decided {
 /// While the feature level does not support growth, the report is dropped. The agent repeats it later.
 pub(super) fn report_growth(state: &State, report: &GrowthReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_growth(&report.room)?;
+    rules::check_growth(&report.room)?;
     if cluster.growth == report.room || state.level() < FeatureLevel::NODE_GROWTH {
         return Ok(unchanged(cluster));
     }
@@ -68,10 +67,10 @@ pub(super) fn report_growth(state: &State, report: &GrowthReport) -> Decided {
 /// Proposes a report of movers only if it changes something, and if every replica understands it.
 pub(super) fn report_copies(state: &State, report: &CopyReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_copies(report)?;
+    check_copies(report)?;
     let is_news = report.support.as_ref().is_some_and(|support| state.mover_support(cluster.id) != Some(support));
     if state.level() >= FeatureLevel::MIGRATION
-        && (is_news || report.movers.iter().any(|seen| apply::record_after(state, cluster, seen).is_some()))
+        && (is_news || report.movers.iter().any(|seen| record_after(state, cluster, seen).is_some()))
     {
         return Ok(Decision::Propose(Command::ReportCopies(Box::new(report.clone()))));
     }
@@ -82,8 +81,8 @@ pub(super) fn report_copies(state: &State, report: &CopyReport) -> Decided {
 pub(super) fn report_findings(state: &State, report: &FindingsReport) -> Decided {
     let FindingsReport::V1 { cluster, uid, movers } = report;
     let cluster = reporting_cluster(state, cluster, uid)?;
-    apply::check_findings(movers)?;
-    if state.level() >= FeatureLevel::MOVER_FINDINGS && movers.iter().any(|seen| apply::side_with_news(state, cluster.id, seen).is_some()) {
+    check_findings(movers)?;
+    if state.level() >= FeatureLevel::MOVER_FINDINGS && movers.iter().any(|seen| side_with_news(state, cluster.id, seen).is_some()) {
         return Ok(Decision::Propose(Command::ReportFindings(Box::new(report.clone()))));
     }
     Ok(unchanged(cluster))
@@ -103,7 +102,7 @@ pub(super) fn report_orphans(state: &State, report: &OrphansReport) -> Decided {
 /// While the feature level does not support cluster entries, the report is dropped. The agent repeats the report later.
 pub(super) fn report_entry(state: &State, report: &EntryReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_entry(&report.entry)?;
+    rules::check_entry(&report.entry)?;
     if cluster.entry == report.entry || state.level() < FeatureLevel::MIGRATION {
         return Ok(unchanged(cluster));
     }
@@ -113,7 +112,7 @@ pub(super) fn report_entry(state: &State, report: &EntryReport) -> Decided {
 /// While the feature level does not support static volumes, the report is dropped. The agent repeats the report later.
 pub(super) fn report_volumes(state: &State, report: &VolumesReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_volumes(&report.volumes)?;
+    rules::check_volumes(&report.volumes)?;
     let wanted = Some(&report.volumes).filter(|volumes| !volumes.free.is_empty());
     if state.static_volumes(cluster.id) == wanted || state.level() < FeatureLevel::MIGRATION {
         return Ok(unchanged(cluster));
@@ -124,7 +123,7 @@ pub(super) fn report_volumes(state: &State, report: &VolumesReport) -> Decided {
 /// Proposes a report of the progress of copies only if it changes something, and if every replica understands it.
 pub(super) fn report_progress(state: &State, report: &ProgressReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    let is_news = report.copies.iter().any(|seen| apply::is_new_progress(state, cluster.id, seen));
+    let is_news = report.copies.iter().any(|seen| is_new_progress(state, cluster.id, seen));
     if state.level() >= FeatureLevel::MIGRATION && is_news {
         return Ok(Decision::Propose(Command::ReportProgress(Box::new(report.clone()))));
     }
@@ -134,8 +133,8 @@ pub(super) fn report_progress(state: &State, report: &ProgressReport) -> Decided
 /// Proposes a report of notices only if it may change something, and if every replica understands it.
 pub(super) fn report_notices(state: &State, report: &NoticeReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    apply::check_notices(report)?;
-    let has_sizes = report.short_volumes.iter().any(|entry| apply::changes_short_volumes(state, cluster.id, entry));
+    rules::check_notices(report)?;
+    let has_sizes = report.short_volumes.iter().any(|entry| rules::changes_short_volumes(state, cluster.id, entry));
     if state.level() >= FeatureLevel::MIGRATION && (has_sizes || !report.notices.is_empty()) {
         return Ok(Decision::Propose(Command::ReportNotices(Box::new(report.clone()))));
     }
@@ -145,7 +144,7 @@ pub(super) fn report_notices(state: &State, report: &NoticeReport) -> Decided {
 /// The cluster that a report names. Rejects the report if the UID shows that it comes from another cluster.
 pub(super) fn reporting_cluster<'a>(state: &'a State, name: &Name, uid: &str) -> Result<&'a Cluster, Rejection> {
     let cluster = state.cluster_by_id(find_cluster(state, name)?).ok_or(Rejection::Stale)?;
-    apply::check_uid(cluster, uid)?;
+    rules::check_uid(cluster, uid)?;
     Ok(cluster)
 }
 
@@ -166,17 +165,17 @@ fn changes_state(state: &State, cluster: &Cluster, report: &Report) -> bool {
 fn changes_phase(state: &State, cluster: &Cluster, seen: &ObservedTenant) -> bool {
     let Some(tenant) = state.tenant_by_id(seen.id) else { return false };
     if places(&tenant).is_empty() {
-        return seen.phase != ObservedPhase::Absent && apply::may_be_adopted(state, cluster);
+        return seen.phase != ObservedPhase::Absent && rules::may_be_adopted(state, cluster);
     }
-    let Some(place) = place_in(&tenant, cluster.id) else { return apply::has_moved(state, cluster, &tenant, seen) };
+    let Some(place) = place_in(&tenant, cluster.id) else { return rules::has_moved(state, cluster, &tenant, seen) };
     if place.is_old_copy() {
-        return apply::old_copy_ending(state, cluster.id, seen).is_some();
+        return old_copy_ending(state, cluster.id, seen).is_some();
     }
     if let Phase::Moving(_) = tenant.phase {
-        let is_restoring = apply::is_restoring(state, cluster);
-        return apply::moving_after(state, &tenant, cluster.id, seen, is_restoring).is_some();
+        let is_restoring = rules::is_restoring(state, cluster);
+        return rules::moving_after(state, &tenant, cluster.id, seen, is_restoring).is_some();
     }
-    if apply::has_later_epoch(state, &place, seen) {
+    if rules::has_later_epoch(state, &place, seen) {
         return true;
     }
     place.binding.epoch == seen.epoch

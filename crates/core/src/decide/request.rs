@@ -2,26 +2,25 @@
 
 use std::sync::Arc;
 
-use super::holds::Counted;
-use super::{Decision, WorkingCopy, reports, resolve};
-use crate::apply;
-use crate::approval;
-use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Placement, Rejection};
-use crate::hostnames;
-use crate::id::{ClusterId, Incarnation, Name, Revision, ShardId};
-use crate::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
-use crate::migration::{Control, MoveOptions, Stage};
-use crate::occupancy::{Share, place_in};
-use crate::plan::{PlanCommand, PlanControl, PlanRequest, check_applicable};
-use crate::request::Ask;
-use crate::resources::{PodSize, Requests, Resources};
+use super::working_copy::{Counted, Decided};
+use super::{Decision, WorkingCopy, admission, capacity, reports};
+use crate::model::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
+use crate::model::migration::{Control, MoveOptions, Stage};
+use crate::model::plan::{PlanCommand, PlanControl, PlanRequest};
+use crate::model::secret::SecretCommand;
+use crate::model::{
+    Ask, ClusterId, Command, Desired, Done, FeatureLevel, Incarnation, Kind, Millis, Name, Outcome, Phase, Placement, PodSize, Rejection,
+    Request, Requests, Resources, Revision, ShardId, Share, Tenant, TenantSpec, Timestamp, approval, expect, place_in,
+};
+use crate::rules::migration::{
+    check_abort, check_control, check_drain, check_drain_order, check_queue_control, check_room_beside_copies, check_stop,
+    finishes_only_old_copies,
+};
+use crate::rules::plan::{check_applicable, check_plans_supported};
+use crate::rules::secret::{check_secret, has_news_about_secrets};
+use crate::rules::{self, find_cluster, hostnames, resolve};
 use crate::schedule;
-use crate::secret::SecretCommand;
-use crate::state::State;
-use crate::tenant::{Desired, Phase, Tenant, TenantSpec};
-use crate::time::{Millis, Timestamp};
-
-pub(super) type Decided = Result<Decision, Rejection>;
+use crate::state::{State, Verdict};
 
 impl WorkingCopy {
     /// Decides a request that is not a retry.
@@ -31,18 +30,18 @@ impl WorkingCopy {
             ask => (ask, false),
         };
         if needs_reports_of_all_clusters(ask) {
-            apply::check_fence(state)?;
+            rules::check_fence(state)?;
         }
         if let Some(tenant) = tenant_to_stop(state, ask).filter(|_| !accepts_loss) {
-            apply::check_stop(state, &tenant)?;
+            check_stop(state, &tenant)?;
         }
         Ok(Decision::Propose(match ask {
             Ask::PlaceTenant { spec, wait } => return self.place(state, spec, *wait, now),
             Ask::UpdateTenant { spec, expected } => return self.update(state, spec, *expected, now),
             Ask::ReleaseTenant { name, purge, expected } => {
-                let tenant = apply::find_tenant(state, name)?;
+                let tenant = rules::find_tenant(state, name)?;
                 if !*purge && !accepts_loss {
-                    apply::check_abort(state, &tenant)?;
+                    check_abort(state, &tenant)?;
                 }
                 Command::ReleaseTenant { name: name.clone(), purge: *purge, expected: *expected }
             }
@@ -50,7 +49,7 @@ impl WorkingCopy {
             Ask::UndeleteTenant { name } => return self.undelete(state, name),
             Ask::AdoptTenant { spec, cluster, shard } => return self.adopt(state, spec, cluster, *shard),
             Ask::PutCluster { spec, expected } => {
-                apply::check_cluster_spec(state, spec)?;
+                rules::check_cluster_spec(state, spec)?;
                 Command::PutCluster { spec: spec.clone(), expected: *expected }
             }
             Ask::CordonCluster { name, cordoned } => {
@@ -60,22 +59,22 @@ impl WorkingCopy {
             Ask::DeleteCluster { name, forget } => {
                 let cluster = find_cluster(state, name)?;
                 let tenants = state.tenants.of_cluster(cluster).count();
-                apply::check_delete(name, tenants, *forget)?;
-                apply::check_room_beside_copies(state, name, cluster)?;
+                rules::check_delete(name, tenants, *forget)?;
+                check_room_beside_copies(state, name, cluster)?;
                 Command::DeleteCluster { name: name.clone(), forget: *forget }
             }
             Ask::PutPool { spec, expected } => {
-                apply::check_pool(spec)?;
+                rules::check_pool(spec)?;
                 Command::PutPool { spec: spec.clone(), expected: *expected }
             }
             Ask::DeletePool { name } => Command::DeletePool { name: name.clone() },
             Ask::PutClass { class } => {
-                apply::check_class_version(class)?;
+                rules::check_class_version(class)?;
                 Command::PutClass { class: class.clone() }
             }
             Ask::DeleteClass { name, version } => Command::DeleteClass { name: name.clone(), version: version.clone() },
             Ask::PutPolicy { spec, expected } => {
-                apply::check_policy(spec)?;
+                rules::check_policy(spec)?;
                 Command::PutPolicy { spec: spec.clone(), expected: *expected }
             }
             Ask::WaiveFence { cluster } => Command::WaiveFence { cluster: cluster.clone() },
@@ -93,11 +92,9 @@ impl WorkingCopy {
                 return self.move_tenant(state, name, to.as_ref(), &options, now);
             }
             Ask::ControlMigration { name, control } => {
-                let tenant = apply::find_tenant(state, name)?;
-                if !apply::check_queue_control(state, &tenant, *control)?
-                    && !apply::finishes_only_old_copies(state, &tenant, *control, accepts_loss)?
-                {
-                    apply::check_control(state, &tenant, *control, accepts_loss)?;
+                let tenant = rules::find_tenant(state, name)?;
+                if !check_queue_control(state, &tenant, *control)? && !finishes_only_old_copies(state, &tenant, *control, accepts_loss)? {
+                    check_control(state, &tenant, *control, accepts_loss)?;
                 }
                 Command::ControlMigration { name: name.clone(), control: *control, accepts_loss }
             }
@@ -107,7 +104,7 @@ impl WorkingCopy {
             Ask::AcceptLoss(ask) => return self.decide_new(state, ask, now),
             Ask::QueueMoves { moves } => return self.queue_plan(state, moves),
             Ask::Plan(request) => {
-                apply::check_plans_supported(state)?;
+                check_plans_supported(state)?;
                 if let PlanRequest::Control { name, control: PlanControl::Apply } = request {
                     check_applicable(state, name, now)?;
                 }
@@ -119,23 +116,23 @@ impl WorkingCopy {
             Ask::Storage(ask) => return self.decide_storage(state, ask, accepts_loss, now),
             Ask::ReportVolumes(report) => return reports::report_volumes(state, report),
             Ask::DrainCluster { name, stop } => {
-                apply::check_drain(state, name, *stop)?;
+                check_drain(state, name, *stop)?;
                 Command::DrainCluster { name: name.clone(), stop: *stop }
             }
             Ask::Drain(order) => {
-                apply::check_drain_order(state, order)?;
+                check_drain_order(state, order)?;
                 Command::Drain(order.clone())
             }
             Ask::MoveGroup(request) => return self.move_group(state, request, accepts_loss, now),
-            Ask::Capacity(ask) => return super::capacity::decide(state, ask),
+            Ask::Capacity(ask) => return capacity::decide_capacity(state, ask),
             Ask::PutPricedPool { spec, egress, expected } => {
-                apply::check_pool(spec)?;
-                apply::check_egress(state, *egress)?;
+                rules::check_pool(spec)?;
+                rules::check_egress(state, *egress)?;
                 Command::PutPricedPool { spec: spec.clone(), egress: *egress, expected: *expected }
             }
             Ask::PutWholePolicy { spec, moves, expected } => {
-                apply::check_policy(spec)?;
-                apply::check_move_policy(state, moves)?;
+                rules::check_policy(spec)?;
+                rules::check_move_policy(state, moves)?;
                 Command::PutWholePolicy { spec: spec.clone(), moves: moves.clone(), expected: *expected }
             }
         }))
@@ -152,7 +149,7 @@ impl WorkingCopy {
         let used = self.ledger.owner_use(&spec.owner);
         let (found, yields) = self.place_newcomer(state, &spec, wait);
         let wanted = found.is_ok().then_some(spec.requests.total);
-        apply::check_quota_with(state, used, &spec.owner, None, wanted)?;
+        rules::check_quota_with(state, used, &spec.owner, None, wanted)?;
         let placement = match found {
             Ok(mut placement) => {
                 placement.policy = state.policy().changed;
@@ -175,11 +172,10 @@ impl WorkingCopy {
     /// Finds a place for a new tenant, or returns the encoded reason why the tenant must wait. The second value is true if a cluster has
     /// room, but a waiting tenant of equal or higher priority may need that room.
     fn place_newcomer(&mut self, state: &State, spec: &TenantSpec, wait: bool) -> (Result<Placement, Vec<u8>>, bool) {
-        let placement =
-            match super::admission::place(&mut self.cache, &self.ledger, &self.proposed.combined_with(state), spec, state.survive()) {
-                Ok(placement) => placement,
-                Err(unplaceable) => return (Err(unplaceable.reason), false),
-            };
+        let placement = match admission::place(&mut self.cache, &self.ledger, &self.proposed.combined_with(state), spec, state.survive()) {
+            Ok(placement) => placement,
+            Err(unplaceable) => return (Err(unplaceable.reason), false),
+        };
         if self.waiting_could_use(state, spec.priority, placement.cluster, wait) {
             let reason = if state.level() >= FeatureLevel::WAITING_REASONS {
                 schedule::Reason::Yields { cluster: placement.cluster }
@@ -194,8 +190,8 @@ impl WorkingCopy {
     fn update(&mut self, state: &State, spec: &TenantSpec, expected: Option<Revision>, now: Timestamp) -> Decided {
         let mut spec = Box::new(spec.clone());
         resolve(state, &mut spec)?;
-        let tenant = apply::find_tenant(state, &spec.name)?;
-        apply::expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
+        let tenant = rules::find_tenant(state, &spec.name)?;
+        expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
         if spec.constraints.terms().next().is_some() {
             Arc::make_mut(&mut spec.constraints).keep_targets_of(&tenant.spec.constraints);
         }
@@ -207,7 +203,7 @@ impl WorkingCopy {
         }
         hostnames::check(state, &spec, Some(&tenant.spec))?;
         if !self.holds.contains_key(&tenant.id) {
-            apply::check_update(state, &self.ledger, &tenant, &spec)?;
+            rules::check_update(state, &self.ledger, &tenant, &spec)?;
             self.hold_growth(&tenant, &spec);
         }
         Ok(Decision::Propose(Command::UpdateTenant { spec, expected }))
@@ -223,9 +219,9 @@ impl WorkingCopy {
     }
 
     fn undelete(&mut self, state: &State, name: &Name) -> Decided {
-        let tenant = apply::find_tenant(state, name)?;
+        let tenant = rules::find_tenant(state, name)?;
         if !self.holds.contains_key(&tenant.id) {
-            let back = apply::check_undelete(state, &self.ledger, &tenant)?;
+            let back = rules::check_undelete(state, &self.ledger, &tenant)?;
             let kept = back.and_then(|back| place_in(&tenant, back.cluster)).filter(|place| place.share == Share::StorageOnly);
             if let (Some(place), Some(back)) = (kept, back) {
                 let kept = Counted::in_place(&tenant, place);
@@ -240,7 +236,7 @@ impl WorkingCopy {
         resolve(state, &mut spec)?;
         let cluster = find_cluster(state, cluster)?;
         let shard = shard.unwrap_or_else(|| self.shard_to_adopt_into(state, cluster));
-        apply::check_adopt(state, &spec, cluster, shard)?;
+        rules::check_adopt(state, &spec, cluster, shard)?;
         hostnames::check(state, &spec, None)?;
         self.reserve_new(&spec, cluster, shard);
         Ok(Decision::Propose(Command::AdoptTenant { spec, cluster, shard }))
@@ -254,6 +250,21 @@ impl WorkingCopy {
         let with_room = self.ledger.first_shard_with_room(cluster, shards);
         let emptiest = || (0..shards).map(ShardId).min_by_key(|shard| self.ledger.shard_tenants(cluster, *shard));
         with_room.or_else(emptiest).unwrap_or(ShardId(0))
+    }
+
+    /// Decides one request, and reserves the room that it needs. Requests must be decided in the order in which their commands will be in
+    /// the log entry. `now` is the time of that entry.
+    ///
+    /// # Errors
+    /// The rejection, if the request is rejected without a log entry.
+    pub fn decide(&mut self, state: &State, request: &Request, now: Timestamp) -> Result<Decision, Rejection> {
+        if let Some(retry) = &request.retry {
+            match state.check_request(&request.principal, retry, now) {
+                Verdict::New => {}
+                verdict => return Ok(Decision::Answer(verdict.outcome(state.policy().spec.request_window))),
+            }
+        }
+        self.decide_new(state, &request.ask, now)
     }
 }
 
@@ -387,11 +398,6 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
     }
 }
 
-pub(super) fn find_cluster(state: &State, name: &Name) -> Result<ClusterId, Rejection> {
-    let not_found = || Rejection::NotFound { kind: Kind::Cluster, name: name.to_string() };
-    state.cluster(name.as_str()).map(|cluster| cluster.id).ok_or_else(not_found)
-}
-
 /// Approves the first `count` removals that wait for approval. The command lists their tenants, so it does not approve removals that begin
 /// to wait later.
 fn allow_removals(state: &State, cluster: &Name, count: u32) -> Result<Command, Rejection> {
@@ -410,8 +416,8 @@ fn allow_removals(state: &State, cluster: &Name, count: u32) -> Result<Command, 
 
 /// A report that changes nothing is answered without a log entry.
 fn secret(state: &State, command: &SecretCommand) -> Decided {
-    apply::check_secret(state, command)?;
-    if matches!(command, SecretCommand::Report(report) if !apply::has_news_about_secrets(state, report)) {
+    check_secret(state, command)?;
+    if matches!(command, SecretCommand::Report(report) if !has_news_about_secrets(state, report)) {
         return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
     }
     Ok(Decision::Propose(Command::Secret(command.clone())))
@@ -433,13 +439,13 @@ fn put_token(state: &State, cluster: &Name, digest: Digest, uid: &str, life: Mil
         return Err(Rejection::Invalid { field: "life".to_owned(), problem });
     }
     let token = Box::new(JoinToken { digest, uid: uid.to_owned(), until: now.after(life), used_by: None });
-    apply::check_token(state, cluster, &token)?;
+    rules::check_token(state, cluster, &token)?;
     Ok(Decision::Propose(Command::PutToken { cluster: cluster.clone(), token }))
 }
 
 fn exchange_token(state: &State, exchange: &TokenExchange, now: Timestamp) -> Decided {
     check_join_tokens_supported(state)?;
-    let (cluster, token) = apply::check_exchange(state, exchange, now)?;
+    let (cluster, token) = rules::check_exchange(state, exchange, now)?;
     if token.used_by.is_some() {
         return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: cluster.changed })));
     }

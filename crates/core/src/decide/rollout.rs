@@ -1,43 +1,27 @@
 //! Decides requests about roll-outs, and proposes the next steps of roll-outs in progress.
 
-use std::collections::BTreeMap;
-
-use super::request::{Decided, find_cluster};
-use super::soak_reports::SoakReports;
+use super::working_copy::{Decided, Rollouts};
 use super::{Contacts, Decision, WorkingCopy};
-use crate::apply;
-use crate::command::{Command, Done, FeatureLevel, Kind, Outcome, Rejection};
-use crate::id::{ClusterId, Name};
-use crate::rollout::{
-    IdleReport, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutCommand, RolloutRetry, RolloutState, RolloutStep, Silences,
-    next_steps,
-};
+use crate::model::rollout::{IdleReport, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutRetry, RolloutState, RolloutStep};
+use crate::model::{ClusterId, Command, Done, FeatureLevel, Kind, Millis, Outcome, Rejection, RolloutAsk, Timestamp};
+use crate::rules::rollout::{Progress, check_rollout_control, member_becoming_idle, member_becoming_ready, next_steps, proves_version};
+use crate::rules::{self, find_cluster};
 use crate::state::State;
-use crate::time::{Millis, Timestamp};
 
 /// To find its next steps, the leader reads every member of a roll-out. It then pauses for a millisecond per this number of members, so that
 /// a large roll-out takes only a few percent of the leader's time.
 const MEMBERS_PER_MS: u32 = 50;
 
-/// What the leader remembers about roll-outs.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Rollouts {
-    /// When the roll-out of each class is examined next.
-    due: BTreeMap<Name, Timestamp>,
-    silences: Silences,
-    soak_reports: SoakReports,
-}
-
 impl WorkingCopy {
     pub(super) fn decide_rollout(&mut self, state: &State, ask: &RolloutAsk, now: Timestamp) -> Decided {
         let command = match ask {
             RolloutAsk::Start(start) => {
-                apply::check_fence(state)?;
+                rules::check_fence(state)?;
                 start.check(state, false)?;
                 RolloutCommand::Start(start.clone())
             }
             RolloutAsk::Retry(start) => {
-                apply::check_fence(state)?;
+                rules::check_fence(state)?;
                 start.check(state, true)?;
                 if state.level() >= FeatureLevel::FAILED_VERSIONS {
                     RolloutCommand::Retry(RolloutRetry::V1(start.clone()))
@@ -46,20 +30,19 @@ impl WorkingCopy {
                 }
             }
             RolloutAsk::Control { class, control } => {
-                let (rollout, next) = apply::check_rollout_control(state, class, *control)?;
+                let (rollout, next) = check_rollout_control(state, class, *control)?;
                 if next == RolloutState::Running && matches!(rollout.state, RolloutState::Paused | RolloutState::Restored) {
                     check_pause_may_end(state, rollout)?;
                 }
                 RolloutCommand::Control { class: class.clone(), control: *control }
             }
             RolloutAsk::Ready(report) => {
-                let is_news = |cluster, seen: &_| {
-                    apply::proves_version(state, cluster, seen) || apply::member_becoming_ready(state, cluster, seen).is_some()
-                };
+                let is_news =
+                    |cluster, seen: &_| proves_version(state, cluster, seen) || member_becoming_ready(state, cluster, seen).is_some();
                 return propose_news(state, report, is_news, RolloutCommand::Ready);
             }
             RolloutAsk::Idle(report) => {
-                let is_news = |cluster, seen: &_| apply::member_becoming_idle(state, cluster, seen).is_some();
+                let is_news = |cluster, seen: &_| member_becoming_idle(state, cluster, seen).is_some();
                 return propose_news(state, report, is_news, |report| RolloutCommand::Idle(IdleReport::V1(report)));
             }
             RolloutAsk::Override(ask) => match self.decide_new(state, ask, now)? {

@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Contacts;
-use crate::id::{ClusterId, Name};
-use crate::rollout::{Progress, Rollout, RolloutState, soaking_members};
+use crate::model::rollout::{Rollout, RolloutState};
+use crate::model::{ClusterId, Millis, Name, Timestamp};
+use crate::rules::rollout::{Progress, soaking_members};
 use crate::state::State;
-use crate::time::{Millis, Timestamp};
 
 /// An agent that has just started reports a tenant that is not ready after five seconds.
 pub(super) const TROUBLE_WITHIN: Millis = Millis::from_secs(7);

@@ -1,15 +1,13 @@
 //! Chooses targets whose windows are ever open together with those of the tenant, of its cluster and of the policy.
 
 use super::WorkingCopy;
-use super::begin::{Target, refused};
 use super::group::{Members, schedule_of};
-use crate::command::Rejection;
-use crate::id::ClusterId;
-use crate::maintenance::{Schedule, conflicting_clusters};
-use crate::shared_storage::Way;
+use super::target::Target;
+use crate::model::shared_storage::Way;
+use crate::model::{ClusterId, Rejection, Tenant, Timestamp};
+use crate::rules::maintenance::{Schedule, conflicting_clusters};
+use crate::rules::migration::refused;
 use crate::state::State;
-use crate::tenant::Tenant;
-use crate::time::Timestamp;
 
 impl WorkingCopy {
     /// Like [`Self::find_target_by`], for a move that needs its maintenance windows. Refuses a move that would wait forever.

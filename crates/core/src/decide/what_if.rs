@@ -1,12 +1,10 @@
 //! Hypothetical placements: where new tenants would be placed.
 
-use super::{WorkingCopy, explain_admission, resolve};
-use crate::apply;
-use crate::command::Rejection;
-use crate::hostnames;
-use crate::schedule::{Explanation, name_refusing_rules};
+use super::{WorkingCopy, explain_admission};
+use crate::model::{Rejection, TenantSpec};
+use crate::rules::{self, hostnames, name_refusing_rules, resolve};
+use crate::schedule::Explanation;
 use crate::state::State;
-use crate::tenant::TenantSpec;
 
 /// Places hypothetical tenants one after the other. Each placed tenant counts when the next tenant is placed. The state does not change.
 #[derive(Clone, Debug)]
@@ -33,7 +31,7 @@ impl<'a> WhatIf<'a> {
         let mut explanation = explain_admission(ledger, &proposed.combined_with(self.state), &spec, self.state.survive());
         name_refusing_rules(self.state, &spec, &mut explanation, &|_| true);
         let wanted = explanation.decision.is_ok().then_some(spec.requests.total);
-        let quota = apply::check_quota_with(self.state, ledger.owner_use(&spec.owner), &spec.owner, None, wanted).err();
+        let quota = rules::check_quota_with(self.state, ledger.owner_use(&spec.owner), &spec.owner, None, wanted).err();
         if let (Ok(placement), None) = (&explanation.decision, &quota) {
             self.working.reserve_new(&spec, placement.cluster, placement.shard);
         }

@@ -16,56 +16,13 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
-use crate::constraint::{AffinityKind, AffinityTarget, AffinityTerm, OwnerLimit, OwnerLimitScope, PreferenceTerm, TopologyKey};
-use crate::id::{ClusterId, Owner, ShardId};
-use crate::ledger::shard_counts::ShardCounts;
-use crate::ledger::site::Site;
-use crate::ledger::{Ledger, Refusal, Residents};
-use crate::tenant::TenantSpec;
-
-/// Affinity terms of residents that target one tenant or one owner. Each term has the shards of the residents whose specs contain it.
-/// Sorted by term. The owner is the owner that the target must have.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ResidentTerms(Vec<(AffinityKind, TopologyKey, Option<Owner>, ShardCounts)>);
-
-impl ResidentTerms {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Counts one affinity term of a tenant that is placed in `shard` of `cluster`.
-    pub(super) fn add(&mut self, term: &AffinityTerm, cluster: ClusterId, shard: ShardId) {
-        match self.find(term) {
-            Ok(found) => self.0[found].3.add(cluster, shard),
-            Err(position) => {
-                self.0.insert(position, (term.kind, term.topology.clone(), term.target.owner().cloned(), ShardCounts::one(cluster, shard)));
-            }
-        }
-    }
-
-    /// The exact inverse of [`Self::add`].
-    ///
-    /// # Panics
-    /// If the term was not added.
-    pub(super) fn remove(&mut self, term: &AffinityTerm, cluster: ClusterId, shard: ShardId) {
-        let found = self.find(term).expect("only a term that was added is removed");
-        self.0[found].3.remove(cluster, shard);
-        if self.0[found].3.is_empty() {
-            self.0.remove(found);
-        }
-    }
-
-    fn find(&self, term: &AffinityTerm) -> Result<usize, usize> {
-        let wanted = (term.kind, &term.topology, term.target.owner());
-        self.0.binary_search_by(|(kind, topology, owner, _)| (*kind, topology, owner.as_ref()).cmp(&wanted))
-    }
-
-    /// The terms that hold for a target of this owner.
-    fn for_owner<'a>(&'a self, owner: &Owner) -> impl Iterator<Item = (AffinityKind, &'a TopologyKey, &'a ShardCounts)> {
-        let terms = self.0.iter().filter(move |(_, _, only, _)| only.as_ref().is_none_or(|only| only == owner));
-        terms.map(|(kind, topology, _, shards)| (*kind, topology, shards))
-    }
-}
+use super::owners::ResidentTerms;
+use super::shard_counts::ShardCounts;
+use super::{Ledger, Refusal, Residents, Site};
+use crate::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, ClusterId, Owner, OwnerLimit, OwnerLimitScope, PreferenceTerm, ShardId, TenantSpec,
+    TopologyKey,
+};
 
 impl Ledger {
     /// The clusters with residents whose terms target a tenant.
@@ -116,7 +73,7 @@ fn domain<'a>(topology: &TopologyKey, site: Option<&'a Site>, cluster: ClusterId
 /// The domains in which a group of tenants is.
 #[derive(Debug)]
 struct Domains<'a> {
-    topology: &'a TopologyKey,
+    pub(super) topology: &'a TopologyKey,
     ledger: &'a Ledger,
     /// The tenants' shards.
     shards: Cow<'a, ShardCounts>,
@@ -155,7 +112,7 @@ impl<'a> Domains<'a> {
 /// One affinity term, as a condition on the shard of a new tenant.
 #[derive(Debug)]
 struct Condition<'a> {
-    kind: AffinityKind,
+    pub(super) kind: AffinityKind,
     domains: Domains<'a>,
     stated_by: StatedBy<'a>,
     /// The weight of a preference; zero for a term that must hold.

@@ -1,10 +1,8 @@
 //! Checks whether a cluster takes a tenant, and lists the reasons if it does not.
 
-use super::{Ledger, Neighbours, Refusal, Residents, Site, free};
-use crate::cluster::ClusterState;
-use crate::id::{ClusterId, ShardId};
-use crate::resources::{RESOURCE_COUNT, Resource};
-use crate::tenant::TenantSpec;
+use super::counts::free;
+use super::{Ledger, Neighbours, Refusal, Residents, Site};
+use crate::model::{ClusterId, ClusterState, RESOURCE_COUNT, Resource, ShardId, TenantSpec};
 
 impl Ledger {
     /// Checks every hard limit (caps, shard, resources, largest pod, state) and every constraint for one shard.

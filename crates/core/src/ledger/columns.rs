@@ -4,12 +4,9 @@
 //! room. The scan may find a cluster with slightly too little room; an exact check afterwards refuses such a cluster. The used share is
 //! rounded in the same way as in the score, so it needs no exact check.
 
-use crate::cluster::ClusterState;
-use crate::ledger::counts::Row;
-use crate::ledger::free;
-use crate::ledger::site::Site;
-use crate::pool::PoolPolicy;
-use crate::resources::RESOURCE_COUNT;
+use super::Site;
+use super::counts::{Row, free};
+use crate::model::{ClusterState, PoolPolicy, RESOURCE_COUNT};
 
 /// Number of clusters in one block: a multiple of the width of every vector register.
 pub(crate) const BLOCK: usize = 64;
@@ -109,7 +106,7 @@ pub(crate) fn is_vague(resource: usize, wanted: u64) -> bool {
 }
 
 /// Rounds the used share to a step and converts it to a score. Lower is better.
-pub(crate) fn key(policy: PoolPolicy, share_ppm: u32) -> u16 {
+fn key(policy: PoolPolicy, share_ppm: u32) -> u16 {
     let steps = (share_ppm / SHARE_STEP_PPM).min(FULL_STEPS) as u16;
     match policy {
         PoolPolicy::Spread => steps,
@@ -126,13 +123,13 @@ pub(crate) fn steps_of_key(policy: PoolPolicy, key: u16) -> u32 {
 }
 
 /// The largest used fraction of any limit, in millionths.
-pub(crate) fn dominant_share_ppm(site: &Site, row: &Row) -> u32 {
+pub(super) fn dominant_share_ppm(site: &Site, row: &Row) -> u32 {
     let of_cap = share_ppm(u128::from(row.tenants), u64::from(site.spec.tenant_cap));
     row.used.into_iter().zip(site.limit).map(|(used, limit)| share_ppm(used, limit)).fold(of_cap, u32::max)
 }
 
 /// Whether a hard limit of the cluster or of one of its shards is exceeded.
-pub(crate) fn is_overfull(site: &Site, row: &Row) -> bool {
+pub(super) fn is_overfull(site: &Site, row: &Row) -> bool {
     row.tenants > site.spec.tenant_cap
         || row.shards_over > 0
         || row.used.into_iter().zip(site.limit).any(|(used, limit)| used > u128::from(limit))

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use super::affinity::ResidentTerms;
 use super::counts::ShardLimits;
-use super::shard_counts::ShardCounts;
-use super::{Ledger, Map, hash};
-use crate::constraint::{AffinityTarget, AffinityTerm};
-use crate::id::{ClusterId, Name, Owner, ShardId};
-use crate::occupancy::{Place, Share, places, quota_place};
-use crate::resources::{RESOURCE_COUNT, Resources};
-use crate::tenant::{Tenant, TenantSpec};
+use super::owners::{OwnerUse, ResidentTerms};
+use super::tables::Map;
+use super::{Ledger, hash, mix};
+use crate::model::{
+    AffinityTarget, AffinityTerm, ClusterId, Name, Owner, Place, RESOURCE_COUNT, Resources, ShardId, Share, Tenant, TenantSpec, places,
+    quota_place,
+};
 
 const ADDED: &str = "only a tenant that was added before, in the same shard, is removed";
 
@@ -50,28 +49,8 @@ impl Entry {
 
     fn fingerprint(self, claim: Claim<'_>) -> u64 {
         let place = u64::from(self.cluster.0) << 32 | u64::from(self.shard.0) << 8 | u64::from(self.share == Share::Full);
-        let tenant = hash::mix(hash::of_name(claim.name), hash::of_owner(claim.owner));
-        self.share.of(claim.total).to_array().into_iter().fold(hash::mix(tenant, place), hash::mix)
-    }
-}
-
-/// The sums of one owner.
-#[derive(Clone, Debug, Default)]
-pub(super) struct OwnerUse {
-    /// Tenants that the quota counts, including tenants that count with storage only.
-    counted: u32,
-    /// Tenants among `counted` that count in full.
-    pub(super) tenants: u32,
-    pub(super) resources: [u128; RESOURCE_COUNT],
-    /// Tenants that count in full, by shard.
-    pub(super) shards: ShardCounts,
-    /// Affinity terms of residents that target this owner.
-    pub(super) terms: ResidentTerms,
-}
-
-impl OwnerUse {
-    fn is_empty(&self) -> bool {
-        self.counted == 0 && self.shards.is_empty() && self.terms.is_empty()
+        let tenant = mix(hash::of_name(claim.name), hash::of_owner(claim.owner));
+        self.share.of(claim.total).to_array().into_iter().fold(mix(tenant, place), mix)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The sums of each cluster and each shard, in dense arrays.
 
-use crate::cluster::ClusterSpec;
-use crate::id::{ClusterId, ShardId};
-use crate::resources::RESOURCE_COUNT;
+use crate::model::{ClusterId, ClusterSpec, RESOURCE_COUNT, ShardId};
+
+/// How many positions a cluster gets in `Counts::shards` at first: enough for the default caps.
+const FIRST_SHARDS: u32 = 10;
 
 /// The sums of one cluster. They have 128 bits, so that no sum of reported quantities overflows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,9 +27,6 @@ pub(crate) struct Counts {
     rows: Vec<Row>,
     shards: Vec<u32>,
 }
-
-/// How many positions a cluster gets in `Counts::shards` at first: enough for the default caps.
-const FIRST_SHARDS: u32 = 10;
 
 /// The limits of a cluster's shards.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,4 +135,9 @@ impl Counts {
         row.start = u32::try_from(start).expect("2^32 shards are more than the clusters of a fleet can have");
         row.len = len;
     }
+}
+
+/// The unused part of a limit.
+pub(super) fn free(used: u128, limit: u64) -> u64 {
+    u64::try_from(used).map_or(0, |used| limit.saturating_sub(used))
 }

@@ -8,8 +8,7 @@
 //! Only the scarcer of cpu and memory is counted, since memory on a node without free cpu cannot be used. The scarcer resource is the
 //! resource with the smaller free fraction over all nodes of the cluster.
 
-use crate::cluster::NodeSize;
-use crate::resources::PodSize;
+use crate::model::{NodeSize, PodSize};
 
 /// Unused room below this amount counts as zero: a quarter of a core.
 const UNIT_MILLICORES: u64 = 250;
@@ -74,7 +73,7 @@ fn steps(left_millicores: u64) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resources::{Bytes, Millicores};
+    use crate::model::{Bytes, Millicores};
 
     const GIB: u64 = 1 << 30;
 

@@ -5,14 +5,14 @@
 
 use std::hash::{BuildHasher, Hasher};
 
-use crate::id::{Name, Owner};
+use crate::model::{Name, Owner};
 
 /// Two odd numbers with evenly mixed bits: the binary digits of pi and of e.
 const SEED: u64 = 0x243f_6a88_85a3_08d3;
 const MULTIPLIER: u64 = 0xb7e1_5162_8aed_2a6b;
 
 /// Multiplies two numbers to 128 bits, and combines the two halves with XOR.
-pub(crate) fn fold(a: u64, b: u64) -> u64 {
+fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     (product as u64) ^ ((product >> 64) as u64)
 }
@@ -23,19 +23,19 @@ pub(crate) fn mix(hash: u64, word: u64) -> u64 {
 }
 
 /// The hash of some bytes.
-pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
+fn of_bytes(bytes: &[u8]) -> u64 {
     let mut hasher = FoldHasher::default();
     hasher.write(bytes);
     hasher.finish()
 }
 
 /// The hash of a tenant's name.
-pub(crate) fn of_name(name: &Name) -> u64 {
+pub(super) fn of_name(name: &Name) -> u64 {
     of_bytes(name.as_bytes())
 }
 
 /// The hash of an owner.
-pub(crate) fn of_owner(owner: &Owner) -> u64 {
+pub(super) fn of_owner(owner: &Owner) -> u64 {
     of_bytes(owner.as_bytes())
 }
 

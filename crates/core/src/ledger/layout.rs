@@ -3,11 +3,10 @@
 //!
 //! The position of a cluster depends on which clusters were added and removed before. No decision depends on the position.
 
-use crate::ledger::columns::BLOCK;
-use crate::ledger::site::PoolRank;
+use super::{BLOCK, PoolRank};
 
 /// Marks an unused lane in `Layout::rows`.
-pub(crate) const NO_CLUSTER: u32 = u32::MAX;
+const NO_CLUSTER: u32 = u32::MAX;
 
 /// A position in the columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,7 @@
 //! Tenants and resources as one vector, for code that treats all limits of a cluster alike.
 
 use super::{Ledger, Site};
-use crate::cluster::ClusterState;
-use crate::id::ClusterId;
-use crate::resources::{RESOURCE_COUNT, Resources};
+use crate::model::{ClusterId, ClusterState, RESOURCE_COUNT, Resources};
 
 /// The number of amounts in a [`Load`].
 pub(crate) const DIMENSIONS: usize = RESOURCE_COUNT + 1;

@@ -1,8 +1,6 @@
 //! Why a cluster refuses a tenant.
 
-use crate::cluster::ClusterState;
-use crate::id::ShardId;
-use crate::resources::{PodSize, Resource};
+use crate::model::{ClusterState, PodSize, Resource, ShardId};
 
 /// A hard limit that would be exceeded, or a constraint that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

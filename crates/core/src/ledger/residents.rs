@@ -3,11 +3,9 @@
 
 use hashbrown::HashMap;
 
-use crate::id::{ClusterId, Name, Owner, ShardId};
-use crate::ledger::Refusal;
-use crate::ledger::hash::BuildFold;
-use crate::ledger::shard_counts::ShardCounts;
-use crate::tenant::TenantSpec;
+use super::shard_counts::ShardCounts;
+use super::{BuildFold, Refusal};
+use crate::model::{ClusterId, Name, Owner, ShardId, TenantSpec};
 
 /// Finds the shards of tenants that count in full. The state implements this trait, and the leader's working copy adds tenants from
 /// proposals in flight.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 
-use crate::id::{ClusterId, ShardId};
-use crate::ledger::hash::BuildFold;
+use super::BuildFold;
+use crate::model::{ClusterId, ShardId};
 
 /// A shard of a cluster as one number. The cluster is in the upper bits, so that the shards of one cluster are neighbours.
 fn key(cluster: ClusterId, shard: ShardId) -> u64 {

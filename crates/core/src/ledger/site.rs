@@ -3,14 +3,12 @@
 //!
 //! A site changes only with the spec, the capacity, the pool or the state of its cluster, not when a tenant is added.
 
-use crate::cluster::{Cluster, ClusterSpec, ClusterState, NodeSize};
-use crate::constraint::{Operator, PreferenceTerm, Requirement, Taint, TaintEffect};
-use crate::id::{Name, Revision};
-use crate::ledger::Refusal;
-use crate::ledger::fit::Gauge;
-use crate::pool::{Pool, PoolKind, PoolPolicy};
-use crate::resources::{PodSize, RESOURCE_COUNT, Resource};
-use crate::tenant::TenantSpec;
+use super::Refusal;
+use super::fit::Gauge;
+use crate::model::{
+    Cluster, ClusterSpec, ClusterState, Name, NodeSize, Operator, PodSize, Pool, PoolKind, PoolPolicy, PreferenceTerm, RESOURCE_COUNT,
+    Requirement, Resource, Revision, Taint, TaintEffect, TenantSpec,
+};
 
 /// The position of a pool among all pools: by order, then price, then name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,9 +7,9 @@ use arrayvec::ArrayVec;
 
 use super::dice::Dice;
 use super::emptying::move_all_out;
-use super::goals::Points;
 use super::layout::{Layout, SMALL_FLEET, Shift};
 use super::ordering::Best;
+use crate::model::goals::Points;
 
 /// The number of steps in a small fleet is this factor times the targets times the square of the candidates, and at most [`MAX_STEPS`].
 const STEPS_FACTOR: usize = 40;

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{ClusterId, Name, Owner, ShardId};
 use crate::ledger::{Ledger, Neighbours, Refusal, Residents};
-use crate::occupancy::Share;
+use crate::model::{ClusterId, Name, Owner, ShardId, Share, TenantSpec};
 use crate::schedule::{choose_shard, shard_refusals};
 use crate::state::State;
-use crate::tenant::TenantSpec;
 
 /// A shard of a cluster.
 pub(super) type Spot = (ClusterId, ShardId);
@@ -29,7 +27,7 @@ pub(super) struct Books {
 }
 
 impl Books {
-    pub(super) fn new(state: &State) -> Self {
+    pub(crate) fn new(state: &State) -> Self {
         Self { ledger: state.ledger().clone(), differences: BTreeMap::new(), claimants: Vec::new() }
     }
 

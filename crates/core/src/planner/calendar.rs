@@ -5,11 +5,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::id::{ClusterId, Name};
-use crate::maintenance::{Schedule, WindowSpec};
+use crate::model::maintenance::WindowSpec;
+use crate::model::{ClusterId, Millis, Name, Tenant, Timestamp};
+use crate::rules::maintenance::Schedule;
 use crate::state::State;
-use crate::tenant::Tenant;
-use crate::time::{Millis, Timestamp};
 
 /// Stands for the set of windows that name an object. The default stands for no window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,7 +29,7 @@ pub(super) struct Calendar<'a> {
 }
 
 impl<'a> Calendar<'a> {
-    pub(super) fn new(state: &'a State, now: Timestamp) -> Self {
+    pub(crate) fn new(state: &'a State, now: Timestamp) -> Self {
         let clusters = window_sets(state, |spec| &spec.clusters).into_iter();
         Self {
             state,

@@ -2,10 +2,10 @@
 //!
 //! Except for `in_use`, every term is convex: one more tenant never costs less than the tenant before. The greedy search relies on this.
 
-use super::goals::Points;
-use super::proposal::Reason;
+use super::Reason;
 use crate::ledger::{DIMENSIONS, Load};
-use crate::resources::Resource;
+use crate::model::Resource;
+use crate::model::goals::Points;
 
 /// Shares are fixed-point numbers with this many bits after the point.
 const SHARE_BITS: u32 = 30;
@@ -26,7 +26,7 @@ pub(super) struct Divisor {
 }
 
 impl Divisor {
-    pub(super) fn new(whole: u64) -> Self {
+    pub(crate) fn new(whole: u64) -> Self {
         let shift = whole.max(1).ilog2().saturating_sub(31);
         Self { shift, inverse: (1_u64 << (SHARE_BITS + 32)).div_ceil((whole >> shift).max(1)) }
     }
@@ -54,9 +54,9 @@ pub(super) struct ClusterCost {
     pub(super) limits: [Divisor; DIMENSIONS],
     /// How many average tenants the empty cluster holds.
     pub(super) size: u64,
-    pub(super) high_water: u64,
+    pub(crate) high_water: u64,
     /// The cost of exceeding a limit by 100 %.
-    pub(super) overfull: u64,
+    pub(crate) overfull: u64,
     /// The cost of a tenant above the high-water mark.
     pub(super) above_mark: u64,
     /// How much the cost of a share of 100 % grows with each band.

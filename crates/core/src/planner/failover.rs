@@ -3,16 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::proposal::{Casualty, ClusterChange, Data, Error, Proposal};
 use super::report::fullness;
-use crate::decide::volume_bytes;
-use crate::id::{ClusterId, Name, Owner, ShardId, TenantId};
+use super::{Casualty, ClusterChange, Data, Error, Proposal};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
-use crate::migration::surviving_copies;
-use crate::occupancy::Share;
+use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, TenantSpec};
+use crate::rules::migration::{surviving_copies, volume_bytes};
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
-use crate::tenant::{Tenant, TenantSpec};
 
 pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     state.cluster_by_id(lost).ok_or(Error::NoSuchCluster(lost))?;

@@ -9,10 +9,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use super::Limit;
 use super::hosts::{Route, scaled};
 use super::layout::Layout;
 use super::problem::Spending;
-use super::proposal::Limit;
 
 /// Costs that differ by less than this are equal: a hundredth of a point. The difference may come from rounding.
 const ROUNDING: i64 = 100;

@@ -6,13 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::Layout;
-use super::proposal::{Limit, StayReason};
 use super::sequence::Sequence;
-use crate::group::{groups_of, other_names};
-use crate::id::{ClusterId, TenantId};
-use crate::maintenance::Schedule;
-use crate::occupancy::{place_in, places};
-use crate::tenant::Tenant;
+use super::{Limit, StayReason};
+use crate::model::{ClusterId, Tenant, TenantId, place_in, places};
+use crate::rules::group::{groups_of, other_names};
+use crate::rules::maintenance::Schedule;
 
 type Reasons = BTreeMap<TenantId, StayReason>;
 

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cost::{BANDS, ClusterCost, Divisor, MeteredRent, WHOLE, units};
-use super::snapshot::Rent;
 use super::task::{Style, Task};
-use crate::headroom::Average;
-use crate::id::ClusterId;
 use crate::ledger::{Ledger, Load, Site, TENANTS};
-use crate::pool::PoolPolicy;
-use crate::shared_storage::{SharedStorage, usable_storage};
-use crate::time::Millis;
+use crate::model::goals::Rent;
+use crate::model::shared_storage::SharedStorage;
+use crate::model::{ClusterId, Millis, PoolPolicy};
+use crate::rules::headroom::Average;
+use crate::rules::shared_storage::usable_storage;
 
 const MILLIS_PER_HOUR: u64 = 3_600_000;
 const HOURS_PER_MONTH: u64 = 730;

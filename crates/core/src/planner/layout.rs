@@ -6,15 +6,15 @@
 use std::ops::Range;
 
 use super::cost::REASONS;
-use super::goals::Points;
 use super::mirror::Mirror;
 use super::problem::{Candidate, NOWHERE, Problem, Spending, Standing};
-use super::proposal::{Limit, Reason};
 use super::reserve::Reserve;
 use super::spread::Spread;
 use super::task::Task;
-use crate::id::ClusterId;
+use super::{Limit, Reason};
 use crate::ledger::Load;
+use crate::model::ClusterId;
+use crate::model::goals::Points;
 
 /// What a tenant costs in the search while it stays in a cluster that it must leave. It outweighs everything else.
 const STRANDED: i64 = Points::whole(1_000_000_000).0;
@@ -57,7 +57,7 @@ pub(super) struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     /// A layout in which no tenant has moved. It contains the candidates of the clusters that most need relief.
-    pub(super) fn new(task: &'a Task<'a>, standing: &Standing<'_>) -> Self {
+    pub(crate) fn new(task: &'a Task<'a>, standing: &Standing<'_>) -> Self {
         let (problem, settled) = (Problem::new(task, standing), standing.settled);
         let loads: Vec<Load> = (0..problem.hosts.len() as u32).map(|row| settled.load(ClusterId(row))).collect();
         let failure = task.snapshot.survive.filter(|_| task.goals.headroom > 0);

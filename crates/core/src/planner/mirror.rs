@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::books::{Books, Spot};
 use super::problem::{Candidate, NOWHERE, Problem};
-use crate::id::ClusterId;
+use crate::model::ClusterId;
 
 /// A check by the ledger, or a change of the ledger, takes as long as this many evaluations of a cost.
 const LEDGER_WORK: u64 = 50;
@@ -21,7 +21,7 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    pub(super) fn new(books: Books) -> Self {
+    pub(crate) fn new(books: Books) -> Self {
         Self { books, counted: Vec::new(), outdated: None }
     }
 

@@ -1,41 +1,18 @@
 //! Examines one tenant: whether it may move, how much data it has, and how long a move would stop it.
 
-use super::proposal::StayReason;
-use super::task::Task;
-use crate::apply::loses_volume_if_stopped;
-use crate::command::Rejection;
-use crate::decide::{check_movable, held_by_trouble, volume_bytes};
-use crate::history::EventKind;
-use crate::id::{ClusterId, ShardId};
-use crate::migration::{Moving, Side, Stage, blocked_targets, predicted_restart, recent_obstacles};
-use crate::shared_storage::way_of_next_move;
-use crate::tenant::{Binding, Desired, Phase, Tenant};
-use crate::time::{Millis, Timestamp};
+use std::rc::Rc;
+
+use super::StayReason;
+use super::task::{Examined, Task};
+use crate::model::migration::{Moving, Side, Stage};
+use crate::model::{Binding, ClusterId, EventKind, Millis, Phase, Rejection, Tenant, Timestamp};
+use crate::rules::migration::{
+    blocked_targets, check_movable, held_by_trouble, loses_volume_if_stopped, predicted_restart, recent_obstacles, volume_bytes,
+};
+use crate::rules::shared_storage::way_of_next_move;
 
 /// The assumed restart of a tenant whose class has never moved, and that has never been seen to start.
 const UNKNOWN_RESTART: Millis = Millis::from_secs(30);
-
-/// A tenant, and what the planner needs to know about it.
-#[derive(Debug)]
-pub(super) struct Examined {
-    pub(super) tenant: Tenant,
-    pub(super) cluster: ClusterId,
-    pub(super) shard: ShardId,
-    /// Declared size of the volumes.
-    pub(super) bytes: u64,
-    /// The expected stop, without the last copy.
-    pub(super) restart: Millis,
-    /// Clusters that recently had an obstacle for this tenant or its class, or whose old copy of the tenant is in the way.
-    pub(super) avoided: Vec<ClusterId>,
-    /// Why the tenant may not move; `None` if it may.
-    pub(super) stays: Option<StayReason>,
-}
-
-impl Examined {
-    pub(super) fn is_hibernated(&self) -> bool {
-        self.tenant.spec.desired != Desired::Running
-    }
-}
 
 /// Where a moving tenant will be when its migration has ended.
 pub(super) fn destination(moving: &Moving) -> Binding {
@@ -43,7 +20,7 @@ pub(super) fn destination(moving: &Moving) -> Binding {
 }
 
 /// Examines a tenant that has a place in `cluster`. Returns `None` if the tenant leaves this cluster even without a plan.
-pub(super) fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examined> {
+fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examined> {
     let state = task.state;
     let binding = if let Phase::Moving(moving) = &tenant.phase { destination(moving) } else { tenant.phase.binding()? };
     if binding.cluster != cluster || state.queued_move(tenant.id).is_some() {
@@ -85,4 +62,12 @@ fn why_it_stays(task: &Task<'_>, tenant: &Tenant, at: Binding, last_move: Option
     }
     let until = last_move?.after(task.budget.rest);
     (until > task.snapshot.now && !task.must_leave(at.cluster, at.shard)).then_some(StayReason::Rests(until))
+}
+
+impl<'a> Task<'a> {
+    /// The tenants that are in a cluster and not about to leave it, sorted by uid.
+    pub(super) fn tenants_of(&self, cluster: ClusterId) -> Rc<[Rc<Examined>]> {
+        let read = || self.state.tenants_of_cluster(cluster).filter_map(|tenant| examine(self, cluster, tenant)).map(Rc::new).collect();
+        Rc::clone(self.examined.borrow_mut().entry(cluster).or_insert_with(read))
+    }
 }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::layout::{Layout, Shift};
-use crate::id::{ClusterId, Name};
+use crate::model::{ClusterId, Name};
 
 /// How often the order is tried again with the moves first that were left over.
 const MAX_ATTEMPTS: usize = 4;

@@ -23,6 +23,7 @@ const OF_TOTAL: Strain = Strain { margin_halves: 8, overload: 100 << UNIT_BITS }
 
 /// Amounts that may be negative.
 type Amounts = [i64; DIMENSIONS];
+
 /// A bin, and a position among its members.
 type Seat = (usize, usize);
 

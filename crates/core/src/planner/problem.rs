@@ -10,20 +10,15 @@ use hashbrown::HashMap;
 use super::books::Books;
 use super::calendar::OwnWindows;
 use super::cost::units;
-use super::goals::{Bar, Points};
 use super::hosts::{Host, Route, hosts, scaled};
-use super::movable::Examined;
 use super::spread::Spread;
-use super::task::{Style, Task};
-use crate::constraint::{Constraints, TaintEffect};
-use crate::decide::egress_price;
-use crate::headroom::Average;
-use crate::id::{ClusterId, Owner, TenantId};
+use super::task::{Examined, Style, Task};
 use crate::ledger::{BuildFold, Ledger, Load, Neighbours, Site};
-use crate::resources::{PodSize, Resource};
+use crate::model::goals::{Bar, Points};
+use crate::model::{ClusterId, Constraints, Millis, Owner, PodSize, Resource, TaintEffect, TenantId, TenantSpec};
+use crate::rules::headroom::Average;
+use crate::rules::migration::egress_price;
 use crate::schedule::choose_shard;
-use crate::tenant::TenantSpec;
-use crate::time::Millis;
 
 /// The greatest value of each part of a bar, so that a tenant that must leave always leaves.
 const MAX_BAR: u64 = units(10_000_000);
@@ -52,7 +47,7 @@ pub(super) struct Standing<'s> {
 /// Amounts that count against the budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Spending {
-    pub(super) moves: u64,
+    pub(crate) moves: u64,
     pub(super) bytes: u64,
     pub(super) money: u64,
 }
@@ -99,6 +94,7 @@ struct Liking {
 
 /// What a profile depends on. The owner matters only if clusters are dedicated.
 type ProfileKey = (Arc<Constraints>, PodSize, Option<Owner>, OwnWindows);
+
 /// A profile, a load, the rank and the region of the tenant's cluster, and that cluster if it shares storage.
 type ShapeKey = (usize, Load, usize, usize, Option<usize>);
 
@@ -123,7 +119,7 @@ pub(super) struct Problem<'a> {
 }
 
 impl<'a> Problem<'a> {
-    pub(super) fn new(task: &'a Task<'a>, standing: &Standing<'_>) -> Self {
+    pub(crate) fn new(task: &'a Task<'a>, standing: &Standing<'_>) -> Self {
         let (settled, average) = (standing.settled, Average::of(standing.settled));
         let hosts = hosts(task, settled, standing.hard.ledger(), &average);
         Self {

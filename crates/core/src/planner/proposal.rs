@@ -4,10 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::goals::{OutOfRange, Points};
-use crate::id::{ClusterId, Name, Revision, ShardId, TenantId};
-use crate::resources::Resources;
-use crate::time::{Millis, Timestamp};
+use crate::model::goals::{OutOfRange, Points};
+use crate::model::{ClusterId, Millis, Name, Resources, Revision, ShardId, TenantId, Timestamp};
 
 /// The maximum number of tenants in [`Proposal::stays`], unless the plan empties a cluster or a shard.
 pub const MAX_STAYS: usize = 1000;
@@ -227,7 +225,7 @@ impl fmt::Display for StayReason {
     }
 }
 
-/// One of the limits in a [`super::Budget`].
+/// One of the limits in a [`crate::model::goals::Budget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Limit {
     /// The number of moves.

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cost::WHOLE;
 use super::greedy::{Prices, best_target};
 use super::layout::Layout;
-use super::proposal::{ClusterChange, Fullness, Limit, MAX_STAYS, Proposal, Stay, StayReason};
 use super::sequence::Sequence;
-use crate::id::ClusterId;
+use super::{ClusterChange, Fullness, Limit, MAX_STAYS, Proposal, Stay, StayReason};
 use crate::ledger::{Ledger, Load};
+use crate::model::ClusterId;
 use crate::schedule::Cause;
 use crate::state::State;
 

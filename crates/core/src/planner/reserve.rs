@@ -1,12 +1,12 @@
-//! The cost of missing headroom, kept up to date while loads change. [`crate::headroom`] defines what is counted.
+//! The cost of missing headroom, kept up to date while loads change. [`crate::rules::headroom`] defines what is counted.
 //!
 //! A silent cluster seems to have no room, but silence must move no tenant. So while a cluster is silent, winning headroom back gains
 //! nothing, and only a further loss has a cost.
 
-use super::goals::Points;
-use crate::cluster::ClusterState;
-use crate::headroom::{Average, Failure, failing_together};
 use crate::ledger::{Ledger, Load};
+use crate::model::goals::Points;
+use crate::model::{ClusterState, Failure};
+use crate::rules::headroom::{Average, failing_together};
 
 /// A cluster for which headroom is kept.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ pub(super) struct Reserve {
 }
 
 impl Reserve {
-    pub(super) fn new(ledger: &Ledger, failure: Failure, average: Average, weight: u32) -> Self {
+    pub(crate) fn new(ledger: &Ledger, failure: Failure, average: Average, weight: u32) -> Self {
         let groups = failing_together(ledger, failure);
         let losses = vec![0; groups.len()];
         let mut reserve =

@@ -7,22 +7,19 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::books::Books;
-use super::goals::{MAX_MOVES, Points};
 use super::layout::{LEAVING_GAIN, Layout, Shift};
-use super::movable::{Examined, destination};
+use super::movable::destination;
 use super::ordering::stage;
 use super::problem::{Spending, Standing};
-use super::proposal::{Limit, Move, Reason};
-use super::task::{Style, Task};
+use super::task::{Examined, Style, Task};
 use super::timetable::{Timetable, Trip, last_copy};
-use crate::group::Trial;
-use crate::id::{ClusterId, ShardId, TenantId};
+use super::{Limit, Move, Reason};
 use crate::ledger::Ledger;
-use crate::maintenance::Schedule;
-use crate::occupancy::{Share, place_in, places};
+use crate::model::goals::{MAX_MOVES, Points};
+use crate::model::{ClusterId, Millis, Phase, ShardId, Share, TenantId, place_in, places};
+use crate::rules::group::Trial;
+use crate::rules::maintenance::Schedule;
 use crate::state::State;
-use crate::tenant::Phase;
-use crate::time::Millis;
 
 /// The accepted moves, and the fleet after them.
 #[derive(Clone)]
@@ -49,7 +46,7 @@ pub(super) struct Sequence {
 
 impl Sequence {
     /// A sequence without moves. Moves that are in progress or queued count as done, but their sources still hold their room.
-    pub(super) fn new(task: &Task<'_>) -> Self {
+    pub(crate) fn new(task: &Task<'_>) -> Self {
         let (state, budget) = (task.state, &task.budget);
         let (mut settled, mut hard) = (state.ledger().clone(), Books::new(state));
         let ids = state.migrations().map(|(id, _)| id).chain(state.queued_moves().map(|(id, _)| id));

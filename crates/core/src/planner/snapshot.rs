@@ -2,12 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::headroom::Failure;
-use crate::id::{ClusterId, ShardId};
-use crate::resources::PodSize;
+use crate::model::goals::Homecoming;
+use crate::model::{ClusterId, Failure, ShardId, Tenant, Timestamp};
 use crate::state::State;
-use crate::tenant::Tenant;
-use crate::time::{Millis, Timestamp};
 
 /// The fleet at one revision, and what should be planned.
 #[derive(Clone)]
@@ -58,33 +55,4 @@ pub enum Kind {
     Failover(ClusterId),
     /// Returns tenants from burst pools to home pools.
     Home(Homecoming),
-}
-
-/// What decides whether a tenant returns to a home pool. The goals and the budget's bar do not apply.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Homecoming {
-    /// What clusters in burst pools cost. The pools' prices for a tenant-hour count too, also for clusters that are not listed.
-    /// The tenants of a cluster that the service has ordered return only if that cluster is listed.
-    pub rents: Vec<Rent>,
-    /// A tenant returns if the rent that is saved in this time exceeds the price of the copy and of the stop.
-    pub horizon: Millis,
-    /// The price of stopping a running tenant for one second, in millionths of the fleet's currency.
-    pub stop_micros_per_second: u64,
-    /// No move fills a resource or the tenant cap of a home cluster beyond this share, in millionths. High-water marks apply too.
-    pub max_share_ppm: u32,
-}
-
-/// What one cluster costs. Prices are in millionths of the fleet's currency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rent {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The hourly price that is saved only when the cluster is empty.
-    pub cluster_micros_per_hour: u64,
-    /// The size of a node.
-    pub node: PodSize,
-    /// The hourly price of a node. A tenant saves the part of a node that it requests.
-    pub node_micros_per_hour: u64,
-    /// The price of one GB (10^9 bytes) of volumes for a month of 730 hours.
-    pub storage_micros_per_gb_month: u64,
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::goals::{Goals, Points};
-use crate::id::Owner;
 use crate::ledger::Ledger;
+use crate::model::Owner;
+use crate::model::goals::{Goals, Points};
 
 /// The scopes in which an owner's tenants are counted: the cluster, and the clusters with the same zones.
 const SCOPES: usize = 2;
@@ -29,7 +29,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    pub(super) fn new(ledger: &Ledger, goals: &Goals) -> Self {
+    pub(crate) fn new(ledger: &Ledger, goals: &Goals) -> Self {
         let mut spread =
             Self { weights: [goals.spread_owners, goals.spread_zones].map(|weight| Points::whole(weight).0), ..Self::default() };
         if spread.weights == [0; SCOPES] {

@@ -5,17 +5,34 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::calendar::Calendar;
-use super::goals::{Budget, Goals, MAX_WEIGHT};
-use super::movable::{Examined, examine};
-use super::proposal::{Error, Reason, StayReason};
-use super::snapshot::{Homecoming, Kind, Snapshot};
-use crate::cluster::Cluster;
-use crate::id::{ClusterId, Name, ShardId};
+use super::{Error, Kind, Reason, Snapshot, StayReason};
 use crate::ledger::Site;
-use crate::migration::avoided_targets;
-use crate::pool::PoolKind;
+use crate::model::goals::{Budget, Goals, Homecoming, MAX_WEIGHT};
+use crate::model::{Cluster, ClusterId, Desired, Millis, Name, Phase, PoolKind, ShardId, Tenant};
+use crate::rules::migration::avoided_targets;
 use crate::state::State;
-use crate::tenant::Phase;
+
+/// A tenant, and what the planner needs to know about it.
+#[derive(Debug)]
+pub(super) struct Examined {
+    pub(super) tenant: Tenant,
+    pub(super) cluster: ClusterId,
+    pub(super) shard: ShardId,
+    /// Declared size of the volumes.
+    pub(super) bytes: u64,
+    /// The expected stop, without the last copy.
+    pub(super) restart: Millis,
+    /// Clusters that recently had an obstacle for this tenant or its class, or whose old copy of the tenant is in the way.
+    pub(super) avoided: Vec<ClusterId>,
+    /// Why the tenant may not move; `None` if it may.
+    pub(super) stays: Option<StayReason>,
+}
+
+impl Examined {
+    pub(super) fn is_hibernated(&self) -> bool {
+        self.tenant.spec.desired != Desired::Running
+    }
+}
 
 /// Which moves a plan may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,13 +53,13 @@ pub(super) struct Task<'a> {
     pub(super) style: Style,
     pub(super) calendar: Calendar<'a>,
     /// The tenants of the clusters that were read so far. Reading tenants takes most of the time of a large plan.
-    examined: RefCell<BTreeMap<ClusterId, Rc<[Rc<Examined>]>>>,
+    pub(super) examined: RefCell<BTreeMap<ClusterId, Rc<[Rc<Examined>]>>>,
     /// The [`avoided_targets`] of the classes that were read so far.
     avoided: RefCell<BTreeMap<Name, Vec<ClusterId>>>,
 }
 
 impl<'a> Task<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot<'a>, goals: &Goals, budget: &Budget, style: Style) -> Result<Self, Error> {
+    pub(crate) fn new(snapshot: &'a Snapshot<'a>, goals: &Goals, budget: &Budget, style: Style) -> Result<Self, Error> {
         let goals = match snapshot.kind {
             Kind::Home(_) => Goals { headroom: MAX_WEIGHT, canaries: goals.canaries.clone(), ..Goals::NONE },
             Kind::Fill(_) => Goals { fewer_clusters: 0, ..goals.clone() },
@@ -148,12 +165,6 @@ impl<'a> Task<'a> {
         } else {
             self.state.move_obstacle(cluster).map(|_| "unable to take part in moves")
         }
-    }
-
-    /// The tenants that are in a cluster and not about to leave it, sorted by uid.
-    pub(super) fn tenants_of(&self, cluster: ClusterId) -> Rc<[Rc<Examined>]> {
-        let read = || self.state.tenants_of_cluster(cluster).filter_map(|tenant| examine(self, cluster, tenant)).map(Rc::new).collect();
-        Rc::clone(self.examined.borrow_mut().entry(cluster).or_insert_with(read))
     }
 
     /// How many of the tenants that were read so far move, or rest after a move.

@@ -8,10 +8,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 
 use super::hosts::scaled;
-use crate::id::{ClusterId, ShardId};
-use crate::maintenance::Schedule;
-use crate::policy::MovePolicy;
-use crate::time::{Millis, Timestamp};
+use crate::model::{ClusterId, Millis, MovePolicy, ShardId, Timestamp};
+use crate::rules::maintenance::Schedule;
 
 /// The assumed time to reserve the target, to start both movers, and to check the copy.
 const PREPARATION: Millis = Millis::from_secs(30);
@@ -82,7 +80,7 @@ pub(super) struct Timetable {
 }
 
 impl Timetable {
-    pub(super) fn new(start: Timestamp) -> Self {
+    pub(crate) fn new(start: Timestamp) -> Self {
         Self { start, counted: Periods::default(), busy: BTreeMap::new(), sent: BTreeMap::new() }
     }
 

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Step;
-use crate::id::{ShardId, TenantId};
-use crate::intent::TenantIntent;
-use crate::time::{Millis, Timestamp};
+use crate::model::intent::TenantIntent;
+use crate::model::{Millis, ShardId, TenantId, Timestamp};
 
 /// The delay after the first failure. Each further failure doubles the delay.
 const FIRST_DELAY: Millis = Millis(1000);

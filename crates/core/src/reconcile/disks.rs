@@ -1,13 +1,13 @@
-//! Decides what to do with the PersistentVolumes of disks that other clusters may name too (see [`crate::shared_storage`]).
+//! Decides what to do with the PersistentVolumes of disks that other clusters may name too (see [`crate::model::shared_storage`]).
 //!
 //! Such a PersistentVolume lists these clusters, and has the reclaim policy `Retain` as long as the list is not empty. A cluster leaves the
 //! list only if the intent proves that the cluster has given the disk up. So an outdated, restored or missing intent never deletes a disk.
 
 use std::collections::BTreeMap;
 
-use crate::id::Revision;
-use crate::intent::{Role, TenantIntent};
-use crate::migration::Side;
+use crate::model::intent::TenantIntent;
+use crate::model::migration::Side;
+use crate::model::{Revision, Role};
 
 /// The other clusters that may have a PersistentVolume for a disk, by name, each with the latest migration that shared the disk with it.
 pub type Sharers = BTreeMap<String, Revision>;

@@ -9,10 +9,8 @@ use super::backoff::Backoff;
 use super::removal_limit::RemovalLimit;
 use super::rollout_limit::RolloutLimit;
 use super::{Condition, Limits, Step};
-use crate::id::{ShardId, TenantId};
-use crate::intent::TenantIntent;
-use crate::observed::NOT_READY_WITHIN;
-use crate::time::{Millis, Timestamp};
+use crate::model::intent::TenantIntent;
+use crate::model::{Millis, NOT_READY_WITHIN, ShardId, TenantId, Timestamp};
 
 /// How long a tenant may take to become ready if its class sets no limit. Pulling images can take minutes.
 pub const DEFAULT_READY_WITHIN: Millis = Millis::from_secs(600);

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use super::step::with_stop_blocker;
 use super::{Action, Condition, Limits, NamespaceSeen, Step, TenantSeen};
-use crate::id::TenantId;
-use crate::intent::{Role, TenantIntent};
-use crate::time::Timestamp;
+use crate::model::intent::TenantIntent;
+use crate::model::{Role, TenantId, Timestamp};
 
 /// The message for a tenant that is being stopped, and whose removal will then need an approval.
 const WILL_NEED_APPROVAL: &str =

@@ -4,42 +4,8 @@
 //! the backup, that version may have converted its data, so the version of the backup is not applied.
 
 use super::{Condition, Part, PartSeen, TenantSeen};
-use crate::id::{Incarnation, Revision};
-use crate::intent::{Role, TenantIntent};
-
-/// The last change of a tenant's class or version that an agent has acted on. [`super::Action::Claim`] records it in the tenant's namespace.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClassMark {
-    /// The entry that made the change.
-    pub set_at: Revision,
-    /// The class and its version, as in `shop@2.0.0`.
-    pub class: String,
-}
-
-impl ClassMark {
-    /// The mark after a claim. `known` is the mark that the namespace has. A mark is never replaced by an older one.
-    #[must_use]
-    pub fn after_claim(wanted: &TenantIntent, known: Option<&Self>) -> Option<Self> {
-        let set_at = wanted.restore.class_set_at;
-        let is_newer = set_at > known.map_or_else(Revision::default, |known| known.set_at);
-        if is_newer { Some(Self { set_at, class: wanted.class_version() }) } else { known.cloned() }
-    }
-
-    /// Reads a mark as `Display` writes it: `shop@2.0.0 since 0.17`.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let (class, revision) = text.rsplit_once(" since ")?;
-        let (incarnation, index) = revision.split_once('.')?;
-        let set_at = Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? };
-        Some(Self { set_at, class: class.to_owned() })
-    }
-}
-
-impl std::fmt::Display for ClassMark {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} since {}", self.class, self.set_at)
-    }
-}
+use crate::model::Role;
+use crate::model::intent::TenantIntent;
 
 /// A message for people if a restore has undone a change of the tenant's class version. The next change of the version ends this state.
 ///

@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Action, Condition, Limits, NamespaceSeen, Part, PartSeen, Step, TenantSeen};
-use crate::id::{Name, TenantId};
-use crate::intent::{Role, TenantIntent};
-use crate::migration::Stage;
-use crate::time::Timestamp;
+use crate::model::intent::TenantIntent;
+use crate::model::migration::Stage;
+use crate::model::{Name, Role, TenantId, Timestamp};
 
 /// The tenants that are being changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

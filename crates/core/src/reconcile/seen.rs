@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{ClassMark, DisksSeen};
-use crate::id::{Epoch, Name, Revision, TenantId, VolumeUid};
-use crate::time::Millis;
+use super::DisksSeen;
+use crate::model::intent::TenantIntent;
+use crate::model::{Epoch, Incarnation, Millis, Name, Revision, TenantId, VolumeUid};
 
 /// Groups of a tenant's objects, in the order in which they are created. Volumes are created one by one ([`VolumeSeen`]), before the
 /// workloads.
@@ -129,4 +129,38 @@ pub struct ClusterSeen {
     pub generation: Revision,
     /// Every tenant that has objects in the cluster, according to their labels.
     pub tenants: BTreeMap<TenantId, TenantSeen>,
+}
+
+/// The last change of a tenant's class or version that an agent has acted on. [`super::Action::Claim`] records it in the tenant's namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClassMark {
+    /// The entry that made the change.
+    pub set_at: Revision,
+    /// The class and its version, as in `shop@2.0.0`.
+    pub class: String,
+}
+
+impl ClassMark {
+    /// The mark after a claim. `known` is the mark that the namespace has. A mark is never replaced by an older one.
+    #[must_use]
+    pub fn after_claim(wanted: &TenantIntent, known: Option<&Self>) -> Option<Self> {
+        let set_at = wanted.restore.class_set_at;
+        let is_newer = set_at > known.map_or_else(Revision::default, |known| known.set_at);
+        if is_newer { Some(Self { set_at, class: wanted.class_version() }) } else { known.cloned() }
+    }
+
+    /// Reads a mark as `Display` writes it: `shop@2.0.0 since 0.17`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (class, revision) = text.rsplit_once(" since ")?;
+        let (incarnation, index) = revision.split_once('.')?;
+        let set_at = Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? };
+        Some(Self { set_at, class: class.to_owned() })
+    }
+}
+
+impl std::fmt::Display for ClassMark {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} since {}", self.class, self.set_at)
+    }
 }

@@ -10,14 +10,12 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashTable};
 
-use crate::constraint::{Constraints, Preference, PreferenceTerm};
-use crate::id::Owner;
+use super::Cause;
+use super::reason::Tally;
+use super::scan::{Found, NONE, Ranks};
+use super::score::{MAX_NODE_TERM, constraint_terms, node_term};
 use crate::ledger::{BLOCK, BuildFold, FoldHasher, Layout, Ledger, PoolRank, Site};
-use crate::resources::PodSize;
-use crate::schedule::reason::{Cause, Tally};
-use crate::schedule::scan::{Found, NONE, Ranks};
-use crate::schedule::score::{MAX_NODE_TERM, constraint_terms, node_term};
-use crate::tenant::TenantSpec;
+use crate::model::{Constraints, Owner, PodSize, Preference, PreferenceTerm, Requirement, TenantSpec, Toleration};
 
 /// The maximum number of cached rankings. With 1,000 clusters, a ranking needs 2 KiB, and a full cache 16 MiB. A full cache is cleared.
 const MAX_RANKINGS: usize = 8192;
@@ -88,8 +86,8 @@ struct PodRanks {
 struct OwnFacts<'a> {
     constraints: [&'a [String]; 3],
     names: [Option<&'a str>; 3],
-    labels: &'a [crate::constraint::Requirement],
-    tolerations: &'a [crate::constraint::Toleration],
+    labels: &'a [Requirement],
+    tolerations: &'a [Toleration],
     dedicated: bool,
     preferences: Vec<&'a Preference>,
 }
@@ -384,7 +382,7 @@ impl Ranking {
 }
 
 /// The `node` term of a rank.
-pub(crate) fn node_of(rank: u16) -> i64 {
+pub(super) fn node_of(rank: u16) -> i64 {
     MAX_NODE_TERM - i64::from(rank & ((1 << NODE_BITS) - 1))
 }
 

@@ -1,4 +1,4 @@
-//! The reason of a placement decision. It is stored with the tenant, in at most [`MAX_REASON_BYTES`](crate::tenant::MAX_REASON_BYTES)
+//! The reason of a placement decision. It is stored with the tenant, in at most [`MAX_REASON_BYTES`](crate::model::MAX_REASON_BYTES)
 //! bytes.
 //!
 //! The first byte is the version, the rest is postcard. For a reason with an unknown version, [`describe_reason`] returns a message that
@@ -9,11 +9,9 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::ClusterState;
-use crate::id::ClusterId;
+use super::score::{Candidate, Score, TERM_COUNT};
 use crate::ledger::Refusal;
-use crate::resources::{Resource, amount};
-use crate::schedule::score::{Candidate, Score, TERM_COUNT};
+use crate::model::{ClusterId, ClusterState, Resource, amount};
 
 /// The version of the format.
 const VERSION: u8 = 1;
@@ -73,15 +71,15 @@ pub enum Cause {
     Storage,
     /// Too few volume attachments are free.
     Attachments,
-    /// No static volume that is large enough is left. Requires [`crate::command::FeatureLevel::MIGRATION`].
+    /// No static volume that is large enough is left. Requires [`crate::model::FeatureLevel::MIGRATION`].
     Volumes,
-    /// The tenant would use up the room that is kept for a failure. Requires [`crate::command::FeatureLevel::PLANS`].
+    /// The tenant would use up the room that is kept for a failure. Requires [`crate::model::FeatureLevel::PLANS`].
     Headroom,
-    /// The cluster is rented, and its pool crosses a spending limit. Requires [`crate::command::FeatureLevel::SPENDING_CHECKS`].
+    /// The cluster is rented, and its pool crosses a spending limit. Requires [`crate::model::FeatureLevel::SPENDING_CHECKS`].
     SpendingLimit,
-    /// A moving tenant is in the cluster, or must avoid it. Requires [`crate::command::FeatureLevel::CONSTRAINTS_IN_MOVES`].
+    /// A moving tenant is in the cluster, or must avoid it. Requires [`crate::model::FeatureLevel::CONSTRAINTS_IN_MOVES`].
     Avoided,
-    /// An orphan has the tenant's name. Requires [`crate::command::FeatureLevel::NAMED_ORPHANS`].
+    /// An orphan has the tenant's name. Requires [`crate::model::FeatureLevel::NAMED_ORPHANS`].
     Orphan,
 }
 
@@ -207,7 +205,7 @@ pub enum Reason {
         closest: Option<Shortfall>,
     },
     /// A cluster fits, but the owner's quota does not allow the tenant. This variant and the next variant require
-    /// [`crate::command::FeatureLevel::WAITING_REASONS`].
+    /// [`crate::model::FeatureLevel::WAITING_REASONS`].
     Quota {
         /// The resource whose quota would be exceeded.
         resource: Resource,

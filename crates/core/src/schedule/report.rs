@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::ClusterId;
+use super::{Cause, Explanation, Verdict};
 use crate::ledger::Refusal;
-use crate::resources::amount;
-use crate::schedule::reason::Cause;
-use crate::schedule::{Explanation, Verdict};
+use crate::model::{ClusterId, amount};
 
 /// The maximum number of clusters that a group names as examples.
 pub const MAX_EXAMPLES: usize = 3;
@@ -76,7 +74,7 @@ fn missing(refusal: &Refusal) -> u64 {
 /// A refusal as a message for people, with its numbers.
 #[must_use]
 pub fn describe_refusal(refusal: &Refusal) -> String {
-    use crate::resources::Resource::{Cpu, Memory};
+    use crate::model::Resource::{Cpu, Memory};
     match refusal {
         Refusal::State(_) | Refusal::Fenced => Cause::of(refusal).describe().to_owned(),
         Refusal::TenantCap { limit } => format!("tenant cap of {limit} reached"),

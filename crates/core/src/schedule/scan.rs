@@ -7,7 +7,7 @@
 use crate::ledger::{BLOCK, Block, COLUMN_COUNT, Layout};
 
 /// The rank of clusters that are not candidates.
-pub(crate) const NONE: u16 = u16::MAX;
+pub(super) const NONE: u16 = u16::MAX;
 
 /// A rank for each position in the columns. Lower is better.
 pub(crate) type Ranks = Vec<[u16; BLOCK]>;

@@ -11,15 +11,11 @@
 //! | `node` | 0 if the largest pod fits on no node now. Otherwise 1, if the pool's policy is `Spread` or the nodes are unknown. With the policy `Pack`, 1 to 127: the less room the pod would leave unused (see `ledger::fit`), the greater |
 //! | `share` | the dominant share in steps of 16 millionths, negative if the pool's policy is `Spread` |
 
-use crate::constraint::TaintEffect;
-use crate::id::{ClusterId, ShardId};
 use crate::ledger::{Ledger, Neighbours, PoolRank, Refusal, SHARE_STEP_PPM, Site, steps_of_key};
-use crate::pool::PoolPolicy;
-use crate::resources::PodSize;
-use crate::tenant::TenantSpec;
+use crate::model::{ClusterId, PodSize, PoolPolicy, ShardId, TaintEffect, TenantSpec};
 
 /// Number of terms.
-pub(crate) const TERM_COUNT: usize = 5;
+pub(super) const TERM_COUNT: usize = 5;
 
 /// The score of a cluster for one tenant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +42,7 @@ impl Candidate {
 }
 
 /// The pools of all clusters, in the order in which they are tried.
-pub(crate) fn pools(ledger: &Ledger) -> Vec<&PoolRank> {
+pub(super) fn pools(ledger: &Ledger) -> Vec<&PoolRank> {
     let mut pools: Vec<_> = ledger.sites().map(|(_, site)| &site.pool).collect();
     pools.sort_unstable();
     pools.dedup();
@@ -54,7 +50,7 @@ pub(crate) fn pools(ledger: &Ledger) -> Vec<&PoolRank> {
 }
 
 /// Checks and scores one cluster exactly. The scan and `why_not` must give the same result as this function.
-pub(crate) fn judge(
+pub(super) fn judge(
     ledger: &Ledger,
     neighbours: &Neighbours<'_>,
     pools: &[&PoolRank],
@@ -80,14 +76,14 @@ pub(crate) fn judge(
 }
 
 /// The terms that depend only on the cluster's spec and the tenant's constraints: pool, taints, and preferences except for affinity.
-pub(crate) fn constraint_terms(pools: &[impl std::borrow::Borrow<PoolRank>], spec: &TenantSpec, site: &Site) -> [i64; 3] {
+pub(super) fn constraint_terms(pools: &[impl std::borrow::Borrow<PoolRank>], spec: &TenantSpec, site: &Site) -> [i64; 3] {
     let pool = pools.partition_point(|pool| *pool.borrow() < site.pool);
     let taints = site.untolerated(spec, TaintEffect::PreferNoSchedule).count();
     [-(pool as i64), -(taints as i64), i64::from(site.preference_weight(spec))]
 }
 
 /// The `node` term.
-pub(crate) fn node_term(site: &Site, pod: PodSize) -> i64 {
+pub(super) fn node_term(site: &Site, pod: PodSize) -> i64 {
     match site.policy {
         PoolPolicy::Pack if !site.nodes.is_empty() => match site.gauge.waste(&site.nodes, pod) {
             Some(waste) => (MAX_NODE_TERM - i64::from(waste)).max(1),
@@ -98,7 +94,7 @@ pub(crate) fn node_term(site: &Site, pod: PodSize) -> i64 {
 }
 
 /// The greatest value of [`node_term`]. It needs seven bits of a rank, and is enough for nodes of 4,000 cores.
-pub(crate) const MAX_NODE_TERM: i64 = 127;
+pub(super) const MAX_NODE_TERM: i64 = 127;
 
 /// The `share` term.
 fn share(ledger: &Ledger, cluster: ClusterId, policy: PoolPolicy) -> i64 {
@@ -106,7 +102,7 @@ fn share(ledger: &Ledger, cluster: ClusterId, policy: PoolPolicy) -> i64 {
 }
 
 /// The `share` term, computed from the cluster's `Block::key`. Wrong for overfull clusters, which are never candidates.
-pub(crate) fn share_of_key(key: u16, policy: PoolPolicy) -> i64 {
+pub(super) fn share_of_key(key: u16, policy: PoolPolicy) -> i64 {
     in_policy(policy, steps_of_key(policy, key))
 }
 

@@ -6,17 +6,13 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::{Cause, PlacementCache, Reason, Verdict, describe_reason, explain, group, place};
-use crate::cluster::{Capacity, Cluster, ClusterSpec, GrowthRoom, NodeSize};
-use crate::constraint::{
-    AffinityKind, AffinityTarget, AffinityTerm, Constraints, Operator, OwnerLimit, OwnerLimitScope, Preference, PreferenceTerm,
-    Requirement, Taint, TaintEffect, Toleration, TopologyKey,
-};
-use crate::id::{ClusterId, Name, Owner, Revision, ShardId};
 use crate::ledger::{Ledger, PlacedTenants};
-use crate::occupancy::Share;
-use crate::pool::{Pool, PoolKind, PoolPolicy, PoolSpec};
-use crate::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use crate::tenant::{Desired, MAX_REASON_BYTES, TenantSpec};
+use crate::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Bytes, Capacity, Cluster, ClusterId, ClusterSpec, Constraints, Desired, GrowthRoom,
+    MAX_REASON_BYTES, Millicores, Name, NodeSize, Operator, Owner, OwnerLimit, OwnerLimitScope, PodSize, Pool, PoolKind, PoolPolicy,
+    PoolSpec, Preference, PreferenceTerm, Requests, Requirement, Resources, Revision, ShardId, Share, Taint, TaintEffect, TenantSpec,
+    Toleration, TopologyKey,
+};
 
 const GIB: u64 = 1 << 30;
 

@@ -5,15 +5,12 @@
 //! too little of that resource. An exact check is needed only if a cluster has exactly as many steps as needed, or enough steps of every
 //! resource.
 
-use crate::id::ClusterId;
+use super::cache::Ranking;
+use super::reason::Tally;
+use super::scan::{NONE, Ranks};
+use super::{Cause, Shortfall, Unplaceable, choose_shard, shard_refusals};
 use crate::ledger::{BLOCK, Block, COLUMN_COUNT, Closed, Ledger, Neighbours, Site, is_vague, wanted_steps};
-use crate::resources::{RESOURCE_COUNT, Resource};
-use crate::schedule::Unplaceable;
-use crate::schedule::cache::Ranking;
-use crate::schedule::reason::{Cause, Shortfall, Tally};
-use crate::schedule::scan::{NONE, Ranks};
-use crate::schedule::score::{choose_shard, shard_refusals};
-use crate::tenant::TenantSpec;
+use crate::model::{ClusterId, RESOURCE_COUNT, Resource, TenantSpec};
 
 /// The mask of a lane for which a condition holds.
 const ALL: u16 = u16::MAX;
@@ -25,7 +22,7 @@ const NEAR: u16 = 2;
 const EXACT: u16 = 4;
 
 /// Counts the clusters that refuse a tenant, by their first cause.
-pub(crate) fn why_not(ledger: &Ledger, neighbours: &Neighbours<'_>, spec: &TenantSpec, ranking: &Ranking, nodes: &Ranks) -> Unplaceable {
+pub(super) fn why_not(ledger: &Ledger, neighbours: &Neighbours<'_>, spec: &TenantSpec, ranking: &Ranking, nodes: &Ranks) -> Unplaceable {
     let wanted = spec.requests.total.to_array();
     let steps = wanted_steps(wanted);
     let mut checks = ExactCheck { ledger, neighbours, spec, wanted, tally: ranking.tally() };

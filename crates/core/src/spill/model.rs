@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Contents, Rented, Seen, Trouble};
-use crate::id::Name;
-use crate::time::{Millis, Timestamp};
+use crate::model::{Millis, Name, Timestamp};
 
 const HOUR_MS: u128 = 3_600_000;
 

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
+use super::requests::LoadedRequests;
 use super::tenants::{Collected, Loaded};
-use super::{Job, LoadedRequests, Packed, State};
-use crate::class::ClassVersion;
-use crate::cluster::{Cluster, ClusterEntry, GrowthRoom};
-use crate::codec::{CodecError, Scalars};
-use crate::constraint::AffinityTerm;
-use crate::id::{ClusterId, Name, Revision};
+use super::{Job, Packed, State};
+use crate::codec::CodecError;
 use crate::ledger::Claim;
-use crate::occupancy::{Place, Places, places_in_phase, with_old_copies};
-use crate::pool::Pool;
-use crate::request::Principal;
-use crate::resources::Resources;
+use crate::model::{
+    AffinityTerm, ClassVersion, Cluster, ClusterEntry, ClusterId, FeatureLevel, GrowthRoom, Name, Place, Places, Policy, Pool, Principal,
+    Resources, Revision, Timestamp, places_in_phase, with_old_copies,
+};
 
 /// An unfinished state. Clusters, classes and other objects must be added before the tenants that refer to them.
 #[derive(Debug, Default)]
@@ -161,4 +160,16 @@ impl Builder {
         self.state.tenants = self.tenants.finish(both)?;
         Ok(self.state)
     }
+}
+
+/// The fields of the state that are neither maps nor derived.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Scalars {
+    pub(crate) revision: Revision,
+    pub(crate) time: Timestamp,
+    pub(crate) level: FeatureLevel,
+    pub(crate) next_tenant: u64,
+    pub(crate) next_cluster: u32,
+    pub(crate) requests_floor_ms: u64,
+    pub(crate) policy: Policy,
 }

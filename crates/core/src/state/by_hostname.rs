@@ -2,10 +2,9 @@
 
 use std::ops::Bound;
 
+use super::digest::{self, Tag};
 use super::sorted::Sorted;
-use super::tenants::OwnerNumber;
-use crate::digest::{self, Tag};
-use crate::id::TenantId;
+use crate::model::TenantId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct HostnameHash(u64);
@@ -60,3 +59,7 @@ impl ByHostname {
         before.chain(except.into_iter().flat_map(move |except| from(except + 1))).map(|(.., tenant)| tenant)
     }
 }
+
+/// The number of an owner. The index uses numbers instead of names, to need less memory. An owner may have different numbers on different
+/// replicas.
+pub(super) type OwnerNumber = u64;

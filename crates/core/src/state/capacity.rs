@@ -3,11 +3,8 @@
 use std::sync::{Arc, LazyLock};
 
 use super::State;
-use crate::capacity::{Account, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, OrderStage, Segment, Shortage};
-use crate::cluster::Cluster;
-use crate::command::FeatureLevel;
-use crate::id::{ClusterId, Name};
-use crate::resources::Resources;
+use crate::model::capacity::{Account, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, OrderStage, Segment, Shortage};
+use crate::model::{Cluster, ClusterId, FeatureLevel, Name, Resources};
 
 impl State {
     /// How a pool rents clusters; `None` if it rents none.

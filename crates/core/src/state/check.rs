@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Packed, State};
-use crate::cluster::ClusterEntry;
+use super::{Packed, State, settled_place};
 use crate::ledger::Ledger;
-use crate::migration::{MAX_OLD_COPIES, Stage, settled_place};
-use crate::occupancy::places;
-use crate::tenant::{MAX_REASON_BYTES, Phase, Tenant};
+use crate::model::migration::Stage;
+use crate::model::{ClusterEntry, MAX_OLD_COPIES, MAX_REASON_BYTES, Phase, Tenant, places};
 
 impl State {
     /// Checks all invariants. Returns a description of each broken invariant.

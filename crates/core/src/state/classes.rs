@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use crate::class::ClassVersion;
-use crate::digest::{self, Tag};
-use crate::id::Name;
+use super::digest::{self, Tag};
+use crate::model::{ClassVersion, Name};
 
 #[derive(Clone, Debug, PartialEq)]
 struct Entry {

@@ -1,29 +1,25 @@
 //! The parts of a packed tenant that the ledger and the indexes need. All other fields are skipped without a copy. Otherwise, most of the
 //! time to load a snapshot would be spent on allocating unused texts.
 //!
-//! The structs in this file must have the same fields as a stored [`Tenant`], [`TenantSpec`] and [`Constraints`], in the same order.
+//! The structs in this file must have the same fields as a stored [`crate::model::Tenant`], [`crate::model::TenantSpec`] and [`crate::model::Constraints`], in the same order.
 
 use std::marker::PhantomData;
 
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::constraint::{AffinityTerm, OwnerLimit, Preference, Requirement, Toleration};
-use crate::id::{Name, Owner, Revision, TenantId};
-use crate::resources::{Bytes, Requests};
-use crate::tenant::{Desired, Extras, Phase};
-use crate::time::Timestamp;
+use crate::model::{
+    AffinityTerm, Bytes, Desired, Extras, Name, Owner, OwnerLimit, Phase, Preference, Requests, Requirement, Revision, TenantId, Timestamp,
+    Toleration,
+};
 
-#[cfg(doc)]
-use crate::{constraint::Constraints, tenant::Tenant, tenant::TenantSpec};
-
-/// Parts of a [`Tenant`].
+/// Parts of a [`crate::model::Tenant`].
 #[derive(Deserialize)]
 #[allow(dead_code, reason = "fields that are not needed must be skipped")]
 pub(super) struct Facts<'a> {
     pub(super) id: TenantId,
     #[serde(borrow)]
-    pub(super) spec: SpecFacts<'a>,
+    pub(crate) spec: SpecFacts<'a>,
     pub(super) phase: Phase,
     reason: &'a [u8],
     pub(super) extras: Extras<'static>,
@@ -32,12 +28,12 @@ pub(super) struct Facts<'a> {
     changed: Revision,
 }
 
-/// Parts of a [`TenantSpec`].
+/// Parts of a [`crate::model::TenantSpec`].
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "fields that are not needed must be skipped")]
 pub(super) struct SpecFacts<'a> {
     pub(super) name: Name,
-    pub(super) owner: Owner,
+    pub(crate) owner: Owner,
     pub(super) class: Name,
     pub(super) version: &'a str,
     values: &'a str,
@@ -53,7 +49,7 @@ pub(super) struct SpecFacts<'a> {
     pub(super) requests: Requests,
 }
 
-/// Parts of [`Constraints`].
+/// Parts of [`crate::model::Constraints`].
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "fields that are not needed must be skipped")]
 pub(super) struct ConstraintFacts<'a> {
@@ -100,12 +96,10 @@ mod tests {
 
     use super::*;
     use crate::codec;
-    use crate::constraint::{
-        AffinityKind, AffinityTarget, Constraints, Operator, OwnerLimitScope, PreferenceTerm, TaintEffect, TopologyKey,
+    use crate::model::{
+        AffinityKind, AffinityTarget, Binding, ClusterId, Constraints, Incarnation, Millicores, Operator, OwnerLimitScope, PodSize,
+        PreferenceTerm, Resources, ShardId, TaintEffect, Tenant, TenantSpec, TopologyKey,
     };
-    use crate::id::{ClusterId, Incarnation, ShardId};
-    use crate::resources::{Millicores, PodSize, Resources};
-    use crate::tenant::{Binding, Tenant, TenantSpec};
 
     fn name(text: &str) -> Name {
         Name::new(text).expect("a name")

@@ -3,12 +3,9 @@
 use std::sync::Arc;
 
 use super::State;
+use super::digest::{self, Tag};
 use super::digest_map::Digested;
-use crate::class::ClassVersion;
-use crate::cluster::Cluster;
-use crate::digest::{self, Tag};
-use crate::id::{ClusterId, Name, Revision};
-use crate::pool::Pool;
+use crate::model::{ClassVersion, Cluster, ClusterId, Name, Pool, Revision};
 
 impl Digested<ClusterId> for Cluster {
     /// The field `growth` was added by a later feature level, so it has a separate digest. Empty growth does not change the digest of a

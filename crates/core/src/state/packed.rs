@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::codec::{self, CodecError};
-use crate::digest::{self, Tag};
-use crate::history::History;
-use crate::tenant::Tenant;
-
+use super::digest::{self, Tag};
 use super::facts::Facts;
+use super::history::History;
+use crate::codec::{self, CodecError};
+use crate::model::Tenant;
 
 const VALID: &str = "packed by this process, or checked when it was read";
 

@@ -2,10 +2,10 @@
 
 use imbl::Vector;
 
+use super::digest::{self, Tag};
 use super::digest_map::{DigestMap, Digested};
-use crate::digest::{self, Tag};
-use crate::history::PrincipalNumber;
-use crate::request::Principal;
+use super::history::PrincipalNumber;
+use crate::model::Principal;
 
 impl Digested<Principal> for PrincipalNumber {
     fn digest(&self, principal: &Principal) -> u64 {

@@ -2,25 +2,18 @@
 
 use std::sync::Arc;
 
-use super::{Packed, State, Verdict};
-use crate::approval::RemovalApproval;
-use crate::capacity::overrun_refusal;
-use crate::class::ClassVersion;
-use crate::cluster::{Cluster, ClusterState, Drain};
-use crate::command::{FeatureLevel, Outcome};
-use crate::history::{KeptEvent, TenantEvent};
-use crate::id::{ClusterId, Incarnation, Name, Owner, Revision, ShardId, TenantId, VolumeUid};
-use crate::join::JoinToken;
-use crate::ledger::{Ledger, Refusal, Residents};
-use crate::migration::{CopyProgress, Migration, MoverSupport, QueuedMove};
-use crate::observed::{ClusterInfo, KnownDetails, TenantFacts, Trouble, TroubleKind};
-use crate::occupancy::{Place, Role, Share, place_in, places};
-use crate::policy::{MovePolicy, Policy};
-use crate::pool::{EgressPrice, Pool};
-use crate::request::{Principal, Retry};
-use crate::static_volumes::{self, StaticVolumes};
-use crate::tenant::{Tenant, TenantSpec};
-use crate::time::Timestamp;
+use super::store::is_serving;
+use super::{KeptEvent, Packed, State, Verdict};
+use crate::ledger::Ledger;
+use crate::model::approval::RemovalApproval;
+use crate::model::join::JoinToken;
+use crate::model::migration::{CopyProgress, Migration, MoverSupport, QueuedMove};
+use crate::model::static_volumes::StaticVolumes;
+use crate::model::{
+    ClassVersion, Cluster, ClusterId, ClusterInfo, ClusterState, Drain, EgressPrice, FeatureLevel, Incarnation, KnownDetails, Millis,
+    MovePolicy, Name, Outcome, Owner, Place, Policy, Pool, Principal, Retry, Revision, Role, Tenant, TenantEvent, TenantFacts, TenantId,
+    Timestamp, Trouble, TroubleKind, VolumeUid, place_in,
+};
 
 /// Queries about the log.
 impl State {
@@ -186,7 +179,7 @@ impl State {
     }
 
     /// How long a tenant's volumes are kept after its deletion.
-    pub(crate) fn retention(&self, tenant: &Tenant) -> crate::time::Millis {
+    pub(crate) fn retention(&self, tenant: &Tenant) -> Millis {
         self.class(tenant.spec.class.as_str(), &tenant.spec.version).map_or_else(Default::default, |class| class.retain)
     }
 
@@ -200,7 +193,7 @@ impl State {
     #[must_use]
     pub fn facts_in(&self, tenant: &Tenant, cluster: ClusterId) -> Option<&TenantFacts> {
         place_in(tenant, cluster).filter(|place| !place.is_old_copy())?;
-        if super::is_serving(tenant, cluster) {
+        if is_serving(tenant, cluster) {
             return self.facts_of(tenant.id);
         }
         self.migration_of(tenant.id).map(|migration| &migration.other_facts)
@@ -470,35 +463,5 @@ impl State {
     #[must_use]
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
-    }
-}
-
-impl Residents for State {
-    fn for_each_shard_of(&self, tenant: &Name, visit: &mut dyn FnMut(ClusterId, ShardId)) {
-        let places = self.tenant(tenant.as_str()).map(|tenant| places(&tenant)).unwrap_or_default();
-        for place in places.iter().filter(|place| place.share == Share::Full) {
-            visit(place.binding.cluster, place.binding.shard);
-        }
-    }
-
-    fn owner_of(&self, tenant: &Name) -> Option<Owner> {
-        self.tenant(tenant.as_str()).map(|tenant| tenant.spec.owner)
-    }
-
-    fn last_refusal(&self, spec: &TenantSpec, cluster: ClusterId) -> Option<Refusal> {
-        self.refusal_with_arrivals(spec, cluster, []).or_else(|| crate::group::refusal_beside_moves(self, spec, cluster))
-    }
-}
-
-impl State {
-    /// [`Residents::last_refusal`], if the tenants in `arrivals` enter the cluster first.
-    pub(crate) fn refusal_with_arrivals<'a>(
-        &self,
-        spec: &TenantSpec,
-        cluster: ClusterId,
-        arrivals: impl IntoIterator<Item = &'a TenantSpec>,
-    ) -> Option<Refusal> {
-        let refusal = crate::orphans::refusal(self, spec).or_else(|| overrun_refusal(self, spec, cluster));
-        refusal.or_else(|| static_volumes::refusal(self, spec, cluster, arrivals))
     }
 }

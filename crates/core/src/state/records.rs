@@ -4,31 +4,29 @@
 
 use std::sync::Arc;
 
-use super::AwaitedOrders;
+use super::digest::{self, Tag};
 use super::digest_map::{DigestMap, Digested};
-use crate::approval::RemovalApproval;
-use crate::capacity::{Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment};
-use crate::cluster::{ClusterEntry, Drain};
 use crate::codec::{self, CodecError};
-use crate::digest::{self, Tag};
-use crate::drain::DrainSettings;
-use crate::group::MoveGroup;
-use crate::id::{ClusterId, Incarnation, Name, Revision, TenantId};
-use crate::join::JoinToken;
-use crate::maintenance::{ClockLag, MaintenanceWindow};
-use crate::migration::{
-    ClaimedVolumes, CopyProgress, DataClaim, FailedStarts, Migration, MoverSupport, QueuedMove, Restarts, Sighting, StoredFindings,
+use crate::model::approval::RemovalApproval;
+use crate::model::capacity::{
+    Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
 };
-use crate::notice::ShortVolumes;
-use crate::observed::{ClusterInfo, KnownDetails, TenantFacts};
-use crate::orphans::Orphans;
-use crate::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
-use crate::policy::MovePolicy;
-use crate::pool::EgressPrice;
-use crate::rollout::{FailedVersion, Member, RolledOut, Rollout, UntriedVersion};
-use crate::secret::{PublicKey, TenantSecrets};
-use crate::shared_storage::{ClusterStorage, Reattachment, Vacated, Way};
-use crate::static_volumes::StaticVolumes;
+use crate::model::drain::DrainSettings;
+use crate::model::group::MoveGroup;
+use crate::model::join::JoinToken;
+use crate::model::maintenance::{ClockLag, MaintenanceWindow};
+use crate::model::migration::{CopyProgress, FailedStarts, Migration, MoverSupport, QueuedMove, Restarts, StoredFindings};
+use crate::model::notice::ShortVolumes;
+use crate::model::orphans::Orphans;
+use crate::model::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
+use crate::model::rollout::{FailedVersion, Member, RolledOut, Rollout, UntriedVersion};
+use crate::model::secret::{PublicKey, TenantSecrets};
+use crate::model::shared_storage::{ClusterStorage, Reattachment, Vacated, Way};
+use crate::model::static_volumes::StaticVolumes;
+use crate::model::{
+    AwaitedOrders, ClaimedVolumes, ClusterEntry, ClusterId, ClusterInfo, DataClaim, Drain, EgressPrice, Incarnation, KnownDetails,
+    MovePolicy, Name, Revision, Sighting, TenantFacts, TenantId,
+};
 
 macro_rules! records {
     ($($(#[$doc:meta])* $map:ident: $key:ty => $value:ty, tag $tag:literal, section $section:literal;)*) => {

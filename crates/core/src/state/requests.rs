@@ -7,14 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Done, Outcome, Rejection};
-use crate::digest::{self, Tag};
-use crate::history::PrincipalNumber;
-use crate::id::{ClusterId, Incarnation, RequestId, Revision, ShardId, TenantId};
-use crate::request::Retry;
-use crate::time::{Millis, Timestamp};
-
+use super::digest::{self, Tag};
+use super::history::PrincipalNumber;
 use super::sorted::Sorted;
+use crate::model::{ClusterId, Done, Incarnation, Millis, Outcome, Rejection, RequestId, Retry, Revision, ShardId, TenantId, Timestamp};
 
 /// The maximum number of ids that are dropped after a log entry, in addition to one id for each command in the entry. Without this limit,
 /// some entries would take long.

@@ -2,16 +2,9 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::State;
-use crate::cluster::Cluster;
-use crate::command::FeatureLevel;
-use crate::id::{ClusterId, Incarnation, Revision, TenantId};
-
-/// The incarnation in which the service waits for the list of all rented clusters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AwaitedOrders(pub(crate) Incarnation);
+use super::requests::Requests;
+use crate::model::{Cluster, ClusterId, FeatureLevel, Revision, TenantId};
 
 impl State {
     /// Whether the program that rents clusters has yet to report all of them since a restore. Clusters that were rented after the backup
@@ -68,6 +61,6 @@ impl State {
 impl State {
     /// Deliberate fault, which the simulator must find: forgets which requests were answered.
     pub fn forget_requests(&mut self) {
-        self.requests = super::Requests::default();
+        self.requests = Requests::default();
     }
 }

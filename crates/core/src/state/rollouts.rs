@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::State;
-use crate::id::{Name, TenantId};
-use crate::rollout::{FailedVersion, Member, RolledOut, Rollout};
+use crate::model::rollout::{FailedVersion, Member, RolledOut, Rollout};
+use crate::model::{Name, TenantId};
 
 impl State {
     /// Whether a tenant's class or version has changed, and its agent has not reported it as ready since. Its flag `running` is then about
@@ -48,7 +48,7 @@ impl State {
         self.records.rolled_out.iter().map(|(id, rolled)| (*id, &**rolled))
     }
 
-    /// The stored record of a failed version. [`crate::rollout::has_failed`] also considers the latest roll-out.
+    /// The stored record of a failed version. [`crate::rules::rollout::has_failed`] also considers the latest roll-out.
     pub(crate) fn failed_version(&self, class: &Name, version: &str) -> Option<&FailedVersion> {
         self.records.failed_versions.get(&(class.clone(), version.to_owned())).map(|failed| &**failed)
     }

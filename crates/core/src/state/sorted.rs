@@ -139,7 +139,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         Some(removed)
     }
 
-    pub(super) fn iter(&self) -> Iter<'_, K, V> {
+    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
         self.from::<K>(Bound::Unbounded)
     }
 

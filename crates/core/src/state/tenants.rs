@@ -9,24 +9,16 @@ use std::sync::Arc;
 use arrayvec::ArrayVec;
 use imbl::{OrdMap, OrdSet};
 
-use crate::history::History;
-use crate::id::{ClusterId, Name, Owner, TenantId};
-use crate::occupancy::{MAX_PLACES, Places, places};
-use crate::tenant::{Phase, Tenant};
-use crate::time::Timestamp;
-
-use super::by_hostname::{ByHostname, HostnameHash};
+use super::Packed;
+use super::by_hostname::{ByHostname, HostnameHash, OwnerNumber};
 use super::facts::Facts;
-use super::packed::Packed;
+use super::history::History;
 use super::sorted::Sorted;
+use crate::model::{ClusterId, MAX_PLACES, Name, Owner, Phase, Places, Tenant, TenantId, Timestamp, places};
 
 /// The order of waiting tenants: greater priority first, then arrival. When the leader places waiting tenants, it also prefers owners with
 /// few tenants. This preference is not part of the key, because it changes with every placement.
 pub(crate) type PendingKey = (Reverse<i32>, Timestamp, TenantId);
-
-/// The number of an owner. The index uses numbers instead of names, to need less memory. An owner may have different numbers on different
-/// replicas.
-pub(super) type OwnerNumber = u64;
 
 /// Counts of an owner that the ledger does not have.
 #[derive(Clone, Debug, PartialEq)]
@@ -97,7 +89,7 @@ impl Loaded {
         &self.named.name
     }
 
-    pub(super) fn owner(&self) -> &Owner {
+    pub(crate) fn owner(&self) -> &Owner {
         &self.named.owner
     }
 }

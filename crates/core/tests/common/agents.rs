@@ -1,10 +1,8 @@
 //! Functions that act as the agents of a moving tenant.
 
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{MoverState, Moving, ObservedMover, Round, Side, Stage};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::Millis;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{MoverState, Moving, ObservedMover, Round, Side, Stage};
+use roadstead_core::model::{Ask, Millis, ObservedPhase, ObservedTenant, Phase};
 
 use super::{Fleet, copy_report, report};
 

@@ -6,28 +6,22 @@ mod agents;
 use std::collections::BTreeMap;
 
 use roadstead_core::apply::{Applied, apply};
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::cluster::{Capacity, ClusterEntry, ClusterSpec, GrowthRoom, NodeSize};
-use roadstead_core::codec::{SnapshotReader, decode_batch, encode_batch, snapshot};
-use roadstead_core::command::{Batch, Command, Done, Envelope, FIRST_LEVEL, FeatureLevel, Outcome, Rejection, SUPPORTED_LEVEL};
+use roadstead_core::codec::{decode_batch, encode_batch};
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
-use roadstead_core::id::{Epoch, Name, Owner, RequestId, Revision, TenantId, VolumeUid};
-use roadstead_core::join::{Digest, TokenExchange, TokenUser};
-use roadstead_core::migration::{
+use roadstead_core::model::join::{Digest, TokenExchange, TokenUser};
+use roadstead_core::model::migration::{
     CopyProgress, CopyReport, Findings, FindingsReport, MoverSupport, ObservedFindings, ObservedMover, ObservedProgress, ProgressReport,
 };
-use roadstead_core::notice::{Notice, NoticeKind, NoticeReport, ShortVolumes};
-use roadstead_core::observed::{ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, NetworkPolicies, ObservedFacts, TroubleKind};
-use roadstead_core::policy::{MovePolicy, MovesAtOnce};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{
-    Ask, DetailsReport, EntryReport, GrowthReport, Observation, ObservedPhase, ObservedTenant, Principal, Report, Request, Retry,
+use roadstead_core::model::notice::{Notice, NoticeKind, NoticeReport, ShortVolumes};
+use roadstead_core::model::static_volumes::{StaticVolumes, VolumesReport};
+use roadstead_core::model::{
+    Ask, Batch, Bytes, Capacity, ClassVersion, ClusterDetails, ClusterEntry, ClusterInfo, ClusterSpec, Command, Desired, DetailsReport,
+    Done, Enforced, EntryReport, Envelope, Epoch, FIRST_LEVEL, FeatureLevel, Growth, GrowthGroup, GrowthReport, GrowthRoom, Millicores,
+    Millis, MovePolicy, MovesAtOnce, Name, NetworkPolicies, NodeSize, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Outcome,
+    Owner, Phase, PodSize, PoolKind, PoolPolicy, PoolSpec, Principal, Rejection, Report, Request, RequestId, Requests, Resources, Retry,
+    Revision, SUPPORTED_LEVEL, Tenant, TenantId, TenantSpec, Timestamp, TroubleKind, VolumeSpec, VolumeUid,
 };
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::state::State;
-use roadstead_core::static_volumes::{StaticVolumes, VolumesReport};
-use roadstead_core::tenant::{Desired, Phase, Tenant, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::state::{SnapshotReader, State, snapshot};
 
 pub use self::agents::*;
 
@@ -339,7 +333,7 @@ impl Fleet {
 
     /// Applies one command that the leader proposes without a request.
     pub fn command(&mut self, command: Command) -> Outcome {
-        let envelope = Envelope { principal: roadstead_core::decide::leader_principal(), retry: None, command };
+        let envelope = Envelope { principal: roadstead_core::model::leader_principal(), retry: None, command };
         self.entry(vec![envelope], false).outcomes.remove(0)
     }
 

@@ -1,13 +1,10 @@
 //! Adds the commands about rented capacity to a log. Requires level 10.
 
-use roadstead_core::capacity::{
+use roadstead_core::model::capacity::{
     CapacityAsk, CapacityCommand, Cloud, CloudQuota, ExpectedHour, Forecast, ForecastError, Margins, Model, Obstacle, OrderReport, Prices,
     Progress, Segment, SegmentForecast, WEEK_HOURS,
 };
-use roadstead_core::command::{Command, Outcome};
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolSpec};
-use roadstead_core::request::Ask;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Ask, Command, EgressPrice, Millis, Outcome, PoolKind, PoolSpec};
 
 use crate::common::*;
 

@@ -1,13 +1,10 @@
 //! The part of the golden log about the settings of drains, and about tenants that move together. Requires level 12.
 
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::drain::DrainOrder;
-use roadstead_core::group::GroupRequest;
-use roadstead_core::migration::{Control, MoveOptions, MoverSupport};
-use roadstead_core::request::Ask;
-use roadstead_core::shared_storage::Way;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::model::drain::DrainOrder;
+use roadstead_core::model::group::GroupRequest;
+use roadstead_core::model::migration::{Control, MoveOptions, MoverSupport};
+use roadstead_core::model::shared_storage::Way;
+use roadstead_core::model::{AffinityKind, AffinityTarget, AffinityTerm, Ask, Constraints, Millis, TenantSpec, TopologyKey};
 
 use crate::common::*;
 

@@ -1,8 +1,7 @@
 //! The part of the golden log about a tenant that moves on in its soak time. Requires level 12.
 
-use roadstead_core::migration::{Control, MoveOptions, MoverSupport, Stage};
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::migration::{Control, MoveOptions, MoverSupport, Stage};
+use roadstead_core::model::{Ask, ObservedPhase, TenantSpec};
 
 use crate::common::*;
 

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::request::Ask;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{AffinityKind, AffinityTarget, AffinityTerm, Ask, Constraints, TenantSpec, TopologyKey};
 
 use crate::common::*;
 

@@ -1,13 +1,10 @@
 //! The part of the golden log about plans. Requires level 10.
 
-use roadstead_core::command::Command;
-use roadstead_core::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
-use roadstead_core::migration::MoverSupport;
-use roadstead_core::plan::{Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, RunState, make};
-use roadstead_core::request::Ask;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::{Millis, Timestamp};
-use roadstead_core::window::Window;
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::model::maintenance::{ClockLag, EVERY_DAY, WeeklyTime, WindowSpec};
+use roadstead_core::model::migration::MoverSupport;
+use roadstead_core::model::plan::{PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, RunState};
+use roadstead_core::model::{Ask, Command, Millis, TenantSpec, Timestamp, Window};
 
 use crate::common::*;
 

@@ -1,11 +1,8 @@
 //! The part of the golden log about roll-outs.
 
-use roadstead_core::class::ClassVersion;
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::Ask;
-use roadstead_core::rollout::{ReadyReport, ReadyTenant, RolloutAsk, RolloutControl, RolloutOptions, RolloutState, select, select_undo};
-use roadstead_core::tenant::{Desired, TenantSpec};
+use roadstead_core::model::rollout::{ReadyReport, ReadyTenant, RolloutControl, RolloutOptions, RolloutState};
+use roadstead_core::model::{Ask, ClassVersion, Desired, FeatureLevel, RolloutAsk, TenantSpec, TroubleKind};
+use roadstead_core::rules::rollout::{select, select_undo};
 
 use crate::common::*;
 

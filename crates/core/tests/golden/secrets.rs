@@ -1,8 +1,8 @@
 //! Adds the commands about tenants' secrets to a log. Requires level 10.
 
-use roadstead_core::migration::{Control, MoveOptions};
-use roadstead_core::request::Ask;
-use roadstead_core::secret::{PublicKey, Resealed, Sealed, SecretCommand, SecretsReport};
+use roadstead_core::model::Ask;
+use roadstead_core::model::migration::{Control, MoveOptions};
+use roadstead_core::model::secret::{PublicKey, Resealed, Sealed, SecretCommand, SecretsReport};
 
 use crate::common::*;
 
@@ -26,7 +26,7 @@ pub(super) fn give_secrets(fleet: &mut Fleet) {
     }
     let version = fleet.state.revision();
     fleet.must(Ask::Secret(SecretCommand::Delete { tenant, name: name("old") }));
-    fleet.limit_moves(roadstead_core::policy::MovePolicy::DEFAULT.at_once);
+    fleet.limit_moves(roadstead_core::model::MovePolicy::DEFAULT.at_once);
     fleet.must(Ask::MoveTenant { name: name("secretive"), to: Some(name("keys-2")), options: MoveOptions::default() });
     fleet.must(report("keys-1", 1, vec![Resealed { tenant, name: name("smtp"), version, copy: sealed(2) }]));
     assert_eq!(fleet.state.secrets_of(tenant).map(|secrets| secrets.given[&name("smtp")].copies.len()), Some(2));

@@ -1,10 +1,8 @@
 //! The commands about shared storage, for the log of their feature level.
 
-use roadstead_core::migration::{Control, MoverSupport};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
-use roadstead_core::shared_storage::{Backing, DiskReach, ObservedVolumes, SharedStorage, StorageAsk, VolumeFacts, Way};
-use roadstead_core::tenant::Phase;
+use roadstead_core::model::migration::{Control, MoverSupport};
+use roadstead_core::model::shared_storage::{Backing, DiskReach, ObservedVolumes, SharedStorage, StorageAsk, VolumeFacts, Way};
+use roadstead_core::model::{Ask, MovesAtOnce, ObservedPhase, ObservedTenant, Phase};
 
 use crate::common::*;
 

@@ -1,13 +1,9 @@
 //! Tests of the limits of clusters and the quotas of owners.
 
 use crate::common::*;
-use roadstead_core::cluster::ClusterState;
-use roadstead_core::command::{Command, Done, Outcome, Rejection};
 use roadstead_core::decide::WhatIf;
-use roadstead_core::request::{Ask, ObservedPhase};
+use roadstead_core::model::{Ask, ClusterState, Command, Done, ObservedPhase, Outcome, Rejection, TenantSpec, Timestamp};
 use roadstead_core::schedule::describe_reason;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Timestamp;
 
 #[test]
 fn an_update_that_does_not_fit_changes_nothing_and_says_by_how_much() {

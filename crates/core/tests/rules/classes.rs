@@ -1,11 +1,7 @@
 //! Tests of class versions.
 
 use crate::common::*;
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::command::{Done, Rejection};
-use roadstead_core::request::Ask;
-use roadstead_core::resources::Bytes;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{Ask, Bytes, ClassVersion, Done, Rejection, TenantSpec, VolumeSpec};
 
 #[test]
 fn a_new_class_version_changes_no_tenant_and_a_version_in_use_cannot_be_deleted() {

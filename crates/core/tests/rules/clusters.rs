@@ -1,16 +1,11 @@
 //! Tests of reports about clusters, by agents and operators.
 
 use crate::common::*;
-use roadstead_core::cluster::{ClusterSpec, ClusterState};
-use roadstead_core::command::{Command, Done, FeatureLevel, Outcome, Rejection};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::VolumeUid;
-use roadstead_core::intent::for_cluster;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::{Ask, Report};
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{
+    Ask, ClusterSpec, ClusterState, Command, Constraints, Done, EventKind, FeatureLevel, Outcome, Phase, Rejection, Report, Timestamp,
+    TroubleKind, VolumeUid,
+};
+use roadstead_core::rules::intent::for_cluster;
 
 #[test]
 fn a_volume_keeps_its_first_uid_and_a_trouble_keeps_its_first_time() {

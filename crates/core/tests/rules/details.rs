@@ -1,10 +1,7 @@
 //! Tests of the details of a cluster that its agent reports.
 
 use crate::common::*;
-use roadstead_core::command::{Command, FeatureLevel, Rejection};
-use roadstead_core::observed::{Enforced, MAX_DETAILS, MAX_WHY_BYTES};
-use roadstead_core::request::Ask;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{Ask, Command, Enforced, FeatureLevel, MAX_DETAILS, MAX_WHY_BYTES, Rejection, Timestamp};
 
 /// A fleet at the feature level of cluster details.
 fn fleet(clusters: usize) -> Fleet {
@@ -53,8 +50,8 @@ fn details_of_a_copied_cluster_and_texts_that_are_too_long_are_rejected() {
     assert_eq!(refused(fleet.refused(Ask::ReportDetails(wrong.clone()))), "details.zones");
     wrong.details.zones.clear();
     wrong.uid = "a copy's".to_owned();
-    fleet.must(put_token("c0", roadstead_core::join::Digest([1; 32]), "uid-c0"));
-    fleet.must(exchange_token("c0", roadstead_core::join::Digest([1; 32]), "uid-c0", 1));
+    fleet.must(put_token("c0", roadstead_core::model::join::Digest([1; 32]), "uid-c0"));
+    fleet.must(exchange_token("c0", roadstead_core::model::join::Digest([1; 32]), "uid-c0", 1));
     assert_eq!(refused(fleet.refused(Ask::ReportDetails(wrong))), "uid");
     assert!(known(&fleet, "c0").is_some_and(|known| known.0 == Enforced::Yes));
 }

@@ -3,17 +3,14 @@
 use super::plan_fleet::{act, home_of, id_of, made, run_of};
 use super::renting_fleet::*;
 use crate::common::*;
-use roadstead_core::capacity::{Cloud, CloudQuota, Obstacle, OrderStage, Prices};
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::Command;
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
+use roadstead_core::decide::planning::Automatic;
 use roadstead_core::decide::{DrainForecast, forecast_drain};
-use roadstead_core::migration::Stage;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::plan::{Automatic, Halt, PlanCommand, PlanRequest, Purpose};
-use roadstead_core::request::Ask;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::model::capacity::{Cloud, CloudQuota, Obstacle, OrderStage, Prices};
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{Halt, PlanCommand, PlanRequest, Purpose};
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, ClusterSpec, Command, Constraints, Millis, TenantSpec, TopologyKey, TroubleKind,
+};
 
 fn drain(fleet: &mut Fleet, cluster: &str, stop: bool) {
     fleet.must(Ask::DrainCluster { name: name(cluster), stop });

@@ -2,16 +2,12 @@
 
 use super::plan_fleet::{fleet_with, id_of};
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, FeatureLevel, Rejection, SUPPORTED_LEVEL};
-use roadstead_core::constraint::Constraints;
 use roadstead_core::decide::{WorkingCopy, forecast_drain};
-use roadstead_core::id::{ClusterId, ShardId};
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
-use roadstead_core::tenant::{Phase, TenantSpec};
-use roadstead_core::time::Millis;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::{
+    Ask, ClusterId, ClusterSpec, Command, Constraints, FeatureLevel, Millis, MovesAtOnce, ObservedPhase, ObservedTenant, Phase, Rejection,
+    SUPPORTED_LEVEL, ShardId, TenantSpec,
+};
 
 /// Tenants `t0` to `t4` are in `c0`; `t4` may run nowhere else.
 fn fleet() -> Fleet {

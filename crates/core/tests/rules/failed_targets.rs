@@ -2,14 +2,11 @@
 
 use super::plan_fleet::*;
 use crate::common::*;
-use roadstead_core::command::Command;
-use roadstead_core::decide::{forecast_drain, is_migration_in_trouble, next_step};
-use roadstead_core::migration::{MoveOptions, Stage, Step, Waits};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::Millis;
+use roadstead_core::decide::forecast_drain;
+use roadstead_core::model::migration::{MoveOptions, Stage, Step};
+use roadstead_core::model::plan::{PlanCommand, PlanRequest, Purpose, RebalancerMode};
+use roadstead_core::model::{Ask, Command, Desired, Millis, ObservedPhase, ObservedTenant, TenantSpec, TroubleKind};
+use roadstead_core::rules::migration::{Waits, is_migration_in_trouble, next_step};
 
 fn move_to_c1(fleet: &mut Fleet, tenant: &str) {
     fleet.must(Ask::MoveTenant { name: name(tenant), to: Some(name("c1")), options: MoveOptions::default() });

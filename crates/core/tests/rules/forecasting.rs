@@ -4,17 +4,14 @@ use std::collections::VecDeque;
 
 use super::renting_fleet::*;
 use crate::common::*;
-use roadstead_core::capacity::{
+use roadstead_core::model::capacity::{
     CapacityAsk, Cloud, CloudQuota, ExpectedHour, Forecast, ForecastError, HISTORY_HOURS, Hour, LeadTime, MARGIN_PERMILLES, MARGIN_STEPS,
-    MAX_SEGMENTS, Margins, Model, OrderStage, Pattern, Prices, Segment, SegmentForecast, transient_permille,
+    MAX_SEGMENTS, Margins, Model, OrderStage, Prices, Segment, SegmentForecast,
 };
-use roadstead_core::class::ClassVersion;
-use roadstead_core::command::{Command, SUPPORTED_LEVEL};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::request::Ask;
-use roadstead_core::resources::{Millicores, Resources};
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::{
+    Ask, ClassVersion, Command, Constraints, Millicores, Millis, Resources, SUPPORTED_LEVEL, TenantSpec, Timestamp,
+};
+use roadstead_core::rules::capacity::{Pattern, transient_permille};
 
 const DAY: u64 = 24;
 const WEEK: u64 = 7 * DAY;

@@ -4,20 +4,18 @@ use super::moving_fleet::{OPTIONS, advance_to, observe};
 use super::plan_fleet::act;
 use super::renting_fleet::*;
 use crate::common::*;
-use roadstead_core::capacity::OrderStage::{Found, Lost, Ordered, Ready, Released};
-use roadstead_core::capacity::{
-    CapacityAsk, CapacityCommand, Cloud, Forecast, Margins, Month, OrderReport, Prices, Progress, SpendingLimit, bills, month_overrun,
-};
-use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::decide::WorkingCopy;
-use roadstead_core::id::Incarnation;
-use roadstead_core::migration::{Side, Stage};
-use roadstead_core::observed::ClusterInfo;
-use roadstead_core::plan::Automatic;
-use roadstead_core::pool::{EgressPrice, PoolSpec};
-use roadstead_core::request::{Ask, Observation, ObservedPhase};
-use roadstead_core::resources::{Millicores, Resources};
-use roadstead_core::time::Millis;
+use roadstead_core::decide::planning::Automatic;
+use roadstead_core::model::capacity::OrderStage::{Found, Lost, Ordered, Ready, Released};
+use roadstead_core::model::capacity::{
+    CapacityAsk, CapacityCommand, Cloud, Forecast, Margins, Month, OrderReport, Prices, Progress, SpendingLimit,
+};
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{
+    Ask, ClusterInfo, Command, EgressPrice, Incarnation, Millicores, Millis, Observation, ObservedPhase, Outcome, PoolSpec, Rejection,
+    Resources,
+};
+use roadstead_core::rules::capacity::{bills, month_overrun};
 
 fn report_orphans(fleet: &mut Fleet, orphans: u32) {
     let info = Some(ClusterInfo { orphans, ..ClusterInfo::default() });
@@ -44,7 +42,7 @@ fn a_quota_of_zero_ends_an_order_that_is_not_ready() {
     pass(&mut fleet, 1);
     assert_eq!(orders(&fleet), [("aws-1", Ordered, 1)]);
     fleet.must(provider_report("aws-1", Progress::Creating, 1));
-    fleet.must(put_cloud("aws", Some(Cloud { quota: roadstead_core::capacity::CloudQuota { clusters: 0, nodes: 0 }, ..cloud() })));
+    fleet.must(put_cloud("aws", Some(Cloud { quota: roadstead_core::model::capacity::CloudQuota { clusters: 0, nodes: 0 }, ..cloud() })));
     pass(&mut fleet, 1);
     assert_eq!(orders(&fleet), [("aws-1", Released, 1)]);
 }

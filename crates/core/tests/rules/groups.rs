@@ -2,21 +2,17 @@
 
 use super::plan_fleet::*;
 use crate::common::*;
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, Outcome, Rejection};
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::decide::{WorkingCopy, forecast_drain, next_step};
-use roadstead_core::group::GroupRequest;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::{Incarnation, ShardId};
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::decide::{WorkingCopy, forecast_drain};
 use roadstead_core::ledger::Residents;
-use roadstead_core::migration::{AbortCause, Control, MoveOptions, Stage, Waits, return_warnings};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::plan::{Limits, Order, Purpose, RunState, make};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::tenant::{Phase, TenantSpec};
+use roadstead_core::model::group::GroupRequest;
+use roadstead_core::model::migration::{AbortCause, Control, MoveOptions, Stage};
+use roadstead_core::model::plan::{Limits, Purpose, RunState};
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, ClassVersion, ClusterSpec, Command, Constraints, EventKind, Incarnation, MovesAtOnce,
+    ObservedPhase, Outcome, Phase, Rejection, ShardId, TenantSpec, TopologyKey, TroubleKind,
+};
+use roadstead_core::rules::migration::{Waits, next_step, return_warnings};
 
 /// `app` and `db` run in `c0`, and a term of `db` ties them together.
 pub(super) fn tied_by(target: AffinityTarget, topology: TopologyKey) -> Fleet {
@@ -343,7 +339,7 @@ fn a_failover_starts_the_members_of_a_group_in_one_cluster() {
     fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c0") });
     let plan = made(&fleet, Purpose::Failover { cluster: name("c0") });
     fleet.must(store(plan));
-    fleet.must(control("p", roadstead_core::plan::PlanControl::FailOver { accepts_loss: true }));
+    fleet.must(control("p", roadstead_core::model::plan::PlanControl::FailOver { accepts_loss: true }));
     act(&mut fleet);
     assert_eq!(states(&fleet, "p"), ["Done", "Done"]);
     assert_eq!(home_of(&fleet, "app"), home_of(&fleet, "db"));
@@ -392,7 +388,7 @@ fn a_member_that_does_not_start_takes_its_group_back() {
     carry(&mut fleet, "app", Stage::Soak);
     fleet.must(Ask::ControlMigration { name: name("app"), control: Control::EndSoak });
     assert_eq!(next_step(&fleet.state, &fleet.tenant("app"), fleet.time), Some(Err(Waits::Companion(name("db")))));
-    fleet.time = fleet.time.after(roadstead_core::time::Millis::from_secs(601));
+    fleet.time = fleet.time.after(roadstead_core::model::Millis::from_secs(601));
     act(&mut fleet);
     carry_both(&mut fleet, Stage::Soak);
     assert_eq!([home_of(&fleet, "app"), home_of(&fleet, "db")], ["c0"; 2]);

@@ -1,11 +1,9 @@
 //! Tests that nodes which may still be added to a cluster count as room, in addition to its existing nodes.
 
 use crate::common::*;
-use roadstead_core::cluster::{Capacity, ClusterState, MAX_NODE_SIZES, NodeSize};
-use roadstead_core::command::{Command, Done, FeatureLevel, Rejection};
-use roadstead_core::request::Ask;
-use roadstead_core::resources::{Bytes, Millicores, PodSize};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{
+    Ask, Bytes, Capacity, ClusterState, Command, Done, FeatureLevel, MAX_NODE_SIZES, Millicores, NodeSize, PodSize, Rejection, TenantSpec,
+};
 
 /// A fleet with one cluster. The cluster has one node of 200 millicores, and each tenant requests 100 millicores.
 fn fleet() -> Fleet {
@@ -84,8 +82,8 @@ fn growth_of_a_copied_cluster_and_too_many_sizes_are_rejected() {
     assert_eq!(refused(fleet.refused(Ask::ReportGrowth(wrong.clone()))), "growth.nodes");
     wrong.room.nodes.truncate(1);
     wrong.uid = "a copy's".to_owned();
-    fleet.must(put_token("c0", roadstead_core::join::Digest([1; 32]), "uid-c0"));
-    fleet.must(exchange_token("c0", roadstead_core::join::Digest([1; 32]), "uid-c0", 1));
+    fleet.must(put_token("c0", roadstead_core::model::join::Digest([1; 32]), "uid-c0"));
+    fleet.must(exchange_token("c0", roadstead_core::model::join::Digest([1; 32]), "uid-c0", 1));
     assert_eq!(refused(fleet.refused(Ask::ReportGrowth(wrong))), "uid");
 }
 

@@ -1,12 +1,10 @@
 //! Tests of the events in a tenant's history.
 
 use crate::common::*;
-use roadstead_core::command::{Command, FeatureLevel};
-use roadstead_core::history::{EventKind, MAX_RECURRING_EVENTS};
-use roadstead_core::observed::{ObservedFacts, Trouble, TroubleKind};
-use roadstead_core::request::{Ask, Observation};
-use roadstead_core::spec_change::SpecChange;
-use roadstead_core::tenant::{Desired, TenantSpec};
+use roadstead_core::model::{
+    Ask, Command, Desired, EventKind, FeatureLevel, MAX_RECURRING_EVENTS, Observation, ObservedFacts, SpecChange, TenantSpec, Trouble,
+    TroubleKind,
+};
 
 fn events(fleet: &Fleet) -> Vec<EventKind> {
     fleet.state.events_of(fleet.tenant("a").id).0.into_iter().map(|event| event.kind).collect()

@@ -1,13 +1,9 @@
 //! No migration deletes or forgets the last good copy of a tenant's data, and no migration waits for ever without copying.
 
-use roadstead_core::command::Command;
 use roadstead_core::decide::report_interval;
-use roadstead_core::id::Incarnation;
-use roadstead_core::migration::{Control, MoverState, Moving, ObservedMover, Side, Stage};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running, Stopped};
-use roadstead_core::request::{Ask, Observation, ObservedTenant};
-use roadstead_core::time::Millis;
+use roadstead_core::model::ObservedPhase::{Absent, HandedOver, Running, Stopped};
+use roadstead_core::model::migration::{Control, MoverState, Moving, ObservedMover, Side, Stage};
+use roadstead_core::model::{Ask, Command, Incarnation, Millis, Observation, ObservedFacts, ObservedTenant, TroubleKind};
 
 use super::moving_fleet::{OPTIONS, advance_to, at_stage, cluster_of, moving, report_after_restore, stage_after};
 use crate::common::*;

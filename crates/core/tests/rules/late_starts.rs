@@ -3,14 +3,10 @@
 use super::move_updates::update;
 use super::moving_fleet::*;
 use crate::common::*;
-use roadstead_core::class::ClassVersion;
-use roadstead_core::decide::{is_migration_in_trouble, next_step};
-use roadstead_core::migration::{Control, Side, Stage, Waits};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{Running, Stopped};
-use roadstead_core::request::{Ask, Observation};
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::Millis;
+use roadstead_core::model::ObservedPhase::{Running, Stopped};
+use roadstead_core::model::migration::{Control, Side, Stage};
+use roadstead_core::model::{Ask, ClassVersion, Desired, Millis, Observation, ObservedFacts, TenantSpec, TroubleKind};
+use roadstead_core::rules::migration::{Waits, is_migration_in_trouble, next_step};
 
 fn desire(fleet: &mut Fleet, desired: Desired) {
     fleet.must(update(TenantSpec { desired, ..fleet.tenant("a").spec }));
@@ -196,7 +192,7 @@ fn a_tenant_that_has_lost_a_volume_in_its_target_waits_for_a_revert_instead_of_r
 #[test]
 fn a_tenant_whose_pods_fail_soon_after_its_move_returns() {
     let after = |ready_for: u64, (kind, why): (TroubleKind, &str), meanwhile: fn(&mut Fleet)| {
-        let mut fleet = moving_fleet(roadstead_core::migration::MoveOptions::default());
+        let mut fleet = moving_fleet(roadstead_core::model::migration::MoveOptions::default());
         advance_to(&mut fleet, Stage::Soak);
         meanwhile(&mut fleet);
         pass(&mut fleet, ready_for);

@@ -1,12 +1,11 @@
 //! Tests of the phases of a tenant: it runs, is deleted, keeps its volumes for the retention time, and may be undeleted.
 
 use crate::common::*;
-use roadstead_core::command::{Command, Done, FeatureLevel, Rejection};
-use roadstead_core::intent::{Role, for_cluster};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::resources::{Bytes, Resources};
-use roadstead_core::tenant::{Desired, Phase, TenantSpec};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{
+    Ask, Bytes, Command, Desired, Done, FeatureLevel, ObservedPhase, ObservedTenant, Phase, Rejection, Report, Resources, Role, TenantSpec,
+    Timestamp,
+};
+use roadstead_core::rules::intent::for_cluster;
 
 #[test]
 fn a_tenant_runs_is_deleted_and_undeleted() {

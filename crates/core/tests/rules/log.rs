@@ -3,9 +3,8 @@
 use crate::common::*;
 use roadstead_core::apply::supported;
 use roadstead_core::codec::{decode_batch, encode_batch};
-use roadstead_core::command::{Batch, Command, Done, Envelope, FeatureLevel, Outcome, Rejection, SUPPORTED_LEVEL};
 use roadstead_core::decide::Decision;
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::{Batch, Command, Done, Envelope, FeatureLevel, Millis, Outcome, Rejection, SUPPORTED_LEVEL, Timestamp};
 
 #[test]
 fn a_snapshot_contains_the_whole_state() {
@@ -44,7 +43,7 @@ fn a_repeated_request_gets_the_first_answer_and_has_no_second_effect() {
     assert_eq!(fleet.batch(vec![request.clone()])[0], outcomes[0]);
     assert_eq!(fleet.state.tenant_count(), 1);
     let mut other = request.clone();
-    other.retry = Some(roadstead_core::request::Retry { fingerprint: 99, ..other.retry.expect("set") });
+    other.retry = Some(roadstead_core::model::Retry { fingerprint: 99, ..other.retry.expect("set") });
     assert_eq!(fleet.batch(vec![other])[0], Outcome::Rejected(Rejection::RequestIdReused));
     fleet.time = Timestamp(fleet.time.0 + 3_600_001);
     let mut old = fleet.request(place(spec("b")));

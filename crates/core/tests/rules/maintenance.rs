@@ -3,21 +3,16 @@
 use super::groups::{move_both, pair, tied_by};
 use super::plan_fleet::*;
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::Command;
-use roadstead_core::constraint::{AffinityTarget, TopologyKey};
-use roadstead_core::decide::{closed_windows_of_drain, forecast_drain, is_migration_in_trouble, next_step};
-use roadstead_core::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec, is_open, lag_to_record};
-use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
-use roadstead_core::plan::{
-    Limits, Order, Plan, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, RunState, conflicting_planned_moves, make_at,
-};
-use roadstead_core::planner::Goals;
-use roadstead_core::policy::MovePolicy;
-use roadstead_core::request::Ask;
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::{Millis, Timestamp};
-use roadstead_core::window::Window;
+use roadstead_core::decide::planning::{Order, make_at};
+use roadstead_core::decide::{closed_windows_of_drain, forecast_drain};
+use roadstead_core::model::goals::Goals;
+use roadstead_core::model::maintenance::{EVERY_DAY, WeeklyTime, WindowSpec};
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::plan::{Limits, Plan, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, RunState};
+use roadstead_core::model::{AffinityTarget, Ask, ClusterSpec, Command, Millis, MovePolicy, Phase, Timestamp, TopologyKey, Window};
+use roadstead_core::rules::maintenance::{is_open, lag_to_record};
+use roadstead_core::rules::migration::{Waits, is_migration_in_trouble, next_step};
+use roadstead_core::rules::plan::conflicting_planned_moves;
 
 const HOUR: u64 = 3_600_000;
 const SATURDAY: u8 = 1 << 5;
@@ -171,7 +166,7 @@ fn a_waiting_move_says_when_its_windows_open_or_that_they_never_do() {
 #[test]
 fn an_automatic_plan_waits_for_windows_unless_they_are_never_open_together() {
     let mut fleet = fleet_with_nights();
-    set_rebalancer(&mut fleet, roadstead_core::plan::RebalancerMode::Apply);
+    set_rebalancer(&mut fleet, roadstead_core::model::plan::RebalancerMode::Apply);
     let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1")]));
     fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));
     act(&mut fleet);
@@ -414,8 +409,8 @@ fn tenants_that_stay_in_their_common_region_move_in_their_own_windows() {
 fn an_automatic_move_that_waits_for_a_window_gives_its_turn_to_operators_only() {
     let mut fleet = fleet_with(&[("a", "c0"), ("b", "c0"), ("urgent", "c2")]);
     declare(&mut fleet, WindowSpec { tenants: [name("a")].into(), ..daily("nights", (2, 4)) });
-    fleet.limit_moves(roadstead_core::policy::MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
-    set_rebalancer(&mut fleet, roadstead_core::plan::RebalancerMode::Apply);
+    fleet.limit_moves(roadstead_core::model::MovesAtOnce { fleet: 1, ..UNLIMITED_MOVES });
+    set_rebalancer(&mut fleet, roadstead_core::model::plan::RebalancerMode::Apply);
     let plan = Box::new(plan_of(&fleet, "auto", &[("a", "c1"), ("b", "c1")]));
     fleet.time = Timestamp(3 * HOUR);
     fleet.command(Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true })));

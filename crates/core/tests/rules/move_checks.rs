@@ -1,13 +1,10 @@
 //! Tests of the agents' checks before a copy, and of the prediction of how long a move stops a tenant.
 
-use roadstead_core::command::{Command, Outcome, Rejection};
 use roadstead_core::decide::{forecast_drain, forecast_move};
-use roadstead_core::history::EventKind;
-use roadstead_core::migration::{AbortCause, MoveCheck, MoveOptions, Side, Stage, Step, predicted_restart};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{Absent, Receiving, Running};
-use roadstead_core::request::{Ask, Observation};
-use roadstead_core::time::Millis;
+use roadstead_core::model::ObservedPhase::{Absent, Receiving, Running};
+use roadstead_core::model::migration::{AbortCause, MoveCheck, MoveOptions, Side, Stage, Step};
+use roadstead_core::model::{Ask, Command, EventKind, Millis, Observation, ObservedFacts, Outcome, Rejection, TroubleKind};
+use roadstead_core::rules::migration::predicted_restart;
 
 use super::moving_fleet::{OPTIONS, advance_to, moving, moving_fleet, observe, report_checked_mover, report_mover};
 use crate::common::*;

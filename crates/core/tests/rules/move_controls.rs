@@ -1,15 +1,9 @@
 //! What operators can and cannot change while a tenant moves.
 
-use roadstead_core::command::Command;
-use roadstead_core::constraint::Constraints;
-use roadstead_core::decide::next_step;
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{Control, MoveOptions, MoverState, ObservedMover, Side, Stage, Waits};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{Running, Stopped};
-use roadstead_core::request::{Ask, Observation};
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::window::Window;
+use roadstead_core::model::ObservedPhase::{Running, Stopped};
+use roadstead_core::model::migration::{Control, MoveOptions, MoverState, ObservedMover, Side, Stage};
+use roadstead_core::model::{Ask, Command, Constraints, Observation, ObservedFacts, Role, TenantSpec, TroubleKind, Window};
+use roadstead_core::rules::migration::{Waits, next_step};
 
 use super::moving_fleet::*;
 use crate::common::*;
@@ -148,10 +142,10 @@ fn the_service_avoids_the_target_in_which_a_tenant_did_not_become_ready() {
     assert_eq!(stage_after(&mut fleet, 601), Stage::Quiesce);
     advance_to(&mut fleet, Stage::Soak);
     assert_eq!(stage_after(&mut fleet, 1000), Stage::Cleanup);
-    observe(&mut fleet, Side::Source, roadstead_core::request::ObservedPhase::Absent);
+    observe(&mut fleet, Side::Source, roadstead_core::model::ObservedPhase::Absent);
     fleet.settle();
     let move_to = |to: Option<&str>| Ask::MoveTenant { name: name("a"), to: to.map(name), options: OPTIONS };
-    assert!(matches!(fleet.refused(move_to(None)), roadstead_core::command::Rejection::Unplaceable { .. }));
+    assert!(matches!(fleet.refused(move_to(None)), roadstead_core::model::Rejection::Unplaceable { .. }));
     fleet.must(move_to(Some("c1")));
 }
 

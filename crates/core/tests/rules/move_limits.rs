@@ -1,11 +1,9 @@
 //! Tests of the time limits of a migration: a stop may use its allowed time but no more, and every migration ends.
 
 use crate::common::round;
-use roadstead_core::command::Command;
-use roadstead_core::migration::{AbortCause, Control, MoveCheck, Side, Stage};
-use roadstead_core::request::ObservedPhase::{Absent, Stopped};
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::Millis;
+use roadstead_core::model::ObservedPhase::{Absent, Stopped};
+use roadstead_core::model::migration::{AbortCause, Control, MoveCheck, Side, Stage};
+use roadstead_core::model::{Command, Millis, Phase};
 
 use super::moving_fleet::*;
 

@@ -1,18 +1,17 @@
 //! After a restore, a tenant runs exactly once, in the cluster that has its latest data.
 
-use roadstead_core::command::Command;
-use roadstead_core::id::{Epoch, Incarnation, VolumeUid};
-use roadstead_core::intent::{ClusterIntent, Role, for_cluster};
-use roadstead_core::migration::{Control, Moving, Side, Stage};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::reconcile::{
-    Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, UNFINISHED_COPY, VolumeSeen,
-    observed_phase, reconcile, recorded_by_claim,
+use roadstead_core::model::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
+use roadstead_core::model::intent::ClusterIntent;
+use roadstead_core::model::migration::{Control, Moving, Side, Stage};
+use roadstead_core::model::{
+    Ask, Command, Epoch, Incarnation, Millis, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Phase, Report, Role, Timestamp,
+    TroubleKind, UNFINISHED_COPY, VolumeUid,
 };
-use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
-use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::reconcile::{
+    Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, ORPHAN_IN_TARGET, TenantSeen, VolumeSeen, observed_phase, reconcile,
+    recorded_by_claim,
+};
+use roadstead_core::rules::intent::for_cluster;
 
 use super::moving_fleet::*;
 use crate::common::*;

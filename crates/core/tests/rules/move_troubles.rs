@@ -1,18 +1,15 @@
 //! A lasting trouble ends a stop at once, never begins one, and is named once. The differences of a copy outlast its migration.
 
-use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
-use roadstead_core::decide::is_migration_in_trouble;
-use roadstead_core::history::EventKind;
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{
+use roadstead_core::model::ObservedPhase::{Absent, HandedOver, Running};
+use roadstead_core::model::migration::{
     AbortCause, Control, Findings, MAX_DIFFERENCES, MoveCheck, MoveOptions, ObservedMover, Outlook, Side, Stage, Step, bounded_differences,
-    differences, shown_trouble, troubles,
 };
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running};
-use roadstead_core::request::{Ask, Observation};
-use roadstead_core::rollout::{RolloutAsk, RolloutOptions, select};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::rollout::RolloutOptions;
+use roadstead_core::model::{
+    Ask, Command, EventKind, FeatureLevel, Observation, ObservedFacts, Outcome, Rejection, Role, RolloutAsk, TenantSpec, TroubleKind,
+};
+use roadstead_core::rules::migration::{differences, is_migration_in_trouble, shown_trouble, troubles};
+use roadstead_core::rules::rollout::select;
 
 use super::moving_fleet::*;
 use crate::common::*;

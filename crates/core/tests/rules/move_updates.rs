@@ -1,16 +1,12 @@
 //! Changes of a tenant's class version, volumes and requests while it moves.
 
-use roadstead_core::class::VolumeSpec;
-use roadstead_core::command::{Command, FeatureLevel, Rejection};
-use roadstead_core::id::Incarnation;
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{Control, Side, Stage};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::Ask;
-use roadstead_core::request::ObservedPhase::{Receiving, Running};
-use roadstead_core::resources::Bytes;
-use roadstead_core::rollout::{RolloutAsk, RolloutOptions, select};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::ObservedPhase::{Receiving, Running};
+use roadstead_core::model::migration::{Control, Side, Stage};
+use roadstead_core::model::rollout::RolloutOptions;
+use roadstead_core::model::{
+    Ask, Bytes, Command, FeatureLevel, Incarnation, Rejection, Role, RolloutAsk, TenantSpec, TroubleKind, VolumeSpec,
+};
+use roadstead_core::rules::rollout::select;
 
 use super::moving_fleet::*;
 use crate::common::*;

@@ -4,17 +4,13 @@ mod forwarding;
 
 use super::moving_fleet::*;
 use crate::common::*;
-use roadstead_core::command::{Command, Outcome, Rejection};
-use roadstead_core::decide::next_step;
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{Control, MoveOptions, MoverSupport, Side, Stage, Step, Waits};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::policy::{IfTooLong, MovePolicy};
-use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Running, Stopped};
-use roadstead_core::request::{Ask, Observation, ObservedTenant};
-use roadstead_core::tenant::{Desired, Phase, TenantSpec};
-use roadstead_core::time::Millis;
-use roadstead_core::window::Window;
+use roadstead_core::model::ObservedPhase::{Absent, HandedOver, Running, Stopped};
+use roadstead_core::model::migration::{Control, MoveOptions, MoverSupport, Side, Stage, Step};
+use roadstead_core::model::{
+    Ask, Command, Desired, IfTooLong, Millis, MovePolicy, Observation, ObservedFacts, ObservedTenant, Outcome, Phase, Rejection, Role,
+    TenantSpec, TroubleKind, Window,
+};
+use roadstead_core::rules::migration::{Waits, next_step};
 
 #[test]
 fn a_failed_quiesce_step_rolls_the_migration_back() {

@@ -1,18 +1,15 @@
 //! A fleet in which tenant `a` moves, and functions that send the reports of its two agents.
 
 use crate::common::*;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::Epoch;
-use roadstead_core::intent::{Role, TenantIntent, for_cluster};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{
+use roadstead_core::model::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{
     AbortCause, Control, MoveCheck, MoveOptions, MoverState, MoverSupport, Moving, ObservedMover, Round, Side, Stage,
 };
-use roadstead_core::notice::NoticeKind;
-use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::Millis;
+use roadstead_core::model::notice::NoticeKind;
+use roadstead_core::model::{Ask, Epoch, EventKind, Millis, ObservedPhase, ObservedTenant, Phase, Report, Role};
+use roadstead_core::rules::intent::for_cluster;
 
 pub(super) const OPTIONS: MoveOptions =
     MoveOptions { max_stop: Some(Millis(1000)), hold: false, soak: Millis(60_000), window: None, accepts_loss: false, leave: Vec::new() };

@@ -1,15 +1,9 @@
 //! Tests that notices of agents become events, and that a volume's requested size can be lowered again if the volume has not grown.
 
 use crate::common::*;
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::command::Rejection;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::Epoch;
-use roadstead_core::notice::NoticeKind::{self, QuiesceFailed, Repaired};
-use roadstead_core::request::Ask;
-use roadstead_core::resources::Bytes;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::model::notice::NoticeKind;
+use roadstead_core::model::notice::NoticeKind::{QuiesceFailed, Repaired};
+use roadstead_core::model::{Ask, Bytes, ClassVersion, Epoch, EventKind, Millis, Rejection, TenantSpec, VolumeSpec};
 
 fn sized(bytes: u64) -> Box<TenantSpec> {
     Box::new(TenantSpec { version: "2".to_owned(), volumes: vec![(name("data"), Bytes(bytes))], ..spec("a") })

@@ -4,17 +4,15 @@ mod detached;
 mod failures;
 mod random;
 
-use roadstead_core::command::{Command, FeatureLevel, Rejection};
 use roadstead_core::decide::{WorkingCopy, forecast_drain};
-use roadstead_core::id::VolumeUid;
-use roadstead_core::intent::{Role, TenantIntent, for_cluster};
-use roadstead_core::migration::{Control, MAX_OLD_COPIES, MoveOptions, Stage};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::ObservedPhase::{Absent, Running, Stopped};
-use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant};
-use roadstead_core::tenant::{Desired, Phase, TenantSpec};
-use roadstead_core::time::Millis;
+use roadstead_core::model::ObservedPhase::{Absent, Running, Stopped};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::{
+    Ask, Command, Desired, FeatureLevel, MAX_OLD_COPIES, Millis, MovesAtOnce, Observation, ObservedFacts, ObservedPhase, ObservedTenant,
+    Phase, Rejection, Role, TenantSpec, TroubleKind, VolumeUid,
+};
+use roadstead_core::rules::intent::for_cluster;
 
 use super::move_updates::{new_version, update};
 use super::moving_fleet::{control, moving};
@@ -230,7 +228,7 @@ fn no_tenant_moves_into_a_copy_that_is_damaged_or_being_deleted() {
     let in_flight = deleted.proposed(move_to("c0", 10));
     deleted.time = deleted.time.after(Millis::from_secs(FIRST_SOAK));
     deleted.advance();
-    assert_eq!(deleted.entry(vec![in_flight], true).outcomes, [roadstead_core::command::Outcome::Rejected(Rejection::Stale)]);
+    assert_eq!(deleted.entry(vec![in_flight], true).outcomes, [roadstead_core::model::Outcome::Rejected(Rejection::Stale)]);
     assert!(refusal(&mut deleted, move_to("c0", 10)).contains("its old copy in c0 is being deleted"));
     report_in(&mut deleted, "c0", Absent);
     move_on(&mut deleted, "c0", 10, Stage::Reserve);
@@ -334,7 +332,7 @@ fn a_drain_moves_a_tenant_in_its_soak_time_but_not_for_an_old_copy() {
 #[test]
 fn a_plan_moves_a_tenant_in_its_soak_time() {
     let mut fleet = soaking();
-    let plan = plan_fleet::made(&fleet, roadstead_core::plan::Purpose::Drain { cluster: name("c1") });
+    let plan = plan_fleet::made(&fleet, roadstead_core::model::plan::Purpose::Drain { cluster: name("c1") });
     plan_fleet::apply(&mut fleet, plan);
     carry(&mut fleet, "a", Stage::Soak);
     assert_eq!(plan_fleet::states(&fleet, "p"), ["Done"]);

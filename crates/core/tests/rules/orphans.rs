@@ -2,10 +2,8 @@
 
 use super::restore_fleet::{report_rest, restore};
 use crate::common::*;
-use roadstead_core::id::TenantId;
-use roadstead_core::observed::ClusterInfo;
-use roadstead_core::orphans::OrphansReport;
-use roadstead_core::request::{Ask, Observation};
+use roadstead_core::model::orphans::OrphansReport;
+use roadstead_core::model::{Ask, ClusterInfo, Observation, TenantId};
 use roadstead_core::schedule::describe_reason;
 
 fn report_orphans(fleet: &mut Fleet, orphans: &[(&str, TenantId)]) {

@@ -3,11 +3,8 @@
 use super::moving_fleet::{at_stage, control, moving, report_mover};
 use super::plan_fleet::fleet_with;
 use crate::common::*;
-use roadstead_core::command::{Command, Outcome, Rejection};
-use roadstead_core::migration::{Control, MoveOptions, Side, Stage};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::Ask;
-use roadstead_core::time::Millis;
+use roadstead_core::model::migration::{Control, MoveOptions, Side, Stage};
+use roadstead_core::model::{Ask, Command, Millis, MovesAtOnce, Outcome, Rejection};
 
 /// Lets the leader decide its next steps, applies an operator's order first, and returns the outcomes of the steps of moves.
 fn overtake(fleet: &mut Fleet, order: Ask) -> Vec<Outcome> {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use roadstead_core::command::{Command, Done, Outcome, Rejection, SUPPORTED_LEVEL};
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::hostnames::duplicates;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::schedule::{Verdict, describe_refusal, explain, name_refusing_rules};
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, Command, Constraints, Done, ObservedPhase, Outcome, Rejection, SUPPORTED_LEVEL,
+    TenantSpec, TopologyKey,
+};
+use roadstead_core::rules::hostnames::duplicates;
+use roadstead_core::rules::name_refusing_rules;
+use roadstead_core::schedule::{Verdict, describe_refusal, explain};
 
 use crate::common::{Fleet, copy_of, name, owner, place, spec};
 

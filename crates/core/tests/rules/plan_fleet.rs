@@ -2,15 +2,12 @@
 
 use crate::common::*;
 use roadstead_core::decide::explain_moves;
-use roadstead_core::id::ClusterId;
-use roadstead_core::migration::Stage;
-use roadstead_core::observed::ClusterInfo;
-use roadstead_core::plan::{
-    Limits, Move, MoveState, Order, Outlook, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, RebalancerMode, Run, make,
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{
+    Limits, Move, MoveState, Outlook, Plan, PlanControl, PlanPolicy, PlanRequest, Purpose, RebalancerMode, Run,
 };
-use roadstead_core::request::{Ask, Observation, ObservedPhase};
-use roadstead_core::tenant::Phase;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Ask, ClusterId, ClusterInfo, Millis, Observation, ObservedPhase, Phase};
 
 /// The soak time of the plans that [`plan_of`] makes.
 pub(super) const SOAK: Millis = Millis::from_secs(3600);

@@ -2,22 +2,16 @@
 
 use super::plan_fleet::*;
 use crate::common::*;
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::Command;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::ShardId;
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::plan::{
-    Automatic, Halt, LeftByFailover, Limits, Order, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode,
-    RunState, explain_upgrade, left_by_failover, make,
+use roadstead_core::decide::planning::{Automatic, Order, make};
+use roadstead_core::model::goals::Goals;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::plan::{
+    Halt, Limits, PlanCommand, PlanControl, PlanPolicy, PlanRequest, Purpose, Rebalancer, RebalancerMode, RunState,
 };
-use roadstead_core::planner::Goals;
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{
+    Ask, ClassVersion, ClusterSpec, Command, EventKind, Millis, MovesAtOnce, ObservedPhase, ShardId, TenantSpec, TroubleKind,
+};
+use roadstead_core::rules::plan::{LeftByFailover, explain_upgrade, left_by_failover};
 
 const HOUR: Millis = Millis::from_secs(3600);
 
@@ -107,7 +101,7 @@ fn an_upgrade_moves_no_tenant_to_a_cluster_that_has_lost_the_version() {
 
 #[test]
 fn an_upgrade_goes_on_only_while_its_canary_runs_in_the_target() {
-    use roadstead_core::observed::TroubleKind;
+    use roadstead_core::model::TroubleKind;
     let mut moved = emptying_for_an_upgrade();
     let canary = moved.moving().remove(0);
     carry(&mut moved, &canary, Stage::Soak);
@@ -173,7 +167,7 @@ fn copies_that_lose_their_canary_stop_their_tenants_one_at_a_time() {
         carry(&mut fleet, tenant, Stage::Quiesce);
         assert_eq!(stage_of(&fleet, tenant), Some(Stage::PreCopy));
     }
-    let spec = Box::new(TenantSpec { desired: roadstead_core::tenant::Desired::Hibernated, ..spec("a") });
+    let spec = Box::new(TenantSpec { desired: roadstead_core::model::Desired::Hibernated, ..spec("a") });
     fleet.must(Ask::UpdateTenant { spec, expected: None });
     act(&mut fleet);
     assert_eq!(["b", "c"].map(|tenant| stage_of(&fleet, tenant)), [Some(Stage::Quiesce), Some(Stage::PreCopy)]);
@@ -190,14 +184,14 @@ fn no_other_tenant_is_stopped_in_the_first_minute_of_a_canary() {
         super::renting_fleet::pass(&mut fleet, seconds);
         carry(&mut fleet, "b", Stage::Quiesce);
         assert_eq!(stage_of(&fleet, "b"), Some(stage));
-        assert!(!roadstead_core::decide::is_migration_in_trouble(&fleet.state, &fleet.tenant("b"), fleet.time));
+        assert!(!roadstead_core::rules::migration::is_migration_in_trouble(&fleet.state, &fleet.tenant("b"), fleet.time));
     }
 }
 
 #[test]
 fn after_a_hibernated_canary_one_running_tenant_tries_the_target() {
     let mut fleet = after_canary();
-    let spec = Box::new(TenantSpec { desired: roadstead_core::tenant::Desired::Hibernated, ..spec("a") });
+    let spec = Box::new(TenantSpec { desired: roadstead_core::model::Desired::Hibernated, ..spec("a") });
     fleet.must(Ask::UpdateTenant { spec, expected: None });
     act(&mut fleet);
     assert_eq!(states(&fleet, "p"), ["Done", "Moving", "Waiting"]);

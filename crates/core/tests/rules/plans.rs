@@ -2,20 +2,15 @@
 
 use super::plan_fleet::*;
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, TopologyKey};
-use roadstead_core::decide::{WorkingCopy, forecast_move, next_step, plans_before_drain};
-use roadstead_core::history::EventKind;
-use roadstead_core::id::Incarnation;
-use roadstead_core::migration::{Control, MoveOptions, Stage, Waits};
-use roadstead_core::plan::{Halt, Limits, MAX_PLANS, Order, Plan, PlanControl, PlanPolicy, Purpose, RunState, make};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::pool::EgressPrice;
-use roadstead_core::request::Ask;
-use roadstead_core::resources::Bytes;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::decide::planning::{Order, make};
+use roadstead_core::decide::{WorkingCopy, forecast_move, plans_before_drain};
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::plan::{Halt, Limits, MAX_PLANS, Plan, PlanControl, PlanPolicy, Purpose, RunState};
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, Bytes, ClusterSpec, Command, Constraints, EgressPrice, EventKind, FeatureLevel,
+    Incarnation, Millis, MovesAtOnce, Outcome, Rejection, TenantSpec, TopologyKey,
+};
+use roadstead_core::rules::migration::{Waits, next_step};
 
 const DAY: Millis = Millis::from_secs(24 * 3600);
 

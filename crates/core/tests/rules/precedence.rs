@@ -2,19 +2,12 @@
 
 use super::plan_fleet::*;
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, Outcome};
 use roadstead_core::decide::forecast_drain;
-use roadstead_core::drain::DrainOrder;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::Incarnation;
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::plan::{
-    Halt, Plan, PlanCommand, PlanControl, PlanRequest, Purpose, RebalancerMode, RunState, explain_upgrade, remaining,
-};
-use roadstead_core::policy::MovesAtOnce;
-use roadstead_core::request::Ask;
-use roadstead_core::time::Millis;
+use roadstead_core::model::drain::DrainOrder;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::plan::{Halt, Plan, PlanCommand, PlanControl, PlanRequest, Purpose, RebalancerMode, RunState};
+use roadstead_core::model::{Ask, ClusterSpec, Command, EventKind, Incarnation, Millis, MovesAtOnce, Outcome};
+use roadstead_core::rules::plan::{explain_upgrade, remaining};
 
 fn drain_plan(fleet: &Fleet, plan: &str, cluster: &str) -> Plan {
     Plan { name: name(plan), ..made(fleet, Purpose::Drain { cluster: name(cluster) }) }
@@ -82,7 +75,7 @@ fn a_plan_does_not_wait_for_the_next_search_of_a_drain_that_has_found_no_room() 
     fleet.must(drain("c0"));
     (0..6).for_each(|_| act(&mut fleet));
     fleet.release("t0");
-    fleet.observe("t0", roadstead_core::request::ObservedPhase::Stopped);
+    fleet.observe("t0", roadstead_core::model::ObservedPhase::Stopped);
     let plan = plan_of(&fleet, "p", &[("a", "c1")]);
     apply(&mut fleet, plan);
     assert_eq!(states(&fleet, "p"), ["Moving"]);

@@ -1,14 +1,9 @@
 //! Only some tenants move at once; the others wait in a queue.
 
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::Rejection;
 use roadstead_core::decide::{LimitReached, QueueReport, QueuedBecause, WorkingCopy};
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::policy::{MoveBandwidth, MovePolicy, MovesAtOnce};
-use roadstead_core::request::Ask;
-use roadstead_core::time::Millis;
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::{Ask, ClusterSpec, Millis, MoveBandwidth, MovePolicy, MovesAtOnce, Rejection, TroubleKind};
 
 /// Clusters `c0` to `c2` with movers. Tenants `t0` to `t5` are in `c0`, three in each of its shards.
 fn fleet(at_once: MovesAtOnce) -> Fleet {
@@ -16,7 +11,7 @@ fn fleet(at_once: MovesAtOnce) -> Fleet {
     fleet.add_cluster(ClusterSpec { region: "us-1".to_owned(), ..cluster("c2", 10) }, 1000);
     fleet.support_moves();
     for number in 0..6u16 {
-        let shard = Some(roadstead_core::id::ShardId(number % 2));
+        let shard = Some(roadstead_core::model::ShardId(number % 2));
         fleet.must(Ask::AdoptTenant { spec: Box::new(spec(&format!("t{number}"))), cluster: name("c0"), shard });
     }
     fleet.limit_moves(at_once);

@@ -1,11 +1,8 @@
 //! Tenants leave clusters that are above their high-water mark.
 
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::Done;
 use roadstead_core::decide::{PlannedMove, plan_rebalance};
-use roadstead_core::pool::PoolSpec;
-use roadstead_core::request::Ask;
+use roadstead_core::model::{Ask, ClusterSpec, Done, PoolSpec};
 
 /// `c0` has 6 tenants and a high-water mark of 3; `c1` and `c2` have 1 and 0 tenants, and a mark of 2.
 fn fleet() -> Fleet {

@@ -1,14 +1,11 @@
 //! Tests of removals that an agent holds back until an operator approves them.
 
 use crate::common::*;
-use roadstead_core::approval::APPROVAL_LIFETIME;
-use roadstead_core::command::{Command, FeatureLevel, Rejection, SUPPORTED_LEVEL};
-use roadstead_core::history::EventKind;
-use roadstead_core::id::Incarnation;
-use roadstead_core::intent::for_cluster;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::time::Millis;
+use roadstead_core::model::approval::APPROVAL_LIFETIME;
+use roadstead_core::model::{
+    Ask, Command, EventKind, FeatureLevel, Incarnation, Millis, ObservedPhase, Rejection, SUPPORTED_LEVEL, TroubleKind,
+};
+use roadstead_core::rules::intent::for_cluster;
 
 /// A fleet with the tenants `a` to `h` in one cluster. All tenants should be removed, and the agent holds back the last six removals.
 fn held_back_fleet() -> Fleet {

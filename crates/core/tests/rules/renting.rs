@@ -2,14 +2,11 @@
 
 use super::renting_fleet::*;
 use crate::common::*;
-use roadstead_core::capacity::OrderStage::{Ordered, Ready, Released};
-use roadstead_core::capacity::{CapacityCommand, Cloud, CloudQuota, Month, Obstacle, Prices, Progress, SpendingLimit, bills};
-use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
-use roadstead_core::constraint::Constraints;
 use roadstead_core::decide::WorkingCopy;
-use roadstead_core::request::Ask;
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::capacity::OrderStage::{Ordered, Ready, Released};
+use roadstead_core::model::capacity::{CapacityCommand, Cloud, CloudQuota, Month, Obstacle, Prices, Progress, SpendingLimit};
+use roadstead_core::model::{Ask, Command, Constraints, FeatureLevel, Millis, Outcome, Rejection, TenantSpec, Timestamp};
+use roadstead_core::rules::capacity::bills;
 
 fn priced(node_hour: u64, cluster_hour: u64) -> Cloud {
     Cloud { prices: Prices { node_hour, cluster_hour, ..cloud().prices }, ..cloud() }
@@ -86,7 +83,7 @@ fn nothing_is_bought_for_a_tenant_that_the_pool_would_refuse() {
 fn tenants_that_are_larger_than_any_rented_cluster_do_not_hide_the_tenants_behind_them() {
     let mut fleet = full_fleet(cloud());
     for number in 0..500 {
-        let volumes = vec![(name("data"), roadstead_core::resources::Bytes(10_001))];
+        let volumes = vec![(name("data"), roadstead_core::model::Bytes(10_001))];
         fleet.must(place(TenantSpec { volumes, priority: 9, ..spec(&format!("huge-{number}")) }));
     }
     arrive(&mut fleet, "t", 1);
@@ -197,7 +194,7 @@ fn lead_times_are_learnt_from_orders() {
 #[test]
 fn a_client_that_does_not_know_cloud_settings_keeps_them() {
     let mut fleet = full_fleet(cloud());
-    fleet.must(Ask::PutPool { spec: roadstead_core::pool::PoolSpec { order: 20, ..burst("aws") }, expected: None });
+    fleet.must(Ask::PutPool { spec: roadstead_core::model::PoolSpec { order: 20, ..burst("aws") }, expected: None });
     assert_eq!(fleet.state.cloud(&name("aws")).map(|cloud| &**cloud), Some(&cloud()));
     assert!(fleet.refused(Ask::PutPool { spec: pool("aws"), expected: None }).to_string().contains("only a pool of kind burst"));
 }

@@ -1,13 +1,10 @@
 //! A fleet whose own cluster holds two tenants, pools that rent nodes for two tenants each, and the reports of their provider.
 
 use crate::common::*;
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, Obstacle, OrderReport, OrderStage, Prices, Progress, SpendingLimit};
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, SUPPORTED_LEVEL};
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolSpec};
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::resources::{Bytes, Resources};
-use roadstead_core::time::Millis;
+use roadstead_core::model::capacity::{CapacityAsk, Cloud, CloudQuota, Obstacle, OrderReport, OrderStage, Prices, Progress, SpendingLimit};
+use roadstead_core::model::{
+    Ask, Bytes, ClusterSpec, Command, EgressPrice, Millis, ObservedPhase, PoolKind, PoolSpec, Resources, SUPPORTED_LEVEL,
+};
 
 /// One unit of the currency.
 pub(super) const EURO: u64 = 1_000_000;

@@ -1,12 +1,11 @@
 //! Tests of restores. After a restore, no tenant is placed, changed or removed until every cluster has reported.
 
 use crate::common::*;
-use roadstead_core::cluster::{ClusterSpec, ClusterState};
-use roadstead_core::command::{Command, Done, FeatureLevel, Outcome, Rejection};
-use roadstead_core::id::{Epoch, Incarnation};
-use roadstead_core::intent::{Role, for_cluster};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::tenant::Phase;
+use roadstead_core::model::{
+    Ask, ClusterSpec, ClusterState, Command, Done, Epoch, FeatureLevel, Incarnation, ObservedPhase, ObservedTenant, Outcome, Phase,
+    Rejection, Report, Role,
+};
+use roadstead_core::rules::intent::for_cluster;
 
 #[test]
 fn after_a_restore_no_tenant_is_placed_or_deleted_until_every_cluster_has_reported() {

@@ -1,12 +1,10 @@
 //! Restores a backup as a replica does, and plays the agents afterwards.
 
-use roadstead_core::command::Command;
 use roadstead_core::decide::WorkingCopy;
-use roadstead_core::id::{Epoch, Incarnation};
-use roadstead_core::intent::{ClusterIntent, TenantIntent, of_tenant};
+use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::{Ask, Command, Epoch, Incarnation, ObservedPhase, ObservedTenant, Report, Timestamp};
 use roadstead_core::reconcile::{ClusterSeen, Limits, Memory, Step, TenantSeen, reconcile};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::time::Timestamp;
+use roadstead_core::rules::intent::of_tenant;
 
 use super::plan_fleet::id_of;
 use crate::common::*;

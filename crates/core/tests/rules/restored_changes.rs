@@ -1,20 +1,16 @@
 //! A restore repeats no move of a plan or of the queue, and takes no tenant back to an older class version.
 
-use roadstead_core::command::{Command, Envelope};
-use roadstead_core::decide::leader_principal;
-use roadstead_core::history::EventKind;
-use roadstead_core::id::Epoch;
-use roadstead_core::migration::Stage;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
-use roadstead_core::policy::MovesAtOnce;
+use roadstead_core::model::ObservedPhase::Running;
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::plan::{PlanCommand, PlanControl, PlanRequest, RunState};
+use roadstead_core::model::rollout::{RolloutControl, RolloutOptions};
+use roadstead_core::model::{
+    Ask, Command, Desired, Envelope, Epoch, EventKind, MovesAtOnce, RolloutAsk, TenantSpec, TroubleKind, leader_principal,
+};
 use roadstead_core::reconcile::{
     Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, observed_phase, undone_class_change,
 };
-use roadstead_core::request::Ask;
-use roadstead_core::request::ObservedPhase::Running;
-use roadstead_core::rollout::{RolloutAsk, RolloutControl, RolloutOptions, diverged_from, left_by_restore, select, select_undo};
-use roadstead_core::tenant::{Desired, TenantSpec};
+use roadstead_core::rules::rollout::{diverged_from, left_by_restore, select, select_undo};
 
 use super::moving_fleet::OPTIONS;
 use super::plan_fleet::*;
@@ -29,7 +25,7 @@ fn later(backup: &Fleet) -> Epoch {
 /// A fleet in which the leader has not started the plan `p` yet. The plan moves `a` from `c0` to `c1`.
 fn with_queued_plan(is_automatic: bool) -> Fleet {
     let mut fleet = fleet_with(&[("a", "c0")]);
-    set_rebalancer(&mut fleet, roadstead_core::plan::RebalancerMode::Apply);
+    set_rebalancer(&mut fleet, roadstead_core::model::plan::RebalancerMode::Apply);
     let plan = Box::new(plan_of(&fleet, "p", &[("a", "c1")]));
     let principal = if is_automatic { leader_principal() } else { fleet.principal() };
     let command = Command::Plan(PlanCommand::Requested(PlanRequest::Store { plan, apply: true }));
@@ -220,7 +216,7 @@ fn a_roll_out_gives_a_tenant_no_other_version_than_the_one_from_after_the_backup
             true => _ = fleet.must(Ask::Rollout(RolloutAsk::Control { class: shop.clone(), control: RolloutControl::Resume })),
             false => start(&mut fleet),
         }
-        fleet.time = fleet.time.after(roadstead_core::time::Millis::from_secs(1));
+        fleet.time = fleet.time.after(roadstead_core::model::Millis::from_secs(1));
         fleet.settle();
         assert_eq!(fleet.tenant("a").spec.version, expected, "{version}, resumed: {is_resumed}");
     }

@@ -1,13 +1,10 @@
 //! After a restore, a tenant runs once although a cluster has lost it without a handover, or the backup lacks its cluster.
 
-use roadstead_core::command::{Command, FeatureLevel, Rejection};
-use roadstead_core::id::{Epoch, VolumeUid};
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{Control, Stage};
-use roadstead_core::plan::{PlanControl, Purpose};
+use roadstead_core::model::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
+use roadstead_core::model::migration::{Control, Stage};
+use roadstead_core::model::plan::{PlanControl, Purpose};
+use roadstead_core::model::{Ask, Command, Epoch, FeatureLevel, ObservedPhase, ObservedTenant, Rejection, Role, VolumeUid};
 use roadstead_core::reconcile::{Action, NamespaceSeen, Part, TenantSeen, VolumeSeen, presence};
-use roadstead_core::request::ObservedPhase::{HandedOver, Receiving, Running, Stopped};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant};
 
 use super::moving_fleet::{OPTIONS, advance_to, control, moving};
 use super::plan_fleet::{self, act, home_of, id_of};

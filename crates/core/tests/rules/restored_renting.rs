@@ -1,11 +1,9 @@
 //! After a restore into a new group, the service waits for the clusters and nodes that were rented after the backup.
 
-use roadstead_core::capacity::OrderStage::{Found, Ordered, Ready, Released};
-use roadstead_core::capacity::{CapacityAsk, Cloud, Progress};
-use roadstead_core::command::Rejection;
-use roadstead_core::id::Incarnation;
-use roadstead_core::request::Ask;
-use roadstead_core::request::ObservedPhase::Running;
+use roadstead_core::model::ObservedPhase::Running;
+use roadstead_core::model::capacity::OrderStage::{Found, Ordered, Ready, Released};
+use roadstead_core::model::capacity::{CapacityAsk, Cloud, Progress};
+use roadstead_core::model::{Ask, Incarnation, Rejection};
 
 use super::plan_fleet::home_of;
 use super::renting_fleet::*;

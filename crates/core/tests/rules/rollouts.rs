@@ -6,21 +6,17 @@ mod failures;
 mod undoing;
 
 use crate::common::*;
-use roadstead_core::command::{Command, Outcome, Rejection};
-use roadstead_core::id::Incarnation;
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::rollout::{
-    BasisPoints, Cohort, Counts, FailureLimit, MAX_CHANGING_PER_CLUSTER, MemberStatus, Progress, ReadyReport, ReadyTenant, RolloutAsk,
-    RolloutCommand, RolloutControl, RolloutOptions, RolloutState, RolloutStep, select, select_undo,
+use roadstead_core::model::rollout::{
+    BasisPoints, Cohort, FailureLimit, MemberStatus, ReadyReport, ReadyTenant, RolloutCommand, RolloutControl, RolloutOptions,
+    RolloutState, RolloutStep,
 };
-use roadstead_core::tenant::TenantSpec;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Ask, Command, Incarnation, Millis, ObservedPhase, Outcome, Rejection, RolloutAsk, TenantSpec, TroubleKind};
+use roadstead_core::rules::rollout::{Counts, MAX_CHANGING_PER_CLUSTER, Progress, select, select_undo};
 
 /// A fleet with the versions 1 to 3 of `shop`, and running tenants `t0`, `t1`... that alternate between the clusters `c0` and `c1`.
 fn fleet_of(tenants: usize) -> Fleet {
     let mut fleet = Fleet::with_clusters(2, 100, 10_000);
-    fleet.command(Command::RaiseLevel { level: roadstead_core::command::SUPPORTED_LEVEL });
+    fleet.command(Command::RaiseLevel { level: roadstead_core::model::SUPPORTED_LEVEL });
     for version in ["2", "3"] {
         fleet.must(Ask::PutClass { class: Box::new(class(version, 100)) });
     }

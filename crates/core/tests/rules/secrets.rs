@@ -1,12 +1,10 @@
 //! Secrets that callers give to tenants. The core does not look into ciphertexts, so the tests use one byte for each.
 
-use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
-use roadstead_core::decide::next_step;
-use roadstead_core::id::Incarnation;
-use roadstead_core::intent::for_cluster;
-use roadstead_core::migration::{Control, Side, Stage, Step, Waits};
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::secret::{MAX_SECRETS, PublicKey, Resealed, Sealed, SecretCommand, SecretsIntent, SecretsReport};
+use roadstead_core::model::migration::{Control, Side, Stage, Step};
+use roadstead_core::model::secret::{MAX_SECRETS, PublicKey, Resealed, Sealed, SecretCommand, SecretsIntent, SecretsReport};
+use roadstead_core::model::{Ask, Command, FeatureLevel, Incarnation, ObservedPhase, Outcome, Rejection};
+use roadstead_core::rules::intent::for_cluster;
+use roadstead_core::rules::migration::{Waits, next_step};
 
 use super::moving_fleet::*;
 use crate::common::*;

@@ -3,15 +3,13 @@
 mod world;
 mod safety;
 
-use roadstead_core::command::{Command, FeatureLevel, SUPPORTED_LEVEL};
-use roadstead_core::decide::{forecast_drain_by, next_step};
-use roadstead_core::id::ClusterId;
-use roadstead_core::migration::{MoveOptions, Side, Stage};
-use roadstead_core::policy::{MovePolicy, MovesAtOnce};
-use roadstead_core::request::Ask;
-use roadstead_core::request::ObservedPhase::{Receiving, Running};
-use roadstead_core::shared_storage::*;
-use roadstead_core::time::Millis;
+use roadstead_core::decide::forecast_drain_by;
+use roadstead_core::model::ObservedPhase::{Receiving, Running};
+use roadstead_core::model::migration::{MoveOptions, Side, Stage};
+use roadstead_core::model::shared_storage::*;
+use roadstead_core::model::{Ask, ClusterId, Command, FeatureLevel, Millis, MovePolicy, MovesAtOnce, SUPPORTED_LEVEL};
+use roadstead_core::rules::migration::next_step;
+use roadstead_core::rules::shared_storage::*;
 
 use super::moving_fleet::*;
 use crate::common::*;

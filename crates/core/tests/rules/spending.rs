@@ -3,19 +3,14 @@
 use super::plan_fleet::{act, apply, home_of, made, set_policy, states, waits_for};
 use super::renting_fleet::*;
 use crate::common::*;
-use roadstead_core::capacity::OrderStage::{Ordered, Ready};
-use roadstead_core::capacity::{
-    CapacityAsk, Cloud, Forecast, Margins, Month, Obstacle, Prices, Progress, SpendingLimit, bills, egress_warnings, month_overrun,
-};
-use roadstead_core::command::{Done, Rejection};
-use roadstead_core::decide::{forecast_drain, leader_principal};
-use roadstead_core::migration::{MoveOptions, Stage};
-use roadstead_core::plan::{Plan, PlanPolicy, PlanRequest, Purpose};
-use roadstead_core::pool::EgressPrice;
-use roadstead_core::request::{Ask, ObservedPhase, Request};
-use roadstead_core::resources::Resources;
+use roadstead_core::decide::forecast_drain;
+use roadstead_core::model::capacity::OrderStage::{Ordered, Ready};
+use roadstead_core::model::capacity::{CapacityAsk, Cloud, Forecast, Margins, Month, Obstacle, Prices, Progress, SpendingLimit};
+use roadstead_core::model::migration::{MoveOptions, Stage};
+use roadstead_core::model::plan::{Plan, PlanPolicy, PlanRequest, Purpose};
+use roadstead_core::model::{Ask, Done, EgressPrice, Millis, ObservedPhase, Rejection, Request, Resources, leader_principal};
+use roadstead_core::rules::capacity::{bills, egress_warnings, month_overrun};
 use roadstead_core::schedule::describe_reason;
-use roadstead_core::time::Millis;
 
 /// The rent of one cluster with one node in January.
 const JANUARY: u64 = 744 * 3 * EURO / 2;

@@ -1,10 +1,9 @@
 //! The steps that carry out an order, against the model cloud.
 
-use roadstead_core::capacity::{OrderStage, Progress};
-use roadstead_core::id::Name;
+use roadstead_core::model::capacity::{OrderStage, Progress};
+use roadstead_core::model::{Millis, Name, Timestamp};
 use roadstead_core::spill::model::{ModelCloud, Provider};
 use roadstead_core::spill::{Action, Contents, Rented, Seen, Step, Trouble, Wanted, next, refusal};
-use roadstead_core::time::{Millis, Timestamp};
 
 const MINUTE: Millis = Millis::from_secs(60);
 const STAGES: [OrderStage; 5] = [OrderStage::Ordered, OrderStage::Ready, OrderStage::Released, OrderStage::Lost, OrderStage::Found];

@@ -1,12 +1,8 @@
 //! Tests that a tenant is placed only in a cluster in which each of its claims finds a volume.
 
 use crate::common::*;
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::command::{Command, Done, Outcome, Rejection, SUPPORTED_LEVEL};
-use roadstead_core::request::Ask;
-use roadstead_core::resources::Bytes;
+use roadstead_core::model::{Ask, Bytes, ClassVersion, Command, Done, Outcome, Rejection, SUPPORTED_LEVEL, TenantSpec, VolumeSpec};
 use roadstead_core::schedule::{self, Verdict, describe_reason, describe_refusal};
-use roadstead_core::tenant::TenantSpec;
 
 /// A fleet with one cluster, which has free volumes of these sizes.
 fn fleet(free: &[u64]) -> Fleet {

@@ -1,11 +1,8 @@
 //! Tests that a tenant whose volume is being deleted is stopped only after a confirmation.
 
 use crate::common::*;
-use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection};
-use roadstead_core::migration::{MoveOptions, MoverSupport};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::tenant::{Desired, TenantSpec};
+use roadstead_core::model::migration::{MoveOptions, MoverSupport};
+use roadstead_core::model::{Ask, Command, Desired, FeatureLevel, ObservedPhase, Outcome, Rejection, TenantSpec, TroubleKind};
 
 const WHY: &str = "volume data is being deleted, which cannot be undone";
 

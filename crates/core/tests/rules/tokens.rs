@@ -1,11 +1,8 @@
 //! Tests of join tokens. The agent of one cluster can exchange a token once, until the token expires.
 
 use crate::common::*;
-use roadstead_core::command::{Command, FeatureLevel, Outcome, Rejection, SUPPORTED_LEVEL};
-use roadstead_core::id::Incarnation;
-use roadstead_core::join::Digest;
-use roadstead_core::request::Ask;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::{Ask, Command, FeatureLevel, Incarnation, Outcome, Rejection, SUPPORTED_LEVEL, Timestamp};
 
 /// A fleet at the newest feature level, with the clusters `c0` (with the UID `uid-c0`) and `new` (without a known UID).
 fn joining() -> Fleet {

@@ -3,14 +3,11 @@
 use std::sync::Arc;
 
 use crate::common::*;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, Done, Envelope, Rejection, SUPPORTED_LEVEL};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::request::{Ask, ObservedPhase};
-use roadstead_core::resources::Resource;
+use roadstead_core::model::{
+    Ask, ClusterSpec, Command, Constraints, Done, Envelope, ObservedPhase, Phase, Rejection, Resource, SUPPORTED_LEVEL, TenantSpec,
+    Timestamp,
+};
 use roadstead_core::schedule::describe_reason;
-use roadstead_core::tenant::{Phase, TenantSpec};
-use roadstead_core::time::Timestamp;
 
 #[test]
 fn a_waiting_tenant_is_placed_as_soon_as_there_is_room() {
@@ -115,7 +112,7 @@ fn a_waiting_tenant_is_retried_if_it_was_updated_while_its_reason_was_written() 
     fleet.entry(vec![update], true);
     // The leader tried to place the tenant before the update, and writes the outdated reason after the update.
     let outdated = Command::UpdatePendingReason { id, reason: vec![1, 2, 3] };
-    fleet.entry(vec![Envelope { principal: roadstead_core::decide::leader_principal(), retry: None, command: outdated }], true);
+    fleet.entry(vec![Envelope { principal: roadstead_core::model::leader_principal(), retry: None, command: outdated }], true);
     fleet.release("a");
     fleet.observe("a", ObservedPhase::Stopped);
     fleet.must(Ask::CordonCluster { name: name("c0"), cordoned: false });

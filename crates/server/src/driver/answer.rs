@@ -6,10 +6,8 @@ use std::sync::Arc;
 use roadstead_consensus::interface::{Progress, RaftStatus};
 use roadstead_consensus::member::{GroupId, MemberId};
 use roadstead_core::apply::Applied;
-use roadstead_core::command::Outcome;
-use roadstead_core::id::{ClusterId, Revision};
+use roadstead_core::model::{ClusterId, Outcome, Revision, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 use tokio::sync::mpsc;
 
 /// The number of applied entries that a subscriber may fall behind before its subscription ends: some seconds of full load.

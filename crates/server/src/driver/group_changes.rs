@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use roadstead_consensus::interface::{Answer, Input, Ticket};
 use roadstead_consensus::member::MemberId;
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 use tokio::sync::oneshot;
 
 use super::answer::SubmitError;

@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 use roadstead_api::v1;
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::{MemberId, MemberInfo, Membership};
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::request::Request;
+use roadstead_core::model::{ClusterId, FeatureLevel, Request, Revision};
 use roadstead_core::state::State;
 use tokio::sync::{mpsc, oneshot};
 

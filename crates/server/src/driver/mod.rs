@@ -22,8 +22,7 @@ use std::time::{Duration, Instant};
 use roadstead_consensus::interface::{Answer, Input, Monotonic, Output, RaftStatus, Ticket};
 use roadstead_consensus::member::{GroupId, MemberId};
 use roadstead_consensus::replica::Replica;
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::ClusterId;
+use roadstead_core::model::{ClusterId, FeatureLevel};
 use tokio::sync::{oneshot, watch};
 use tracing::{error, info};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 use roadstead_core::state::State;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;

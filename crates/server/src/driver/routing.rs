@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use roadstead_consensus::interface::{Answer, Ticket};
 use roadstead_consensus::member::MemberId;
-use roadstead_core::request::Request;
+use roadstead_core::model::Request;
 
 use super::answer::{SubmitError, Submitted};
 use super::message::{Reply, Submission};
@@ -229,8 +229,7 @@ impl Router {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roadstead_core::id::{Owner, RequestId};
-    use roadstead_core::request::{Ask, Retry};
+    use roadstead_core::model::{Ask, Owner, RequestId, Retry};
     use std::time::Duration;
     use tokio::sync::oneshot;
 

@@ -9,8 +9,7 @@ use roadstead_api::internal::{
 };
 use roadstead_api::v1;
 use roadstead_consensus::member::{MemberId, MemberInfo};
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{ClusterId, Revision, Timestamp};
 use tonic::Response;
 
 use super::{connect, wire};

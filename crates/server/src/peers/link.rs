@@ -11,8 +11,7 @@ use roadstead_api::internal::replica_service_client::ReplicaServiceClient;
 use roadstead_api::internal::{ExchangeRequest, ForwardRequest, Forwarded};
 use roadstead_consensus::member::MemberId;
 use roadstead_core::codec;
-use roadstead_core::id::ClusterId;
-use roadstead_core::request::Request;
+use roadstead_core::model::{ClusterId, Request};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -312,9 +311,7 @@ fn describe(status: &tonic::Status) -> String {
 mod tests {
     use super::*;
     use futures::StreamExt;
-    use roadstead_core::command::FIRST_LEVEL;
-    use roadstead_core::id::Owner;
-    use roadstead_core::request::Ask;
+    use roadstead_core::model::{Ask, FIRST_LEVEL, Owner};
 
     fn request() -> Arc<Request> {
         Arc::new(Request { principal: Owner::new("client:test").unwrap(), retry: None, ask: Ask::WaiveFence { cluster: None } })

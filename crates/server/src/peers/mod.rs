@@ -24,9 +24,7 @@ use prost::Message;
 use roadstead_api::internal::AskAgentRequest;
 use roadstead_api::v1;
 use roadstead_consensus::member::{MemberId, Membership};
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::request::Request;
+use roadstead_core::model::{ClusterId, FeatureLevel, Request, Revision};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 

@@ -17,8 +17,8 @@ use roadstead_api::v1;
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::{MemberId, MemberInfo, Membership};
 use roadstead_core::codec;
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::{ClusterId, Revision};
+use roadstead_core::model::{ClusterId, FeatureLevel, Revision};
+use roadstead_core::state::SnapshotReader;
 use roadstead_wire::identity::Role;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
@@ -210,7 +210,7 @@ impl ReplicaService for PeerService {
             chunks.push(message.chunk);
         }
         let decoded = tokio::task::spawn_blocking(move || {
-            let mut reader = codec::SnapshotReader::default();
+            let mut reader = SnapshotReader::default();
             chunks.into_iter().try_for_each(|chunk| reader.push(&chunk))?;
             reader.finish().map(Box::new)
         });

@@ -6,8 +6,7 @@ use roadstead_api::internal::forwarded_answer::Answer as WireAnswer;
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::MemberId;
 use roadstead_core::codec;
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::{Incarnation, Revision};
+use roadstead_core::model::{FeatureLevel, Incarnation, Revision};
 use tonic::{Code, Status};
 
 use crate::handle::{RETRY_AFTER_MS, SubmitError};

@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
-use roadstead_core::command::Outcome;
-use roadstead_core::decide::leader_principal;
-use roadstead_core::maintenance::lag_to_record;
-use roadstead_core::plan::{Automatic, PlanRequest};
-use roadstead_core::request::{Ask, Request};
-use roadstead_core::time::Timestamp;
+use roadstead_core::decide::planning::Automatic;
+use roadstead_core::model::plan::PlanRequest;
+use roadstead_core::model::{Ask, Outcome, Request, Timestamp, leader_principal};
+use roadstead_core::rules::maintenance::lag_to_record;
 use tracing::{info, warn};
 
 use super::move_checks::class_obstacle;

@@ -5,7 +5,7 @@
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::request::Retry;
+use roadstead_core::model::Retry;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::request_id;

@@ -4,10 +4,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use roadstead_class::{Class, Finding, Schema};
-use roadstead_core::class::ClassVersion;
-use roadstead_core::command::Kind;
+use roadstead_core::model::{ClassVersion, Kind, TenantSpec};
 use roadstead_core::state::State;
-use roadstead_core::tenant::TenantSpec;
 use roadstead_wire::errors::{ApiError, Violation};
 
 use super::context::Context;

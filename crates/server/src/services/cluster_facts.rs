@@ -2,9 +2,7 @@
 
 use roadstead_api::v1;
 use roadstead_core::decide::report_interval;
-use roadstead_core::id::Name;
-use roadstead_core::request::Ask;
-use roadstead_core::time::Millis;
+use roadstead_core::model::{Ask, Millis, Name};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::identity::Role;
 use roadstead_wire::values::{wire_duration, wire_revision};

@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
-use roadstead_core::command::{Done, FeatureLevel, Outcome, Rejection};
-use roadstead_core::id::{Name, RequestId, Revision, TenantId};
-use roadstead_core::request::{Ask, Principal, Request, Retry};
+use roadstead_core::model::{
+    Ask, Done, FeatureLevel, Millis, Name, Outcome, Principal, Rejection, Request, RequestId, Retry, Revision, TenantId, Timestamp,
+};
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
 use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
 use roadstead_wire::values::cluster_names;
 use tokio::sync::Semaphore;

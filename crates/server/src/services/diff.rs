@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_class::Schema;
-use roadstead_core::id::ClusterId;
-use roadstead_core::intent;
-use roadstead_core::request::Ask;
+use roadstead_core::model::{Ask, ClusterId};
+use roadstead_core::rules::intent;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};

@@ -1,9 +1,8 @@
 //! Tries requests on a copy of the state, with the code that decides and applies real requests.
 
 use roadstead_core::apply;
-use roadstead_core::command::{Batch, Done, Envelope, Outcome, Rejection};
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
-use roadstead_core::request::{Ask, Principal, Request};
+use roadstead_core::model::{Ask, Batch, Done, Envelope, Outcome, Principal, Rejection, Request};
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::values::cluster_names;

@@ -4,14 +4,9 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::fleet_service_server::FleetService;
-use roadstead_core::approval;
-use roadstead_core::cluster::Cluster;
-use roadstead_core::command::Kind;
-use roadstead_core::id::Name;
-use roadstead_core::plan::PlanRequest;
-use roadstead_core::request::{Ask, Retry};
+use roadstead_core::model::plan::PlanRequest;
+use roadstead_core::model::{Ask, Cluster, Kind, Name, Phase, Retry, approval};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Phase;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::identity::Role;
@@ -284,7 +279,7 @@ impl FleetService for Fleet {
 
     async fn list_classes(&self, request: Request<v1::ListClassesRequest>) -> Result<Response<v1::ListClassesResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
-        let wire = |found: &Arc<roadstead_core::class::ClassVersion>| {
+        let wire = |found: &Arc<roadstead_core::model::ClassVersion>| {
             class::wire_without_template(found, state.class_use(found.name.as_str(), &found.version))
         };
         let classes = state.classes().map(wire).collect();

@@ -1,14 +1,10 @@
 //! Checks the messages that declare clusters, pools and the policy, and converts them to requests of the core.
 
 use roadstead_api::v1;
-use roadstead_core::capacity::CapacityAsk;
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::id::Name;
-use roadstead_core::plan::{PlanPolicy, PlanRequest};
-use roadstead_core::policy::MovePolicy;
-use roadstead_core::pool::EgressPrice;
-use roadstead_core::request::Ask;
-use roadstead_core::shared_storage::StorageAsk;
+use roadstead_core::model::capacity::CapacityAsk;
+use roadstead_core::model::plan::{PlanPolicy, PlanRequest};
+use roadstead_core::model::shared_storage::StorageAsk;
+use roadstead_core::model::{Ask, EgressPrice, FeatureLevel, MovePolicy, Name};
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::{cloud, cluster, maintenance, plan_policy, policy, pool, shared_storage};

@@ -8,10 +8,8 @@ use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_api::v1::join_service_server::JoinService;
-use roadstead_core::id::Name;
-use roadstead_core::join::{Digest, MAX_TOKEN_LIFE, TokenExchange, TokenUser};
-use roadstead_core::request::{Ask, Principal};
-use roadstead_core::time::Millis;
+use roadstead_core::model::join::{Digest, MAX_TOKEN_LIFE, TokenExchange, TokenUser};
+use roadstead_core::model::{Ask, Millis, Name, Principal};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::cluster::MAX_UID_LEN;
 use roadstead_wire::errors::{ApiError, RETRY_SOON};

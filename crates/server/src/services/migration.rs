@@ -5,22 +5,19 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::migration_service_server::MigrationService;
-use roadstead_core::capacity::egress_warnings;
-use roadstead_core::command::{FeatureLevel, Kind, Rejection};
 use roadstead_core::decide::{
     DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance, plans_before_drain,
 };
-use roadstead_core::drain::DrainOrder;
-use roadstead_core::group::GroupRequest;
-use roadstead_core::id::{ClusterId, Name, TenantId};
-use roadstead_core::maintenance::Closed;
-use roadstead_core::migration::{Control, MoveOptions, return_warnings};
-use roadstead_core::occupancy::place_in;
-use roadstead_core::request::Ask;
-use roadstead_core::shared_storage::{StorageAsk, Way, drain_way};
+use roadstead_core::model::drain::DrainOrder;
+use roadstead_core::model::group::GroupRequest;
+use roadstead_core::model::migration::{Control, MoveOptions};
+use roadstead_core::model::shared_storage::{StorageAsk, Way};
+use roadstead_core::model::{Ask, ClusterId, FeatureLevel, Kind, Name, Rejection, Tenant, TenantId, Timestamp, place_in};
+use roadstead_core::rules::capacity::egress_warnings;
+use roadstead_core::rules::maintenance::Closed;
+use roadstead_core::rules::migration::return_warnings;
+use roadstead_core::rules::shared_storage::drain_way;
 use roadstead_core::state::State;
-use roadstead_core::tenant::Tenant;
-use roadstead_core::time::Timestamp;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::cluster::orphan_warning;
 use roadstead_wire::errors::{ApiError, rejection_error};

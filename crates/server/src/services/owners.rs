@@ -1,13 +1,11 @@
-//! Keeps clients from affecting tenants of other owners. The checks here depend on the caller; [`roadstead_core::hostnames`] holds for all
+//! Keeps clients from affecting tenants of other owners. The checks here depend on the caller; [`roadstead_core::rules::hostnames`] holds for all
 //! callers.
 
 use std::sync::Arc;
 
-use roadstead_core::command::FeatureLevel;
-use roadstead_core::constraint::{AffinityTarget, AffinityTerm};
-use roadstead_core::hostnames::{TAKEN, is_wildcard};
+use roadstead_core::model::{AffinityTarget, AffinityTerm, FeatureLevel, TenantSpec};
+use roadstead_core::rules::hostnames::{TAKEN, is_wildcard};
 use roadstead_core::state::State;
-use roadstead_core::tenant::TenantSpec;
 use roadstead_wire::errors::ApiError;
 
 use super::context::Context;

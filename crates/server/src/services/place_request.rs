@@ -1,8 +1,7 @@
 //! A checked `PlaceTenantRequest`, for `PlaceTenant` and for the stream `PlaceTenants`.
 
 use roadstead_api::v1;
-use roadstead_core::request::Retry;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{Retry, TenantSpec};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::tenant;
 

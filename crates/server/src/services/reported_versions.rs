@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_class::class_digest;
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::observed::TroubleKind;
-use roadstead_core::request::{Observation, ObservedPhase};
-use roadstead_core::rollout::MemberStatus;
+use roadstead_core::model::rollout::MemberStatus;
+use roadstead_core::model::{Name, Observation, ObservedPhase, TenantId, TroubleKind};
 use roadstead_core::state::State;
 
 /// The class versions that the objects of the reported tenants were rendered from.

@@ -8,17 +8,16 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_api::v1::rollout_service_server::RolloutService;
 use roadstead_class::Class;
-use roadstead_core::class::MAX_VERSION_LEN;
-use roadstead_core::command::{FeatureLevel, Kind, Outcome, Rejection};
-use roadstead_core::id::Name;
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Principal, Report, Retry};
-use roadstead_core::rollout::{
-    Member, MemberStatus, Progress, ReadyReport, ReadyTenant, Rollout, RolloutAsk, RolloutControl, RolloutState, Start, all_troubled_with,
-    diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry, troubled_after_undo,
-    troubled_canary,
+use roadstead_core::model::rollout::{Member, MemberStatus, ReadyReport, ReadyTenant, Rollout, RolloutControl, RolloutState, Start};
+use roadstead_core::model::{
+    Ask, FeatureLevel, Kind, MAX_VERSION_LEN, Name, ObservedPhase, ObservedTenant, Outcome, Principal, Rejection, Report, Retry,
+    RolloutAsk, Tenant, TenantSpec,
+};
+use roadstead_core::rules::rollout::{
+    Progress, all_troubled_with, diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry,
+    troubled_after_undo, troubled_canary,
 };
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Tenant, TenantSpec};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::rollout;

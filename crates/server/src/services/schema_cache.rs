@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use roadstead_class::Schema;
-use roadstead_core::id::Name;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{Name, TenantSpec};
 
 /// The most schemas that are cached.
 const MAX_SCHEMAS: usize = 1024;

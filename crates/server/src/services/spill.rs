@@ -4,12 +4,9 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::spill_service_server::SpillService;
-use roadstead_core::capacity::{CapacityAsk, FillHistory, HISTORY_HOURS, Hour, WEEK_HOURS};
-use roadstead_core::cluster::Cluster;
-use roadstead_core::command::{FeatureLevel, Kind};
-use roadstead_core::request::Ask;
+use roadstead_core::model::capacity::{CapacityAsk, FillHistory, HISTORY_HOURS, Hour, WEEK_HOURS};
+use roadstead_core::model::{Ask, Cluster, FeatureLevel, Kind, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::time::Timestamp;
 use roadstead_wire::capacity;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;

@@ -4,11 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::command::{Done, Kind, Outcome};
-use roadstead_core::id::{Name, Revision, ShardId};
-use roadstead_core::request::{Ask, Retry};
+use roadstead_core::model::{Ask, Binding, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Binding, TenantSpec};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
 use roadstead_wire::tenant;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep, quota_reason};
-use roadstead_core::id::{Name, Owner};
-use roadstead_core::migration::shown_trouble;
+use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep};
+use roadstead_core::model::{Name, Owner, Phase, Tenant, TenantSpec, places};
+use roadstead_core::rules::migration::shown_trouble;
+use roadstead_core::rules::{name_refusing_rules, quota_reason};
+use roadstead_core::schedule;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant, TenantSpec};
-use roadstead_core::{occupancy, schedule};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::values::{cluster_names, wire_revision};
@@ -58,9 +58,9 @@ pub(super) async fn explain(
         let tenant = access.find_tenant(&state, &name)?;
         let names = cluster_names(&state);
         let mut ledger = state.ledger().clone();
-        ledger.remove_places(&tenant.spec, &occupancy::places(&tenant));
+        ledger.remove_places(&tenant.spec, &places(&tenant));
         let mut now = explain_admission(&ledger, &*state, &tenant.spec, headroom_to_keep(&state, &tenant));
-        schedule::name_refusing_rules(&state, &tenant.spec, &mut now, &|owner| access.sees(owner, None));
+        name_refusing_rules(&state, &tenant.spec, &mut now, &|owner| access.sees(owner, None));
         let mut now = explain::wire(&now, message.every_cluster, &names);
         if let (Phase::Pending { .. }, Some(_)) = (tenant.phase, &now.would_bind)
             && let Some(reason) = quota_reason(&state, &ledger, &tenant)

@@ -12,7 +12,7 @@ use bytes::{BufMut, Bytes};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_api::v1;
-use roadstead_core::id::{Name, Owner};
+use roadstead_core::model::{Name, Owner};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
 use tonic::body::Body;

@@ -1,4 +1,4 @@
-//! The format of a snapshot file: a header (group, membership, term, index), the chunks of [`roadstead_core::codec::snapshot`], and an empty chunk.
+//! The format of a snapshot file: a header (group, membership, term, index), the chunks of [`roadstead_core::state::snapshot`], and an empty chunk.
 //! The length of each chunk is written before the chunk. The codec defines the content of chunks, including their checksums.
 
 use std::fs::File;
@@ -8,8 +8,7 @@ use std::path::Path;
 use std::sync::mpsc::sync_channel;
 
 use roadstead_consensus::member::{GroupId, Membership};
-use roadstead_core::codec::{self, DecodedChunk, SnapshotReader};
-use roadstead_core::state::{Job, State};
+use roadstead_core::state::{DecodedChunk, Job, SnapshotReader, State};
 use serde::{Deserialize, Serialize};
 
 use super::error::{SnapshotError, SnapshotId, damaged, io_error, remove, sync_folder};
@@ -62,7 +61,7 @@ pub struct Snapshot {
 /// # Errors
 /// [`SnapshotError::Full`] or [`SnapshotError::Io`]; the incomplete file is deleted.
 pub fn write_backup(path: &Path, header: &Header, state: &State) -> Result<(), SnapshotError> {
-    let written = write_file(path, header, codec::snapshot(state));
+    let written = write_file(path, header, roadstead_core::state::snapshot(state));
     if let Err(source) = written {
         remove(path)?;
         return Err(io_error("write", path, source));

@@ -14,7 +14,6 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use roadstead_consensus::member::{GroupId, Membership};
-use roadstead_core::codec;
 use roadstead_core::state::State;
 
 pub use self::error::{SnapshotError, SnapshotId};
@@ -59,7 +58,7 @@ impl Snapshots {
     /// [`SnapshotError::Full`] or [`SnapshotError::Io`]; earlier snapshots are not affected.
     pub fn write(&self, term: u64, index: u64, membership: &Membership, state: &State) -> Result<(), SnapshotError> {
         let header = Header { group: self.group, term, index, membership: membership.clone() };
-        self.write_chunks(&header, codec::snapshot(state))
+        self.write_chunks(&header, roadstead_core::state::snapshot(state))
     }
 
     fn write_chunks(&self, header: &Header, chunks: impl Iterator<Item = Vec<u8>>) -> Result<(), SnapshotError> {

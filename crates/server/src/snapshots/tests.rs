@@ -1,9 +1,7 @@
 //! Damaged snapshot files and interrupted transfers.
 
 use roadstead_core::apply::apply;
-use roadstead_core::command::{Batch, Command, Envelope, FIRST_LEVEL};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{Batch, Command, Envelope, FIRST_LEVEL, PoolKind, PoolPolicy, PoolSpec, Timestamp};
 use tempfile::TempDir;
 
 use super::*;

@@ -8,11 +8,8 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use roadstead_api::v1::{self, watch_event};
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::id::{ClusterId, Name, Owner, Revision, TenantId};
-use roadstead_core::observed::TenantFacts;
-use roadstead_core::occupancy::places;
+use roadstead_core::model::{ClusterId, Name, Owner, Revision, Tenant, TenantFacts, TenantId, places};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Tenant;
 use roadstead_wire::values::wire_revision;
 use roadstead_wire::{class, cluster, policy, pool, tenant};
 

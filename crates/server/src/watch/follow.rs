@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
-use roadstead_core::id::Revision;
+use roadstead_core::model::Revision;
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use tonic::{Code, Status};
 

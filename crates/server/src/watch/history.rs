@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
-use roadstead_core::id::{Name, Owner, Revision};
+use roadstead_core::model::{Name, Owner, Revision};
 use tokio::sync::{Notify, watch};
 
 use super::ClusterNames;

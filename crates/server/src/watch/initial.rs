@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roadstead_api::v1::{self, route_event, watch_event};
-use roadstead_core::id::Name;
+use roadstead_core::model::{Name, Tenant};
 use roadstead_core::state::State;
-use roadstead_core::tenant::Tenant;
 use roadstead_wire::{class, cluster, policy, pool};
 
 use super::event::{self, Frames, wire_tenant};

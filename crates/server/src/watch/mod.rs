@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_core::apply::Change;
-use roadstead_core::id::{ClusterId, Name};
+use roadstead_core::model::{ClusterId, Name};
 use roadstead_core::state::State;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

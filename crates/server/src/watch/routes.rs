@@ -8,11 +8,9 @@ use std::sync::Arc;
 
 use roadstead_api::v1::{self, route_event};
 use roadstead_core::apply::Change;
-use roadstead_core::cluster::ClusterEntry;
-use roadstead_core::id::{ClusterId, Name};
-use roadstead_core::routes::route_of;
+use roadstead_core::model::{ClusterEntry, ClusterId, Name, Tenant};
+use roadstead_core::rules::routes::route_of;
 use roadstead_core::state::State;
-use roadstead_core::tenant::Tenant;
 use roadstead_wire::values::wire_revision;
 
 /// Where traffic enters each cluster.
@@ -72,7 +70,7 @@ pub(super) fn events(
 mod tests {
     use super::*;
     use crate::watch::tests::{names, tenant};
-    use roadstead_core::tenant::{Phase, TenantSpec};
+    use roadstead_core::model::{Phase, TenantSpec};
 
     fn entries(address: &str) -> ClusterEntries {
         let entry = ClusterEntry { addresses: vec![address.to_owned()] };

@@ -5,10 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use roadstead_core::apply::Change;
-use roadstead_core::cluster::Cluster;
-use roadstead_core::id::{ClusterId, Name, Owner};
-use roadstead_core::occupancy::places;
-use roadstead_core::tenant::Tenant;
+use roadstead_core::model::{Cluster, ClusterId, Name, Owner, Tenant, places};
 
 /// The kind of an event for one watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use prost::Message;
 use roadstead_api::v1;
 use roadstead_core::apply::{Applied, Change};
-use roadstead_core::id::{ClusterId, Epoch, Incarnation, Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::resources::Requests;
-use roadstead_core::tenant::{Binding, Desired, Phase, Tenant, TenantSpec};
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{
+    Binding, ClusterId, Desired, Epoch, Incarnation, Name, Owner, Phase, Requests, Revision, ShardId, Tenant, TenantId, TenantSpec,
+    Timestamp,
+};
 
 use super::ClusterNames;
 use super::event::Entry;

@@ -12,7 +12,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use roadstead_api::v1;
-use roadstead_core::command::SUPPORTED_LEVEL;
+use roadstead_core::model::SUPPORTED_LEVEL;
 use roadstead_server::auth::TABLE;
 use roadstead_wire::identity::Role;
 use tonic::{Code, Request, Status};

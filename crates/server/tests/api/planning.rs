@@ -3,10 +3,9 @@
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 use roadstead_api::v1::plan_service_client::PlanServiceClient;
-use roadstead_core::maintenance::ClockLag;
-use roadstead_core::plan::PlanRequest;
-use roadstead_core::request::Ask;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::maintenance::ClockLag;
+use roadstead_core::model::plan::PlanRequest;
+use roadstead_core::model::{Ask, Timestamp};
 use roadstead_server::metrics::Metrics;
 use tonic::Code;
 

@@ -3,7 +3,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::spill_service_client::SpillServiceClient;
-use roadstead_core::command::SUPPORTED_LEVEL;
+use roadstead_core::model::SUPPORTED_LEVEL;
 use tonic::Code;
 
 use crate::api::moving;

@@ -6,7 +6,7 @@ use roadstead_api::v1::cohort::Selector;
 use roadstead_api::v1::observed_tenant::Observed;
 use roadstead_api::v1::rollout::State;
 use roadstead_api::v1::rollout_service_client::RolloutServiceClient;
-use roadstead_core::command::SUPPORTED_LEVEL;
+use roadstead_core::model::SUPPORTED_LEVEL;
 use tonic::Code;
 
 use crate::api::retrying::RetryingChannel;

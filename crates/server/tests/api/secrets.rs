@@ -6,7 +6,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
 use roadstead_api::v1::secret::{State, Use};
 use roadstead_api::v1::secret_service_client::SecretServiceClient;
-use roadstead_core::id::{Name, TenantId};
+use roadstead_core::model::{Name, TenantId};
 use roadstead_seal::{ClusterKey, Error};
 use tonic::Code;
 

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use roadstead_core::capacity::{Forecast, HOUR};
+use roadstead_core::model::capacity::{Forecast, HOUR};
+use roadstead_core::model::{Millis, Timestamp};
 use roadstead_core::state::State;
-use roadstead_core::time::{Millis, Timestamp};
 use roadstead_server::forecaster;
 
 use crate::harness::{Group, expect_done, until};

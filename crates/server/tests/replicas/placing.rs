@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::command::{Done, Outcome};
+use roadstead_core::model::{Done, Outcome};
 use roadstead_core::state::State;
 use roadstead_server::handle::SubmitError;
 use tokio::sync::mpsc;

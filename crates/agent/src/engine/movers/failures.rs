@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use roadstead_core::migration::Outlook;
+use roadstead_core::model::migration::Outlook;
 use roadstead_mover::Outlook as OfRound;
 
 /// An error that usually passes needs an operator if it occurs again after this time. A stopped tenant waits for this decision.

@@ -2,12 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::intent::CopyIntent;
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{CopyProgress, MoverState, Outlook, Round, Side, Stage};
-use roadstead_core::shared_storage::VolumeFacts;
-use roadstead_core::time::Millis;
+use roadstead_core::model::intent::CopyIntent;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{CopyProgress, MoverState, Outlook, Round, Side, Stage};
+use roadstead_core::model::shared_storage::VolumeFacts;
+use roadstead_core::model::{Millis, Revision, TenantId};
 use roadstead_mover::{CopyKey, Fingerprint, Identity, RoundReport};
 use roadstead_wire::observation::truncate_why;
 use tokio::sync::{mpsc, watch};

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::cluster::{Capacity, ClusterEntry, GrowthRoom};
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::migration::{MoverSupport, ObservedProgress};
-use roadstead_core::observed::{ClusterDetails, ClusterInfo};
-use roadstead_core::static_volumes::StaticVolumes;
+use roadstead_core::model::migration::{MoverSupport, ObservedProgress};
+use roadstead_core::model::static_volumes::StaticVolumes;
+use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, TenantId};
 use roadstead_wire::{details, inventory, movers, values};
 
 use super::tenant::{TenantReport, Waits};

@@ -3,10 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::id::TenantId;
-use roadstead_core::intent::Role;
+use roadstead_core::model::{Millis, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::Condition;
-use roadstead_core::time::{Millis, Timestamp};
 
 use crate::engine::status::TenantStatus;
 

@@ -12,7 +12,7 @@ mod trouble_log;
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::id::{Name, TenantId};
+use roadstead_core::model::{Name, TenantId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use roadstead_api::v1;
-use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
-use roadstead_core::intent::{Role, TenantIntent};
-use roadstead_core::migration::{Side, Stage};
-use roadstead_core::observed::{MAX_VOLUMES, ObservedFacts, TroubleKind, one_line};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{
+    Epoch, MAX_VOLUMES, Millis, Name, ObservedFacts, ObservedPhase, Role, TenantId, Timestamp, TroubleKind, VolumeUid, one_line,
+};
 use roadstead_core::reconcile::{self, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, presence};
-use roadstead_core::request::ObservedPhase;
-use roadstead_core::time::{Millis, Timestamp};
 use roadstead_wire::observation::{truncate_why, wire_seen_tenant};
 
 use super::crash_loops::CrashLoops;
@@ -307,7 +306,7 @@ fn volumes(intent: &TenantIntent, seen: &TenantSeen) -> Vec<(Name, VolumeUid)> {
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::observed::MAX_WHY_BYTES;
+    use roadstead_core::model::MAX_WHY_BYTES;
 
     use super::*;
 

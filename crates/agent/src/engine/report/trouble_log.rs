@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::observed::TroubleKind;
+use roadstead_core::model::{Name, TenantId, TroubleKind};
 use tracing::{info, warn};
 
 /// The kind of the trouble, and its reason.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use roadstead_api::v1::ObjectDiff;
-use roadstead_core::id::{Epoch, Incarnation, Name, Revision, TenantId};
+use roadstead_core::model::{Epoch, Incarnation, Name, Revision, TenantId};
 use roadstead_core::reconcile::{Action, NamespaceSeen, TenantSeen};
 use tokio::sync::Semaphore;
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use roadstead_api::v1::observed_tenant::Observed;
 use roadstead_api::v1::trouble::Kind;
-use roadstead_core::id::VolumeUid;
+use roadstead_core::model::VolumeUid;
 use roadstead_core::reconcile::Action;
 
 use super::report::REPEAT_EVERY;

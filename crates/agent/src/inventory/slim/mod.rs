@@ -7,8 +7,7 @@ use std::fmt::Debug;
 use kube::Resource;
 use kube::api::ObjectMeta;
 use kube::core::DynamicResourceScope;
-use roadstead_core::constraint::Taint;
-use roadstead_core::resources::PodSize;
+use roadstead_core::model::{PodSize, Taint};
 use serde::{Deserialize, Deserializer};
 
 mod wire;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use roadstead_class::{TENANT_LABEL, may_be_namespace_of};
-use roadstead_core::constraint::{Taint, TaintEffect};
-use roadstead_core::resources::{Bytes, Millicores, PodSize};
+use roadstead_core::model::{Bytes, Millicores, PodSize, Taint, TaintEffect};
 use serde::{Deserialize, Deserializer};
 
 use super::{Kind, Namespace, Node, Pod};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::hash::Hash;
 
-use roadstead_core::resources::Resource;
+use roadstead_core::model::Resource;
 
 use super::nodes::NodeSlot;
 use super::slots::Listed;

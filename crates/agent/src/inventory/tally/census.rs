@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::constraint::{Taint, TaintEffect};
-use roadstead_core::observed::{self, ClusterDetails, GrowthGroup, NetworkPolicies, Pressure};
-use roadstead_core::resources::{Bytes, MAX_QUANTITY, Millicores, PodSize};
+use roadstead_core::model::{
+    Bytes, ClusterDetails, GrowthGroup, MAX_QUANTITY, Millicores, NetworkPolicies, PodSize, Pressure, Taint, TaintEffect,
+};
 
 use crate::inventory::growth::{Group, Growth};
 
@@ -44,7 +44,7 @@ impl Census {
         let [memory, disk, pids] = self.pressure;
         let details = ClusterDetails {
             policies: NetworkPolicies::default(),
-            growth: observed::Growth { room: room(growth.room), groups: growth.groups.iter().map(group).collect() },
+            growth: roadstead_core::model::Growth { room: room(growth.room), groups: growth.groups.iter().map(group).collect() },
             open_nodes: self.open,
             zones: self.zones.iter().map(|(name, nodes)| (name.to_string(), *nodes)).collect(),
             taints: self.taints.iter().map(taint).collect(),

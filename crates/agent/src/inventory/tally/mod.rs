@@ -34,8 +34,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::cluster::{Capacity, GrowthRoom};
-use roadstead_core::resources::Resource;
+use roadstead_core::model::{Capacity, GrowthRoom, Resource};
 
 use super::growth::{AutoscalerStatus, Growth, NodePool, PoolNodes, counted, growth};
 use super::slim::{Kind, Node};

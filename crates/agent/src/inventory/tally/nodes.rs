@@ -1,7 +1,6 @@
 //! One node: its facts, its load, and its share of the sums.
 
-use roadstead_core::constraint::{TaintEffect, Toleration};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Resource, Resources};
+use roadstead_core::model::{Bytes, Millicores, PodSize, Resource, Resources, TaintEffect, Toleration};
 
 use super::census::{Census, taint_key};
 use super::drivers::Drivers;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::constraint::Toleration;
+use roadstead_core::model::Toleration;
 
 /// Settings that the API server does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

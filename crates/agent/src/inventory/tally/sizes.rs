@@ -7,8 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::cluster::{MAX_NODE_SIZES, NodeSize};
-use roadstead_core::resources::{Bytes, Millicores, PodSize};
+use roadstead_core::model::{Bytes, MAX_NODE_SIZES, Millicores, NodeSize, PodSize};
 
 /// The steps for rounding, from fine to coarse: the number of fractions for the free room, and how many leading bits of a capacity are
 /// kept.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::resources::PodSize;
+use roadstead_core::model::PodSize;
 
 use super::census::Census;
 use super::nodes::NodeSlot;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::resources::Bytes;
-use roadstead_core::static_volumes::{MAX_SIZES, StaticVolumes};
+use roadstead_core::model::Bytes;
+use roadstead_core::model::static_volumes::{MAX_SIZES, StaticVolumes};
 use roadstead_wire::values::tenant_id;
 
 use super::state::Tally;

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::resources::MAX_QUANTITY;
+use roadstead_core::model::MAX_QUANTITY;
 
 use super::options::Options;
 use super::slots::Slots;

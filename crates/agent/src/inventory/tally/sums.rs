@@ -1,6 +1,6 @@
 //! Amounts of all resources, added up without overflow.
 
-use roadstead_core::resources::{Bytes, MAX_QUANTITY, Millicores, PodSize, RESOURCE_COUNT, Resources};
+use roadstead_core::model::{Bytes, MAX_QUANTITY, Millicores, PodSize, RESOURCE_COUNT, Resources};
 
 /// Sums by resource. With 128 bits, no sum over the objects of a cluster can overflow.
 pub(super) type Sums = [u128; RESOURCE_COUNT];

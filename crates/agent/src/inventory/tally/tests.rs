@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use roadstead_core::constraint::{Taint, TaintEffect, Toleration};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Resources};
+use roadstead_core::model::{Bytes, Millicores, PodSize, Resources, Taint, TaintEffect, Toleration};
 
 use super::state::PodKept;
 use super::sums::Sums;
@@ -439,6 +438,6 @@ fn free_volumes_are_reported_for_the_static_classes_that_tenants_use() {
     tally.take(Step::Changed(Volume { host: Some("missing-node".into()), ..volume("unreachable", "by-hand", None) }));
     let reported = tally.static_volumes();
     assert_eq!(reported.free, [("by-hand".to_owned(), [(Bytes(10), 2)].into()), ("usual".to_owned(), BTreeMap::new())].into());
-    assert_eq!(reported.bound, [(roadstead_core::id::TenantId(42), 2)].into());
+    assert_eq!(reported.bound, [(roadstead_core::model::TenantId(42), 2)].into());
     assert_eq!((reported.kinds[""].as_str(), tally.free_static_volumes()), ("usual", 2));
 }

@@ -6,7 +6,7 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use roadstead_api::v1::ObjectDiff;
 use roadstead_api::v1::object_diff::Change;
 use roadstead_class::{GivenContent, GivenSecret, Manifest, ObjectId, Rendered};
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 

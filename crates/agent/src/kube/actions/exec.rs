@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Api;
 use kube::api::AttachParams;
 use roadstead_class::Exec;
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tracing::info;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use roadstead_class::{Exec, ObjectId, StopStep};
-use roadstead_core::migration::{Side, Stage};
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 
 use super::work::TenantWork;

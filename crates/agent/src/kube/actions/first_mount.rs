@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
 use roadstead_class::Manifest;
-use roadstead_core::migration::{Side, Stage};
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Deletes objects that were created for a tenant and are no longer rendered.
 
 use roadstead_class::{ObjectId, Rendered};
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use roadstead_core::reconcile::{Part, PartSeen};
 
 use super::work::TenantWork;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::Api;
 use roadstead_class::{Manifest, TENANT_LABEL, VOLUME_LABEL};
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
 use serde_json::json;
 use tracing::warn;
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::GetParams;
 use roadstead_class::{SecretPlan, SecretSource};
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use serde_json::{Value, json};
 
 use super::work::TenantWork;

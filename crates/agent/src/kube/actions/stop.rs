@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use roadstead_class::{ObjectId, StopStep};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
+use roadstead_core::model::Role;
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::reconcile::{Action, Part, TenantSeen, VolumeSeen};
 use serde_json::{Value, json};
 

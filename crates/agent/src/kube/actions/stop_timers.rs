@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 
 #[derive(Debug)]
 struct StopTimer {

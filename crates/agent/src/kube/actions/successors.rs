@@ -7,7 +7,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use roadstead_api::v1::object_diff::Change;
 use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
-use roadstead_core::intent::VolumeIntent;
+use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 

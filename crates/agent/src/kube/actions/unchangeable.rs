@@ -4,7 +4,7 @@
 //! hibernated tenant or an old copy skips the versions in between.
 
 use roadstead_class::Manifest;
-use roadstead_core::migration::{Side, Stage};
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
 use tracing::info;
 

@@ -2,8 +2,7 @@
 
 use kube::api::{DynamicObject, PostParams};
 use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, TENANT_LABEL};
-use roadstead_core::id::Name;
-use roadstead_core::intent::Role;
+use roadstead_core::model::{Name, Role};
 use roadstead_core::reconcile::VolumeSeen;
 use serde_json::json;
 

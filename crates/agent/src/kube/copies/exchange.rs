@@ -3,9 +3,9 @@
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
-use roadstead_core::id::Name;
+use roadstead_core::model::Name;
+use roadstead_core::model::shared_storage::{Backing, VolumeFacts};
 use roadstead_core::reconcile::Action;
-use roadstead_core::shared_storage::{Backing, VolumeFacts};
 
 use super::volumes::{self, MovingVolume};
 use crate::interpreter::{DesiredTenant, Failed};

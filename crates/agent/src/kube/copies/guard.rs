@@ -1,7 +1,7 @@
 //! Keeps a target from writing to volumes that the tenant uses, or has used since the switch. An outdated intent could request this, for example
 //! after a restore.
 
-use roadstead_core::id::{Epoch, TenantId};
+use roadstead_core::model::{Epoch, TenantId};
 use roadstead_core::reconcile::NamespaceSeen;
 
 use crate::kube::observe::namespace::observe_namespace;

@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use tracing::{debug, info};
 
 use super::Copies;

@@ -16,7 +16,6 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::ApiResource;
 use roadstead_class::{PROVIDED, Rendered};
-use roadstead_core::intent;
 
 use super::edits;
 use super::listing::{CustomObjects, MAX_NAMED, first_of, list};
@@ -76,7 +75,7 @@ pub(super) async fn find(
     let listed = || kinds.iter().zip(&lists).flat_map(|(kind, list)| list.iter().map(|one| (kind.kind.as_str(), one)));
     let owners = custom.unlisted_owners(listed().map(|(_, one)| one));
     let objects = || custom.objects.iter().chain(&owners).map(|(kind, one)| (kind.as_str(), one)).chain(listed());
-    if work.desired.intent.role == intent::Role::Run {
+    if work.desired.intent.role == roadstead_core::model::Role::Run {
         let deleted = objects().filter(|(kind, _)| DELETED_BY_STOP.contains(kind));
         *before_stop = deleted.map(|(kind, one)| (kind.to_owned(), one.clone())).collect();
     }
@@ -105,7 +104,7 @@ fn killed(work: &TenantWork<'_>) -> Option<String> {
     let store = &work.writer.store;
     let names: Vec<String> = store.read().namespaces.get(&work.namespace)?.killed.iter().map(ToString::to_string).collect();
     let note = killed_note(&first_of(&names)?);
-    if work.desired.intent.role == intent::Role::Run {
+    if work.desired.intent.role == roadstead_core::model::Role::Run {
         store.change_namespace(&work.namespace, |ns| ns.killed.clear());
         return None;
     }

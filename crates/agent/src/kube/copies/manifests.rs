@@ -3,7 +3,7 @@
 //! tenant's namespace needs no exception from its Pod Security level.
 
 use roadstead_class::{Rendered, pod_size};
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use serde_json::{Value, json};
 
 use super::layout::Group;

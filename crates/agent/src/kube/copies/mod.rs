@@ -29,8 +29,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use roadstead_core::id::{Revision, TenantId};
-use roadstead_core::migration::Side;
+use roadstead_core::model::migration::Side;
+use roadstead_core::model::{Revision, TenantId};
 use tokio::sync::watch;
 
 use crate::interpreter::Failed;

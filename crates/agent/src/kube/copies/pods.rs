@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt};
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

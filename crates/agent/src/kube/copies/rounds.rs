@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use roadstead_core::migration::Side;
+use roadstead_core::model::migration::Side;
 use roadstead_core::reconcile::{Action, Part};
 use roadstead_mover::{Accepted, Limits, Round, RoundReport};
 use serde_json::json;

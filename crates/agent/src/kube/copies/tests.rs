@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use roadstead_class::{Manifest, ObjectId, Rendered};
-use roadstead_core::id::Name;
-use roadstead_core::intent::VolumeIntent;
+use roadstead_core::model::intent::VolumeIntent;
+use roadstead_core::model::{Bytes, Name};
 use roadstead_core::reconcile::Sharers;
-use roadstead_core::resources::Bytes;
 use roadstead_mover::{Root, RoundReport};
 use serde_json::{Value, from_value, json};
 

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use roadstead_class::{AccessMode, VolumeMode};
-use roadstead_core::intent::VolumeIntent;
+use roadstead_core::model::intent::VolumeIntent;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::ResourceExt;
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
+use roadstead_core::model::shared_storage::{Backing, DiskReach, MAX_DISK_ZONES};
 use roadstead_core::reconcile::Sharers;
-use roadstead_core::shared_storage::{Backing, DiskReach, MAX_DISK_ZONES};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::ResourceExt;
-use roadstead_core::id::{Incarnation, Revision, TenantId};
+use roadstead_core::model::{Incarnation, Revision, TenantId};
 use roadstead_core::reconcile::{DiskSeen, Sharers};
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Disks that two clusters reach, and that are reattached instead of being copied (see [`roadstead_core::shared_storage`]). Pure: the
+//! Disks that two clusters reach, and that are reattached instead of being copied (see [`roadstead_core::rules::shared_storage`]). Pure: the
 //! requests are in `actions::shared_disks` and `actions::reattach`.
 //!
 //! 1. The source sets the disk's PersistentVolume to `Retain`, reads it back, and only then sends a [`Disk`] with its list of volumes.
@@ -13,7 +13,7 @@
 pub(crate) mod marks;
 mod description;
 
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use roadstead_core::reconcile::{DiskSeen, DisksSeen, sharers_of};
 
 pub(crate) use self::description::{Disk, backing};

@@ -150,7 +150,7 @@ async fn has_pods(client: &Client, store: &Store, namespace: &str) -> Result<boo
 
 #[cfg(test)]
 mod tests {
-    use roadstead_core::id::TenantId;
+    use roadstead_core::model::TenantId;
 
     use super::*;
 

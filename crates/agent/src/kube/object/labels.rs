@@ -1,6 +1,6 @@
 //! The labels, annotations and names by which the agent recognises objects, and the values of its labels.
 
-use roadstead_core::id::{Incarnation, Revision, TenantId};
+use roadstead_core::model::{Incarnation, Revision, TenantId};
 
 /// The annotation of a namespace whose volumes receive data from another cluster. The tenant has never run with these volumes.
 pub(crate) const RECEIVING: &str = "roadstead.dev/receiving";

@@ -18,8 +18,7 @@ pub(crate) mod claim_size;
 
 use kube::api::DynamicObject;
 use roadstead_class::{EPOCH_LABEL, TENANT_LABEL, pod_size, scales};
-use roadstead_core::id::{Epoch, TenantId};
-use roadstead_core::resources::PodSize;
+use roadstead_core::model::{Epoch, PodSize, TenantId};
 use serde_json::Value;
 
 use self::labels::{DISK_ANNOTATION, parse_epoch, parse_tenant};

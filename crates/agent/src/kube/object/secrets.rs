@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use rand::distr::{Alphanumeric, SampleString};
 use roadstead_class::{Rendered, SecretPlan, SecretSource};
-use roadstead_core::secret::SecretValues;
+use roadstead_core::model::secret::SecretValues;
 use serde_json::{Value, json};
 
 /// Hashes of a secret's values, by key.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roadstead_class::Rendered;
-use roadstead_core::id::{Epoch, Name, TenantId, VolumeUid};
-use roadstead_core::intent::VolumeIntent;
+use roadstead_core::model::intent::VolumeIntent;
+use roadstead_core::model::{Epoch, Name, TenantId, VolumeUid};
 use roadstead_core::reconcile::{TenantSeen, VolumeSeen};
 
 use super::ownership::was_created_for;

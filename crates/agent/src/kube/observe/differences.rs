@@ -1,7 +1,7 @@
 //! Checks whether existing objects match their rendering.
 
 use roadstead_class::{EPOCH_LABEL, Manifest, Rendered, SecretPlan, SecretSource, cede};
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Compares the secrets that callers have given to a tenant with the Secrets in its namespace.
 
 use roadstead_class::SecretPlan;
-use roadstead_core::intent::Role;
-use roadstead_core::secret::SecretValues;
+use roadstead_core::model::Role;
+use roadstead_core::model::secret::SecretValues;
 
 use super::differences::secret_differs;
 use super::ownership::{generated_hash, may_delete};

@@ -33,10 +33,8 @@ mod parts;
 use std::collections::BTreeMap;
 
 use roadstead_class::{Rendered, SecretPlan};
-use roadstead_core::id::{Name, TenantId};
-use roadstead_core::intent::Role;
-use roadstead_core::migration::{Side, Stage};
-use roadstead_core::observed::RISKY_STOP;
+use roadstead_core::model::migration::{Side, Stage};
+use roadstead_core::model::{Name, RISKY_STOP, Role, TenantId};
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
 use self::comparison::Comparison;

@@ -1,7 +1,7 @@
 //! A tenant's namespace: its name, its labels, and whether it belongs to the tenant.
 
 use roadstead_class::{EPOCH_LABEL, Rendered, SHARD_LABEL, TENANT_LABEL, namespace_of as namespace_of_tenant};
-use roadstead_core::id::{Epoch, TenantId};
+use roadstead_core::model::{Epoch, TenantId};
 use roadstead_core::reconcile::NamespaceSeen;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 //! delete.
 
 use roadstead_class::ObjectId;
-use roadstead_core::id::{Epoch, TenantId, VolumeUid};
+use roadstead_core::model::{Epoch, TenantId, VolumeUid};
 
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::{Extra, LiveObject};

@@ -1,9 +1,8 @@
 //! Compares the parts of a tenant with their rendering. See [`PartSeen`] for the possible results.
 
 use roadstead_class::{Manifest, Rendered, SecretPlan, SecretSource};
-use roadstead_core::id::Name;
-use roadstead_core::intent::Role;
-use roadstead_core::migration::Stage;
+use roadstead_core::model::migration::Stage;
+use roadstead_core::model::{Name, Role};
 use roadstead_core::reconcile::{Part, PartSeen};
 
 use super::comparison::Comparison;

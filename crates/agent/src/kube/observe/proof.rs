@@ -1,7 +1,7 @@
 //! Finds the tenants that are ready without having tried their class version. A roll-out must not take them as proof.
 
 use roadstead_class::{Manifest, Rendered, reads, scales};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::reconcile::Part;
 
 use crate::kube::object::LiveObject;

@@ -1,8 +1,8 @@
 //! Whether a tenant's pods fit its quota with the present values of ceded fields. The quota follows the class, but a ceded field does not.
 
 use roadstead_class::{Manifest, Rendered};
+use roadstead_core::model::PodSize;
 use roadstead_core::reconcile::Part;
-use roadstead_core::resources::PodSize;
 use serde_json::Value;
 
 use crate::kube::object::compare::nano;

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::PoisonError;
 
 use roadstead_class::{Rendered, SecretSource};
-use roadstead_core::intent::Role;
+use roadstead_core::model::Role;
 use roadstead_core::reconcile::{Part, PartSeen, TenantSeen};
 
 use super::desired::desired_body;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roadstead_class::is_custom_resource;
-use roadstead_core::migration::{Side, Stage};
+use roadstead_core::model::migration::{Side, Stage};
 
 use super::jobs::as_run;
 use super::namespace::namespace_of;

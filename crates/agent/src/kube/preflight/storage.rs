@@ -8,7 +8,7 @@ use k8s_openapi::api::storage::v1::{CSIStorageCapacity, StorageClass};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use roadstead_class::Rendered;
-use roadstead_core::intent::VolumeIntent;
+use roadstead_core::model::intent::VolumeIntent;
 use serde_json::Value;
 
 use crate::interpreter::Failed;

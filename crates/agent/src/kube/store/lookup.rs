@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use tokio::time::Instant;
 
 use crate::kube::object::LiveObject;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use kube::api::DynamicObject;
-use roadstead_core::id::TenantId;
+use roadstead_core::model::TenantId;
 use tokio::sync::Notify;
 
 use self::state::{KindState, NamespaceObject};

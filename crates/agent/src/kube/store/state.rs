@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use kube::api::{ApiResource, DynamicObject};
 use roadstead_class::{EPOCH_LABEL, ObjectId, TENANT_LABEL};
-use roadstead_core::id::{Epoch, TenantId, VolumeUid};
+use roadstead_core::model::{Epoch, TenantId, VolumeUid};
 use roadstead_core::reconcile::{ClassMark, TenantSeen};
 
 use super::lookup::LookupResults;

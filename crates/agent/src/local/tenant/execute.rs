@@ -7,8 +7,8 @@ use std::{fs, io};
 
 use rand::RngExt;
 use roadstead_class::{Rendered, SecretPlan, SecretSource, StopStep};
-use roadstead_core::id::{Name, VolumeUid};
-use roadstead_core::intent::{Role, TenantIntent};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{Name, Role, VolumeUid};
 use roadstead_core::reconcile::{ClassMark, Part, recorded_by_claim};
 use roadstead_mover::VolumePath;
 

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use roadstead_class::{SecretPlan, SecretSource};
-use roadstead_core::intent::Role;
-use roadstead_core::secret::SecretValues;
+use roadstead_core::model::Role;
+use roadstead_core::model::secret::SecretValues;
 
 use super::Tenant;
 use crate::given_secrets::{self, Change, Existing};

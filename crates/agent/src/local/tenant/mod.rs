@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use roadstead_class::{LocalProcess, Rendered, SecretPlan, SecretSource};
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::intent::TenantIntent;
 
 use super::process::{Health, Process, Program};
 use super::record::{self, Record, Volume};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use roadstead_class::{Rendered, SecretPlan, SecretSource};
-use roadstead_core::id::{Name, VolumeUid};
-use roadstead_core::intent::{Role, TenantIntent};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{Name, Role, VolumeUid};
 use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
 
 use super::{Findings, Tenant, original, routes};

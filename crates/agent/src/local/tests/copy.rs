@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roadstead_class::{Manifest, ObjectId, Rendered, SecretPlan, SecretSource};
-use roadstead_core::id::Name;
-use roadstead_core::intent::TenantIntent;
+use roadstead_core::model::Name;
+use roadstead_core::model::intent::TenantIntent;
 use roadstead_mover::{CopyKey, Identity, Round};
 
 use super::*;

@@ -10,9 +10,8 @@ use roadstead_api::v1;
 use roadstead_api::v1::observed_tenant::Observed;
 use roadstead_api::v1::tenant_intent::Role;
 use roadstead_api::v1::trouble::Kind;
-use roadstead_core::cluster::Capacity;
+use roadstead_core::model::{Capacity, Timestamp};
 use roadstead_core::reconcile::Part;
-use roadstead_core::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 

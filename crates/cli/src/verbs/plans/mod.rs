@@ -99,5 +99,5 @@ impl PlanVerb {
 /// Reads `NAME` or `plan/NAME`.
 fn plan_name(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("plan/").unwrap_or(text);
-    roadstead_core::id::Name::new(name).map(|name| name.to_string()).map_err(|error| format!("the name of a plan {error}"))
+    roadstead_core::model::Name::new(name).map(|name| name.to_string()).map_err(|error| format!("the name of a plan {error}"))
 }

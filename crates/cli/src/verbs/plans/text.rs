@@ -1,7 +1,7 @@
 //! A plan as text for people: a summary, the clusters before and after, the moves by route, the tenants that stay, and the next step.
 
 use roadstead_api::v1;
-use roadstead_core::plan::RUNS_ELSEWHERE;
+use roadstead_core::decide::planning::RUNS_ELSEWHERE;
 
 use crate::document::duration_from_wire;
 use crate::document::plans::Budget;

@@ -3,7 +3,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::failure_limit::Limit;
 use roadstead_api::v1::rollout::State;
-use roadstead_core::rollout::BasisPoints;
+use roadstead_core::model::rollout::BasisPoints;
 use serde::Serialize;
 
 use crate::document::quantity::Label;

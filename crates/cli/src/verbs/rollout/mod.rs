@@ -14,7 +14,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::control_rollout_request::Action;
 use roadstead_api::v1::rollout::State;
 use roadstead_class::closest_name;
-use roadstead_core::rollout::{Cohort, FailureLimit};
+use roadstead_core::model::rollout::{Cohort, FailureLimit};
 use roadstead_wire::rollout::{wire_cohort, wire_failure_limit};
 
 use self::document::{RolloutDocument, describe, headline, table};

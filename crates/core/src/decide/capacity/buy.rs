@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::draft::{Draft, Limits};
-use crate::capacity::{Cloud, Obstacle, Size};
-use crate::id::Name;
+use crate::model::capacity::{Cloud, Obstacle};
+use crate::model::{Name, TenantSpec};
+use crate::rules::capacity::Size;
 use crate::state::State;
-use crate::tenant::TenantSpec;
 
 /// What one pool would do for some tenants.
 struct Offer<'a, 't> {

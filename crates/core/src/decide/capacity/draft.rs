@@ -4,17 +4,15 @@
 //! nothing is bought again while the provider still works on an order.
 
 use super::packing::KnownPods;
-use crate::capacity::{CapacityCommand, Cloud, Obstacle, Order, OrderStage, Size, obstacle, obstacle_to_buying};
-use crate::cluster::{Capacity, Cluster, GrowthRoom, NodeSize};
-use crate::command::FeatureLevel;
-use crate::decide::waiting::has_room;
-use crate::id::{ClusterId, Name, Revision, ShardId};
+use crate::decide::admission::has_room;
 use crate::ledger::{Ledger, Residents, Site};
-use crate::occupancy::Share;
-use crate::resources::{PodSize, Resources};
+use crate::model::capacity::{CapacityCommand, Cloud, Obstacle, Order, OrderStage};
+use crate::model::{
+    Capacity, Cluster, ClusterId, FeatureLevel, GrowthRoom, Millis, Name, NodeSize, PodSize, Resources, Revision, ShardId, Share,
+    TenantSpec, Timestamp,
+};
+use crate::rules::capacity::{Size, obstacle, obstacle_to_buying};
 use crate::state::State;
-use crate::tenant::TenantSpec;
-use crate::time::{Millis, Timestamp};
 
 /// For this time after nodes became ready, their declared size counts. Afterwards, the agent has had time to report their real size.
 pub(super) const REPORT_DELAY: Millis = Millis::from_secs(300);

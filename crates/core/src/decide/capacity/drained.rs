@@ -2,22 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use super::buy;
 use super::draft::{Draft, Limits, REPORT_DELAY, could_take, pattern};
-use super::{MAX_WAITING, buy};
-use crate::command::FeatureLevel;
+use super::pass::MAX_WAITING;
 use crate::decide::WorkingCopy;
-use crate::decide::begin::{check_movable, close, held_by_trouble};
-use crate::group::{Trial, as_one_tenant, groups_of, may_have_companions};
-use crate::history::EventKind;
-use crate::id::{Name, TenantId};
-use crate::maintenance::Schedule;
-use crate::migration::{AbortCause, Side};
-use crate::occupancy::Share;
+use crate::decide::target::close;
+use crate::model::migration::{AbortCause, Side};
+use crate::model::shared_storage::Way;
+use crate::model::{EventKind, FeatureLevel, Millis, Name, Share, Tenant, TenantId, TenantSpec, Timestamp};
+use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions};
+use crate::rules::maintenance::Schedule;
+use crate::rules::migration::{check_movable, held_by_trouble};
+use crate::rules::shared_storage::way_of_next_move;
 use crate::schedule::{self, PlacementCache};
-use crate::shared_storage::{Way, way_of_next_move};
 use crate::state::State;
-use crate::tenant::{Tenant, TenantSpec};
-use crate::time::{Millis, Timestamp};
 
 /// Room is rented at most this long before a tenant's maintenance windows open: longer than the usual lead time of a cluster.
 const RENT_AHEAD: Millis = Millis::from_secs(3600);

@@ -6,15 +6,11 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use super::draft::{accepts, pattern};
-use crate::capacity::{Cloud, Forecast, LeadTime, OrderStage, Pattern, Size, obstacle_to_buying, transient_permille};
-use crate::cluster::{Cluster, ClusterState};
-use crate::constraint::Constraints;
-use crate::id::{Name, Owner};
 use crate::ledger::Ledger;
-use crate::resources::{PodSize, Requests, Resources};
+use crate::model::capacity::{Cloud, Forecast, LeadTime, OrderStage};
+use crate::model::{Cluster, ClusterState, Constraints, Desired, Name, Owner, PodSize, Requests, Resources, TenantSpec, Timestamp};
+use crate::rules::capacity::{Pattern, Size, obstacle_to_buying, transient_permille};
 use crate::state::State;
-use crate::tenant::{Desired, TenantSpec};
-use crate::time::Timestamp;
 
 /// The maximum number of expected tenants for which one pass rents capacity: some milliseconds of work.
 const MAX_EXPECTED: usize = 2000;

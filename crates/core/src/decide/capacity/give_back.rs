@@ -8,13 +8,11 @@ use std::sync::Arc;
 use super::draft::Draft;
 use super::expected::{Expected, average_tenant, room_for, tenants_in};
 use super::packing::KnownPods;
-use crate::capacity::{CapacityCommand, OrderStage, is_over_limit};
-use crate::cluster::Cluster;
-use crate::id::Name;
 use crate::ledger::Ledger;
-use crate::pool::PoolKind;
+use crate::model::capacity::{CapacityCommand, OrderStage};
+use crate::model::{Cluster, Millis, Name, PoolKind, Timestamp};
+use crate::rules::capacity::is_over_limit;
 use crate::state::State;
-use crate::time::{Millis, Timestamp};
 
 /// The maximum number of tenants in one plan for the way home. Further tenants return with the next plan.
 const MAX_RETURNING: u64 = 1000;

@@ -3,7 +3,7 @@
 //! A pass first gives up orders that have failed. Otherwise it places waiting, drained and expected tenants in a draft of the rented clusters, buys
 //! what the draft needs, and gives back what the draft has left unused for long enough. Modules in reading order: `packing` (pods
 //! on nodes), `draft`, `expected` (tenants from the forecast), `drained` (tenants of draining clusters), `buy` (the choice of pools), `give_back`
-//! (shrinking, and the way home).
+//! (shrinking, and the way home), `renting`, `pass`.
 
 mod packing;
 mod draft;
@@ -11,143 +11,8 @@ mod expected;
 mod drained;
 mod buy;
 mod give_back;
+mod renting;
+mod pass;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use super::admission;
-use super::request::Decided;
-use super::{Decision, WorkingCopy, quota_reason};
-use crate::apply;
-use crate::capacity::{CapacityAsk, CapacityCommand, Obstacle, OrderStage, overrun_clusters};
-use crate::command::{Command, Done, Outcome};
-use crate::headroom::WhenShort;
-use crate::id::Name;
-use crate::state::State;
-use crate::tenant::{Tenant, TenantSpec};
-use crate::time::{Millis, Timestamp};
-
-use self::draft::{Draft, Limits};
-use self::expected::{Expected, Transient};
-use self::give_back::Surpluses;
-use self::packing::KnownPods;
-
-/// The time between two passes.
-const PASS_EVERY: Millis = Millis::from_secs(1);
-/// The maximum number of waiting tenants for which one pass buys capacity: some milliseconds of work. Later passes serve the others.
-const MAX_WAITING: usize = 500;
-/// The maximum number of waiting tenants that one pass examines. Tenants that no pool would take must not hide the tenants behind them.
-const MAX_EXAMINED: usize = 10_000;
-/// The shortest time between two records of a shortage that differ only in the number of nodes.
-const SHORTAGE_UPDATE_EVERY: Millis = Millis::from_secs(60);
-
-/// What the leader remembers between passes. A new leader starts without it, which only delays giving capacity back.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Renting {
-    next_pass: Timestamp,
-    next_shortage_update: Timestamp,
-    surpluses: Surpluses,
-    transient: Transient,
-    pods: KnownPods,
-}
-
-/// Decides a request about rented capacity. A report that changes nothing is answered without a log entry.
-pub(super) fn decide(state: &State, ask: &CapacityAsk) -> Decided {
-    apply::check_capacity_ask(state, ask)?;
-    let is_known = matches!(ask, CapacityAsk::Report { order, report, .. } if !apply::is_new_order_report(state, order, report));
-    if is_known || matches!(ask, CapacityAsk::ConfirmOrders { incarnation } if !apply::ends_wait_for_orders(state, *incarnation)) {
-        return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
-    }
-    Ok(Decision::Propose(Command::Capacity(CapacityCommand::Request(ask.clone()))))
-}
-
-impl WorkingCopy {
-    /// The commands of the next pass, if a pass is due.
-    pub(super) fn rent_capacity(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
-        if now < self.renting.next_pass || state.clouds().next().is_none() {
-            return Vec::new();
-        }
-        self.renting.next_pass = now.after(PASS_EVERY);
-        if overrun_clusters(state, now) != self.overrun {
-            // Placements go by the time of the state, which stands still in an idle fleet. An entry that changes nothing advances it.
-            return vec![Command::Expire { limit: 0 }];
-        }
-        let mut commands = end_orders(state, now);
-        if commands.is_empty() {
-            commands = self.follow_demand(state, now);
-        }
-        commands.into_iter().map(Command::Capacity).collect()
-    }
-
-    fn follow_demand(&mut self, state: &State, now: Timestamp) -> Vec<CapacityCommand> {
-        let waiting = self.waiting_for_capacity(state);
-        let drained = self.drained_without_room(state, now);
-        let expected = Expected::new(state, &self.ledger, &mut self.renting.transient, now);
-        let residents = self.proposed.combined_with(state);
-        let mut draft = Draft::new(state, &self.ledger, &residents, now);
-        self.renting.pods.update(state);
-        draft.grow_overfull_clusters(&self.renting.pods);
-        let still_waiting = buy::serve(&mut draft, waiting, Limits::Apply);
-        let still_drained = buy::serve(&mut draft, drained.iter().map(|demand| &demand.spec).collect(), Limits::Apply);
-        let without_forecast = draft.clone();
-        // Without the state's refusals, expected tenants also fit into a pool that is beyond its limit. Otherwise that pool would give back
-        // all its spare nodes at once, and then buy most of them again.
-        draft.residents = &self.proposed;
-        let still_expected = buy::serve(&mut draft, expected.without_room(), Limits::Apply);
-        draft.residents = &residents;
-        let missing = buy::shortages(&draft, &[still_waiting, still_drained, still_expected].concat());
-        let mut commands = draft.purchases();
-        commands.extend(self.renting.surpluses.give_back(&draft, &without_forecast, &self.renting.pods, expected.needs_cluster(), now));
-        commands.extend(self.renting.surpluses.open_way_home(state, &self.ledger, &expected, now));
-        commands.extend(self.renting.record_shortages(state, &missing, now));
-        commands
-    }
-
-    /// The waiting tenants that only more capacity can help, in the order of the queue.
-    fn waiting_for_capacity<'a>(&mut self, state: &'a State) -> Vec<&'a TenantSpec> {
-        let patterns: Vec<_> = state.clouds().map(|(pool, cloud)| draft::pattern(pool, cloud)).collect();
-        let residents = self.proposed.combined_with(state);
-        let waiting = state.pending_tenants().take(MAX_EXAMINED).filter(|tenant| {
-            !self.holds.contains_key(&tenant.id)
-                && draft::could_take(&patterns, &tenant.spec)
-                && quota_reason(state, &self.ledger, tenant).is_none()
-        });
-        let fits_nowhere = |tenant: &&Arc<Tenant>| {
-            // A rented cluster does not help a tenant that the policy refuses for lack of headroom.
-            let survive = admission::headroom_to_keep(state, tenant).filter(|survive| survive.when_short == WhenShort::Spill);
-            admission::place(&mut self.cache, &self.ledger, &residents, &tenant.spec, survive).is_err()
-        };
-        waiting.take(MAX_WAITING).filter(fits_nowhere).map(|tenant| &tenant.spec).collect()
-    }
-}
-
-/// Gives up orders that have failed or are too slow, and ends the orders of lost clusters that have no tenants.
-fn end_orders(state: &State, now: Timestamp) -> Vec<CapacityCommand> {
-    let mut commands = Vec::new();
-    for order in state.orders() {
-        if state.cloud(&order.pool).is_some_and(|cloud| order.failure(cloud.give_up_after, now).is_some()) {
-            commands.push(CapacityCommand::GiveUp { order: order.name.clone() });
-        } else if order.stage == OrderStage::Lost && state.is_vacant(order) {
-            commands.push(CapacityCommand::Release { order: order.name.clone() });
-        }
-    }
-    commands
-}
-
-impl Renting {
-    fn record_shortages(&mut self, state: &State, missing: &BTreeMap<Name, (Obstacle, u32)>, now: Timestamp) -> Vec<CapacityCommand> {
-        let mut commands = Vec::new();
-        for (pool, _) in state.clouds() {
-            let known = state.account(pool).shortage.map(|shortage| (shortage.obstacle, shortage.nodes));
-            let missing = missing.get(pool).copied();
-            let has_same_cause = known.map(|(obstacle, _)| obstacle) == missing.map(|(obstacle, _)| obstacle);
-            if known != missing && (!has_same_cause || now >= self.next_shortage_update) {
-                commands.push(CapacityCommand::PutShortage { pool: pool.clone(), missing });
-            }
-        }
-        if !commands.is_empty() {
-            self.next_shortage_update = now.after(SHORTAGE_UPDATE_EVERY);
-        }
-        commands
-    }
-}
+pub(super) use pass::decide_capacity;
+pub(super) use renting::Renting;

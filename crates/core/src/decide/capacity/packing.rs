@@ -5,9 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{ClusterId, Revision};
-use crate::occupancy::{Share, place_in};
-use crate::resources::{Bytes, Millicores, PodSize, Requests, Resources};
+use crate::model::{Bytes, ClusterId, Millicores, PodSize, Requests, Resources, Revision, Share, place_in};
 use crate::state::State;
 
 /// The number of pods of each size in one cluster.

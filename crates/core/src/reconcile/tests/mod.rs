@@ -13,10 +13,8 @@ use super::step::step;
 use super::{
     Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen, reconcile, volume_being_deleted,
 };
-use crate::id::{Epoch, Incarnation, Name, Owner, ShardId, TenantId, VolumeUid};
-use crate::intent::{ClusterIntent, Role, TenantIntent, VolumeIntent};
-use crate::resources::{Bytes, Requests};
-use crate::time::Timestamp;
+use crate::model::intent::{ClusterIntent, TenantIntent, VolumeIntent};
+use crate::model::{Bytes, Epoch, Incarnation, Name, Owner, Requests, Role, ShardId, TenantId, Timestamp, VolumeUid};
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{epoch, stopped, wanted};
-use crate::id::TenantId;
-use crate::intent::{ClusterIntent, Role, TenantIntent};
+use crate::model::intent::{ClusterIntent, TenantIntent};
+use crate::model::{Role, TenantId, Timestamp};
 use crate::reconcile::step::step;
 use crate::reconcile::{Action, ClusterSeen, Condition, Limits, Memory, Round, TenantSeen, reconcile};
-use crate::time::Timestamp;
 
 fn deletions(round: &Round) -> usize {
     round.steps.iter().filter(|(_, step)| step.actions.contains(&Action::Delete)).count()

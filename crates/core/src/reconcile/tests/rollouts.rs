@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::{epoch, wanted};
-use crate::id::{ShardId, TenantId};
-use crate::intent::{ClusterIntent, Role, TenantIntent};
+use crate::model::intent::{ClusterIntent, TenantIntent};
+use crate::model::{Millis, Role, ShardId, TenantId, Timestamp};
 use crate::reconcile::{ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Part, PartSeen, Round, TenantSeen, reconcile};
-use crate::time::{Millis, Timestamp};
 
 /// Tenants with actions, in the order of the round.
 fn acting(round: &Round) -> Vec<u64> {

@@ -1,9 +1,9 @@
 //! Tests of the next step of one tenant.
 
 use super::{carry_out, epoch, name, nothing, present, settle, wanted};
-use crate::id::VolumeUid;
-use crate::intent::{Role, TenantIntent};
-use crate::migration::{Side, Stage};
+use crate::model::intent::TenantIntent;
+use crate::model::migration::{Side, Stage};
+use crate::model::{Role, VolumeUid};
 use crate::reconcile::step::step;
 use crate::reconcile::{Action, Condition, NamespaceSeen, Part, PartSeen, Step, TenantSeen, VolumeSeen, volume_being_deleted};
 
@@ -139,7 +139,7 @@ fn a_receiver_generates_no_secrets() {
 }
 
 fn leaving(tenant: TenantIntent, stage: Stage) -> TenantIntent {
-    let copy = crate::intent::CopyIntent {
+    let copy = crate::model::intent::CopyIntent {
         migration: epoch(2),
         side: Side::Source,
         stage,

@@ -1,6 +1,6 @@
 //! Tests that a tenant's old cluster forwards requests for the tenant's hostnames after a move.
 
-use roadstead_core::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
 use roadstead_core::reconcile::{self, Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Part, PartSeen, TenantSeen};
 
 use super::*;

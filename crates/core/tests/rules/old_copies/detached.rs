@@ -1,6 +1,6 @@
 //! A detached volume that the tenant has lost keeps the copies that still have it.
 
-use roadstead_core::migration::Side;
+use roadstead_core::model::migration::Side;
 
 use super::*;
 use crate::rules::moving_fleet::{OPTIONS, report_mover};
@@ -63,7 +63,7 @@ fn mount_aux(fleet: &mut Fleet) -> Ask {
     with_aux.volumes.push(with_aux.volumes[0].clone());
     with_aux.volumes[1].name = name("aux");
     fleet.must(Ask::PutClass { class: Box::new(with_aux) });
-    let spec = Box::new(roadstead_core::tenant::TenantSpec { version: "with-aux".to_owned(), ..fleet.tenant("a").spec });
+    let spec = Box::new(roadstead_core::model::TenantSpec { version: "with-aux".to_owned(), ..fleet.tenant("a").spec });
     Ask::UpdateTenant { spec, expected: None }
 }
 
@@ -124,8 +124,8 @@ fn a_detached_volume_that_is_lost_during_its_copy_needs_a_confirmation() {
 fn a_failover_and_a_revert_name_a_volume_that_the_old_copy_lacks() {
     let mut fleet = soaking();
     report_aux(&mut fleet, "c1", VolumeUid(3));
-    let warnings = |copies| roadstead_core::migration::return_warnings(&fleet.state, &fleet.tenant("a"), copies);
+    let warnings = |copies| roadstead_core::rules::migration::return_warnings(&fleet.state, &fleet.tenant("a"), copies);
     assert_eq!((warnings(true), warnings(false)), (vec![], vec!["c0 has no copy of volume aux".to_owned()]));
-    let why = plan_fleet::made(&fleet, roadstead_core::plan::Purpose::Failover { cluster: name("c1") }).staying.remove(0).why;
+    let why = plan_fleet::made(&fleet, roadstead_core::model::plan::Purpose::Failover { cluster: name("c1") }).staying.remove(0).why;
     assert!(why.ends_with("with an older copy, which lacks volume aux"), "{why}");
 }

@@ -1,10 +1,9 @@
 //! Old copies when a tenant is deleted or loses data, when a cluster is lost, and after a restore.
 
-use roadstead_core::history::EventKind;
-use roadstead_core::id::{Epoch, Incarnation};
-use roadstead_core::migration::OldCopyEvent;
-use roadstead_core::plan::{PlanControl, Purpose};
-use roadstead_core::request::ObservedPhase::HandedOver;
+use roadstead_core::model::ObservedPhase::HandedOver;
+use roadstead_core::model::migration::OldCopyEvent;
+use roadstead_core::model::plan::{PlanControl, Purpose};
+use roadstead_core::model::{Epoch, EventKind, Incarnation};
 
 use super::*;
 use crate::rules::moving_fleet::report_after_restore;
@@ -206,7 +205,7 @@ fn a_failover_fails_if_a_tenant_cannot_start_with_its_old_copy() {
     plan_fleet::act(&mut fleet);
     report_trouble(&mut fleet, "c0", Some(TroubleKind::Blocked));
     let (plan, run) = (&fleet.state.plan("p").expect("stored").plan, plan_fleet::run_of(&fleet, "p"));
-    assert_eq!(roadstead_core::plan::left_by_failover(&fleet.state, plan, &run).map(|left| left.failed), Some(1));
+    assert_eq!(roadstead_core::rules::plan::left_by_failover(&fleet.state, plan, &run).map(|left| left.failed), Some(1));
 }
 
 #[test]
@@ -224,7 +223,7 @@ fn a_failover_loses_no_more_than_its_plan_says_when_the_room_beside_an_old_copy_
     accepted.must(accept());
     set_cpu(&mut accepted, "c0", 99);
     plan_fleet::act(&mut accepted);
-    assert_eq!(plan_fleet::run_of(&accepted, "p").state, roadstead_core::plan::RunState::Aborted);
+    assert_eq!(plan_fleet::run_of(&accepted, "p").state, roadstead_core::model::plan::RunState::Aborted);
     assert_eq!(accepted.tenant("a").old_copies.len(), 1);
 }
 

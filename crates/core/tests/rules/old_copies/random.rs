@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use roadstead_core::id::{ClusterId, Revision};
-use roadstead_core::migration::old_volumes;
-use roadstead_core::time::Timestamp;
+use roadstead_core::model::{ClusterId, Revision, Timestamp};
+use roadstead_core::rules::migration::old_volumes;
 
 use super::*;
 

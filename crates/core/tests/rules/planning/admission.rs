@@ -1,9 +1,9 @@
 //! New tenants leave the room that the policy keeps for a failure.
 
 use roadstead_core::decide::WhatIf;
-use roadstead_core::headroom::{Failure, Survive, WhenShort, headroom};
-use roadstead_core::plan::{PlanPolicy, PlanRequest};
-use roadstead_core::request::Ask;
+use roadstead_core::model::plan::{PlanPolicy, PlanRequest};
+use roadstead_core::model::{Ask, Failure, Survive, WhenShort};
+use roadstead_core::rules::headroom::headroom;
 use roadstead_core::schedule::describe_reason;
 
 use super::execution::name_of;

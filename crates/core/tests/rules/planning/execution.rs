@@ -1,13 +1,10 @@
 //! Carries out planned moves as real migrations. The functions play both agents. They panic if the core refuses a move.
 
-use roadstead_core::id::{ClusterId, Name};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{MoveOptions, MoverState, ObservedMover, Round, Side, Stage};
+use roadstead_core::model::ObservedPhase::{Absent, HandedOver, Receiving, Running, Stopped};
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{MoveOptions, MoverState, ObservedMover, Round, Side, Stage};
+use roadstead_core::model::{Ask, ClusterId, Desired, Millis, Name, ObservedTenant, Phase};
 use roadstead_core::planner::{Move, Proposal};
-use roadstead_core::request::ObservedPhase::{Absent, HandedOver, Receiving, Running, Stopped};
-use roadstead_core::request::{Ask, ObservedTenant};
-use roadstead_core::tenant::{Desired, Phase};
-use roadstead_core::time::Millis;
 
 use crate::common::*;
 

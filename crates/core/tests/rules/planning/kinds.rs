@@ -1,9 +1,9 @@
 //! Single rules of goals and of kinds of plans.
 
-use roadstead_core::constraint::{Preference, PreferenceTerm};
-use roadstead_core::planner::{self, Goals, Limit, Reason, Snapshot, StayReason};
-use roadstead_core::request::Ask;
-use roadstead_core::shared_storage::{SharedStorage, StorageAsk};
+use roadstead_core::model::goals::Goals;
+use roadstead_core::model::shared_storage::{SharedStorage, StorageAsk};
+use roadstead_core::model::{Ask, Preference, PreferenceTerm};
+use roadstead_core::planner::{self, Limit, Reason, Snapshot, StayReason};
 
 use super::execution::{begin, name_of};
 use super::script::Script;

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use roadstead_core::id::ClusterId;
-use roadstead_core::planner::{Budget, Kind, Points, Reason};
-use roadstead_core::request::Ask;
+use roadstead_core::model::goals::{Budget, Points};
+use roadstead_core::model::{Ask, ClusterId};
+use roadstead_core::planner::{Kind, Reason};
 
 use super::execution::{all_at_once, begin, finish};
 use super::script::Script;

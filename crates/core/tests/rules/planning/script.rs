@@ -3,20 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Command, SUPPORTED_LEVEL};
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, Constraints, OwnerLimit, OwnerLimitScope, TopologyKey};
-use roadstead_core::headroom::{Failure, headroom};
-use roadstead_core::id::{ClusterId, ShardId};
-use roadstead_core::migration::MoverSupport;
-use roadstead_core::observed::ClusterInfo;
-use roadstead_core::planner::{self, Budget, Data, Goals, Homecoming, Kind, Move, Proposal, Rent, Snapshot};
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolSpec};
-use roadstead_core::request::{Ask, Observation};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Resources};
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::Millis;
+use roadstead_core::model::goals::{Budget, Goals, Homecoming, Rent};
+use roadstead_core::model::migration::MoverSupport;
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Ask, Bytes, ClassVersion, ClusterId, ClusterInfo, ClusterSpec, Command, Constraints,
+    Desired, EgressPrice, Failure, Millicores, Millis, Observation, OwnerLimit, OwnerLimitScope, PodSize, PoolKind, PoolSpec, Resources,
+    SUPPORTED_LEVEL, ShardId, TenantSpec, TopologyKey,
+};
+use roadstead_core::planner::{self, Data, Kind, Move, Proposal, Snapshot};
+use roadstead_core::rules::headroom::headroom;
 
 use super::execution;
 use crate::common::*;

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::rules::plan_fleet::stage_of;
-use roadstead_core::migration::{Control, MoveOptions, Stage};
-use roadstead_core::rollout::Skip;
-use roadstead_core::tenant::{Desired, Phase};
+use roadstead_core::model::migration::{Control, MoveOptions, Stage};
+use roadstead_core::model::rollout::Skip;
+use roadstead_core::model::{Desired, Phase};
 
 #[test]
 fn hibernated_tenants_come_last_and_are_not_waited_for() {
@@ -126,7 +126,7 @@ fn a_moving_tenant_is_changed_after_its_move_and_holds_no_cohort_back() {
     let Phase::Moving(moving) = fleet.tenant(mover.as_str()).phase else { panic!("it does not move") };
     for (binding, phase) in [(moving.source, ObservedPhase::Running), (moving.target, ObservedPhase::Absent)] {
         let cluster = fleet.state.cluster_by_id(binding.cluster).expect("declared").spec.name.to_string();
-        let seen = roadstead_core::request::ObservedTenant { id: first, epoch: binding.epoch, phase };
+        let seen = roadstead_core::model::ObservedTenant { id: first, epoch: binding.epoch, phase };
         fleet.must(Ask::Report(Box::new(report(&cluster, None, vec![seen]))));
     }
     pass(&mut fleet, 1);

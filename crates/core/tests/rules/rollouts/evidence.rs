@@ -1,7 +1,7 @@
 //! A cohort releases the next only if one of its tenants is ready with the version.
 
 use super::*;
-use roadstead_core::tenant::Desired;
+use roadstead_core::model::Desired;
 
 fn staff(desired: Desired) -> TenantSpec {
     TenantSpec { owner: owner("staff"), desired, ..spec("canary") }

@@ -1,8 +1,8 @@
 //! Versions that have failed: they reach no further tenant, and their tenants are repaired first.
 
 use super::*;
-use roadstead_core::rollout::{has_failed, left_by_undo};
-use roadstead_core::tenant::Desired;
+use roadstead_core::model::Desired;
+use roadstead_core::rules::rollout::{has_failed, left_by_undo};
 
 /// A fleet of twelve tenants in which version 2 has stopped at its canary, and the canary's name.
 fn stopped() -> (Fleet, String) {
@@ -256,7 +256,7 @@ fn a_wider_first_cohort_waits_for_the_canary_of_an_aborted_rollout() {
 #[test]
 fn a_restore_does_not_forget_that_a_version_has_failed() {
     let restored = crate::rules::restore_fleet::restore_into(&stopped().0, &fleet_of(4));
-    assert!(roadstead_core::rollout::has_failed(&restored.state, &name("shop"), "2"));
+    assert!(roadstead_core::rules::rollout::has_failed(&restored.state, &name("shop"), "2"));
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_canary_that_breaks_after_its_rollout_is_done_keeps_the_version_from_further
     block(&mut fleet, &canary);
     assert_eq!(state(&fleet), RolloutState::Done);
     assert!(fleet.refused(start_request(&fleet, "2", cohorts("100%"))).to_string().contains("no tenant runs well"));
-    fleet.must(edit(&fleet, &canary, |spec| spec.desired = roadstead_core::tenant::Desired::Hibernated));
+    fleet.must(edit(&fleet, &canary, |spec| spec.desired = roadstead_core::model::Desired::Hibernated));
     fleet.report_facts(&canary, &[], None);
     assert!(fleet.refused(start_request(&fleet, "2", cohorts("100%"))).to_string().contains("no tenant runs well"));
     fleet.must(retry_request(&fleet, "2", cohorts("100%")));
@@ -301,7 +301,7 @@ fn an_undo_that_has_not_begun_names_the_deleted_canary() {
     fleet.release(&canary);
     pass(&mut fleet, 1);
     fleet.must(control(RolloutControl::Abort));
-    let undo = roadstead_core::rollout::Rollout { is_undo: true, ..fleet.state.rollout_of("shop").expect("a roll-out").clone() };
+    let undo = roadstead_core::model::rollout::Rollout { is_undo: true, ..fleet.state.rollout_of("shop").expect("a roll-out").clone() };
     assert_eq!(left_by_undo(&fleet.state, &undo), [fleet.tenant(&canary)]);
 }
 

@@ -88,7 +88,7 @@ fn a_replaced_version_is_known_as_a_way_back() {
     let mut fleet = fleet_of(1);
     roll_out(&mut fleet, "2", "100%");
     roll_out(&mut fleet, "3", "100%");
-    let later = |version| Vec::from_iter(roadstead_core::rollout::later_versions(&fleet.state, &name("shop"), version));
+    let later = |version| Vec::from_iter(roadstead_core::rules::rollout::later_versions(&fleet.state, &name("shop"), version));
     assert_eq!(["2", "3"].map(later), [vec!["3"], vec![]]);
 }
 
@@ -112,7 +112,8 @@ fn a_tenant_that_an_undo_has_returned_counts_among_the_troubled_tenants_of_its_v
     undo(&mut fleet);
     all_ready(&mut fleet, "1");
     block(&mut fleet, "t1");
-    let troubled = roadstead_core::rollout::troubled_with(&fleet.state, &name("shop"), "1").map(|it| it.spec.name).collect::<Vec<_>>();
+    let troubled =
+        roadstead_core::rules::rollout::troubled_with(&fleet.state, &name("shop"), "1").map(|it| it.spec.name).collect::<Vec<_>>();
     assert_eq!(troubled, [name("t1")]);
 }
 
@@ -137,7 +138,7 @@ fn only_a_retry_gives_a_tenant_the_version_from_which_a_caller_has_taken_it_back
         start(&mut fleet, "2", cohorts("100%"));
         assert_eq!((having(&fleet, "2"), counts(&fleet).skipped), (vec!["t1".to_owned()], 1));
     }
-    let retry = roadstead_core::rollout::select_with_retry(&fleet.state, &name("shop"), "2", cohorts("100%"), true, |_| None);
+    let retry = roadstead_core::rules::rollout::select_with_retry(&fleet.state, &name("shop"), "2", cohorts("100%"), true, |_| None);
     fleet.must(Ask::Rollout(RolloutAsk::Retry(Box::new(retry.expect("a selection")))));
     pass(&mut fleet, 1);
     assert_eq!(having(&fleet, "2"), ["t0", "t1"]);

@@ -1,7 +1,7 @@
 //! Tests that a shared disk is never deleted too early, and is deleted in the end. [`World`] checks every deletion.
 
 use proptest::prelude::*;
-use roadstead_core::migration::{Control, Stage};
+use roadstead_core::model::migration::{Control, Stage};
 
 use super::world::World;
 use crate::rules::moving_fleet::control;

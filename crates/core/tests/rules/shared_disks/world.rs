@@ -5,16 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use roadstead_core::command::Command;
-use roadstead_core::id::{Incarnation, TenantId, VolumeUid};
-use roadstead_core::intent::{ClusterIntent, TenantIntent, for_cluster};
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{MoveOptions, MoverState, ObservedMover, Side, Stage};
-use roadstead_core::observed::{ObservedFacts, TroubleKind};
+use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{MoveOptions, MoverState, ObservedMover, Side, Stage};
+use roadstead_core::model::shared_storage::{ObservedVolumes, StorageAsk};
+use roadstead_core::model::{
+    Ask, Command, Incarnation, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Phase, Report, TenantId, TroubleKind, VolumeUid,
+};
 use roadstead_core::reconcile::*;
-use roadstead_core::request::{Ask, Observation, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::shared_storage::{ObservedVolumes, StorageAsk};
-use roadstead_core::tenant::Phase;
+use roadstead_core::rules::intent::for_cluster;
 
 use super::{disk, sharing_fleet};
 use crate::common::*;

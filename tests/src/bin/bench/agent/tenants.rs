@@ -4,11 +4,10 @@
 use anyhow::{Context, Result, ensure};
 use roadstead_api::v1;
 use roadstead_class::{Class, Rendered, Site, render};
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::id::{Name, Owner, Revision, ShardId, TenantId};
-use roadstead_core::intent::{Role, TenantIntent, VolumeIntent};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::time::Millis;
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::{
+    Bytes, ClassVersion, Millicores, Millis, Name, Owner, PodSize, Requests, Resources, Revision, Role, ShardId, TenantId, VolumeSpec,
+};
 use serde_json::json;
 
 /// Objects in a tenant's namespace, without the agent's record.

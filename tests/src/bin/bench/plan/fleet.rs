@@ -5,19 +5,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use roadstead_core::apply::apply;
-use roadstead_core::class::{ClassVersion, VolumeSpec};
-use roadstead_core::cluster::{Capacity, ClusterSpec, DEFAULT_SHARD_CAP};
-use roadstead_core::command::{Batch, Command, Envelope, FIRST_LEVEL, Outcome, SUPPORTED_LEVEL};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::decide::{leader_principal, resolve};
-use roadstead_core::id::{ClusterId, Name, Owner, Revision, ShardId};
-use roadstead_core::migration::{CopyReport, MoverSupport};
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::Report;
-use roadstead_core::resources::{Bytes, Requests, Resources};
+use roadstead_core::model::migration::{CopyReport, MoverSupport};
+use roadstead_core::model::{
+    Batch, Bytes, Capacity, ClassVersion, ClusterId, ClusterSpec, Command, Constraints, DEFAULT_SHARD_CAP, Desired, EgressPrice, Envelope,
+    FIRST_LEVEL, Millis, Name, Outcome, Owner, PoolKind, PoolPolicy, PoolSpec, Report, Requests, Resources, Revision, SUPPORTED_LEVEL,
+    ShardId, TenantSpec, Timestamp, VolumeSpec, leader_principal,
+};
+use roadstead_core::rules::resolve;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
 use serde::Serialize;
 
 pub(super) const GIB: u64 = 1 << 30;

@@ -1,7 +1,8 @@
 //! The fleets, goals and budgets of the benchmarks, drawn from fixed seeds.
 
 use anyhow::Result;
-use roadstead_core::planner::{Budget, Goals, Kind};
+use roadstead_core::model::goals::{Budget, Goals};
+use roadstead_core::planner::Kind;
 
 use super::fleet::{CLASSES, Fleet, GIB, Shape, Site, load_of};
 use crate::chance::Chance;

@@ -1,15 +1,9 @@
 //! A model of the agents: each report confirms what the intent asks for. The tenants of the trace have no volumes, so every copy succeeds.
 
-use roadstead_core::cluster::Capacity;
-use roadstead_core::id::Name;
-use roadstead_core::join::Digest;
-use roadstead_core::migration::{CopyReport, MoverState, MoverSupport, ObservedMover, Round, Stage};
-use roadstead_core::occupancy::{Role, places};
-use roadstead_core::request::{Ask, ObservedPhase, ObservedTenant, Report};
-use roadstead_core::resources::Resources;
+use roadstead_core::model::join::Digest;
+use roadstead_core::model::migration::{CopyReport, MoverState, MoverSupport, ObservedMover, Round, Stage};
+use roadstead_core::model::{Ask, Capacity, Millis, Name, ObservedPhase, ObservedTenant, Phase, Report, Resources, Role, Tenant, places};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Phase, Tenant};
-use roadstead_core::time::Millis;
 
 /// The reports of a cluster's capacity, and that tenants can move. Only sums count, so no sizes of nodes are reported.
 pub(super) fn report_cluster(cluster: &Name, allocatable: Resources) -> [Ask; 2] {

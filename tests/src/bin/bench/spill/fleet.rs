@@ -4,19 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
 use roadstead_core::apply::{Change, apply};
-use roadstead_core::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Prices, SpendingLimit, bills};
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::ClusterSpec;
-use roadstead_core::command::{Batch, Command, Envelope, SUPPORTED_LEVEL};
-use roadstead_core::decide::{Contacts, Decision, WorkingCopy, leader_principal};
-use roadstead_core::id::{Name, Owner, Revision};
-use roadstead_core::plan::Automatic;
-use roadstead_core::pool::{EgressPrice, PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{Ask, Request};
-use roadstead_core::resources::{Bytes, PodSize, Requests, Resources};
+use roadstead_core::decide::planning::Automatic;
+use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
+use roadstead_core::model::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Prices, SpendingLimit};
+use roadstead_core::model::{
+    Ask, Batch, Bytes, ClassVersion, ClusterSpec, Command, Desired, EgressPrice, Envelope, Millis, Name, Owner, Phase, PodSize, PoolKind,
+    PoolPolicy, PoolSpec, Request, Requests, Resources, Revision, SUPPORTED_LEVEL, TenantSpec, Timestamp, leader_principal,
+};
+use roadstead_core::rules::capacity::bills;
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, Phase, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
 
 use super::parts::Parts;
 use super::provider::{CLUSTER_HOUR, LEAD_S, MEAN_LEAD_S, NODE, NODE_HOUR, Provider};

@@ -14,7 +14,7 @@ mod provider;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use roadstead_core::resources::{Bytes, Millicores, PodSize};
+use roadstead_core::model::{Bytes, Millicores, PodSize};
 use serde_json::{Value, json};
 
 use self::fleet::Fleet;

@@ -1,6 +1,6 @@
 //! What the bill pays for.
 
-use roadstead_core::resources::{PodSize, Resources};
+use roadstead_core::model::{PodSize, Resources};
 use roadstead_core::state::State;
 use serde::Serialize;
 

@@ -5,7 +5,7 @@
 //!
 //! With the provider's mean lead time, the result is what that planner can expect to pay. With the shortest one, it is a lower bound.
 
-use roadstead_core::resources::PodSize;
+use roadstead_core::model::PodSize;
 
 use super::provider::{NODE, hourly_rent};
 use super::{HOUR_S, LENGTH_S};

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use roadstead_core::capacity::{Month, Order, OrderReport, OrderStage, Progress};
-use roadstead_core::id::Name;
-use roadstead_core::resources::{Bytes, Millicores, PodSize};
-use roadstead_core::time::{Millis, Timestamp};
+use roadstead_core::model::capacity::{Month, Order, OrderReport, OrderStage, Progress};
+use roadstead_core::model::{Bytes, Millicores, Millis, Name, PodSize, Timestamp};
 
 use super::HOUR_S;
 use crate::chance::Chance;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use roadstead_core::resources::{Bytes, Millicores, PodSize};
+use roadstead_core::model::{Bytes, Millicores, PodSize};
 
 use crate::chance::Chance;
 

@@ -1,7 +1,7 @@
 //! Builds fleets from an evenly spaced selection of the trace's nodes, divided into 16 clusters. Also computes the lower bound for every
 //! scheduler.
 
-use roadstead_core::resources::PodSize;
+use roadstead_core::model::PodSize;
 
 /// Number of clusters of a fleet.
 pub(crate) const CLUSTERS: usize = 16;
@@ -66,7 +66,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roadstead_core::resources::{Bytes, Millicores};
+    use roadstead_core::model::{Bytes, Millicores};
 
     fn plan(count: u64) -> Plan {
         let nodes = (0..count).map(|number| PodSize { cpu: Millicores(number), memory: Bytes(1) }).collect();

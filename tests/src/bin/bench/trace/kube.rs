@@ -12,8 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::cluster::{Capacity, NodeSize};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Resources};
+use roadstead_core::model::{Bytes, Capacity, Millicores, NodeSize, PodSize, Resources};
 
 use crate::chance::Chance;
 

@@ -9,18 +9,13 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use roadstead_core::apply::apply;
-use roadstead_core::class::ClassVersion;
-use roadstead_core::cluster::{ClusterSpec, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP};
-use roadstead_core::command::{Batch, Command, Done, Envelope, FIRST_LEVEL, Outcome as Applied, Placement};
-use roadstead_core::constraint::Constraints;
-use roadstead_core::id::{ClusterId, Epoch, Name, Owner, Revision, TenantId};
-use roadstead_core::pool::{PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::request::{ObservedPhase, ObservedTenant, Report};
-use roadstead_core::resources::{PodSize, Requests, Resources};
+use roadstead_core::model::{
+    Batch, ClassVersion, ClusterId, ClusterSpec, Command, Constraints, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP, Desired,
+    Done, Envelope, Epoch, FIRST_LEVEL, Millis, Name, ObservedPhase, ObservedTenant, Outcome as Applied, Owner, Placement, PodSize,
+    PoolKind, PoolPolicy, PoolSpec, Report, Requests, Resources, Revision, TenantId, TenantSpec, Timestamp,
+};
 use roadstead_core::schedule::{self, PlacementCache, describe_reason};
 use roadstead_core::state::State;
-use roadstead_core::tenant::{Desired, TenantSpec};
-use roadstead_core::time::{Millis, Timestamp};
 
 use super::data::{Event, Load};
 use super::kube::{Cluster, Strategy};
@@ -271,7 +266,7 @@ fn cluster_spec(cluster: &Name) -> Result<ClusterSpec> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roadstead_core::resources::{Bytes, Millicores};
+    use roadstead_core::model::{Bytes, Millicores};
 
     fn size(cores: u64) -> PodSize {
         PodSize { cpu: Millicores(1000 * cores), memory: Bytes(cores << 30) }

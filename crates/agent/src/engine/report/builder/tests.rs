@@ -1,10 +1,7 @@
-use roadstead_core::id::{Epoch, Incarnation, Name, Owner, ShardId, VolumeUid};
-use roadstead_core::intent::{CopyIntent, Role, TenantIntent, VolumeIntent};
-use roadstead_core::migration::{MoverSupport, Side, Stage};
-use roadstead_core::observed::MAX_VOLUMES;
+use roadstead_core::model::intent::{CopyIntent, TenantIntent, VolumeIntent};
+use roadstead_core::model::migration::{MoverSupport, Side, Stage};
+use roadstead_core::model::{Bytes, Epoch, Incarnation, MAX_VOLUMES, Millis, Name, Owner, Requests, Role, ShardId, Timestamp, VolumeUid};
 use roadstead_core::reconcile::{ClassMark, Condition, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};
-use roadstead_core::resources::{Bytes, Requests};
-use roadstead_core::time::{Millis, Timestamp};
 
 use super::*;
 use crate::engine::status::TenantStatus;

@@ -1,4 +1,4 @@
-use roadstead_core::resources::MAX_QUANTITY;
+use roadstead_core::model::MAX_QUANTITY;
 use serde_json::{Value, json};
 
 use super::super::{Attachment, NodeDrivers, Slim, StorageCapacity, StorageClass, Volume};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use kube::api::DynamicObject;
 use kube::client::Body;
 use roadstead_class::{Exec, Manifest, Rendered};
-use roadstead_core::time::Millis;
+use roadstead_core::model::Millis;
 use tonic::codegen::http::{Request, Response};
 use tower::BoxError;
 

@@ -3,15 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roadstead_core::cluster::{Capacity, Cluster, ClusterEntry, ClusterSpec, GrowthRoom, NodeSize};
-use roadstead_core::constraint::{
-    AffinityKind, AffinityTarget, AffinityTerm, Constraints, OwnerLimit, OwnerLimitScope, Preference, PreferenceTerm, Taint, TaintEffect,
-    Toleration, TopologyKey,
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Bytes, Capacity, Cluster, ClusterEntry, ClusterId, ClusterSpec, Constraints, Desired,
+    GrowthRoom, Millicores, Name, NodeSize, Owner, OwnerLimit, OwnerLimitScope, PodSize, Pool, PoolKind, PoolPolicy, PoolSpec, Preference,
+    PreferenceTerm, Requests, Resources, Revision, Taint, TaintEffect, TenantSpec, Toleration, TopologyKey,
 };
-use roadstead_core::id::{ClusterId, Name, Owner, Revision};
-use roadstead_core::pool::{Pool, PoolKind, PoolPolicy, PoolSpec};
-use roadstead_core::resources::{Bytes, Millicores, PodSize, Requests, Resources};
-use roadstead_core::tenant::{Desired, TenantSpec};
 
 use crate::chance::Chance;
 

@@ -8,12 +8,9 @@ mod reference;
 
 use std::time::{Duration, Instant};
 
-use roadstead_core::command::Placement;
-use roadstead_core::id::{ClusterId, ShardId};
 use roadstead_core::ledger::{Ledger, PlacedTenants};
-use roadstead_core::occupancy::Share;
+use roadstead_core::model::{ClusterId, Placement, ShardId, Share, TenantSpec};
 use roadstead_core::schedule::{self, PlacementCache};
-use roadstead_core::tenant::TenantSpec;
 
 use self::fleet::Tenants;
 use self::reference::Books;

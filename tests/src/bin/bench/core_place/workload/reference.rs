@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use roadstead_core::cluster::{Cluster, NodeSize};
-use roadstead_core::constraint::{AffinityKind, AffinityTarget, AffinityTerm, OwnerLimitScope, PreferenceTerm, TaintEffect, TopologyKey};
-use roadstead_core::pool::{Pool, PoolPolicy};
-use roadstead_core::resources::PodSize;
-use roadstead_core::tenant::TenantSpec;
+use roadstead_core::model::{
+    AffinityKind, AffinityTarget, AffinityTerm, Cluster, NodeSize, OwnerLimitScope, PodSize, Pool, PoolPolicy, PreferenceTerm, TaintEffect,
+    TenantSpec, TopologyKey,
+};
 
 /// The clusters and everything that counts against their limits.
 pub(crate) struct Books {

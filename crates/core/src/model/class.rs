@@ -1,0 +1,45 @@
+//! Classes: named templates for tenants, with immutable versions.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Bytes, Millis, Name, Requests, Revision};
+
+/// The maximum length of a version, in bytes.
+pub const MAX_VERSION_LEN: usize = 64;
+/// The maximum size of a version's template and schema together, in bytes.
+pub const MAX_TEMPLATE_BYTES: usize = 1 << 20;
+
+/// A volume that every tenant of the class has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeSpec {
+    /// Name within the tenant.
+    pub name: Name,
+    /// Size. A tenant may request a larger volume.
+    pub size: Bytes,
+    /// Kind of storage. Each cluster maps the kind to a StorageClass.
+    pub storage: String,
+    /// Whether an existing volume can grow.
+    pub grow: bool,
+}
+
+/// One immutable version of a class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassVersion {
+    /// Name of the class.
+    pub name: Name,
+    /// Version, for example `3.2.0`.
+    pub version: String,
+    /// Resource requests of one tenant, including extra pods during rolling updates. They do not include `volumes`:
+    /// [`crate::rules::resolve()`] adds the sizes and the number of volumes.
+    pub requests: Requests,
+    /// Volumes.
+    pub volumes: Vec<VolumeSpec>,
+    /// How long the volumes of a deleted tenant are kept.
+    pub retain: Millis,
+    /// JSON Schema of the tenants' values, as JSON text. If it is empty, tenants may have no values.
+    pub values_schema: String,
+    /// The rest of the class document, as JSON text: manifests, secrets, network, quiesce, ready. This crate does not read this text.
+    pub template: String,
+    /// The log entry that created the version.
+    pub created: Revision,
+}

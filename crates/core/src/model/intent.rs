@@ -1,0 +1,155 @@
+//! The intent of a cluster: what the cluster should do for each tenant that has a place in it.
+//!
+//! An intent is derived from the state ([`crate::rules::intent`]) and never stored. Agents do not touch tenants that the intent does not
+//! name. [`crate::reconcile`] decides how an agent carries the intent out.
+
+use super::join::Digest;
+use super::migration::{Side, Stage};
+use super::secret::SecretsIntent;
+use super::shared_storage::{ReattachIntent, Vacated};
+use super::{Bytes, Epoch, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
+
+/// One of a tenant's volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeIntent {
+    /// Name within the tenant.
+    pub name: Name,
+    /// Desired size.
+    pub size: Bytes,
+    /// Kind of storage. The cluster maps the kind to a StorageClass.
+    pub storage: String,
+    /// The volume's recorded UID in the cluster; `None` until the agent has reported the UID. A volume with another UID is not this volume.
+    pub uid: Option<VolumeUid>,
+}
+
+/// The desired state of one tenant in one cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TenantIntent {
+    /// The tenant.
+    pub id: TenantId,
+    /// The epoch of the tenant's binding. Agents ignore instructions with an older epoch.
+    pub epoch: Epoch,
+    /// The tenant's shard, which the agent writes into a label of the tenant's namespace.
+    pub shard: ShardId,
+    /// What the cluster does for the tenant.
+    pub role: Role,
+    /// Name.
+    pub name: Name,
+    /// The organisation that the tenant belongs to.
+    pub owner: Owner,
+    /// Class.
+    pub class: Name,
+    /// Class version.
+    pub version: String,
+    /// Values of the class's template, as canonical JSON text.
+    pub values: String,
+    /// Hostnames.
+    pub hostnames: Vec<String>,
+    /// Volumes, in the order of the class.
+    pub volumes: Vec<VolumeIntent>,
+    /// Resources that the tenant may use.
+    pub requests: Requests,
+    /// Whether an operator has approved the tenant's removal although the agent's removal limit is reached.
+    pub removal_approved: bool,
+    /// The clusters that no longer name the tenant's disks.
+    pub vacated: Vacated,
+    /// The secrets that callers have given to the tenant.
+    pub secrets: SecretsIntent,
+    /// How the tenant's volumes are copied; `None` unless the tenant moves.
+    pub copy: Option<CopyIntent>,
+    /// What keeps an agent from acting on an intent that a restore has made outdated.
+    pub restore: RestoreGuard,
+}
+
+/// See [`TenantIntent::restore`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreGuard {
+    /// Whether the tenant's place comes from a backup, and other clusters have yet to report. The tenant may run in one of them.
+    pub awaits_reports: bool,
+    /// The entry that last changed the tenant's class or version; the oldest revision if no change is recorded.
+    pub class_set_at: Revision,
+}
+
+impl TenantIntent {
+    /// The class with its version, as in `shop@2.0.0`.
+    #[must_use]
+    pub fn class_version(&self) -> String {
+        format!("{}@{}", self.class, self.version)
+    }
+
+    /// Whether a volume is detached: the tenant's class version does not have it.
+    #[must_use]
+    pub fn is_detached(&self, volume: &str) -> bool {
+        self.volumes.iter().all(|own| own.name.as_str() != volume)
+    }
+
+    /// Whether the tenant moves, this cluster is on `side`, and the migration is in `stage`.
+    #[must_use]
+    pub fn is_at(&self, side: Side, stage: Stage) -> bool {
+        self.copy.as_ref().is_some_and(|copy| (copy.side, copy.stage) == (side, stage))
+    }
+
+    /// See [`CopyIntent::forward_to`].
+    #[must_use]
+    pub fn forward_to(&self) -> Option<&[String]> {
+        self.copy.as_ref()?.forward_to.as_deref()
+    }
+
+    /// See [`CopyIntent::reattach`].
+    #[must_use]
+    pub fn reattach(&self) -> Option<&ReattachIntent> {
+        self.copy.as_ref()?.reattach.as_ref()
+    }
+
+    /// The volumes that the tenant's migration reattaches.
+    #[must_use]
+    pub fn reattached_volumes(&self) -> &[Name] {
+        self.reattach().and_then(|reattach| reattach.volumes.as_deref()).unwrap_or_default()
+    }
+
+    /// Whether the tenant's migration reattaches a volume.
+    #[must_use]
+    pub fn reattaches(&self, volume: &str) -> bool {
+        self.reattached_volumes().iter().any(|name| name.as_str() == volume)
+    }
+
+    /// Whether the leader has yet to choose which volumes are reattached.
+    #[must_use]
+    pub fn awaits_choice(&self) -> bool {
+        self.reattach().is_some_and(|reattach| reattach.volumes.is_none())
+    }
+}
+
+/// What the agent of the source or the target does for a migration. The tenant's role decides whether the tenant runs in that cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyIntent {
+    /// Identifies the migration. A mover of another migration is not a valid peer.
+    pub migration: Revision,
+    /// Whether this cluster is the source or the target.
+    pub side: Side,
+    /// The stage.
+    pub stage: Stage,
+    /// Fingerprint of the certificate of the other side's mover; `None` while the fingerprint is unknown.
+    pub peer: Option<Digest>,
+    /// Where the other side's mover accepts connections, as `host:port`. Empty if that mover does not listen, or is not ready.
+    pub peer_address: String,
+    /// The maximum number of bytes per second that the source may send; `None` means no limit.
+    pub max_rate: Option<u64>,
+    /// Volume claims that other controllers created. These claims stay in the source, and are deleted with the tenant's namespace there.
+    pub leave: Vec<String>,
+    /// Addresses of the entry to which this cluster forwards requests. Set if the cluster keeps the tenant's hostnames although the tenant does not
+    /// run here. If the list is empty, requests are answered with an error. See [`crate::rules::routes::forward_to`].
+    pub forward_to: Option<Vec<String>>,
+    /// The volumes that are reattached instead of being copied; `None` if all volumes are copied.
+    pub reattach: Option<ReattachIntent>,
+}
+
+/// The desired state of one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterIntent {
+    /// The version of the intent: the revision of its last change. An agent ignores an intent that is older than the newest intent that it
+    /// has acted on.
+    pub generation: Revision,
+    /// The tenants of the cluster, sorted by uid.
+    pub tenants: Vec<TenantIntent>,
+}

@@ -1,0 +1,71 @@
+//! A tenant as its owner declares it.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{AffinityTarget, Bytes, Constraints, Name, Owner, Requests, Timestamp, VolumeSpec};
+
+/// The maximum length of a tenant's `values`, in bytes.
+pub const MAX_VALUES_BYTES: usize = 16 << 10;
+/// The maximum number of hostnames of one tenant.
+pub const MAX_HOSTNAMES: usize = 32;
+
+impl AffinityTarget {
+    /// Whether a tenant is the target, or one of the targets.
+    #[must_use]
+    pub fn includes(&self, tenant: &TenantSpec) -> bool {
+        self.tenant().is_none_or(|name| *name == tenant.name) && self.owner().is_none_or(|owner| *owner == tenant.owner)
+    }
+}
+
+/// Whether a tenant should run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Desired {
+    /// The tenant runs.
+    #[default]
+    Running,
+    /// The tenant is stopped, and keeps its place and its volumes.
+    Hibernated,
+    /// Has the same effect as [`Desired::Hibernated`] at present. Intended for tenants that will be stopped for a long time.
+    Archived,
+}
+
+/// The desired state of a tenant, as a client declares it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TenantSpec {
+    /// Name, unique among all tenants that exist.
+    pub name: Name,
+    /// The organisation that the tenant belongs to.
+    pub owner: Owner,
+    /// Class.
+    pub class: Name,
+    /// Class version.
+    pub version: String,
+    /// Values of the class's template, as canonical JSON text. They are not secret.
+    pub values: String,
+    /// Hostnames.
+    pub hostnames: Vec<String>,
+    /// Sizes of volumes that differ from the class, by name of the volume.
+    pub volumes: Vec<(Name, Bytes)>,
+    /// Whether the tenant should run.
+    pub desired: Desired,
+    /// Waiting tenants with a greater priority are placed first.
+    pub priority: i32,
+    /// Whether requests to delete the tenant are rejected.
+    pub deletion_protection: bool,
+    /// If the tenant still waits for its first place at this time, it is dropped.
+    pub deadline: Option<Timestamp>,
+    /// Where the tenant may be placed.
+    pub constraints: Arc<Constraints>,
+    /// The requested resources, computed from the class when the tenant is created or updated.
+    pub requests: Requests,
+}
+
+impl TenantSpec {
+    /// The size of a volume for this tenant: the size in `volumes`, or else the size in the class.
+    #[must_use]
+    pub fn size_of(&self, volume: &VolumeSpec) -> Bytes {
+        self.volumes.iter().find(|(name, _)| *name == volume.name).map_or(volume.size, |(_, size)| *size)
+    }
+}

@@ -1,0 +1,45 @@
+//! Checks requests about rented capacity.
+
+use crate::model::capacity::{CapacityAsk, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, OrderReport, Progress};
+use crate::model::{FeatureLevel, Kind, Name, Rejection, in_use, invalid, not_found};
+use crate::rules::{check_cloud, check_egress, check_pool};
+use crate::state::State;
+
+pub(crate) fn is_leaving(report: &OrderReport) -> bool {
+    matches!(report.progress, Progress::Deleting | Progress::Gone)
+}
+
+/// Whether a report would change the state.
+pub(crate) fn is_new_order_report(state: &State, name: &Name, report: &OrderReport) -> bool {
+    state.order(name.as_str()).map_or(!is_leaving(report), |order| order.after_report(report, state.time()).0 != *order)
+}
+
+/// Checks a request about rented capacity.
+pub(crate) fn check_capacity_ask(state: &State, ask: &CapacityAsk) -> Result<(), Rejection> {
+    if state.level() < FeatureLevel::SPILLOVER {
+        return Err(invalid("spec.cloud", "not every replica can rent clusters yet; upgrade all replicas first"));
+    }
+    match ask {
+        CapacityAsk::PutPool { spec, egress, cloud, .. } => {
+            check_pool(spec)?;
+            check_egress(state, *egress)?;
+            check_cloud(state, spec, cloud.as_deref())
+        }
+        CapacityAsk::Report { order, pool, report } => check_order_report(state, order, pool, report),
+        CapacityAsk::PutForecast(forecast) => forecast.check(),
+        CapacityAsk::ConfirmOrders { .. } => Ok(()),
+    }
+}
+
+fn check_order_report(state: &State, name: &Name, pool: &Name, report: &OrderReport) -> Result<(), Rejection> {
+    if report.message.len() > MAX_ORDER_MESSAGE_BYTES || report.nodes.max(report.ready_nodes) > 2 * MAX_CLOUD_NODES {
+        return Err(invalid("report", "its message is too long, or it has more nodes than a cluster can have"));
+    }
+    if state.order(name.as_str()).is_some() || is_leaving(report) {
+        return Ok(());
+    }
+    if state.cluster(name.as_str()).is_some() {
+        return Err(in_use(Kind::Cluster, name.as_str(), "the service did not order it"));
+    }
+    state.cloud(pool).map(|_| ()).ok_or_else(|| not_found(Kind::Pool, pool.as_str()))
+}

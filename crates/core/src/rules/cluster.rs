@@ -1,0 +1,92 @@
+//! Whether a cluster may be declared, changed or deleted.
+
+use super::check_uid;
+use crate::model::{Cluster, ClusterId, ClusterSpec, FeatureLevel, Kind, Name, Rejection, in_use, invalid, not_found};
+use crate::state::State;
+
+/// The largest allowed overcommit in percent. A greater value is probably a mistake.
+const MAX_OVERCOMMIT_PERCENT: u32 = 10_000;
+
+/// Rejects the deletion of a rented cluster that has namespaces of unknown tenants, because their volumes would be deleted with it.
+/// The deletion of an own cluster tells scripts that its machines may go, so it is rejected too while its agent reports.
+pub(crate) fn check_no_orphans(state: &State, cluster: &Cluster) -> Result<(), Rejection> {
+    let orphans = state.orphan_count(cluster.id);
+    if orphans > 0 && cluster.rented.is_none() && !cluster.silent && state.level() >= FeatureLevel::COMPLETE_DRAINS {
+        let problem = format!("it has {orphans} orphans, which may run; save their data and delete their namespaces first, or forget it");
+        return Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem));
+    }
+    if cluster.rented.is_none() || orphans == 0 {
+        return Ok(());
+    }
+    // Rejections are stored for retries, so older levels keep their text.
+    let first = if state.level() >= FeatureLevel::COMPLETE_DRAINS { "save their data and" } else { "adopt them or" };
+    let problem = format!("it is rented, and would be destroyed with {orphans} orphans; {first} delete their namespaces first");
+    Err(in_use(Kind::Cluster, cluster.spec.name.as_str(), problem))
+}
+
+/// Rejects the deletion of a cluster that still has tenants, unless `forget` is set.
+pub(crate) fn check_delete(name: &Name, tenants: usize, forget: bool) -> Result<(), Rejection> {
+    if tenants == 0 || forget {
+        return Ok(());
+    }
+    let problem = format!("{tenants} tenants are bound to it; delete them or let them go first, or forget it if it is gone for good");
+    Err(in_use(Kind::Cluster, name.as_str(), problem))
+}
+
+/// Checks the limits, the pool and the UID in a cluster's spec.
+pub(crate) fn check_cluster_spec(state: &State, spec: &ClusterSpec) -> Result<(), Rejection> {
+    if state.pool(spec.pool.as_str()).is_none() {
+        return Err(not_found(Kind::Pool, spec.pool.as_str()));
+    }
+    if state.cluster(spec.name.as_str()).is_none() && state.order(spec.name.as_str()).is_some() {
+        return Err(in_use(Kind::Cluster, spec.name.as_str(), "a rented cluster with this name is being deleted; choose another name"));
+    }
+    // In another pool, the rent would go on, but the cluster's tenants would no longer come home.
+    let changes_pool = state.cluster(spec.name.as_str()).is_some_and(|known| known.spec.pool != spec.pool);
+    let order = state.order(spec.name.as_str()).filter(|_| changes_pool && state.level() >= FeatureLevel::FIXED_POOLS);
+    if let Some(order) = order.filter(|order| order.pool != spec.pool) {
+        return Err(invalid("spec.pool", format!("must stay {}, which rents this cluster", order.pool)));
+    }
+    check_cluster_limits(spec)?;
+    check_identity(state, spec)
+}
+
+/// Checks the limits in a cluster's spec. These checks do not need the state.
+pub(super) fn check_cluster_limits(spec: &ClusterSpec) -> Result<(), Rejection> {
+    if spec.tenant_cap == 0 || spec.shard_cap == 0 || spec.max_shards == 0 {
+        return Err(invalid("spec.tenant_cap", "tenant_cap, shard_cap and max_shards must be at least 1"));
+    }
+    if spec.high_water > spec.tenant_cap {
+        return Err(invalid("spec.high_water", format!("must be at most the tenant cap of {}", spec.tenant_cap)));
+    }
+    let room = u64::from(spec.shard_cap) * u64::from(spec.max_shards);
+    if room < u64::from(spec.tenant_cap) {
+        let problem =
+            format!("{} shards of {} hold {room}, less than the tenant cap of {}", spec.max_shards, spec.shard_cap, spec.tenant_cap);
+        return Err(invalid("spec.max_shards", problem));
+    }
+    if spec.overcommit_percent.iter().any(|percent| *percent == 0 || *percent > MAX_OVERCOMMIT_PERCENT) {
+        return Err(invalid("spec.overcommit_percent", format!("must be from 1 to {MAX_OVERCOMMIT_PERCENT}")));
+    }
+    Ok(())
+}
+
+/// A cluster's UID cannot be changed, and no two clusters may have the same UID.
+fn check_identity(state: &State, spec: &ClusterSpec) -> Result<(), Rejection> {
+    if spec.uid.is_empty() {
+        return Ok(());
+    }
+    if let Some(known) = state.cluster(spec.name.as_str()) {
+        check_uid(known, &spec.uid)?;
+    }
+    let twin = state.clusters().find(|other| other.spec.uid == spec.uid && other.spec.name != spec.name);
+    match twin {
+        None => Ok(()),
+        Some(twin) => Err(invalid("spec.uid", format!("{:?} is the uid of cluster {:?}", spec.uid, twin.spec.name.as_str()))),
+    }
+}
+
+pub(crate) fn find_cluster(state: &State, name: &Name) -> Result<ClusterId, Rejection> {
+    let not_found = || Rejection::NotFound { kind: Kind::Cluster, name: name.to_string() };
+    state.cluster(name.as_str()).map(|cluster| cluster.id).ok_or_else(not_found)
+}

@@ -1,0 +1,158 @@
+//! Derives the [intent](crate::model::intent) of a cluster from the state.
+
+use super::migration::old_volumes;
+use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
+use super::{routes, secret};
+use crate::model::intent::{ClusterIntent, CopyIntent, RestoreGuard, TenantIntent, VolumeIntent};
+use crate::model::migration::{OldCopy, Side, Stage};
+use crate::model::secret::SecretsIntent;
+use crate::model::shared_storage::ReattachIntent;
+use crate::model::{ClusterId, FeatureLevel, Phase, Revision, Role, Tenant, VolumeSpec, VolumeUid, place_in};
+use crate::state::State;
+
+/// The desired state of a tenant in one cluster; `None` if the tenant has no place in the cluster, or if a restore makes that place uncertain.
+#[must_use]
+pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<TenantIntent> {
+    let place = place_in(tenant, cluster)?;
+    let old_copy = tenant.old_copy_in(cluster);
+    let role = match place.role {
+        // Until all clusters have reported after a restore, changes since the backup are unknown, so nothing is removed.
+        Role::Absent if state.fenced_count() > 0 => Role::Stopped,
+        // A shared disk may be deleted only after the other cluster has given it up, which ends the migration.
+        Role::Absent if volume_plan(state, tenant.id).shares_disks() && is_serving(tenant, cluster) => Role::Stopped,
+        Role::Absent if old_copy.is_none() && purge_waits_for_old_copies(tenant, cluster) => Role::Stopped,
+        role => role,
+    };
+    let spec = old_copy.map_or(&tenant.spec, |copy| &copy.spec);
+    let class = state.class(spec.class.as_str(), &spec.version);
+    let volumes = class.map_or(&[][..], |class| &class.volumes);
+    let known = old_copy.map_or_else(|| state.volumes_in(tenant, cluster), |copy| &copy.facts.volumes[..]);
+    // The tenant may have moved away since the restored backup was taken. The agent notices such a move only if a recorded volume is
+    // missing. If no volume is recorded, the agent would create the tenant a second time.
+    let is_uncertain = state.fenced_count() > 0 && place.binding.epoch.incarnation < state.incarnation();
+    if is_uncertain && role == Role::Run && known.is_empty() && state.level() >= FeatureLevel::MIGRATION {
+        return None;
+    }
+    // A copy may fill a lost volume again. The cluster in which the tenant runs must not create it.
+    let is_binding = |uid: &VolumeUid| *uid != VolumeUid::LOST || is_serving(tenant, cluster);
+    let volume = |volume: &VolumeSpec| VolumeIntent {
+        name: volume.name.clone(),
+        size: spec.size_of(volume),
+        storage: volume.storage.clone(),
+        uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid).filter(is_binding),
+    };
+    let copy = old_copy.map(|copy| as_source(state, tenant, copy)).or_else(|| copy_of(state, tenant, cluster));
+    let is_left_behind = copy.is_some() && !is_serving(tenant, cluster);
+    Some(TenantIntent {
+        id: tenant.id,
+        epoch: place.binding.epoch,
+        shard: place.binding.shard,
+        role,
+        name: spec.name.clone(),
+        owner: spec.owner.clone(),
+        class: spec.class.clone(),
+        version: spec.version.clone(),
+        values: spec.values.clone(),
+        hostnames: tenant.spec.hostnames.clone(),
+        volumes: volumes.iter().map(volume).collect(),
+        requests: spec.requests,
+        // Objects and volumes that a migration leaves behind are removed without an operator's approval.
+        removal_approved: role == Role::Absent && (is_left_behind || state.removal_approval(tenant.id, &place).is_some()),
+        vacated: vacated_of(state, tenant.id),
+        secrets: match role {
+            Role::Absent => SecretsIntent::default(),
+            Role::Run | Role::Hold | Role::Receive | Role::Stopped => {
+                secret::intent(state, tenant.id, cluster, secret::peer_of(tenant, cluster))
+            }
+        },
+        copy,
+        restore: RestoreGuard {
+            awaits_reports: is_uncertain && role == Role::Run,
+            class_set_at: if old_copy.is_some() { Revision::default() } else { state.class_set_at(tenant.id) },
+        },
+    })
+}
+
+fn is_serving(tenant: &Tenant, cluster: ClusterId) -> bool {
+    tenant.phase.binding().is_some_and(|serving| serving.cluster == cluster)
+}
+
+/// Whether a place of a purged tenant is deleted only after the old copies. The tenant's record ends with its own place, and shared disks
+/// are given up oldest first.
+fn purge_waits_for_old_copies(tenant: &Tenant, cluster: ClusterId) -> bool {
+    tenant.phase.is_purged() && tenant.old_copies.iter().any(|copy| copy.shares_disks() || is_serving(tenant, cluster))
+}
+
+/// An old copy is still the source of the migration that left it behind.
+fn as_source(state: &State, tenant: &Tenant, copy: &OldCopy) -> CopyIntent {
+    CopyIntent {
+        migration: copy.migration,
+        side: Side::Source,
+        stage: if copy.is_being_deleted() { Stage::Cleanup } else { Stage::Soak },
+        peer: None,
+        peer_address: String::new(),
+        max_rate: None,
+        leave: copy.leave.clone(),
+        forward_to: routes::present_entry(state, tenant).filter(|_| !copy.is_being_deleted()),
+        reattach: ReattachIntent::of_choices(copy.successor.1.clone(), &copy.choices),
+    }
+}
+
+fn copy_of(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<CopyIntent> {
+    let Phase::Moving(moving) = tenant.phase else { return None };
+    let (side, migration) = (moving.side_of(cluster)?, state.migration_of(tenant.id)?);
+    let (peer, other) = match side {
+        Side::Source => (&migration.target, moving.target.cluster),
+        Side::Target => (&migration.source, moving.source.cluster),
+    };
+    Some(CopyIntent {
+        migration: migration.id,
+        side,
+        stage: moving.stage,
+        peer: peer.fingerprint,
+        peer_address: if peer.address.is_empty() { relay_of(state, other) } else { peer.address.clone() },
+        max_rate: migration.max_rate,
+        leave: migration.options.leave.clone(),
+        forward_to: routes::forward_to(state, tenant, side),
+        reattach: reattach_intent(state, tenant.id, moving.stage, other),
+    })
+}
+
+fn relay_of(state: &State, cluster: ClusterId) -> String {
+    state.mover_support(cluster).map(|support| support.relay.clone()).unwrap_or_default()
+}
+
+/// The intent that one side would get if the tenant began to move to `target`; `None` if the tenant is in no cluster.
+#[must_use]
+pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: Side, leave: &[String]) -> Option<TenantIntent> {
+    let source = tenant.phase.binding()?.cluster;
+    let mut intent = of_tenant(state, tenant, source)?;
+    if side == Side::Target {
+        intent.role = Role::Hold;
+        let old = old_volumes(state, tenant).into_iter().find(|copy| copy.binding.cluster == target);
+        intent.volumes.iter_mut().for_each(|volume| volume.uid = old.as_ref().and_then(|copy| copy.facts.volume(&volume.name)));
+    }
+    let (own, peer) = if side == Side::Target { (target, source) } else { (source, target) };
+    intent.secrets = secret::intent(state, tenant.id, own, Some(peer));
+    let peer_address = relay_of(state, peer);
+    let (migration, leave) = (state.revision(), leave.to_vec());
+    intent.copy = Some(CopyIntent {
+        migration,
+        side,
+        stage: Stage::Reserve,
+        peer: None,
+        peer_address,
+        max_rate: None,
+        leave,
+        forward_to: None,
+        reattach: None,
+    });
+    Some(intent)
+}
+
+/// The desired state of a cluster.
+#[must_use]
+pub fn for_cluster(state: &State, cluster: ClusterId) -> ClusterIntent {
+    let tenants = state.tenants_with_objects_in(cluster).filter_map(|tenant| of_tenant(state, &tenant, cluster)).collect();
+    ClusterIntent { generation: state.generation(cluster), tenants }
+}

@@ -1,0 +1,61 @@
+//! Checks the reports of movers, and finds out what is new in them.
+
+use crate::model::migration::{
+    CopyReport, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoverState, Moving, ObservedMover, ObservedProgress, Side, Stage,
+};
+use crate::model::shared_storage::{VolumePlan, Way};
+use crate::model::{Cluster, ClusterId, MAX_WHY_BYTES, Phase, Rejection, Tenant, TenantId, invalid};
+use crate::rules::shared_storage::{volume_plan, way_of_migration};
+use crate::state::State;
+
+/// The phase and the record of a tenant that moves.
+pub(crate) fn migration_of(state: &State, tenant: &Tenant) -> Option<(Moving, Migration)> {
+    let Phase::Moving(moving) = tenant.phase else { return None };
+    let record = state.migration_of(tenant.id).expect("a moving tenant has a migration");
+    Some((moving, record.clone()))
+}
+
+/// The reporting cluster's side, and the migration's record before the report; `None` if the report does not change the record.
+pub(crate) fn record_after(state: &State, cluster: &Cluster, seen: &ObservedMover) -> Option<(Side, Migration)> {
+    let tenant = state.tenant_by_id(seen.id)?;
+    let (moving, record) = migration_of(state, &tenant)?;
+    let side = moving.side_of(cluster.id)?;
+    let is_news = moving.binding(side).epoch == seen.epoch && *record.mover(side) != seen.state;
+    is_news.then_some((side, record))
+}
+
+/// Whether a report changes the stored progress of a tenant that moves out of the reporting cluster.
+pub(crate) fn is_new_progress(state: &State, cluster: ClusterId, seen: &ObservedProgress) -> bool {
+    let Some(Tenant { phase: Phase::Moving(moving), .. }) = state.tenant_by_id(seen.id) else { return false };
+    let is_source = (moving.source.cluster, moving.source.epoch) == (cluster, seen.epoch);
+    is_source && state.copy_progress(seen.id) != Some(seen.progress)
+}
+
+/// Checks the sizes of a report of movers.
+pub(crate) fn check_copies(report: &CopyReport) -> Result<(), Rejection> {
+    if report.support.as_ref().is_some_and(|support| support.problem.len() > MAX_WHY_BYTES) {
+        return Err(invalid("support.problem", format!("is longer than {MAX_WHY_BYTES} bytes")));
+    }
+    if report.support.as_ref().is_some_and(|support| support.relay.len() > MAX_ADDRESS_BYTES) {
+        return Err(invalid("support.relay", format!("is longer than {MAX_ADDRESS_BYTES} bytes")));
+    }
+    for (index, MoverState { address, trouble, check, .. }) in report.movers.iter().map(|seen| &seen.state).enumerate() {
+        if check.obstacles.len() > MAX_OBSTACLES || check.obstacles.iter().any(|obstacle| obstacle.len() > MAX_WHY_BYTES) {
+            let problem = format!("may contain {MAX_OBSTACLES} texts of {MAX_WHY_BYTES} bytes");
+            return Err(invalid(&format!("movers[{index}].check.obstacles"), problem));
+        }
+        for (field, text, most) in [("address", address, MAX_ADDRESS_BYTES), ("trouble", trouble, MAX_WHY_BYTES)] {
+            if text.len() > most {
+                return Err(invalid(&format!("movers[{index}].{field}"), format!("is longer than {most} bytes")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A migration whose volumes have no ways yet, and the way that its caller wants.
+pub(crate) fn awaits_choice(state: &State, id: TenantId) -> Option<(Tenant, Moving, Migration, Way)> {
+    let tenant = state.tenant_by_id(id).filter(|_| volume_plan(state, id) == VolumePlan::Undecided)?;
+    let (moving, record) = migration_of(state, &tenant).filter(|(moving, _)| moving.stage == Stage::Reserve)?;
+    Some((tenant, moving, record, way_of_migration(state, id)?))
+}

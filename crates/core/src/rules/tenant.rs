@@ -1,0 +1,165 @@
+//! Whether a tenant may be created, adopted, updated or undeleted.
+
+use std::cmp::Ordering;
+
+use super::migration::{changes_shape, mounts_lost_volume, update_wait};
+use super::{check_quota_with, short_volumes};
+use crate::ledger::{Ledger, Refusal};
+use crate::model::migration::{Deletion, Moving};
+use crate::model::{
+    Binding, Cluster, ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, ShardId, Tenant, TenantSpec, in_use, invalid, not_found,
+    places,
+};
+use crate::schedule::{Cause, Reason, Shortfall};
+use crate::state::State;
+
+/// Whether a tenant that already runs in a cluster can be added to the fleet.
+pub(crate) fn check_adopt(state: &State, spec: &TenantSpec, cluster: ClusterId, shard: ShardId) -> Result<(), Rejection> {
+    check_new(state, spec)?;
+    let found = state.cluster_by_id(cluster).ok_or(Rejection::Stale)?;
+    let shards = all_shards(found);
+    if shard.0 >= shards {
+        return Err(invalid("shard", format!("cluster {:?} has shards 0 to {}", found.spec.name.as_str(), shards - 1)));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_new(state: &State, spec: &TenantSpec) -> Result<(), Rejection> {
+    if state.has_tenant(spec.name.as_str()) {
+        return Err(Rejection::AlreadyExists { kind: Kind::Tenant, name: spec.name.to_string() });
+    }
+    check_class(state, spec)
+}
+
+pub(crate) fn find_tenant(state: &State, name: &Name) -> Result<Tenant, Rejection> {
+    state.tenant(name.as_str()).ok_or_else(|| not_found(Kind::Tenant, name.as_str()))
+}
+
+fn check_class(state: &State, spec: &TenantSpec) -> Result<(), Rejection> {
+    match state.class(spec.class.as_str(), &spec.version) {
+        Some(_) => Ok(()),
+        None => Err(not_found(Kind::Class, &format!("{}@{}", spec.class, spec.version))),
+    }
+}
+
+/// Whether a new spec may replace a tenant's spec while the tenant stays in its place.
+pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec) -> Result<(), Rejection> {
+    if tenant.spec.owner != spec.owner {
+        return Err(invalid("spec.owner", format!("is {:?} and cannot be changed", tenant.spec.owner.as_str())));
+    }
+    check_class(state, spec)?;
+    match tenant.phase {
+        Phase::Pending { .. } => Ok(()),
+        Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
+        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
+            Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
+        }
+        Phase::Moving(moving) if moving.deletion.is_some() => {
+            Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
+        }
+        Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => Ok(()),
+        Phase::Moving(moving) => match update_wait(state, ledger, tenant, spec) {
+            Some(wait) => Err(in_use(Kind::Tenant, spec.name.as_str(), wait.to_string())),
+            None => check_update_in(state, ledger, tenant, spec, moving.serving()),
+        },
+    }
+}
+
+/// Checks a new spec against the tenant's volumes, its owner's quota, and the limits of the place in which it runs.
+fn check_update_in(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec, binding: Binding) -> Result<(), Rejection> {
+    check_volumes(state, tenant, spec)?;
+    if !tenant.spec.requests.grow_to(&spec.requests) {
+        return Ok(());
+    }
+    check_quota_with(state, ledger.owner_use(&spec.owner), &spec.owner, Some(tenant), Some(spec.requests.total))?;
+    check_own_place(ledger, tenant, spec, binding)
+}
+
+/// Where a tenant is placed when it is undeleted: always in the cluster that has its volumes. Rejected if that cluster has no room. `None`
+/// if the tenant is not deleted, or if it is moving and therefore still has its places.
+pub(crate) fn check_undelete(state: &State, ledger: &Ledger, tenant: &Tenant) -> Result<Option<Binding>, Rejection> {
+    match tenant.phase {
+        Phase::Releasing { purge: true, .. }
+        | Phase::Purging { .. }
+        | Phase::Moving(Moving { deletion: Some(Deletion { purge: true, .. }), .. }) => {
+            Err(in_use(Kind::Tenant, tenant.spec.name.as_str(), "its volumes are being purged; it cannot come back"))
+        }
+        Phase::Pending { .. } | Phase::Bound { .. } | Phase::Moving(_) => Ok(None),
+        Phase::Releasing { binding, .. } => Ok(Some(binding)),
+        Phase::Retained { binding, .. } => {
+            let owner = &tenant.spec.owner;
+            check_quota_with(state, ledger.owner_use(owner), owner, Some(tenant), Some(tenant.spec.requests.total))?;
+            let back = Binding { shard: shard_to_return_to(state, ledger, binding), ..binding };
+            check_own_place(ledger, tenant, &tenant.spec, back)?;
+            Ok(Some(back))
+        }
+    }
+}
+
+/// The tenant's own shard. If this shard is full: the first shard with room, which the caller may have to open.
+fn shard_to_return_to(state: &State, ledger: &Ledger, Binding { cluster: id, shard: own, .. }: Binding) -> ShardId {
+    let Some(cluster) = state.cluster_by_id(id) else { return own };
+    if state.level() < FeatureLevel::UNDELETE_TO_ANY_SHARD || ledger.shard_tenants(id, own) < cluster.spec.shard_cap {
+        return own;
+    }
+    ledger.first_shard_with_room(id, all_shards(cluster)).unwrap_or(own)
+}
+
+/// The number of shards that a cluster may have. Shards that are already open remain when `max_shards` is lowered.
+pub(crate) fn all_shards(cluster: &Cluster) -> u16 {
+    cluster.spec.max_shards.max(cluster.shards)
+}
+
+/// An existing volume cannot shrink, and grows only if its class allows it. A requested size can be lowered again, down to the size that
+/// the volume has reached.
+fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(), Rejection> {
+    let (before, short) = (&tenant.spec, short_volumes(state, tenant.id));
+    let class = |spec: &TenantSpec| state.class(spec.class.as_str(), &spec.version).cloned();
+    let (Some(old), Some(new)) = (class(before), class(after)) else { return Ok(()) };
+    if let Some(problem) = mounts_lost_volume(state, tenant, &new).filter(|_| old != new) {
+        return Err(in_use(Kind::Tenant, after.name.as_str(), problem));
+    }
+    for volume in &new.volumes {
+        let Some(known) = old.volumes.iter().find(|known| known.name == volume.name) else { continue };
+        let (is, wanted) = (before.size_of(known), after.size_of(volume));
+        let reached = short.iter().find(|(name, _)| *name == volume.name).map_or(is, |(_, bytes)| is.min(*bytes));
+        if (reached..=is).contains(&wanted) {
+            continue;
+        }
+        let is = if wanted < is { reached } else { is };
+        let problem = match wanted.cmp(&is) {
+            Ordering::Less => "a volume that is there cannot shrink",
+            Ordering::Greater if !volume.grow => "its class does not let it grow in place",
+            Ordering::Equal | Ordering::Greater => continue,
+        };
+        let name = volume.name.as_str();
+        return Err(invalid("spec.volumes", format!("{name:?} has {} bytes and would have {}: {problem}", is.0, wanted.0)));
+    }
+    Ok(())
+}
+
+/// Checks whether a tenant with a new spec fits into a shard of its own cluster. The resources that the tenant uses now are subtracted
+/// first.
+fn check_own_place(ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec, binding: Binding) -> Result<(), Rejection> {
+    let mut without = ledger.clone();
+    without.remove_places(&tenant.spec, &places(tenant));
+    match without.check_limits(spec, binding.cluster, binding.shard) {
+        Ok(()) => Ok(()),
+        Err(refusal) => Err(Rejection::Unplaceable { reason: refusal_reason(binding.cluster, &refusal) }),
+    }
+}
+
+/// The refusal of one cluster, as an encoded reason.
+fn refusal_reason(cluster: ClusterId, refusal: &Refusal) -> Vec<u8> {
+    let closest = match *refusal {
+        Refusal::Resource { resource, wanted, free, limit } => Some(Shortfall { cluster, resource, wanted, free, limit }),
+        Refusal::State(_)
+        | Refusal::Fenced
+        | Refusal::TenantCap { .. }
+        | Refusal::Shards { .. }
+        | Refusal::Shard { .. }
+        | Refusal::LargestPod { .. }
+        | Refusal::Constraint { .. } => None,
+    };
+    Reason::Unplaceable { clusters: 1, causes: vec![(Cause::of(refusal), 1)], closest }.encode()
+}
