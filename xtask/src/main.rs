@@ -13,6 +13,7 @@ mod tools;
 mod rust_tests;
 mod checks;
 mod purity;
+mod layers;
 mod protos;
 mod reference;
 mod links;

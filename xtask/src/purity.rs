@@ -103,6 +103,7 @@ pub(crate) fn check(step: &Step) -> Result<Outcome> {
     for folder in ["crates/core/src", "crates/consensus/src"] {
         scan(&root().join(folder), &mut problems)?;
     }
+    problems.extend(crate::layers::check(|text| without_tests(&code_only(text)))?);
     for problem in &problems {
         step.log(problem)?;
     }
