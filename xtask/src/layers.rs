@@ -27,7 +27,7 @@ const LAYERS: [(&str, &[&str]); 12] = [
 ];
 
 /// The crates without circles, each with the module to which this applies; an empty name means all modules.
-const WITHOUT_CIRCLES: [(&str, &str); 1] = [("core", "")];
+const WITHOUT_CIRCLES: [(&str, &str); 3] = [("core", ""), ("class", ""), ("agent", "kube")];
 
 /// A path such as `model::plan::Run`. The path of the crate's root is empty.
 type Segments = Vec<String>;
