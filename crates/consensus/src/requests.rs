@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use roadstead_core::model::capacity::{CapacityAsk, WEEK_HOURS};
-use roadstead_core::model::{Ask, Batch, Outcome, Principal, Report, Request, RequestId, RolloutAsk, approval};
+use roadstead_core::codec::bytes_in_entry;
+use roadstead_core::model::{Batch, Outcome, Principal, Request, RequestId};
 
 use crate::interface::Ticket;
 
@@ -15,8 +15,6 @@ pub(crate) const MAX_ENTRIES_IN_FLIGHT: usize = 16;
 pub(crate) const MAX_DECISIONS: u8 = 8;
 /// Milliseconds after which a caller may retry a request that was refused as overloaded: several entries are applied in that time.
 pub(crate) const RETRY_AFTER_MS: u64 = 100;
-/// Approximate size of a request in a log entry, without the request's texts, in bytes.
-const REQUEST_BYTES: usize = 256;
 
 /// A request without an answer.
 #[derive(Debug)]
@@ -113,7 +111,7 @@ impl Requests {
         let mut bytes = 0;
         let fits = |pending: &&PendingRequest| {
             let first = bytes == 0;
-            bytes += approximate_bytes(&pending.request);
+            bytes += bytes_in_entry(&pending.request);
             first || bytes <= max_bytes
         };
         let count = self.waiting.iter().take(max).take_while(fits).count();
@@ -158,80 +156,10 @@ impl Requests {
     }
 }
 
-/// Approximate size of a request in a log entry, in bytes.
-fn approximate_bytes(request: &Request) -> usize {
-    let mut ask = &request.ask;
-    while let Ask::AcceptLoss(inner) | Ask::Rollout(RolloutAsk::Override(inner)) = ask {
-        ask = inner;
-    }
-    let texts = match ask {
-        Ask::PlaceTenant { spec, .. } | Ask::UpdateTenant { spec, .. } | Ask::AdoptTenant { spec, .. } => {
-            spec.values.len() + spec.hostnames.iter().map(String::len).sum::<usize>()
-        }
-        Ask::Rollout(RolloutAsk::Start(start) | RolloutAsk::Retry(start)) => 24 * start.members.len(),
-        Ask::Rollout(RolloutAsk::Ready(report) | RolloutAsk::Idle(report)) => 32 * report.tenants.len(),
-        Ask::Rollout(RolloutAsk::Control { .. } | RolloutAsk::Override(_)) => 0,
-        Ask::PutClass { class } => class.template.len() + class.values_schema.len(),
-        Ask::Report(report) => approximate_report_bytes(report),
-        Ask::Plan(request) => REQUEST_BYTES + request.approximate_bytes(),
-        Ask::Observe(observation) => {
-            let tenants =
-                observation.tenants.iter().map(|seen| 32 + seen.volumes.len() * 32 + seen.trouble.as_ref().map_or(0, |(_, why)| why.len()));
-            tenants.sum::<usize>() + approximate_report_bytes(&observation.report)
-        }
-        Ask::Capacity(CapacityAsk::PutPool { cloud, .. }) => REQUEST_BYTES + cloud.as_ref().map_or(0, |cloud| cloud.template.len()),
-        Ask::Capacity(CapacityAsk::PutForecast(forecast)) => 32 * WEEK_HOURS * forecast.segments.len(),
-        Ask::Capacity(CapacityAsk::Report { report, .. }) => report.message.len(),
-        Ask::Capacity(CapacityAsk::ConfirmOrders { .. }) => 0,
-        Ask::ReportVolumes(report) => {
-            16 * (report.volumes.bound.len() + report.volumes.free.values().map(|sizes| sizes.len()).sum::<usize>())
-        }
-        Ask::PutCluster { .. } | Ask::PutPool { .. } | Ask::PutPricedPool { .. } | Ask::PutPolicy { .. } | Ask::PutWholePolicy { .. } => {
-            REQUEST_BYTES
-        }
-        Ask::ReleaseTenant { .. }
-        | Ask::UndeleteTenant { .. }
-        | Ask::CordonCluster { .. }
-        | Ask::DrainCluster { .. }
-        | Ask::Drain(_)
-        | Ask::DeleteCluster { .. }
-        | Ask::DeletePool { .. }
-        | Ask::DeleteClass { .. }
-        | Ask::WaiveFence { .. }
-        | Ask::WaiveFenceIn { .. }
-        | Ask::PutToken { .. }
-        | Ask::ExchangeToken(_)
-        | Ask::ReportDetails(_)
-        | Ask::ReportGrowth(_)
-        | Ask::ReportEntry(_)
-        | Ask::MoveTenant { .. }
-        | Ask::ControlMigration { .. }
-        | Ask::AcceptLoss(_) => 0,
-        Ask::Storage(ask) => ask.approximate_bytes(),
-        Ask::ReportCopies(report) => 256 * report.movers.len(),
-        Ask::ReportFindings(report) => report.approximate_bytes(),
-        Ask::ReportOrphans(report) => report.approximate_bytes(),
-        Ask::ReportNotices(report) => {
-            let notices = report.notices.iter().map(|(_, notice)| 64 + notice.message.len());
-            notices.chain(report.short_volumes.iter().map(|(.., volumes)| 32 + 80 * volumes.0.len())).sum()
-        }
-        Ask::ReportProgress(report) => 64 * report.copies.len(),
-        Ask::MoveGroup(request) => 128 * request.with.len(),
-        Ask::QueueMoves { moves, .. } => 16 * moves.len(),
-        Ask::Secret(command) => command.size_bytes(),
-        Ask::AllowRemovals { count, .. } => 16 * (*count as usize).min(approval::MAX_TENANTS),
-    };
-    REQUEST_BYTES + texts
-}
-
-fn approximate_report_bytes(report: &Report) -> usize {
-    report.tenants.len() * 32 + report.capacity.as_ref().map_or(0, |capacity| capacity.nodes.len() * 64)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roadstead_core::model::Retry;
+    use roadstead_core::model::{Ask, Retry};
 
     fn request(id: u128, fingerprint: u64) -> Request {
         let principal = Principal::new("client:test").unwrap();

@@ -6,7 +6,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Batch, Outcome, Request};
+use crate::model::{Ask, Batch, MAX_REASON_BYTES, Outcome, Request, approval};
 
 /// The maximum size of a snapshot's chunk, in bytes. The log and the network accept chunks of this size.
 pub const MAX_CHUNK_BYTES: usize = 96 << 10;
@@ -73,6 +73,17 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
 /// If the bytes were not written by [`encode_request`] of this or an older version.
 pub fn decode_request(bytes: &[u8]) -> Result<Request, CodecError> {
     read_record(bytes)
+}
+
+/// About how many bytes a request takes in a log entry, when the leader has made a command of it.
+#[must_use]
+pub fn bytes_in_entry(request: &Request) -> usize {
+    let decided = match request.ask {
+        // The command lists the tenants, each with its epoch.
+        Ask::AllowRemovals { count, .. } => 16 * (count as usize).min(approval::MAX_TENANTS),
+        _ => MAX_REASON_BYTES,
+    };
+    decided + postcard::serialize_with_flavor(request, postcard::ser_flavors::Size::default()).expect("our own types always encode")
 }
 
 /// Encodes an outcome, to answer a forwarded request.

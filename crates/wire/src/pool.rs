@@ -1,7 +1,5 @@
 //! Converts pools.
 
-use std::sync::Arc;
-
 use roadstead_api::v1::{self, pool_spec};
 use roadstead_core::model::capacity::Cloud;
 use roadstead_core::model::{EgressPrice, Pool, PoolKind, PoolPolicy, PoolSpec};
@@ -37,7 +35,7 @@ pub fn egress(check: &mut Check, wire: Option<&v1::Pool>) -> Option<Option<Egres
 
 /// A pool with its revision.
 #[must_use]
-pub fn wire(pool: &Pool, egress: EgressPrice, cloud: Option<&Arc<Cloud>>) -> v1::Pool {
+pub fn wire(pool: &Pool, egress: EgressPrice, cloud: Option<&Cloud>) -> v1::Pool {
     let spec = &pool.spec;
     let kind = match spec.kind {
         PoolKind::Home => pool_spec::Kind::Home,

@@ -69,7 +69,7 @@ fn check_undo(step: &Step<'_>, failed: &BTreeSet<String>) -> Result<(), String> 
 /// Checks what `roadstead drain --watch` reads: every tenant that needs the cluster is counted as work to do, or is listed as stuck.
 pub(super) fn check_drains(state: &State) -> Result<(), String> {
     for (cluster, _) in state.drains() {
-        let forecast = forecast_drain(state, cluster, |_| None);
+        let forecast = forecast_drain(state, cluster, None, |_| None);
         let counted = (forecast.movable + forecast.moving) as usize + forecast.stuck.len();
         let left: Vec<_> =
             state.tenants_of_cluster(cluster).filter(|tenant| needs(tenant, cluster)).map(|it| (it.spec.name, it.phase)).collect();

@@ -1,9 +1,8 @@
 //! Commands about the service itself: expiry, feature levels, incarnations, fences.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
-use crate::model::{Cluster, ClusterId, Done, Drain, FeatureLevel, Incarnation, Kind, Name, Phase, Rejection, TenantId, not_found};
+use crate::model::{Cluster, ClusterId, Done, Drain, FeatureLevel, Incarnation, Name, Phase, Rejection, TenantId};
+use crate::rules::named_cluster;
 
 impl Applier<'_> {
     /// Purges deleted tenants whose retention has passed, drops waiting tenants whose deadline has passed, and removes expired approvals.
@@ -66,7 +65,7 @@ impl Applier<'_> {
             return;
         }
         for (id, since) in self.state.drains().map(|(id, drain)| (id, drain.since)).collect::<Vec<_>>() {
-            self.state.records.drains.insert(id, Arc::new(Drain { since, is_stopped: true }));
+            self.state.records.drains.insert(id, Drain { since, is_stopped: true });
         }
         for id in self.state.queued_moves().map(|(id, _)| id).collect::<Vec<_>>() {
             self.cancel_queued_move(id);
@@ -76,7 +75,7 @@ impl Applier<'_> {
     pub(super) fn waive_fence(&mut self, name: Option<&Name>) -> CommandResult {
         let fenced: Vec<ClusterId> = match name {
             Some(name) => {
-                let cluster = self.state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?;
+                let cluster = named_cluster(self.state, name)?;
                 if !cluster.fenced {
                     return Ok(Done::Changed { revision: cluster.changed });
                 }

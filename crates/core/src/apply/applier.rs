@@ -52,7 +52,7 @@ impl<'a> Applier<'a> {
         self.fail_rescued_member(before.as_deref(), &after);
         self.await_started_member(before.as_deref(), &after);
         self.await_moved_member(before.as_deref(), &after);
-        let facts = self.state.records.tenant_facts.get(&after.id).cloned();
+        let facts = self.state.records.tenant_facts.shared(&after.id);
         self.changes.push(Change::Tenant { before, after: Some(after), facts });
     }
 

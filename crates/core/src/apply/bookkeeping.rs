@@ -1,7 +1,6 @@
 //! Records the fleet's history and the pools' bills from the changes of one entry. This runs once for each entry, after its commands.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use super::Change;
 use super::applier::Applier;
@@ -75,14 +74,14 @@ impl Applier<'_> {
         let records = &mut self.state.records;
         let has_room = records.segments.get(&segment).is_some() || records.segments.len() < MAX_SEGMENTS;
         let segment = if has_room { segment } else { Segment::default() };
-        if records.segments.get(&segment).is_none_or(|last| **last != hour) {
-            records.segments.insert(segment.clone(), Arc::new(hour));
+        if records.segments.get(&segment).is_none_or(|last| *last != hour) {
+            records.segments.insert(segment.clone(), hour);
         }
         let key = (hour, segment);
-        let mut demand = records.demand.get(&key).map(|demand| (**demand).clone()).unwrap_or_default();
+        let mut demand = records.demand.get(&key).cloned().unwrap_or_default();
         demand.arrivals = demand.arrivals.saturating_add(arrivals);
         add_growth(&mut demand.growth[step], growth);
-        records.demand.insert(key, Arc::new(demand));
+        records.demand.insert(key, demand);
     }
 
     fn expire_demand(&mut self) {
@@ -90,7 +89,7 @@ impl Applier<'_> {
         let old = records.demand.iter().map(|(key, _)| key).take_while(|(hour, _)| hour.0 + HISTORY_HOURS < now.0);
         for key in old.take(MAX_EXPIRED_HOURS).cloned().collect::<Vec<_>>() {
             records.demand.remove(&key);
-            if records.segments.get(&key.1).is_some_and(|last| **last == key.0) {
+            if records.segments.get(&key.1).is_some_and(|last| *last == key.0) {
                 records.segments.remove(&key.1);
             }
         }
@@ -104,7 +103,7 @@ impl Applier<'_> {
             None if self.state.cluster_by_id(cluster).is_none() => return,
             None => FillHistory::begin(self.state, cluster, Hour::of(self.time())),
         };
-        self.state.records.fills.insert(cluster, Arc::new(after));
+        self.state.records.fills.insert(cluster, after);
     }
 
     /// Settles the account of each pool whose rent has changed, or that has paid for egress.

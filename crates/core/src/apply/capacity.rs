@@ -9,7 +9,7 @@ use crate::model::capacity::{
     Account, Arrival, BilledCurrency, CapacityAsk, CapacityCommand, Cloud, Failure, Obstacle, Order, OrderNumber, OrderReport, OrderStage,
     Progress, RoomAtHome, Shortage,
 };
-use crate::model::{Cluster, FeatureLevel, Millis, Name, Rejection};
+use crate::model::{Cluster, FeatureLevel, Millis, Name, PutPool, Rejection};
 use crate::rules::capacity::{Size, billed_currency, check_capacity_ask, is_leaving, obstacle};
 use crate::state::State;
 
@@ -22,7 +22,7 @@ impl Applier<'_> {
             CapacityCommand::GiveUp { order } => self.give_up(order)?,
             CapacityCommand::Release { order } => self.release_order(order)?,
             CapacityCommand::PutShortage { pool, missing } => self.put_shortage(pool, *missing)?,
-            CapacityCommand::PutRoomAtHome { tenants } => _ = self.state.records.room_at_home.insert((), Arc::new(RoomAtHome(*tenants))),
+            CapacityCommand::PutRoomAtHome { tenants } => self.state.records.room_at_home.insert((), RoomAtHome(*tenants)),
         }
         Ok(self.done())
     }
@@ -31,10 +31,10 @@ impl Applier<'_> {
         check_capacity_ask(self.state, ask)?;
         match ask {
             CapacityAsk::PutPool { spec, egress, cloud, expected } => {
-                return self.put_whole_pool(spec, *egress, cloud.clone().map(Arc::from), *expected);
+                return self.put_pool(PutPool { spec, egress: Some(*egress), cloud: Some(cloud.as_deref()), expected: *expected });
             }
             CapacityAsk::Report { order, pool, report } => self.report_order(order, pool, report),
-            CapacityAsk::PutForecast(forecast) => _ = self.state.records.forecast.insert((), Arc::from(forecast.clone())),
+            CapacityAsk::PutForecast(forecast) => self.state.records.forecast.insert((), forecast.clone()),
             CapacityAsk::ConfirmOrders { incarnation } => self.confirm_orders(*incarnation),
         }
         Ok(self.done())
@@ -42,22 +42,18 @@ impl Applier<'_> {
 
     /// Replaces the cloud settings of a pool. Its clusters follow the new size of a node.
     pub(super) fn keep_cloud(&mut self, pool: &Name, cloud: Option<Arc<Cloud>>) {
-        let billed = billed_currency(self.state, pool, self.time()).map(|code| Arc::new(BilledCurrency::V1(code.to_owned())));
-        match billed.filter(|_| cloud.is_none() && self.state.level() >= FeatureLevel::BILLED_CURRENCY) {
-            Some(billed) => self.state.records.billed_currencies.insert(pool.clone(), billed),
-            None => self.state.records.billed_currencies.remove(pool),
-        };
-        let before = match cloud {
-            Some(cloud) => self.state.records.clouds.insert(pool.clone(), cloud),
-            None => self.state.records.clouds.remove(pool),
-        };
+        let billed = billed_currency(self.state, pool, self.time()).map(|code| BilledCurrency::V1(code.to_owned()));
+        let billed = billed.filter(|_| cloud.is_none() && self.state.level() >= FeatureLevel::BILLED_CURRENCY);
+        self.state.records.billed_currencies.set(pool.clone(), billed);
+        let before = self.state.records.clouds.shared(pool);
+        self.state.records.clouds.set(pool.clone(), cloud);
         // The room at home must now last longer, so the plan that rests on the shorter time ends.
         if before.as_ref().zip(self.state.cloud(pool)).is_some_and(|(before, after)| after.home_after > before.home_after) {
             self.end_way_home_from(pool);
         }
         // During the wait after a restore, an operator may declare a pool that began to rent after the backup.
-        let rents = |cloud: Option<&Arc<Cloud>>| cloud.is_some_and(|cloud| !cloud.is_forecast_only);
-        if self.state.fenced_count() > 0 && rents(self.state.cloud(pool)) && !rents(before.as_ref()) {
+        let rents = |cloud: Option<&Cloud>| cloud.is_some_and(|cloud| !cloud.is_forecast_only);
+        if self.state.fenced_count() > 0 && rents(self.state.cloud(pool)) && !rents(before.as_deref()) {
             self.await_rented_clusters();
         }
         for order in self.state.orders_of(pool).cloned().collect::<Vec<_>>() {
@@ -66,20 +62,20 @@ impl Applier<'_> {
     }
 
     fn buy(&mut self, pool: &Name, number: u64, nodes: u32) -> Result<(), Rejection> {
-        let cloud = self.state.cloud(pool).ok_or(Rejection::Stale)?.clone();
+        let cloud = self.state.records.clouds.shared(pool).ok_or(Rejection::Stale)?;
         let is_allowed = obstacle(self.state, pool, &cloud, Size { clusters: 1, nodes }, self.time()).is_none();
         if number != self.state.order_count() || !(cloud.min_nodes..=cloud.max_nodes).contains(&nodes) || !is_allowed {
             return Err(Rejection::Stale);
         }
         let (name, count) = next_order_name(self.state, pool)?;
-        self.state.records.order_count.insert((), Arc::new(OrderNumber(count)));
+        self.state.records.order_count.insert((), OrderNumber(count));
         self.add_order(Order::new(name, pool.clone(), nodes, self.time()), &cloud);
         Ok(())
     }
 
     fn add_order(&mut self, order: Order, cloud: &Cloud) {
         let spec = cloud.cluster_spec(order.name.clone(), order.pool.clone());
-        self.state.records.orders.insert(order.name.clone(), Arc::new(order));
+        self.state.records.orders.insert(order.name.clone(), order);
         self.create_cluster(&spec);
     }
 
@@ -155,7 +151,7 @@ impl Applier<'_> {
 
     fn report_order(&mut self, name: &Name, pool: &Name, report: &OrderReport) {
         let Some(order) = self.state.order(name.as_str()) else {
-            if let Some(cloud) = self.state.cloud(pool).filter(|_| !is_leaving(report)).cloned() {
+            if let Some(cloud) = self.state.records.clouds.shared(pool).filter(|_| !is_leaving(report)) {
                 let found = Order { report: Some(report.clone()), ..Order::new(name.clone(), pool.clone(), report.nodes, self.time()) };
                 self.add_order(found.ended_in(OrderStage::Found), &cloud);
             }
@@ -183,7 +179,7 @@ impl Applier<'_> {
     /// Stores an order, and lets the limits of its cluster follow.
     pub(super) fn keep_order(&mut self, order: Order) {
         let name = order.name.clone();
-        self.state.records.orders.insert(name.clone(), Arc::new(order));
+        self.state.records.orders.insert(name.clone(), order);
         let rented = self.state.rented_resources(&name);
         if let Some(cluster) = self.state.cluster(name.as_str()).filter(|cluster| cluster.rented != rented) {
             self.keep_cluster(Cluster { rented, ..Cluster::clone(cluster) });
@@ -193,13 +189,13 @@ impl Applier<'_> {
     pub(super) fn change_account(&mut self, pool: &Name, change: impl FnOnce(&mut Account)) {
         let mut account = self.state.account(pool).clone();
         change(&mut account);
-        self.state.records.accounts.insert(pool.clone(), Arc::new(account));
+        self.state.records.accounts.insert(pool.clone(), account);
     }
 }
 
 fn active_order(state: &State, name: &Name) -> Result<(Order, Arc<Cloud>), Rejection> {
     let order = state.order(name.as_str()).filter(|order| order.is_active()).ok_or(Rejection::Stale)?;
-    Ok((order.clone(), state.cloud(&order.pool).ok_or(Rejection::Stale)?.clone()))
+    Ok((order.clone(), state.records.clouds.shared(&order.pool).ok_or(Rejection::Stale)?))
 }
 
 /// Whether a cluster was created before the last restore.

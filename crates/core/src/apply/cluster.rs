@@ -1,15 +1,15 @@
 //! Commands about clusters: create, update, cordon, delete, forget.
 
-use std::sync::Arc;
-
 use super::Change;
 use super::applier::{Applier, CommandResult};
-use crate::model::drain::{DrainOrder, DrainSettings};
+use crate::model::drain::DrainSettings;
 use crate::model::{
-    Cluster, ClusterId, ClusterSpec, Done, Drain, FeatureLevel, Kind, Name, Phase, Revision, Tenant, TenantId, expect, not_found,
+    Cluster, ClusterId, ClusterSpec, Done, Drain, DrainAction, DrainRequest, FeatureLevel, Kind, Name, Phase, Revision, Tenant, TenantId,
+    expect,
 };
-use crate::rules::migration::{check_drain, check_drain_order};
-use crate::rules::{check_cluster_spec, check_delete, check_no_orphans};
+use crate::rules::migration::check_drain;
+use crate::rules::{check_cluster_spec, check_delete, check_no_orphans, named_cluster};
+use crate::state::Parent;
 
 impl Applier<'_> {
     pub(super) fn put_cluster(&mut self, spec: &ClusterSpec, expected: Option<Revision>) -> CommandResult {
@@ -48,44 +48,35 @@ impl Applier<'_> {
     /// migrations, its tenants stay until an operator requests the drain.
     fn follow_draining(&mut self, id: ClusterId, before: bool, after: bool) {
         if !after {
-            self.state.records.drains.remove(&id);
-            self.state.records.drain_ways.remove(&id);
-            self.state.records.drain_settings.remove(&id);
+            self.state.records.remove_all_of(&Parent::Drain(id));
         } else if !before && self.state.level() >= FeatureLevel::MIGRATION {
-            self.state.records.drains.insert(id, Arc::new(Drain { since: self.time(), is_stopped: false }));
+            self.state.records.drains.insert(id, Drain { since: self.time(), is_stopped: false });
         }
     }
 
-    pub(super) fn drain_cluster(&mut self, name: &Name, stop: bool) -> CommandResult {
-        let before = check_drain(self.state, name, stop)?;
-        let known = self.state.drain_of(before.id);
-        let drain = Drain { since: known.map_or(self.time(), |known| known.since), is_stopped: stop };
-        if known == Some(&drain) {
-            return Ok(Done::Changed { revision: before.changed });
+    /// The leader moves the tenants of a drained cluster.
+    pub(super) fn drain_cluster(&mut self, request: DrainRequest<'_>) -> CommandResult {
+        let before = check_drain(self.state, request)?;
+        let (known, mut done) = (self.state.drain_of(before.id), Done::Changed { revision: before.changed });
+        if request.action == DrainAction::Begin && known.is_some_and(|known| known.is_stopped) {
+            return Ok(done);
         }
-        self.state.records.drains.insert(before.id, Arc::new(drain));
-        let mut after = Cluster::clone(&before);
-        if !before.spec.draining {
-            after.spec.draining = true;
-            after.changed = self.revision();
+        let drain = Drain { since: known.map_or(self.time(), |known| known.since), is_stopped: request.action == DrainAction::Stop };
+        if known != Some(&drain) {
+            self.state.records.drains.insert(before.id, drain);
+            let mut after = Cluster::clone(&before);
+            if !before.spec.draining {
+                (after.spec.draining, after.changed) = (true, self.revision());
+            }
+            self.keep_cluster(after);
+            self.clear_way_for_drain(before.id);
+            done = self.done();
         }
-        self.keep_cluster(after);
-        self.clear_way_for_drain(before.id);
-        Ok(self.done())
-    }
-
-    pub(super) fn order_drain(&mut self, order: &DrainOrder) -> CommandResult {
-        let DrainOrder::V1 { name, way, soak, resumes } = order;
-        let cluster = check_drain_order(self.state, order)?;
-        if !resumes && self.state.drain_of(cluster.id).is_some_and(|drain| drain.is_stopped) {
-            return Ok(Done::Changed { revision: cluster.changed });
+        if let Some(way) = request.way {
+            self.state.records.drain_ways.insert(before.id, way);
         }
-        let done = self.drain_cluster(name, false)?;
-        if let Some(way) = *way {
-            self.state.records.drain_ways.insert(cluster.id, Arc::new(way));
-        }
-        if let Some(soak) = *soak {
-            self.state.records.drain_settings.insert(cluster.id, Arc::new(DrainSettings::V1 { soak }));
+        if let Some(soak) = request.soak {
+            self.state.records.drain_settings.insert(before.id, DrainSettings::V1 { soak });
         }
         Ok(done)
     }
@@ -103,7 +94,7 @@ impl Applier<'_> {
     }
 
     pub(super) fn cordon_cluster(&mut self, name: &Name, cordoned: bool) -> CommandResult {
-        let before = self.state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?.clone();
+        let before = named_cluster(self.state, name)?.clone();
         self.take_cordon_from_plans(before.id);
         // From this feature level on, uncordoning also ends a drain, so that the cluster takes new tenants again.
         let ends_drain = !cordoned && before.spec.draining && self.state.level() >= FeatureLevel::MIGRATION;
@@ -125,7 +116,7 @@ impl Applier<'_> {
     }
 
     pub(super) fn delete_cluster(&mut self, name: &Name, forget: bool) -> CommandResult {
-        let cluster = self.state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?.clone();
+        let cluster = named_cluster(self.state, name)?.clone();
         let tenants: Vec<TenantId> = self.state.tenants.of_cluster(cluster.id).collect();
         check_delete(name, tenants.len(), forget)?;
         if !forget {

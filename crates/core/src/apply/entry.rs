@@ -4,7 +4,9 @@ use super::Applied;
 use super::applier::{Applier, CommandResult};
 use crate::model::capacity::CapacityCommand;
 use crate::model::rollout::RolloutCommand;
-use crate::model::{Batch, Command, Envelope, FeatureLevel, Outcome, Rejection, SUPPORTED_LEVEL};
+use crate::model::shared_storage::StorageCommand;
+use crate::model::{Batch, Command, DrainRequest, Envelope, FeatureLevel, Outcome, PutPolicy, PutPool, Rejection, SUPPORTED_LEVEL};
+use crate::rules::migration::drain_request;
 use crate::rules::{check_fence, rollout};
 use crate::state::{State, Verdict};
 
@@ -88,16 +90,25 @@ impl<'a> Applier<'a> {
             Command::UndeleteTenant { name } => self.undelete_tenant(name),
             Command::AdoptTenant { spec, cluster, shard } => self.adopt_tenant(spec, *cluster, *shard),
             Command::PutCluster { spec, expected } => self.put_cluster(spec, *expected),
+            Command::Storage(StorageCommand::PutCluster { spec, storage, expected }) => {
+                self.put_cluster_with_storage(spec, storage, *expected)
+            }
             Command::CordonCluster { name, cordoned } => self.cordon_cluster(name, *cordoned),
             Command::DeleteCluster { name, forget } => self.delete_cluster(name, *forget),
             Command::Report(report) => self.report(report, &[]),
             Command::Observe(observation) => self.observe(observation),
             Command::MarkSilent { cluster } => self.mark_silent(*cluster),
-            Command::PutPool { spec, expected } => self.put_pool(spec, *expected),
+            Command::PutPool { spec, expected } => self.put_pool(PutPool { spec, egress: None, cloud: None, expected: *expected }),
+            Command::PutPricedPool { spec, egress, expected } => {
+                self.put_pool(PutPool { spec, egress: Some(*egress), cloud: None, expected: *expected })
+            }
             Command::DeletePool { name } => self.delete_pool(name),
             Command::PutClass { class } => self.put_class(class),
             Command::DeleteClass { name, version } => self.delete_class(name, version),
-            Command::PutPolicy { spec, expected } => self.put_policy(spec, *expected),
+            Command::PutPolicy { spec, expected } => self.put_policy(PutPolicy { spec, moves: None, plans: None, expected: *expected }),
+            Command::PutWholePolicy { spec, moves, expected } => {
+                self.put_policy(PutPolicy { spec, moves: Some(moves), plans: None, expected: *expected })
+            }
             Command::Expire { limit } => self.expire(*limit),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::Incarnate { incarnation } => self.incarnate(*incarnation),
@@ -108,29 +119,32 @@ impl<'a> Applier<'a> {
             Command::AllowRemovals { cluster, tenants } => self.allow_removals(cluster, tenants),
             Command::ReportDetails(found) => self.report_details(found),
             Command::ReportGrowth(found) => self.report_growth(found),
-            Command::MoveTenant { id, placement, options } => {
-                self.check_still_wanted([*id].into_iter(), placement.cluster)?;
-                self.move_tenant(*id, placement, options)
+            Command::MoveTenant { id, placement, options } => self.move_if_wanted(*id, placement, options, None),
+            Command::Storage(StorageCommand::MoveTenant { id, placement, options, way }) => {
+                self.move_if_wanted(*id, placement, options, Some(*way))
             }
             Command::StepMigration { id, migration, step } => self.step_migration(*id, *migration, *step),
             Command::ControlMigration { name, control, accepts_loss } => self.control_migration(name, *control, *accepts_loss),
             Command::ReportCopies(found) => self.report_copies(found),
             Command::ReportFindings(found) => self.report_findings(found),
             Command::ReportOrphans(found) => self.report_orphans(found),
-            Command::QueueMoves { moves } => self.queue_moves(moves),
+            Command::QueueMoves { moves } => self.queue_moves(moves, None),
+            Command::Storage(StorageCommand::QueueMove { requested, way }) => self.queue_moves(&[*requested.clone()], Some(*way)),
             Command::Plan(command) => self.plan_command(command),
             Command::LimitCopies { rates } => self.limit_copies(rates),
             Command::ReportNotices(found) => self.report_notices(found),
             Command::ReportProgress(found) => self.report_progress(found),
             Command::ReportEntry(found) => self.report_entry(found),
-            Command::Storage(command) => self.storage_command(command),
+            Command::Storage(StorageCommand::PutDrivers { cluster, drivers }) => self.put_drivers(*cluster, drivers),
+            Command::Storage(StorageCommand::Choose(all)) => self.record_choices(all),
             Command::ReportVolumes(found) => self.report_volumes(found),
-            Command::DrainCluster { name, stop } => self.drain_cluster(name, *stop),
-            Command::Drain(order) => self.order_drain(order),
+            Command::DrainCluster { name, stop } => self.drain_cluster(DrainRequest::new(name, *stop)),
+            Command::Storage(StorageCommand::DrainCluster { name, way }) => {
+                self.drain_cluster(DrainRequest { way: Some(*way), ..DrainRequest::new(name, false) })
+            }
+            Command::Drain(order) => self.drain_cluster(drain_request(self.state, order)?),
             Command::Group(command) => self.group_command(command),
             Command::Capacity(command) => self.capacity(command),
-            Command::PutPricedPool { spec, egress, expected } => self.put_priced_pool(spec, *egress, *expected),
-            Command::PutWholePolicy { spec, moves, expected } => self.put_whole_policy(spec, moves, *expected),
         }
     }
 }
@@ -159,8 +173,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         Command::Rollout(command) => {
             !matches!(command, RolloutCommand::Control { .. } | RolloutCommand::Ready(_) | RolloutCommand::Idle(_))
         }
-        // These commands check the fence themselves.
-        Command::Storage(_) => false,
+        Command::Storage(command) => matches!(command, StorageCommand::MoveTenant { .. } | StorageCommand::QueueMove { .. }),
         Command::Capacity(command) => !matches!(command, CapacityCommand::Request(_)),
         Command::UpdatePendingReason { .. }
         | Command::AdoptTenant { .. }

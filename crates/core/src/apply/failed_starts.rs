@@ -1,8 +1,6 @@
 //! Records that a moved tenant fails to start, so that its old volumes stay until it has been ready ([`SoakEnd::AfterStart`]), and so that
 //! other tenants avoid its target ([`failed_targets()`]).
 
-use std::sync::Arc;
-
 use super::applier::Applier;
 use crate::model::migration::{AbortCause, FailedStarts, Migration, Moving, Side, SoakEnd, Stage};
 use crate::model::plan::Run;
@@ -41,8 +39,8 @@ impl Applier<'_> {
         }
         if record.is_rescue(moving) && self.state.level() >= FeatureLevel::LATE_STARTS && !was_changed_in(self.state, tenant, record) {
             let (records, key) = (&mut self.state.records.failed_starts, (left, class.clone()));
-            let failed = FailedStarts::after(records.get(&key).map(|known| &**known), &tenant.spec.name, now);
-            records.insert(key, Arc::new(failed));
+            let failed = FailedStarts::after(records.get(&key), &tenant.spec.name, now);
+            records.insert(key, failed);
             self.end_moves_to_failed_target(left, class);
         }
     }
@@ -69,7 +67,7 @@ impl Applier<'_> {
                 Phase::Moving(moving) => moving.is_running(),
                 phase => matches!(phase, Phase::Bound { running: true, .. }),
             };
-            other.spec.class == *class && is_running && other.phase.binding().is_some_and(|binding| binding.cluster == target)
+            other.spec.class == *class && is_running && other.is_served_by(target)
         };
         let is_untried = || is_automatic && !state.tenants_of_cluster(target).any(runs_there);
         tenant.spec.desired != Desired::Running && (last_failed_start(state, &(target, class.clone())).is_some() || is_untried())

@@ -1,26 +1,23 @@
 //! Stores the findings of movers, and keeps them in the tenant's history when a migration is switched or aborted.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::{AbortCause, FindingsReport, Moving, Outlook, Side, StoredFindings, bounded_differences};
-use crate::model::{EventKind, FeatureLevel, Kind, TenantId, not_found};
-use crate::rules::check_uid;
+use crate::model::{EventKind, FeatureLevel, TenantId};
 use crate::rules::migration::{check_findings, differences, known_findings, side_with_news, troubles};
+use crate::rules::reporting_cluster;
 
 impl Applier<'_> {
     pub(super) fn report_findings(&mut self, report: &FindingsReport) -> CommandResult {
         let FindingsReport::V1 { cluster, uid, movers } = report;
         check_findings(movers)?;
-        let cluster = self.state.cluster(cluster.as_str()).ok_or_else(|| not_found(Kind::Cluster, cluster.as_str()))?.clone();
-        check_uid(&cluster, uid)?;
+        let cluster = reporting_cluster(self.state, cluster, uid)?.clone();
         for seen in movers {
             let Some((side, record)) = side_with_news(self.state, cluster.id, seen).zip(self.state.migration_of(seen.id)) else { continue };
             let [mut source, mut target] = [Side::Source, Side::Target].map(|side| known_findings(self.state, seen.id, side));
             let known = if side == Side::Source { &mut source } else { &mut target };
             *known = known.followed_by(&seen.findings, record, self.time());
             let stored = StoredFindings::V1 { migration: record.id, source, target };
-            self.state.records.findings.insert(seen.id, Arc::new(stored));
+            self.state.records.findings.insert(seen.id, stored);
         }
         Ok(self.done())
     }

@@ -4,54 +4,30 @@ use std::sync::Arc;
 
 use super::Change;
 use super::applier::{Applier, CommandResult};
-use crate::model::capacity::Cloud;
 use crate::model::migration::OldCopy;
-use crate::model::{
-    ClassVersion, Done, EgressPrice, Kind, MovePolicy, Name, Policy, PolicySpec, Pool, PoolSpec, Revision, expect, in_use, not_found,
-};
-use crate::rules::{check_class_version, check_cloud, check_egress, check_move_policy, check_no_orders, check_policy, check_pool, rollout};
+use crate::model::{ClassVersion, Done, EgressPrice, Kind, Name, Policy, Pool, PutPolicy, PutPool, Revision, expect, in_use, not_found};
+use crate::rules::{check_class_version, check_cloud, check_no_orders, check_policy, check_pool, rollout};
 
 impl Applier<'_> {
-    pub(super) fn put_pool(&mut self, spec: &PoolSpec, expected: Option<Revision>) -> CommandResult {
-        let egress = self.state.egress_price(&spec.name);
-        self.put_priced_pool(spec, egress, expected)
-    }
-
-    pub(super) fn put_priced_pool(&mut self, spec: &PoolSpec, egress: EgressPrice, expected: Option<Revision>) -> CommandResult {
-        let cloud = self.state.cloud(&spec.name).cloned();
-        self.put_whole_pool(spec, egress, cloud, expected)
-    }
-
-    pub(super) fn put_whole_pool(
-        &mut self,
-        spec: &PoolSpec,
-        egress: EgressPrice,
-        cloud: Option<Arc<Cloud>>,
-        expected: Option<Revision>,
-    ) -> CommandResult {
-        check_pool(spec)?;
-        check_cloud(self.state, spec, cloud.as_deref())?;
-        let name = spec.name.as_str();
-        let known = self.state.egress_price(&spec.name);
-        if known != egress {
-            check_egress(self.state, egress)?;
-        }
-        let before = self.state.pool(name).cloned();
+    pub(super) fn put_pool(&mut self, request: PutPool<'_>) -> CommandResult {
+        check_pool(self.state, request)?;
+        let (PutPool { spec, expected, .. }, name) = (request, &request.spec.name);
+        let known = (self.state.egress_price(name), self.state.cloud(name));
+        let (egress, cloud) = (request.egress.unwrap_or(known.0), request.cloud.unwrap_or(known.1));
+        // The pool's new spec must also suit cloud settings that are kept.
+        check_cloud(self.state, spec, cloud)?;
+        let before = self.state.pool(name.as_str()).cloned();
         let changed = before.as_ref().map_or_else(Revision::default, |pool| pool.changed);
-        expect(expected, changed, Kind::Pool, name)?;
-        if before.as_ref().is_some_and(|pool| pool.spec == *spec) && known == egress && self.state.cloud(&spec.name) == cloud.as_ref() {
+        expect(expected, changed, Kind::Pool, name.as_str())?;
+        if before.as_ref().is_some_and(|pool| pool.spec == *spec) && known == (egress, cloud) {
             return Ok(Done::Changed { revision: changed });
         }
         let created = before.as_ref().map_or(self.revision(), |pool| pool.created);
-        let after = Arc::new(Pool { spec: spec.clone(), created, changed: self.revision() });
+        let (after, cloud) = (Arc::new(Pool { spec: spec.clone(), created, changed: self.revision() }), cloud.cloned().map(Arc::new));
         self.state.put_pool(after.clone());
-        if egress == EgressPrice::default() {
-            self.state.records.egress_prices.remove(&spec.name);
-        } else {
-            self.state.records.egress_prices.insert(spec.name.clone(), Arc::new(egress));
-        }
+        self.state.records.egress_prices.set(name.clone(), Some(egress).filter(|price| *price != EgressPrice::default()));
         self.changes.push(Change::Pool { before, after: Some(after), egress, cloud: cloud.clone() });
-        self.keep_cloud(&spec.name, cloud);
+        self.keep_cloud(name, cloud);
         Ok(self.done())
     }
 
@@ -63,7 +39,7 @@ impl Applier<'_> {
             return Err(in_use(Kind::Pool, name.as_str(), format!("cluster {:?} belongs to it", cluster.spec.name.as_str())));
         }
         check_no_orders(self.state, name)?;
-        let (egress, cloud) = (self.state.egress_price(name), self.state.cloud(name).cloned());
+        let (egress, cloud) = (self.state.egress_price(name), self.state.records.clouds.shared(name));
         let before = self.state.remove_pool(name);
         self.changes.push(Change::Pool { before, after: None, egress, cloud });
         Ok(self.done())
@@ -113,34 +89,28 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    pub(super) fn put_policy(&mut self, spec: &PolicySpec, expected: Option<Revision>) -> CommandResult {
-        check_policy(spec)?;
-        let before = self.state.policy().clone();
+    pub(super) fn put_policy(&mut self, request: PutPolicy<'_>) -> CommandResult {
+        check_policy(self.state, request)?;
+        let (PutPolicy { spec, moves, plans, expected }, before) = (request, self.state.policy());
         expect(expected, before.changed, Kind::Policy, "default")?;
-        if before.spec == *spec {
+        let has_same_sections =
+            moves.is_none_or(|moves| moves == self.state.move_policy()) && plans.is_none_or(|plans| plans == self.state.plan_policy());
+        if before.spec == *spec && has_same_sections {
             return Ok(Done::Changed { revision: before.changed });
         }
-        self.keep_policy(spec);
-        Ok(self.done())
-    }
-
-    pub(super) fn put_whole_policy(&mut self, spec: &PolicySpec, moves: &MovePolicy, expected: Option<Revision>) -> CommandResult {
-        check_policy(spec)?;
-        check_move_policy(self.state, moves)?;
-        let before = self.state.policy().clone();
-        expect(expected, before.changed, Kind::Policy, "default")?;
-        if before.spec == *spec && self.state.move_policy() == moves {
-            return Ok(Done::Changed { revision: before.changed });
+        if let Some(moves) = moves {
+            self.state.records.move_policy.insert((), moves.clone());
         }
-        self.state.records.move_policy.insert((), Arc::new(moves.clone()));
-        self.keep_policy(spec);
-        Ok(self.done())
-    }
-
-    pub(super) fn keep_policy(&mut self, spec: &PolicySpec) {
+        if let Some(plans) = plans {
+            self.state.records.plan_policy.insert((), plans.clone());
+        }
         let after = Arc::new(Policy { spec: spec.clone(), changed: self.revision() });
         self.state.set_policy(after.clone());
-        let (moves, plans) = (Arc::new(self.state.move_policy().clone()), Arc::new(self.state.plan_policy().clone()));
-        self.changes.push(Change::Policy { after, moves, plans });
+        let (all_moves, all_plans) = (Arc::new(self.state.move_policy().clone()), Arc::new(self.state.plan_policy().clone()));
+        self.changes.push(Change::Policy { after, moves: all_moves, plans: all_plans });
+        if plans.is_some() {
+            self.end_turned_off_plans();
+        }
+        Ok(self.done())
     }
 }

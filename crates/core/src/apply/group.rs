@@ -31,10 +31,7 @@ impl Applier<'_> {
             return Err(Rejection::Stale);
         }
         let moves: Vec<_> = members.iter().map(|id| RequestedMove { id: *id, to, options: options.clone() }).collect();
-        let done = self.queue_moves(&moves)?;
-        if let Some(way) = way {
-            members.iter().for_each(|id| _ = self.state.records.queued_ways.insert(*id, Arc::new(way)));
-        }
+        let done = self.queue_moves(&moves, way)?;
         self.keep_group(members);
         Ok(done)
     }
@@ -70,7 +67,7 @@ impl Applier<'_> {
 
     fn keep_group(&mut self, members: &[TenantId]) {
         let group = Arc::new(MoveGroup::V1 { members: members.to_vec() });
-        members.iter().for_each(|id| _ = self.state.records.move_groups.insert(*id, Arc::clone(&group)));
+        members.iter().for_each(|id| self.state.records.move_groups.insert(*id, Arc::clone(&group)));
     }
 
     /// Updates the groups of the tenants that a command has changed. `earlier_changes` is the number of changes before that command.

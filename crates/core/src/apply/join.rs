@@ -1,7 +1,5 @@
 //! Commands about join tokens: create, exchange.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::join::{JoinToken, TokenExchange};
 use crate::model::{Done, Name};
@@ -15,7 +13,7 @@ impl Applier<'_> {
             // The same token was stored before, so this command is a retry. Keep `used_by`.
             return Ok(Done::Changed { revision: changed });
         }
-        self.state.records.join_tokens.insert(id, Arc::new(token.clone()));
+        self.state.records.join_tokens.insert(id, token.clone());
         Ok(self.done())
     }
 
@@ -26,7 +24,7 @@ impl Applier<'_> {
         }
         let (cluster, mut token) = (cluster.clone(), token.clone());
         token.used_by = Some(exchange.by.clone());
-        self.state.records.join_tokens.insert(cluster.id, Arc::new(token));
+        self.state.records.join_tokens.insert(cluster.id, token);
         if cluster.spec.uid.is_empty() {
             let mut after = cluster;
             after.spec.uid.clone_from(&exchange.by.uid);

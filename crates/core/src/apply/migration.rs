@@ -10,8 +10,8 @@ use crate::model::migration::{
 };
 use crate::model::shared_storage::{VolumePlan, Way};
 use crate::model::{
-    Binding, ClusterId, EventKind, FeatureLevel, Kind, MAX_VOLUMES, ObservedPhase, ObservedTenant, Phase, Placement, Rejection, Revision,
-    Tenant, TenantId, VolumeUid, leader_principal, not_found, place_in, places,
+    Binding, ClusterId, EventKind, FeatureLevel, MAX_VOLUMES, ObservedPhase, ObservedTenant, Phase, Placement, Rejection, Revision, Tenant,
+    TenantId, VolumeUid, leader_principal, place_in, places,
 };
 use crate::rules::migration::{
     abort_loses_data, check, check_copies, check_departure, doubt_about_target, is_new_progress, loses_volume_if_stopped, lost_detached,
@@ -22,16 +22,18 @@ use crate::rules::plan::{Proof, proof_before_stop, refutation};
 use crate::rules::rollout::holds_repair_back;
 use crate::rules::secret::are_readable_in;
 use crate::rules::shared_storage::{volume_plan, way_of_next_move};
-use crate::rules::{check_uid, moving_after};
+use crate::rules::{moving_after, reporting_cluster};
 use crate::state::settled_place;
 
 impl Applier<'_> {
-    pub(super) fn move_tenant(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions) -> CommandResult {
-        self.move_tenant_by(id, placement, options, None)
+    /// Begins a move that a caller, the queue or a drain asks for.
+    pub(super) fn move_if_wanted(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions, way: Option<Way>) -> CommandResult {
+        self.check_still_wanted([id].into_iter(), placement.cluster)?;
+        self.move_tenant(id, placement, options, way)
     }
 
     /// Begins a migration. `way` is the way that the request named for the volumes, if any.
-    pub(super) fn move_tenant_by(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions, way: Option<Way>) -> CommandResult {
+    pub(super) fn move_tenant(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions, way: Option<Way>) -> CommandResult {
         let tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
         check_departure(self.state, &tenant, placement.cluster, way)?;
         // The tenant leaves its present place, so this place must not count in the check.
@@ -67,7 +69,7 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    pub(super) fn queue_moves(&mut self, moves: &[RequestedMove]) -> CommandResult {
+    pub(super) fn queue_moves(&mut self, moves: &[RequestedMove], way: Option<Way>) -> CommandResult {
         let mut is_stale = true;
         for RequestedMove { id, to, options } in moves {
             let Some(tenant) = self.state.tenant_by_id(*id) else { continue };
@@ -77,7 +79,8 @@ impl Applier<'_> {
             }
             let turn = Turn { revision: self.revision(), number: u32::try_from(self.changes.len()).unwrap_or(u32::MAX) };
             let queued = QueuedMove { turn, since: self.time(), to: *to, options: options.clone() };
-            self.state.records.queued_moves.insert(*id, Arc::new(queued));
+            self.state.records.queued_moves.insert(*id, queued);
+            self.state.records.queued_ways.set(*id, way);
             self.keep_tenant(tenant, Some(EventKind::MoveQueued));
             is_stale = false;
         }
@@ -194,8 +197,8 @@ impl Applier<'_> {
             && moving.is_running()
             && let Some(restart) = record.measured_restart(self.time())
         {
-            let known = self.state.records.restarts.get(&tenant.spec.class).cloned().unwrap_or_default();
-            self.state.records.restarts.insert(tenant.spec.class.clone(), Arc::new(known.with(restart)));
+            let known = self.state.records.restarts.shared(&tenant.spec.class).unwrap_or_default();
+            self.state.records.restarts.insert(tenant.spec.class.clone(), known.with(restart));
         }
         match after {
             After::Moving(after) => {
@@ -338,7 +341,7 @@ impl Applier<'_> {
     }
 
     pub(super) fn keep_migration(&mut self, id: TenantId, record: Migration) {
-        self.state.records.migrations.insert(id, Arc::new(record));
+        self.state.records.migrations.insert(id, record);
     }
 
     /// Records the phase that the source or the target reports for a moving tenant. For `is_restoring`, see [`Moving::observed`].
@@ -360,12 +363,10 @@ impl Applier<'_> {
 
     pub(super) fn report_copies(&mut self, report: &CopyReport) -> CommandResult {
         check_copies(report)?;
-        let name = report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &report.uid)?;
+        let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         if let Some(support) = &report.support {
             let has_other_relay = self.state.mover_support(cluster.id).is_some_and(|known| known.relay != support.relay);
-            self.state.records.mover_supports.insert(cluster.id, Arc::new(support.clone()));
+            self.state.records.mover_supports.insert(cluster.id, support.clone());
             if has_other_relay {
                 // The intent of a moving tenant's other cluster contains this relay.
                 let moving = self.state.tenants_of_cluster(cluster.id).filter(|tenant| matches!(tenant.phase, Phase::Moving(_)));
@@ -404,12 +405,10 @@ impl Applier<'_> {
     }
 
     pub(super) fn report_progress(&mut self, report: &ProgressReport) -> CommandResult {
-        let name = report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &report.uid)?;
+        let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         for seen in &report.copies {
             if is_new_progress(self.state, cluster.id, seen) {
-                self.state.records.copy_progress.insert(seen.id, Arc::new(seen.progress));
+                self.state.records.copy_progress.insert(seen.id, seen.progress);
                 if let Some(record) = self.state.migration_of(seen.id).filter(|record| !record.has_sent && seen.progress.bytes_done > 0) {
                     self.keep_migration(seen.id, Migration { has_sent: true, ..record.clone() });
                 }
@@ -424,7 +423,7 @@ impl Applier<'_> {
         for place in places(&tenant) {
             self.state.touch_generation(place.binding.cluster);
         }
-        let facts = self.state.records.tenant_facts.get(&id).cloned();
+        let facts = self.state.records.tenant_facts.shared(&id);
         self.changes.push(Change::Tenant { before: Some(tenant.clone()), after: Some(tenant), facts });
     }
 

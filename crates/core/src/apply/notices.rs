@@ -1,11 +1,9 @@
 //! Records the notices of agents as events, and stores the sizes of volumes that have not grown as requested.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::notice::{Notice, NoticeKind, NoticeReport};
-use crate::model::{EventKind, Kind, Millis, Tenant, TenantEvent, not_found, place_in};
-use crate::rules::{changes_short_volumes, check_notices, check_uid};
+use crate::model::{EventKind, Millis, Tenant, TenantEvent, place_in};
+use crate::rules::{changes_short_volumes, check_notices, reporting_cluster};
 use crate::state::State;
 
 /// The same repair is recorded once within this time. Otherwise a script that keeps editing an object would fill the history.
@@ -14,9 +12,7 @@ const REPEAT_REPAIR_AFTER: Millis = Millis::from_secs(3600);
 impl Applier<'_> {
     pub(super) fn report_notices(&mut self, report: &NoticeReport) -> CommandResult {
         check_notices(report)?;
-        let name = report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &report.uid)?;
+        let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         for (id, notice) in &report.notices {
             let tenant = self.state.tenant_by_id(*id).filter(|tenant| place_in(tenant, cluster.id).is_some());
             if let Some(tenant) = tenant.filter(|tenant| !is_recorded(self.state, tenant, notice)) {
@@ -24,13 +20,8 @@ impl Applier<'_> {
             }
         }
         for entry @ (id, _, volumes) in &report.short_volumes {
-            if !changes_short_volumes(self.state, cluster.id, entry) {
-                continue;
-            }
-            if volumes.0.is_empty() {
-                self.state.records.short_volumes.remove(id);
-            } else {
-                self.state.records.short_volumes.insert(*id, Arc::new(volumes.clone()));
+            if changes_short_volumes(self.state, cluster.id, entry) {
+                self.state.records.short_volumes.set(*id, (!volumes.0.is_empty()).then(|| volumes.clone()));
             }
         }
         Ok(self.done())

@@ -7,16 +7,17 @@ use super::Change;
 use super::applier::{Applier, CommandResult};
 use crate::model::orphans::OrphansReport;
 use crate::model::static_volumes::VolumesReport;
-use crate::model::{Cluster, DetailsReport, Done, EntryReport, GrowthReport, Kind, KnownDetails, Observation, Tenant, not_found, places};
+use crate::model::{Cluster, DetailsReport, Done, EntryReport, GrowthReport, KnownDetails, Observation, Tenant, places};
 use crate::rules::routes::route_of;
-use crate::rules::{check_details, check_entry, check_growth, check_observation, check_uid, check_volumes, facts_after};
+use crate::rules::{
+    check_details, check_entry, check_growth, check_observation, check_volumes, facts_after, named_cluster, reporting_cluster,
+};
 
 impl Applier<'_> {
     pub(super) fn observe(&mut self, observation: &Observation) -> CommandResult {
         check_observation(self.state, observation)?;
         let done = self.report(&observation.report, &observation.tenants)?;
-        let name = observation.report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
+        let cluster = named_cluster(self.state, &observation.report.cluster)?.clone();
         for seen in &observation.tenants {
             let Some((tenant, facts)) = facts_after(self.state, cluster.id, seen) else { continue };
             if tenant.old_copy_in(cluster.id).is_some() {
@@ -30,13 +31,13 @@ impl Applier<'_> {
             self.state.put_facts(cluster.id, &tenant, facts);
             self.record_failed_start(&tenant);
             let tenant = Some(Arc::new(tenant));
-            let facts = self.state.records.tenant_facts.get(&seen.id).cloned();
+            let facts = self.state.records.tenant_facts.shared(&seen.id);
             self.changes.push(Change::Tenant { before: tenant.clone(), after: tenant, facts });
         }
         if let Some(info) = &observation.info
             && self.state.info_of(cluster.id) != Some(info)
         {
-            self.state.records.cluster_infos.insert(cluster.id, Arc::new(info.clone()));
+            self.state.records.cluster_infos.insert(cluster.id, info.clone());
             self.changes.push(Change::Cluster { before: Some(cluster.clone()), after: Some(cluster) });
         }
         Ok(if self.changes.is_empty() { done } else { self.done() })
@@ -44,9 +45,7 @@ impl Applier<'_> {
 
     pub(super) fn report_details(&mut self, found: &DetailsReport) -> CommandResult {
         check_details(&found.details)?;
-        let name = found.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &found.uid)?;
+        let cluster = reporting_cluster(self.state, &found.cluster, &found.uid)?.clone();
         let known = self.state.details_of(cluster.id);
         if known.is_some_and(|known| known.details == found.details) {
             return Ok(Done::Changed { revision: cluster.changed });
@@ -54,7 +53,7 @@ impl Applier<'_> {
         let same = known.filter(|known| known.details.policies == found.details.policies);
         let policies_since = same.map_or(self.time(), |known| known.policies_since);
         let known = KnownDetails { details: found.details.clone(), policies_since };
-        self.state.records.cluster_details.insert(cluster.id, Arc::new(known));
+        self.state.records.cluster_details.insert(cluster.id, known);
         self.changes.push(Change::Cluster { before: Some(cluster.clone()), after: Some(cluster) });
         Ok(self.done())
     }
@@ -63,24 +62,19 @@ impl Applier<'_> {
     /// changed, too.
     pub(super) fn report_orphans(&mut self, report: &OrphansReport) -> CommandResult {
         let OrphansReport::V1 { cluster, uid, .. } = report;
-        let cluster = self.state.cluster(cluster.as_str()).ok_or_else(|| not_found(Kind::Cluster, cluster.as_str()))?.clone();
-        check_uid(&cluster, uid)?;
-        match report.lost_by_restore(self.state) {
-            Some(orphans) => self.state.records.orphans.insert(cluster.id, Arc::new(orphans)),
-            None => self.state.records.orphans.remove(&cluster.id),
-        };
+        let cluster = reporting_cluster(self.state, cluster, uid)?.clone();
+        let orphans = report.lost_by_restore(self.state);
+        self.state.records.orphans.set(cluster.id, orphans);
         Ok(self.done())
     }
 
     pub(super) fn report_entry(&mut self, found: &EntryReport) -> CommandResult {
         check_entry(&found.entry)?;
-        let name = found.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &found.uid)?;
+        let cluster = reporting_cluster(self.state, &found.cluster, &found.uid)?.clone();
         if cluster.entry == found.entry {
             return Ok(Done::Changed { revision: cluster.changed });
         }
-        self.state.records.cluster_entries.insert(cluster.id, Arc::new(found.entry.clone()));
+        self.state.records.cluster_entries.insert(cluster.id, found.entry.clone());
         self.keep_cluster(Cluster { entry: found.entry.clone(), ..Cluster::clone(&cluster) });
         let has_route = |tenant: &Tenant| route_of(tenant).is_some_and(|route| route.cluster == cluster.id);
         let tenants: Vec<Tenant> = self.state.tenants_of_cluster(cluster.id).filter(has_route).collect();
@@ -89,7 +83,7 @@ impl Applier<'_> {
             for place in places(&tenant).iter().filter(|place| place.binding.cluster != cluster.id) {
                 self.state.touch_generation(place.binding.cluster);
             }
-            let (facts, tenant) = (self.state.records.tenant_facts.get(&tenant.id).cloned(), Some(Arc::new(tenant)));
+            let (facts, tenant) = (self.state.records.tenant_facts.shared(&tenant.id), Some(Arc::new(tenant)));
             self.changes.push(Change::Tenant { before: tenant.clone(), after: tenant, facts });
         }
         Ok(self.done())
@@ -97,23 +91,15 @@ impl Applier<'_> {
 
     pub(super) fn report_volumes(&mut self, found: &VolumesReport) -> CommandResult {
         check_volumes(&found.volumes)?;
-        let name = found.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &found.uid)?;
-        if found.volumes.free.is_empty() {
-            self.state.records.static_volumes.remove(&cluster.id);
-        } else {
-            self.state.records.static_volumes.insert(cluster.id, Arc::new(found.volumes.clone()));
-        }
+        let cluster = reporting_cluster(self.state, &found.cluster, &found.uid)?.clone();
+        self.state.records.static_volumes.set(cluster.id, (!found.volumes.free.is_empty()).then(|| found.volumes.clone()));
         self.changes.push(Change::Cluster { before: Some(cluster.clone()), after: Some(cluster) });
         Ok(self.done())
     }
 
     pub(super) fn report_growth(&mut self, found: &GrowthReport) -> CommandResult {
         check_growth(&found.room)?;
-        let name = found.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &found.uid)?;
+        let cluster = reporting_cluster(self.state, &found.cluster, &found.uid)?.clone();
         if cluster.growth == found.room {
             return Ok(Done::Changed { revision: cluster.changed });
         }

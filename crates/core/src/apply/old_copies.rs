@@ -1,7 +1,5 @@
 //! Creates, reuses and ends the old copies of tenants that move on in their soak time. [`OldCopy`] has the rules.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::{Deletion, Migration, MoveOptions, Moving, OldCopy, OldCopyEvent, OldCopyState, SoakEnd, Stage, Step};
 use crate::model::shared_storage::{Reattachment, Way};
@@ -36,7 +34,7 @@ impl Applier<'_> {
         self.keep_migration(tenant.id, Migration { other_facts: TenantFacts { trouble: None, ..copy.facts.clone() }, ..record });
         if copy.shares_disks() {
             let reattachment = Reattachment { way: Way::Auto, choices: Some(copy.choices.clone()) };
-            self.state.records.reattachments.insert(tenant.id, Arc::new(reattachment));
+            self.state.records.reattachments.insert(tenant.id, reattachment);
             self.copy_added_volumes(tenant);
         }
     }
@@ -96,7 +94,7 @@ impl Applier<'_> {
         let shared = tenant.old_copy_in(cluster).filter(|copy| is_gone && copy.shares_disks());
         if let Some(left) = shared.and_then(|_| self.state.cluster_by_id(cluster)) {
             let vacated = vacated_of(self.state, tenant.id).with(left.spec.name.clone(), self.revision());
-            self.state.records.vacated.insert(tenant.id, Arc::new(vacated));
+            self.state.records.vacated.insert(tenant.id, vacated);
         }
         tenant.old_copies.retain(|copy| copy.binding.cluster != cluster);
         self.state.drop_unused_copies(&tenant);

@@ -10,7 +10,7 @@ use crate::model::plan::{
     StoredPlan,
 };
 use crate::model::{
-    EventKind, FeatureLevel, Kind, Name, Phase, Principal, Rejection, TenantId, in_use, invalid, leader_principal, not_found,
+    EventKind, FeatureLevel, Kind, Name, Phase, Principal, PutPolicy, Rejection, TenantId, in_use, invalid, leader_principal, not_found,
 };
 use crate::rules::check_fence;
 use crate::rules::migration::migration_of;
@@ -24,7 +24,7 @@ impl Applier<'_> {
             PlanCommand::Requested(PlanRequest::Store { plan, apply }) => self.store_plan(plan, *apply),
             PlanCommand::Requested(PlanRequest::Control { name, control }) => self.control_plan(name, *control),
             PlanCommand::Requested(PlanRequest::PutPolicy { spec, moves, plans, expected }) => {
-                self.put_plan_policy(spec, moves.as_deref(), plans, *expected)
+                self.put_policy(PutPolicy { spec, moves: moves.as_deref(), plans: Some(plans), expected: *expected })
             }
             PlanCommand::Requested(PlanRequest::PutWindow { spec, expected }) => self.put_window(spec, *expected),
             PlanCommand::Requested(PlanRequest::DeleteWindow { name }) => self.delete_window(name),
@@ -55,7 +55,7 @@ impl Applier<'_> {
             self.take_precedence(plan, &mut run);
         }
         let stored = StoredPlan { plan: plan.clone(), author: self.caller(), created: self.revision(), created_at: self.time() };
-        self.state.records.plans.insert(plan.name.clone(), Arc::new(stored));
+        self.state.records.plans.insert(plan.name.clone(), stored);
         self.keep_run(plan, run);
         Ok(self.done())
     }
@@ -250,7 +250,7 @@ impl Applier<'_> {
 
     /// A plan, and a copy of its progress.
     pub(super) fn find_plan(&self, name: &Name) -> Option<(Arc<StoredPlan>, Run)> {
-        Some((Arc::clone(self.state.records.plans.get(name)?), self.state.plan_run(name.as_str())?.clone()))
+        Some((self.state.records.plans.shared(name)?, self.state.plan_run(name.as_str())?.clone()))
     }
 
     /// Like [`Self::find_plan`], for a command that the leader has decided while the plan was in `state`.
@@ -259,7 +259,7 @@ impl Applier<'_> {
     }
 
     pub(super) fn keep_run(&mut self, plan: &Plan, run: Run) {
-        self.state.records.plan_runs.insert(plan.name.clone(), Arc::new(run));
+        self.state.records.plan_runs.insert(plan.name.clone(), run);
     }
 
     fn caller(&self) -> Principal {

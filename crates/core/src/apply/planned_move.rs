@@ -1,7 +1,5 @@
 //! Commands about single moves of a plan, and the record of each move's outcome.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::{MoveOptions, Stage};
 use crate::model::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip};
@@ -36,7 +34,7 @@ impl Applier<'_> {
                 check_planned_egress(self.state, &tenant, (planned.source, planned.target), &unbilled, self.time())
                     .map_err(|_| Rejection::Stale)?;
             }
-            self.move_tenant(planned.id, placement, &MoveOptions { soak: plan.soak, ..MoveOptions::default() })?;
+            self.move_tenant(planned.id, placement, &MoveOptions { soak: plan.soak, ..MoveOptions::default() }, None)?;
             self.link_migration(plan, &mut run, index);
         }
         self.keep_run(plan, run);
@@ -71,7 +69,7 @@ impl Applier<'_> {
     fn link_migration(&mut self, plan: &Plan, run: &mut Run, index: u32) {
         let planned = &plan.moves[index as usize];
         self.add_event(planned.id, EventKind::MovePlanned { plan: plan.name.clone(), why: planned.why.clone() });
-        self.state.records.planned_moves.insert(planned.id, Arc::new(PlannedMove { plan: plan.name.clone(), index }));
+        self.state.records.planned_moves.insert(planned.id, PlannedMove { plan: plan.name.clone(), index });
         run.set_move(index as usize, MoveState::Moving, self.time());
     }
 

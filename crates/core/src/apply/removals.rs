@@ -1,17 +1,16 @@
 //! Commands about approvals of removals.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::approval::{APPROVAL_LIFETIME, RemovalApproval};
-use crate::model::{ClusterId, Epoch, EventKind, Kind, Name, Rejection, Role, Tenant, TenantId, not_found, place_in};
+use crate::model::{ClusterId, Epoch, EventKind, Name, Rejection, Role, Tenant, TenantId, place_in};
+use crate::rules::named_cluster;
 use crate::state::State;
 
 impl Applier<'_> {
     /// Approves the removal of tenants. Tenants that should no longer be removed are skipped, and so are tenants whose epoch has changed
     /// since the operator saw them.
     pub(super) fn allow_removals(&mut self, cluster: &Name, tenants: &[(TenantId, Epoch)]) -> CommandResult {
-        let cluster = self.state.cluster(cluster.as_str()).ok_or_else(|| not_found(Kind::Cluster, cluster.as_str()))?.id;
+        let cluster = named_cluster(self.state, cluster)?.id;
         let approved: Vec<(Tenant, Epoch)> =
             tenants.iter().filter_map(|(id, epoch)| Some((to_be_removed(self.state, cluster, *id, *epoch)?, *epoch))).collect();
         if approved.is_empty() {
@@ -19,7 +18,7 @@ impl Applier<'_> {
         }
         let (until, given) = (self.time().after(APPROVAL_LIFETIME), self.revision());
         for (tenant, epoch) in approved {
-            self.state.records.removal_approvals.insert(tenant.id, Arc::new(RemovalApproval { epoch, until, given }));
+            self.state.records.removal_approvals.insert(tenant.id, RemovalApproval { epoch, until, given });
             self.keep_tenant(tenant, Some(EventKind::RemovalAllowed { until }));
         }
         Ok(self.done())

@@ -36,7 +36,7 @@ fn keep_failed_versions(backup: &mut State, replaced: &State) {
         for (version, failed) in failed_versions(replaced, class) {
             let is_in_progress = backup.rollout_of(class.as_str()).is_some_and(|it| it.version == version && !it.state.has_ended());
             if backup.class(class.as_str(), &version).is_some() && !is_in_progress {
-                backup.records.failed_versions.insert((class.clone(), version), Arc::new(failed));
+                backup.records.failed_versions.insert((class.clone(), version), failed);
             }
         }
     }

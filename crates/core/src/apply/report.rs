@@ -4,17 +4,15 @@
 use super::applier::{Applier, CommandResult};
 use super::restored::is_data_claim;
 use crate::model::{
-    Binding, Cluster, ClusterId, Done, EventKind, Kind, ObservedFacts, ObservedPhase, ObservedTenant, Phase, Rejection, Report, ShardId,
-    Tenant, not_found, place_in, places,
+    Binding, Cluster, ClusterId, Done, EventKind, ObservedFacts, ObservedPhase, ObservedTenant, Phase, Rejection, Report, ShardId, Tenant,
+    place_in, places,
 };
-use crate::rules::{all_shards, check_uid, has_later_epoch, has_moved, is_restoring, may_be_adopted};
+use crate::rules::{all_shards, has_later_epoch, has_moved, is_restoring, may_be_adopted, reporting_cluster};
 
 impl Applier<'_> {
     /// Applies a report. `facts` are the facts that came with the report; only claims after a restore use them.
     pub(super) fn report(&mut self, report: &Report, facts: &[ObservedFacts]) -> CommandResult {
-        let name = report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &report.uid)?;
+        let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         let changes = self.changes.len();
         let mut after = Cluster::clone(&cluster);
         if cluster.spec.uid.is_empty() && !report.uid.is_empty() {

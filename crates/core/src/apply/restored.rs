@@ -8,8 +8,6 @@
 //! Between the handover and the start in the target, no cluster claims the data. The tenant then starts again in the cluster with the
 //! latest handover. Requires [`FeatureLevel::MIGRATION`].
 
-use std::sync::Arc;
-
 use super::applier::Applier;
 use crate::model::migration::{After, Migration, MoveOptions, Moving, OldCopyEvent, Stage, Step};
 use crate::model::{
@@ -29,7 +27,7 @@ impl Applier<'_> {
         if tenant.old_copy_in(cluster).is_some() {
             return;
         }
-        let known = self.state.records.sightings.get(&seen.id).map(|known| **known).unwrap_or_default();
+        let known = self.state.records.sightings.get(&seen.id).copied().unwrap_or_default();
         let is_handover = seen.phase == ObservedPhase::HandedOver && is_newer_place(&tenant, seen.epoch);
         let sighting = Sighting {
             handover: known.handover.max(is_handover.then_some((seen.epoch, cluster))),
@@ -37,7 +35,7 @@ impl Applier<'_> {
             is_served: known.is_served || is_still_served(&tenant, cluster, seen),
         };
         if sighting != known {
-            self.state.records.sightings.insert(seen.id, Arc::new(sighting));
+            self.state.records.sightings.insert(seen.id, sighting);
         }
     }
 
@@ -47,17 +45,17 @@ impl Applier<'_> {
         if self.state.records.data_claims.get(&seen.id).is_some_and(|known| !claim.beats(known)) {
             return;
         }
-        self.state.records.data_claims.insert(seen.id, Arc::new(claim));
+        self.state.records.data_claims.insert(seen.id, claim);
         if let Some(facts) = facts.iter().find(|facts| facts.id == seen.id).filter(|_| self.state.level() >= FeatureLevel::CLAIMED_VOLUMES)
         {
-            self.state.records.claimed_volumes.insert(seen.id, Arc::new(ClaimedVolumes::V1 { cluster, volumes: facts.volumes.clone() }));
+            self.state.records.claimed_volumes.insert(seen.id, ClaimedVolumes::V1 { cluster, volumes: facts.volumes.clone() });
         }
     }
 
     /// The facts with which a tenant goes on in a cluster that it has reached since the backup. With the volumes of the cluster's claim, the
     /// agent notices a volume that was lost after the claim, and does not create it again.
     pub(super) fn claimed_facts(&self, id: TenantId, claimant: ClusterId) -> TenantFacts {
-        match self.state.records.claimed_volumes.get(&id).map(|claimed| &**claimed) {
+        match self.state.records.claimed_volumes.get(&id) {
             Some(ClaimedVolumes::V1 { cluster, volumes }) if *cluster == claimant => {
                 TenantFacts { volumes: volumes.clone(), trouble: None }
             }
@@ -148,7 +146,7 @@ impl Applier<'_> {
         for (id, sighting) in sightings.iter() {
             // Some cluster must have reported `Receiving`. Otherwise the tenant may have been handed over to a cluster that the restored
             // state does not know.
-            let Sighting { handover: Some((epoch, cluster)), has_receiver: true, is_served: false } = **sighting else { continue };
+            let Sighting { handover: Some((epoch, cluster)), has_receiver: true, is_served: false } = *sighting else { continue };
             // Skip a tenant that has run since the handover. Such a tenant got a newer epoch when its cluster reported it.
             let Some(tenant) = self.state.tenant_by_id(*id).filter(|tenant| is_newer_place(tenant, epoch)) else { continue };
             self.adopt_reported(cluster, tenant, ObservedPhase::HandedOver);
@@ -214,7 +212,7 @@ impl Applier<'_> {
     /// Records that an operator has waived a report in this incarnation.
     pub(super) fn record_waiver(&mut self) {
         if self.state.level() >= FeatureLevel::MIGRATION {
-            self.state.records.waived_in.insert((), Arc::new(self.state.incarnation()));
+            self.state.records.waived_in.insert((), self.state.incarnation());
         }
     }
 

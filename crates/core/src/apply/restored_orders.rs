@@ -3,8 +3,6 @@
 //! The backup lacks the clusters that were rented later, and the nodes that were added later. The program that rents clusters reports each
 //! cluster, which declares and fences the unknown ones. It then confirms that it has reported all of them.
 
-use std::sync::Arc;
-
 use super::applier::Applier;
 use crate::model::capacity::Order;
 use crate::model::{AwaitedOrders, FeatureLevel, Incarnation};
@@ -15,7 +13,7 @@ impl Applier<'_> {
     pub(super) fn await_rented_clusters(&mut self) {
         let may_have_rented = self.state.clouds().any(|(_, cloud)| !cloud.is_forecast_only) || self.state.orders().next().is_some();
         if may_have_rented && self.state.level() >= FeatureLevel::COMPARED_REPORTS {
-            self.state.records.awaited_orders.insert((), Arc::new(AwaitedOrders(self.state.incarnation())));
+            self.state.records.awaited_orders.insert((), AwaitedOrders(self.state.incarnation()));
         }
     }
 

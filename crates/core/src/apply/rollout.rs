@@ -1,13 +1,11 @@
 //! Commands about roll-outs that callers and agents cause, and what other commands mean for roll-outs.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::rollout::{
     IdleReport, Member, MemberStatus, ReadyReport, Relapse, Rollout, RolloutCommand, RolloutControl, RolloutRetry, RolloutState,
 };
-use crate::model::{ClusterId, Desired, Done, FeatureLevel, Kind, Name, Tenant, Trouble, TroubleKind, not_found};
-use crate::rules::check_uid;
+use crate::model::{ClusterId, Desired, Done, FeatureLevel, Name, Tenant, Trouble, TroubleKind};
+use crate::rules::reporting_cluster;
 use crate::rules::rollout::{
     Evidence, Progress, check_rollout_control, evidence, is_stopped_by_move, is_troubled, member_becoming_idle, member_becoming_ready,
     proves_version, reports_readiness, silent_cluster, soaking_members,
@@ -71,9 +69,7 @@ impl Applier<'_> {
     }
 
     fn report_ready(&mut self, report: &ReadyReport) -> CommandResult {
-        let name = report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &report.uid)?;
+        let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         for seen in &report.tenants {
             if proves_version(self.state, cluster.id, seen) {
                 self.state.records.untried_versions.remove(&seen.id);
@@ -86,9 +82,7 @@ impl Applier<'_> {
     }
 
     fn report_idle(&mut self, report: &ReadyReport) -> CommandResult {
-        let name = report.cluster.as_str();
-        let cluster = self.state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?.clone();
-        check_uid(&cluster, &report.uid)?;
+        let cluster = reporting_cluster(self.state, &report.cluster, &report.uid)?.clone();
         for seen in &report.tenants {
             if let Some((class, member)) = member_becoming_idle(self.state, cluster.id, seen) {
                 self.state.put_member(&class, seen.id, Member { status: MemberStatus::Unverified, ..member });
@@ -219,7 +213,7 @@ impl Applier<'_> {
         let mut restarted = Vec::new();
         for rollout in state.rollouts() {
             for (tenant, member) in soaking_members(state, rollout) {
-                if tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster) {
+                if tenant.is_served_by(cluster) {
                     restarted.push((rollout.class.clone(), tenant.id, Member { status: status.clone(), ..member.clone() }));
                 }
             }
@@ -242,7 +236,7 @@ impl Applier<'_> {
     }
 
     pub(super) fn keep_rollout(&mut self, rollout: Rollout) {
-        self.state.records.rollouts.insert(rollout.class.clone(), Arc::new(rollout));
+        self.state.records.rollouts.insert(rollout.class.clone(), rollout);
     }
 }
 

@@ -27,7 +27,7 @@ impl Applier<'_> {
         self.state.remove_rollout(&start.class);
         for (id, member, rolled) in unready {
             self.state.put_member(&start.class, id, member);
-            self.state.records.rolled_out.insert(id, Arc::new(RolledOut { by: self.revision(), ..rolled }));
+            self.state.records.rolled_out.insert(id, RolledOut { by: self.revision(), ..rolled });
         }
         for chosen in &start.members {
             let Some(tenant) = self.state.tenant_by_id(chosen.id) else { continue };

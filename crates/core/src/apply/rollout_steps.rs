@@ -2,7 +2,6 @@
 //! again. A step that no longer holds is left out, and the leader decides again.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::applier::{Applier, CommandResult};
 use crate::model::rollout::{Member, MemberStatus, RolledOut, Rollout, RolloutState, RolloutStep};
@@ -66,7 +65,7 @@ impl Applier<'_> {
         let version = rollout.version_for(self.state, &tenant)?.to_owned();
         let rolled = RolledOut::after(self.state.rolled_out(id), rollout, &tenant.spec.version, &version);
         self.update_tenant(&TenantSpec { version, requests, ..tenant.spec.clone() }, Some(expected)).ok()?;
-        self.state.records.rolled_out.insert(id, Arc::new(rolled));
+        self.state.records.rolled_out.insert(id, rolled);
         // A corrected version has to repair the tenants that the failed version broke, so their failures count.
         let was_troubled = has_trouble(self.state, id) && !is_broken(self.state, &tenant);
         let changing = MemberStatus::Changing { since: self.time(), was_troubled };

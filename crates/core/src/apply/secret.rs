@@ -1,11 +1,10 @@
 //! Commands about the secrets that callers give to tenants.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::secret::{MAX_SECRETS, SecretCommand, SecretsReport, StoredSecret, TenantSecrets};
 use crate::model::{ClusterId, EventKind, TenantId};
-use crate::rules::secret::{check_secret, reporting_cluster, tenant_that_needs};
+use crate::rules::reporting_cluster;
+use crate::rules::secret::{check_secret, tenant_that_needs};
 
 impl Applier<'_> {
     pub(super) fn secret(&mut self, command: &SecretCommand) -> CommandResult {
@@ -29,7 +28,7 @@ impl Applier<'_> {
                     }
                 });
             }
-            SecretCommand::Report(report) => self.report_secrets(reporting_cluster(self.state, report)?.id, report),
+            SecretCommand::Report(report) => self.report_secrets(reporting_cluster(self.state, &report.cluster, &report.uid)?.id, report),
         }
         if let SecretCommand::Put { tenant, .. } | SecretCommand::Delete { tenant, .. } = command
             && let Some(mut tenant) = self.state.tenant_by_id(*tenant)
@@ -46,13 +45,13 @@ impl Applier<'_> {
     fn change_secrets(&mut self, tenant: TenantId, change: impl FnOnce(&mut TenantSecrets)) {
         let mut secrets = self.state.secrets_of(tenant).cloned().unwrap_or_default();
         change(&mut secrets);
-        self.state.records.tenant_secrets.insert(tenant, Arc::new(secrets));
+        self.state.records.tenant_secrets.insert(tenant, secrets);
         self.touch_places(tenant);
     }
 
     fn report_secrets(&mut self, cluster: ClusterId, report: &SecretsReport) {
         if self.state.secret_key(cluster) != Some(report.key) {
-            self.state.records.secret_keys.insert(cluster, Arc::new(report.key));
+            self.state.records.secret_keys.insert(cluster, report.key);
             // The key decides which copy an intent contains.
             let with_secrets = self.state.tenants.of_cluster(cluster).filter(|id| self.state.secrets_of(*id).is_some());
             for id in with_secrets.collect::<Vec<_>>() {

@@ -1,10 +1,8 @@
 //! Commands about shared storage, and the records that migrations with reattached disks keep.
 
-use std::sync::Arc;
-
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::{AbortCause, Moving, Side, Step};
-use crate::model::shared_storage::{Choice, Chosen, ClusterStorage, Reattachment, SharedStorage, StorageCommand, Way};
+use crate::model::shared_storage::{Choice, Chosen, ClusterStorage, Reattachment, SharedStorage, Way};
 use crate::model::{Cluster, ClusterId, ClusterSpec, Rejection, Revision, Tenant, TenantId};
 use crate::rules::check_fence;
 use crate::rules::migration::awaits_choice;
@@ -13,41 +11,25 @@ use crate::rules::shared_storage::{
 };
 
 impl Applier<'_> {
-    pub(super) fn storage_command(&mut self, command: &StorageCommand) -> CommandResult {
-        match command {
-            StorageCommand::PutCluster { spec, storage, expected } => self.put_cluster_with_storage(spec, storage, *expected),
-            StorageCommand::MoveTenant { id, placement, options, way } => {
-                check_fence(self.state)?;
-                self.move_tenant_by(*id, placement, options, Some(*way))
-            }
-            StorageCommand::QueueMove { requested, way } => {
-                check_fence(self.state)?;
-                let done = self.queue_moves(std::slice::from_ref(&**requested))?;
-                self.state.records.queued_ways.insert(requested.id, Arc::new(*way));
-                Ok(done)
-            }
-            StorageCommand::DrainCluster { name, way } => {
-                let done = self.drain_cluster(name, false)?;
-                if let Some(id) = self.state.cluster(name.as_str()).map(|cluster| cluster.id) {
-                    self.state.records.drain_ways.insert(id, Arc::new(*way));
-                }
-                Ok(done)
-            }
-            StorageCommand::PutDrivers { cluster, drivers } => {
-                check_drivers(drivers)?;
-                self.state.cluster_by_id(*cluster).ok_or(Rejection::Stale)?;
-                self.keep_storage(*cluster, ClusterStorage::new(declared_storage(self.state, *cluster), drivers));
-                Ok(self.done())
-            }
-            StorageCommand::Choose(all) => {
-                check_fence(self.state).map_err(|_| Rejection::Stale)?;
-                all.iter().try_for_each(|chosen| self.record_choice(chosen))?;
-                Ok(self.done())
-            }
-        }
+    pub(super) fn put_drivers(&mut self, cluster: ClusterId, drivers: &[String]) -> CommandResult {
+        check_drivers(drivers)?;
+        self.state.cluster_by_id(cluster).ok_or(Rejection::Stale)?;
+        self.keep_storage(cluster, ClusterStorage::new(declared_storage(self.state, cluster), drivers));
+        Ok(self.done())
     }
 
-    fn put_cluster_with_storage(&mut self, spec: &ClusterSpec, storage: &[SharedStorage], expected: Option<Revision>) -> CommandResult {
+    pub(super) fn record_choices(&mut self, all: &[Chosen]) -> CommandResult {
+        check_fence(self.state).map_err(|_| Rejection::Stale)?;
+        all.iter().try_for_each(|chosen| self.record_choice(chosen))?;
+        Ok(self.done())
+    }
+
+    pub(super) fn put_cluster_with_storage(
+        &mut self,
+        spec: &ClusterSpec,
+        storage: &[SharedStorage],
+        expected: Option<Revision>,
+    ) -> CommandResult {
         check_storage(self.state, storage)?;
         let done = self.put_cluster(spec, expected)?;
         let changed = self.state.cluster(spec.name.as_str()).filter(|cluster| declared_storage(self.state, cluster.id) != storage);
@@ -60,23 +42,19 @@ impl Applier<'_> {
     }
 
     fn keep_storage(&mut self, cluster: ClusterId, storage: ClusterStorage) {
-        if storage == ClusterStorage::default() {
-            self.state.records.cluster_storage.remove(&cluster);
-        } else {
-            self.state.records.cluster_storage.insert(cluster, Arc::new(storage));
-        }
+        self.state.records.cluster_storage.set(cluster, Some(storage).filter(|storage| *storage != ClusterStorage::default()));
     }
 
     /// Lets a migration that begins wait for the choice of ways, if its clusters can reattach disks.
     pub(super) fn offer_reattachment(&mut self, id: TenantId, moving: &Moving, way: Way) {
         if way != Way::Copy && can_reattach(self.state, moving.source.cluster, moving.target.cluster) {
-            self.state.records.reattachments.insert(id, Arc::new(Reattachment { way, choices: None }));
+            self.state.records.reattachments.insert(id, Reattachment { way, choices: None });
         }
     }
 
     /// Chooses a copy for the volumes that a tenant has got since the choice of ways. The other cluster gets disks of its own for them.
     pub(super) fn copy_added_volumes(&mut self, tenant: &Tenant) {
-        let Some(mut record) = self.state.records.reattachments.get(&tenant.id).map(|record| Reattachment::clone(record)) else { return };
+        let Some(mut record) = self.state.records.reattachments.get(&tenant.id).cloned() else { return };
         let class = self.state.class(tenant.spec.class.as_str(), &tenant.spec.version);
         let Some((choices, class)) = record.choices.as_mut().zip(class) else { return };
         for volume in &class.volumes {
@@ -84,7 +62,7 @@ impl Applier<'_> {
                 choices.push(Choice { volume: volume.name.clone(), is_reattached: false, why: "it was added after the switch".to_owned() });
             }
         }
-        self.state.records.reattachments.insert(tenant.id, Arc::new(record));
+        self.state.records.reattachments.insert(tenant.id, record);
     }
 
     fn record_choice(&mut self, Chosen { id, migration, choices }: &Chosen) -> Result<(), Rejection> {
@@ -92,7 +70,7 @@ impl Applier<'_> {
         let Some((tenant, moving, record, way)) = awaited else { return Ok(()) };
         match choices {
             Ok(choices) => {
-                self.state.records.reattachments.insert(*id, Arc::new(Reattachment { way, choices: Some(choices.clone()) }));
+                self.state.records.reattachments.insert(*id, Reattachment { way, choices: Some(choices.clone()) });
                 self.touch_places(*id);
                 Ok(())
             }
@@ -109,6 +87,6 @@ impl Applier<'_> {
         let left = if moving.stage.is_switched() { moving.source } else { moving.target };
         let Some(cluster) = self.state.cluster_by_id(left.cluster).filter(|_| volume_plan(self.state, id).shares_disks()) else { return };
         let vacated = vacated_of(self.state, id).with(cluster.spec.name.clone(), self.revision());
-        self.state.records.vacated.insert(id, Arc::new(vacated));
+        self.state.records.vacated.insert(id, vacated);
     }
 }

@@ -13,30 +13,21 @@ use super::target::Target;
 use super::working_copy::Decided;
 use super::{Decision, WorkingCopy};
 use crate::model::migration::{MAX_QUEUED_MOVES, MoveOptions, RequestedMove};
-use crate::model::shared_storage::{StorageCommand, Way};
-use crate::model::{ClusterId, Command, Done, Name, Outcome, Rejection, Tenant, TenantId, Timestamp};
+use crate::model::shared_storage::StorageCommand;
+use crate::model::{ClusterId, Command, MoveRequest, Rejection, Tenant, TenantId, Timestamp};
 use crate::rules::maintenance::{closed_clusters, conflicting_clusters};
-use crate::rules::migration::{check_movable, check_windows, refused};
+use crate::rules::migration::{check_movable, check_stop, check_windows, refused};
 use crate::rules::{self, find_cluster};
 use crate::state::State;
 
 impl WorkingCopy {
     /// Begins a move, or adds it to the queue while the limits do not allow it.
-    pub(super) fn move_tenant(&mut self, state: &State, name: &Name, to: Option<&Name>, options: &MoveOptions, now: Timestamp) -> Decided {
-        self.move_tenant_by(state, name, to, options, None, now)
-    }
-
-    /// Like [`Self::move_tenant`]. `way` is the way that the request names for the volumes, if any.
-    pub(super) fn move_tenant_by(
-        &mut self,
-        state: &State,
-        name: &Name,
-        to: Option<&Name>,
-        options: &MoveOptions,
-        way: Option<Way>,
-        now: Timestamp,
-    ) -> Decided {
+    pub(super) fn move_tenant(&mut self, state: &State, request: MoveRequest<'_>, accepts_loss: bool, now: Timestamp) -> Decided {
+        let (MoveRequest { name, to, way, .. }, options) = (request, &MoveOptions { accepts_loss, ..request.options.clone() });
         let tenant = rules::find_tenant(state, name)?;
+        if !accepts_loss {
+            check_stop(state, &tenant)?;
+        }
         if state.queued_move(tenant.id).is_some() {
             return Err(refused(&tenant, "a move of the tenant waits in the queue already; abort that move first"));
         }
@@ -44,7 +35,7 @@ impl WorkingCopy {
         let target = if options.needs_maintenance_window() {
             self.find_timely_target(state, &tenant, to, way, now)
         } else {
-            self.find_target_by(state, &tenant, to, way)
+            self.find_target(state, &tenant, to, way, &[])
         };
         let target = target.map_err(|why| self.name_group(state, &tenant, &[], to, way, why))?;
         let is_open = check_windows(state, &tenant, Some(target.1.target), options, now).is_ok();
@@ -84,7 +75,7 @@ impl WorkingCopy {
 
     /// Adds the tenants of a plan to the queue.
     pub(super) fn queue_plan(&self, state: &State, moves: &[(TenantId, ClusterId)]) -> Decided {
-        let unchanged = Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() }));
+        let unchanged = Decision::unchanged(state.revision());
         let Some(first) = moves.first().and_then(|(id, _)| state.tenant_by_id(*id)) else { return Ok(unchanged) };
         check_movable(state, &first)?;
         let request = |(id, to): &(TenantId, ClusterId)| RequestedMove { id: *id, to: Some(*to), options: MoveOptions::default() };
@@ -146,7 +137,7 @@ impl WorkingCopy {
             let found = self.find_group_target(state, &group, to, None, &closed).ok();
             return self.try_to_begin_group(pass, tenant, found, options);
         }
-        match self.find_target_outside(state, tenant, to, None, &closed) {
+        match self.find_target(state, tenant, to, None, &closed) {
             Ok(target) if pass.counts.check(target.1).is_ok() => {
                 pass.counts.add(target.1);
                 pass.commands.push(self.begin_move(tenant, target, options));

@@ -71,8 +71,7 @@ pub fn report_interval(state: &State, cluster: ClusterId, usual: Millis) -> Mill
         _ => false,
     };
     let has_due_copy = |tenant: Tenant| {
-        tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster)
-            && tenant.old_copies.iter().any(|copy| old_copy_wait(state, &tenant, copy, horizon).is_none())
+        tenant.is_served_by(cluster) && tenant.old_copies.iter().any(|copy| old_copy_wait(state, &tenant, copy, horizon).is_none())
     };
     let ending = state.migrations().filter(|(_, record)| record.stage_since.after(record.soak()) <= horizon);
     let is_awaited =

@@ -96,7 +96,7 @@ impl WorkingCopy {
         check_stop(state, tenant)?;
         if let Some(queued) = state.queued_move(tenant.id) {
             let found = match queued_group(state, tenant) {
-                None => self.find_target_by(state, tenant, queued.to, way).ok().map(|target| vec![(tenant.clone(), target)]),
+                None => self.find_target(state, tenant, queued.to, way, &[]).ok().map(|target| vec![(tenant.clone(), target)]),
                 Some(group) => self.find_group_target(state, &group, queued.to, way, &[]).ok(),
             };
             let name = &tenant.spec.name;
@@ -138,14 +138,9 @@ fn was_just_aborted(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
 /// Finds out which tenants can leave a cluster. Each such tenant takes up room in its new cluster before the next tenant is examined.
 /// `class_obstacle` returns the reason if a tenant's class prevents every move. The caller provides this function, because this crate does
 /// not read the templates of classes.
+/// `way` is the way that the request names for the volumes, if any.
 #[must_use]
-pub fn forecast_drain(state: &State, cluster: ClusterId, class_obstacle: impl FnMut(&Tenant) -> Option<String>) -> DrainForecast {
-    forecast_drain_by(state, cluster, None, class_obstacle)
-}
-
-/// Like [`forecast_drain`]. `way` is the way that the request names for the volumes, if any.
-#[must_use]
-pub fn forecast_drain_by(
+pub fn forecast_drain(
     state: &State,
     cluster: ClusterId,
     way: Option<Way>,
@@ -247,7 +242,7 @@ pub fn closed_windows_of_drain(state: &State, cluster: ClusterId, forecast: &Dra
     let target_of = |tenant: &Tenant| match tenant.phase {
         _ if let Some(&best) = targets.get(&tenant.id) => {
             // The drain prefers any open cluster to the best cluster.
-            let open = closed.contains(&best).then(|| working.find_target_outside(state, tenant, None, None, &closed));
+            let open = closed.contains(&best).then(|| working.find_target(state, tenant, None, None, &closed));
             Some(open.and_then(Result::ok).map_or(best, |(_, route)| route.target))
         }
         Phase::Moving(moving) if moving.source.cluster == cluster && moving.stage <= Stage::PreCopy && !moving.is_return => {

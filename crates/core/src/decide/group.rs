@@ -13,7 +13,7 @@ use super::{Decision, WorkingCopy};
 use crate::model::group::{GroupCommand, GroupMove, GroupRequest};
 use crate::model::migration::MoveOptions;
 use crate::model::shared_storage::Way;
-use crate::model::{ClusterId, Command, Name, Placement, Rejection, Tenant, TenantId, Timestamp};
+use crate::model::{ClusterId, Command, MoveRequest, Name, Placement, Rejection, Tenant, TenantId, Timestamp};
 use crate::rules::group::{Trial, as_one_tenant, groups_of, may_have_companions, other_names, possible_members};
 use crate::rules::maintenance::Schedule;
 use crate::rules::migration::{check_stop, refused};
@@ -47,7 +47,7 @@ impl WorkingCopy {
             members.iter().try_for_each(|(member, _)| check_stop(state, member))?;
         }
         if members.len() == 1 || state.queued_move(tenant.id).is_some() {
-            return self.move_tenant_by(state, name, to.as_ref(), &options, way, now);
+            return self.move_tenant(state, MoveRequest { name, to: to.as_ref(), options: &options, way }, accepts_loss, now);
         }
         if options.needs_maintenance_window() {
             members = self.make_timely(state, &tenant, members, target, way, now)?;
@@ -71,7 +71,7 @@ impl WorkingCopy {
         to: Option<ClusterId>,
         way: Option<Way>,
     ) -> Result<Members, Rejection> {
-        let alone = match self.find_target_by(state, tenant, to, way) {
+        let alone = match self.find_target(state, tenant, to, way, &[]) {
             Ok(target) => return Ok(vec![(tenant.clone(), target)]),
             Err(why @ Rejection::Unplaceable { .. }) if may_have_companions(state, &tenant.spec) => why,
             Err(why) => return Err(why),
@@ -152,7 +152,7 @@ impl WorkingCopy {
         let trial = Trial::new(state, self.ledger.clone(), &residents, group);
         let mut ledger = trial.ledger().clone();
         unusable.into_iter().filter_map(|id| state.cluster_by_id(id)).for_each(|cluster| close(&mut ledger, state, cluster));
-        let cluster_name = |id| state.cluster_by_id(id).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
+        let cluster_name = |id| state.cluster_name(id).to_owned();
         let (whole, mut refusal) = (Tenant { spec: as_one_tenant(group), ..first.clone() }, None);
         let mut lacks_room = false;
         for _ in 0..MAX_TRIALS {

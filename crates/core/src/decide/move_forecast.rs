@@ -41,34 +41,12 @@ impl MoveForecast {
     }
 }
 
-/// Finds out what a move would do. If the target is given, `lacks` names everything that prevents the move.
+/// Finds out what a move would do. If the target is given, `lacks` names everything that prevents the move. The tenants in `with` may come
+/// along. Bytes and price are those of a copy of all volumes; see [`MoveForecast::leave_out_reattached`].
 ///
 /// # Errors
 /// If the tenant or the cluster does not exist, or the tenant cannot move at all.
-pub fn forecast_move(state: &State, name: &Name, to: Option<&Name>) -> Result<MoveForecast, Rejection> {
-    forecast_move_by(state, name, to, None)
-}
-
-/// Like [`forecast_move`]. `way` is the way that the request names for the volumes, if any. Bytes and price are those of a copy of all
-/// volumes; see [`MoveForecast::leave_out_reattached`].
-///
-/// # Errors
-/// As [`forecast_move`].
-pub fn forecast_move_by(state: &State, name: &Name, to: Option<&Name>, way: Option<Way>) -> Result<MoveForecast, Rejection> {
-    forecast_move_with(state, name, &[], to, way)
-}
-
-/// Like [`forecast_move_by`], if the tenants in `with` may come along.
-///
-/// # Errors
-/// As [`forecast_move`].
-pub fn forecast_move_with(
-    state: &State,
-    name: &Name,
-    with: &[Name],
-    to: Option<&Name>,
-    way: Option<Way>,
-) -> Result<MoveForecast, Rejection> {
+pub fn forecast_move(state: &State, name: &Name, with: &[Name], to: Option<&Name>, way: Option<Way>) -> Result<MoveForecast, Rejection> {
     let tenant = rules::find_tenant(state, name)?;
     let to = to.map(|to| find_cluster(state, to)).transpose()?;
     let source = check_movable(state, &tenant)?;
@@ -121,7 +99,7 @@ pub(super) fn missing(
         Rejection::InUse { problem, .. } => return vec![problem.clone()],
         _ => return vec![why.to_string()],
     };
-    let name = |id| state.cluster_by_id(id).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
+    let name = |id| state.cluster_name(id).to_owned();
     let Some(to) = to else { return vec![describe_reason(reason, &name)] };
     let ledger = working.ledger_without(state, tenant, source.cluster, Some(to));
     let explanation = schedule::explain(&ledger, &working.proposed.combined_with(state), &tenant.spec);

@@ -247,7 +247,7 @@ impl<'a> Progress<'a> {
     /// Checks that the tenant is where and what the plan assumes.
     fn check_tenant(&self, planned: &Move) -> Result<Tenant, Turn> {
         let Some(tenant) = self.state.tenant_by_id(planned.id) else { return never("the tenant was deleted") };
-        let name = |id| self.state.cluster_by_id(id).map_or("", |cluster| cluster.spec.name.as_str());
+        let name = |id| self.state.cluster_name(id);
         let has_newer_place = |epoch: Epoch| epoch.incarnation > self.plan.revision.incarnation && !self.plan.purpose.is_failover();
         match tenant.phase {
             // The move may have happened after the backup, and the tenant may have returned for a reason.
@@ -384,7 +384,7 @@ impl<'a> Progress<'a> {
         let found = if self.plan.purpose.is_failover() {
             working.find_new_home(self.state, tenant, source, planned.target)
         } else {
-            working.find_target(self.state, tenant, Some(planned.target))
+            working.find_target(self.state, tenant, Some(planned.target), None, &[])
         };
         match found {
             Ok(_) if planned.relieves_source && self.is_relieved(working, planned.source) => {

@@ -92,7 +92,7 @@ impl<'a> QueueReport<'a> {
         let found = if needs_window {
             self.working.find_timely_target(self.state, tenant, to, None, self.state.time())
         } else {
-            self.working.find_target(self.state, tenant, to)
+            self.working.find_target(self.state, tenant, to, None, &[])
         };
         match found {
             Err(rejection) => QueuedBecause::Refused(rejection),

@@ -7,11 +7,11 @@ use crate::model::notice::NoticeReport;
 use crate::model::orphans::OrphansReport;
 use crate::model::static_volumes::VolumesReport;
 use crate::model::{
-    Cluster, Command, DetailsReport, Done, EntryReport, FeatureLevel, GrowthReport, Name, Observation, ObservedPhase, ObservedTenant,
-    Outcome, Phase, Rejection, Report, place_in, places,
+    Cluster, Command, DetailsReport, EntryReport, FeatureLevel, GrowthReport, Observation, ObservedPhase, ObservedTenant, Phase, Report,
+    place_in, places,
 };
 use crate::rules::migration::{check_copies, check_findings, is_new_progress, old_copy_ending, record_after, side_with_news};
-use crate::rules::{self, find_cluster};
+use crate::rules::{self, find_cluster, reporting_cluster};
 use crate::state::State;
 
 pub(super) fn report(state: &State, report: &Report) -> Decided {
@@ -19,7 +19,7 @@ pub(super) fn report(state: &State, report: &Report) -> Decided {
     if changes_state(state, cluster, report) {
         return Ok(Decision::Propose(Command::Report(Box::new(report.clone()))));
     }
-    Ok(unchanged(cluster))
+    Ok(Decision::unchanged(cluster.changed))
 }
 
 /// Decides an observation. If its facts, troubles and versions change nothing, only its report of capacity and phases is decided. The same
@@ -49,7 +49,7 @@ pub(super) fn report_details(state: &State, report: &DetailsReport) -> Decided {
     rules::check_details(&report.details)?;
     let is_known = state.details_of(cluster.id).is_some_and(|known| known.details == report.details);
     if is_known || state.level() < FeatureLevel::CLUSTER_DETAILS {
-        return Ok(unchanged(cluster));
+        return Ok(Decision::unchanged(cluster.changed));
     }
     Ok(Decision::Propose(Command::ReportDetails(Box::new(report.clone()))))
 }
@@ -59,7 +59,7 @@ pub(super) fn report_growth(state: &State, report: &GrowthReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_growth(&report.room)?;
     if cluster.growth == report.room || state.level() < FeatureLevel::NODE_GROWTH {
-        return Ok(unchanged(cluster));
+        return Ok(Decision::unchanged(cluster.changed));
     }
     Ok(Decision::Propose(Command::ReportGrowth(Box::new(report.clone()))))
 }
@@ -74,7 +74,7 @@ pub(super) fn report_copies(state: &State, report: &CopyReport) -> Decided {
     {
         return Ok(Decision::Propose(Command::ReportCopies(Box::new(report.clone()))));
     }
-    Ok(unchanged(cluster))
+    Ok(Decision::unchanged(cluster.changed))
 }
 
 /// Proposes a report of findings only if it changes something, and if every replica understands it.
@@ -85,16 +85,16 @@ pub(super) fn report_findings(state: &State, report: &FindingsReport) -> Decided
     if state.level() >= FeatureLevel::MOVER_FINDINGS && movers.iter().any(|seen| side_with_news(state, cluster.id, seen).is_some()) {
         return Ok(Decision::Propose(Command::ReportFindings(Box::new(report.clone()))));
     }
-    Ok(unchanged(cluster))
+    Ok(Decision::unchanged(cluster.changed))
 }
 
 /// Proposes a report of orphans only if it changes something, and if every replica understands it.
 pub(super) fn report_orphans(state: &State, report: &OrphansReport) -> Decided {
     let OrphansReport::V1 { cluster, uid, .. } = report;
     let cluster = reporting_cluster(state, cluster, uid)?;
-    let is_known = state.records.orphans.get(&cluster.id).map(|known| &**known) == report.lost_by_restore(state).as_ref();
+    let is_known = state.records.orphans.get(&cluster.id) == report.lost_by_restore(state).as_ref();
     if is_known || state.level() < FeatureLevel::NAMED_ORPHANS {
-        return Ok(unchanged(cluster));
+        return Ok(Decision::unchanged(cluster.changed));
     }
     Ok(Decision::Propose(Command::ReportOrphans(Box::new(report.clone()))))
 }
@@ -104,7 +104,7 @@ pub(super) fn report_entry(state: &State, report: &EntryReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_entry(&report.entry)?;
     if cluster.entry == report.entry || state.level() < FeatureLevel::MIGRATION {
-        return Ok(unchanged(cluster));
+        return Ok(Decision::unchanged(cluster.changed));
     }
     Ok(Decision::Propose(Command::ReportEntry(Box::new(report.clone()))))
 }
@@ -115,7 +115,7 @@ pub(super) fn report_volumes(state: &State, report: &VolumesReport) -> Decided {
     rules::check_volumes(&report.volumes)?;
     let wanted = Some(&report.volumes).filter(|volumes| !volumes.free.is_empty());
     if state.static_volumes(cluster.id) == wanted || state.level() < FeatureLevel::MIGRATION {
-        return Ok(unchanged(cluster));
+        return Ok(Decision::unchanged(cluster.changed));
     }
     Ok(Decision::Propose(Command::ReportVolumes(Box::new(report.clone()))))
 }
@@ -127,7 +127,7 @@ pub(super) fn report_progress(state: &State, report: &ProgressReport) -> Decided
     if state.level() >= FeatureLevel::MIGRATION && is_news {
         return Ok(Decision::Propose(Command::ReportProgress(Box::new(report.clone()))));
     }
-    Ok(unchanged(cluster))
+    Ok(Decision::unchanged(cluster.changed))
 }
 
 /// Proposes a report of notices only if it may change something, and if every replica understands it.
@@ -138,18 +138,7 @@ pub(super) fn report_notices(state: &State, report: &NoticeReport) -> Decided {
     if state.level() >= FeatureLevel::MIGRATION && (has_sizes || !report.notices.is_empty()) {
         return Ok(Decision::Propose(Command::ReportNotices(Box::new(report.clone()))));
     }
-    Ok(unchanged(cluster))
-}
-
-/// The cluster that a report names. Rejects the report if the UID shows that it comes from another cluster.
-pub(super) fn reporting_cluster<'a>(state: &'a State, name: &Name, uid: &str) -> Result<&'a Cluster, Rejection> {
-    let cluster = state.cluster_by_id(find_cluster(state, name)?).ok_or(Rejection::Stale)?;
-    rules::check_uid(cluster, uid)?;
-    Ok(cluster)
-}
-
-pub(super) fn unchanged(cluster: &Cluster) -> Decision {
-    Decision::Answer(Outcome::Done(Done::Changed { revision: cluster.changed }))
+    Ok(Decision::unchanged(cluster.changed))
 }
 
 /// Whether a report changes the replicated state. Other reports only show that the agent is alive.

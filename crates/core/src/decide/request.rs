@@ -5,15 +5,17 @@ use std::sync::Arc;
 use super::working_copy::{Counted, Decided};
 use super::{Decision, WorkingCopy, admission, capacity, reports};
 use crate::model::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
-use crate::model::migration::{Control, MoveOptions, Stage};
+use crate::model::migration::{Control, Stage};
 use crate::model::plan::{PlanCommand, PlanControl, PlanRequest};
 use crate::model::secret::SecretCommand;
+use crate::model::shared_storage::StorageAsk;
 use crate::model::{
-    Ask, ClusterId, Command, Desired, Done, FeatureLevel, Incarnation, Kind, Millis, Name, Outcome, Phase, Placement, PodSize, Rejection,
-    Request, Requests, Resources, Revision, ShardId, Share, Tenant, TenantSpec, Timestamp, approval, expect, place_in,
+    Ask, ClusterId, Command, Desired, DrainRequest, FeatureLevel, Incarnation, Kind, Millis, MoveRequest, Name, Phase, Placement, PodSize,
+    PutPolicy, PutPool, Rejection, Request, Requests, Resources, Revision, ShardId, Share, Tenant, TenantSpec, Timestamp, approval, expect,
+    place_in,
 };
 use crate::rules::migration::{
-    check_abort, check_control, check_drain, check_drain_order, check_queue_control, check_room_beside_copies, check_stop,
+    check_abort, check_control, check_drain, check_queue_control, check_room_beside_copies, check_stop, drain_request,
     finishes_only_old_copies,
 };
 use crate::rules::plan::{check_applicable, check_plans_supported};
@@ -32,15 +34,22 @@ impl WorkingCopy {
         if needs_reports_of_all_clusters(ask) {
             rules::check_fence(state)?;
         }
-        if let Some(tenant) = tenant_to_stop(state, ask).filter(|_| !accepts_loss) {
-            check_stop(state, &tenant)?;
-        }
+        // Queued moves and drains need no confirmation here: each such move waits for one before a stop that would lose a volume.
+        let confirm_stop = |tenant: &Tenant| if accepts_loss { Ok(()) } else { check_stop(state, tenant) };
         Ok(Decision::Propose(match ask {
             Ask::PlaceTenant { spec, wait } => return self.place(state, spec, *wait, now),
-            Ask::UpdateTenant { spec, expected } => return self.update(state, spec, *expected, now),
+            Ask::UpdateTenant { spec, expected } => {
+                if spec.desired != Desired::Running
+                    && let Some(tenant) = state.tenant(spec.name.as_str())
+                {
+                    confirm_stop(&tenant)?;
+                }
+                return self.update(state, spec, *expected, now);
+            }
             Ask::ReleaseTenant { name, purge, expected } => {
                 let tenant = rules::find_tenant(state, name)?;
                 if !*purge && !accepts_loss {
+                    check_stop(state, &tenant)?;
                     check_abort(state, &tenant)?;
                 }
                 Command::ReleaseTenant { name: name.clone(), purge: *purge, expected: *expected }
@@ -64,7 +73,7 @@ impl WorkingCopy {
                 Command::DeleteCluster { name: name.clone(), forget: *forget }
             }
             Ask::PutPool { spec, expected } => {
-                rules::check_pool(spec)?;
+                rules::check_pool(state, PutPool { spec, egress: None, cloud: None, expected: *expected })?;
                 Command::PutPool { spec: spec.clone(), expected: *expected }
             }
             Ask::DeletePool { name } => Command::DeletePool { name: name.clone() },
@@ -74,7 +83,7 @@ impl WorkingCopy {
             }
             Ask::DeleteClass { name, version } => Command::DeleteClass { name: name.clone(), version: version.clone() },
             Ask::PutPolicy { spec, expected } => {
-                rules::check_policy(spec)?;
+                rules::check_policy(state, PutPolicy { spec, moves: None, plans: None, expected: *expected })?;
                 Command::PutPolicy { spec: spec.clone(), expected: *expected }
             }
             Ask::WaiveFence { cluster } => Command::WaiveFence { cluster: cluster.clone() },
@@ -88,11 +97,16 @@ impl WorkingCopy {
             Ask::ReportDetails(report) => return reports::report_details(state, report),
             Ask::ReportGrowth(report) => return reports::report_growth(state, report),
             Ask::MoveTenant { name, to, options } => {
-                let options = MoveOptions { accepts_loss, ..options.clone() };
-                return self.move_tenant(state, name, to.as_ref(), &options, now);
+                return self.move_tenant(state, MoveRequest { name, to: to.as_ref(), options, way: None }, accepts_loss, now);
             }
             Ask::ControlMigration { name, control } => {
                 let tenant = rules::find_tenant(state, name)?;
+                // A return stops the tenant at once only if the tenant is not ready in its target yet. A ready tenant keeps running while
+                // its changes are copied back.
+                let is_starting = matches!(tenant.phase, Phase::Moving(moving) if moving.stage == Stage::Activate);
+                if *control == Control::Switch || (*control == Control::Back && is_starting) {
+                    confirm_stop(&tenant)?;
+                }
                 if !check_queue_control(state, &tenant, *control)? && !finishes_only_old_copies(state, &tenant, *control, accepts_loss)? {
                     check_control(state, &tenant, *control, accepts_loss)?;
                 }
@@ -116,23 +130,21 @@ impl WorkingCopy {
             Ask::Storage(ask) => return self.decide_storage(state, ask, accepts_loss, now),
             Ask::ReportVolumes(report) => return reports::report_volumes(state, report),
             Ask::DrainCluster { name, stop } => {
-                check_drain(state, name, *stop)?;
+                check_drain(state, DrainRequest::new(name, *stop))?;
                 Command::DrainCluster { name: name.clone(), stop: *stop }
             }
             Ask::Drain(order) => {
-                check_drain_order(state, order)?;
+                check_drain(state, drain_request(state, order)?)?;
                 Command::Drain(order.clone())
             }
             Ask::MoveGroup(request) => return self.move_group(state, request, accepts_loss, now),
             Ask::Capacity(ask) => return capacity::decide_capacity(state, ask),
             Ask::PutPricedPool { spec, egress, expected } => {
-                rules::check_pool(spec)?;
-                rules::check_egress(state, *egress)?;
+                rules::check_pool(state, PutPool { spec, egress: Some(*egress), cloud: None, expected: *expected })?;
                 Command::PutPricedPool { spec: spec.clone(), egress: *egress, expected: *expected }
             }
             Ask::PutWholePolicy { spec, moves, expected } => {
-                rules::check_policy(spec)?;
-                rules::check_move_policy(state, moves)?;
+                rules::check_policy(state, PutPolicy { spec, moves: Some(moves), plans: None, expected: *expected })?;
                 Command::PutWholePolicy { spec: spec.clone(), moves: moves.clone(), expected: *expected }
             }
         }))
@@ -196,7 +208,7 @@ impl WorkingCopy {
             Arc::make_mut(&mut spec.constraints).keep_targets_of(&tenant.spec.constraints);
         }
         if tenant.spec == *spec {
-            return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: tenant.changed })));
+            return Ok(Decision::unchanged(tenant.changed));
         }
         if matches!(tenant.phase, Phase::Pending { .. }) && !tenant.waits_again() {
             check_deadline(&spec, now)?;
@@ -276,69 +288,6 @@ fn check_deadline(spec: &TenantSpec, now: Timestamp) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// The tenant that a request stops, now or when the tenant has been copied. Deletions with `purge` are not included: they destroy all
-/// volumes, so the caller has already accepted the loss.
-fn tenant_to_stop(state: &State, ask: &Ask) -> Option<Tenant> {
-    match ask {
-        Ask::UpdateTenant { spec, .. } if spec.desired != Desired::Running => state.tenant(spec.name.as_str()),
-        Ask::ReleaseTenant { name, purge: false, .. }
-        | Ask::MoveTenant { name, .. }
-        | Ask::ControlMigration { name, control: Control::Switch } => state.tenant(name.as_str()),
-        // A return stops the tenant at once only if the tenant is not ready in its target yet. A ready tenant keeps running while its
-        // changes are copied back.
-        Ask::ControlMigration { name, control: Control::Back } => {
-            let is_stopped_at_once = |tenant: &Tenant| matches!(tenant.phase, Phase::Moving(moving) if moving.stage == Stage::Activate);
-            state.tenant(name.as_str()).filter(is_stopped_at_once)
-        }
-        // `decide_storage` and `move_group` make this check themselves.
-        Ask::Storage(_) | Ask::MoveGroup(_) => None,
-        Ask::AcceptLoss(_)
-        | Ask::Rollout(_)
-        | Ask::UpdateTenant { .. }
-        | Ask::ReleaseTenant { purge: true, .. }
-        | Ask::ControlMigration {
-            control: Control::Pause | Control::Resume | Control::Abort | Control::ConfirmStopped | Control::EndSoak | Control::Revert,
-            ..
-        }
-        | Ask::PlaceTenant { .. }
-        // Queued moves and drains need no check here: each such move waits for a confirmation before a stop that would lose a volume.
-        | Ask::QueueMoves { .. }
-        | Ask::Plan(_)
-        | Ask::DrainCluster { .. }
-        | Ask::Drain(_)
-        | Ask::ReportNotices(_)
-        | Ask::ReportFindings(_)
-        | Ask::ReportOrphans(_)
-        | Ask::ReportProgress(_)
-        | Ask::ReportEntry(_)
-        | Ask::ReportVolumes(_)
-        | Ask::Capacity(_)
-        | Ask::PutPricedPool { .. }
-        | Ask::PutWholePolicy { .. }
-        | Ask::UndeleteTenant { .. }
-        | Ask::AdoptTenant { .. }
-        | Ask::PutCluster { .. }
-        | Ask::CordonCluster { .. }
-        | Ask::DeleteCluster { .. }
-        | Ask::Report(_)
-        | Ask::Observe(_)
-        | Ask::PutPool { .. }
-        | Ask::DeletePool { .. }
-        | Ask::PutClass { .. }
-        | Ask::DeleteClass { .. }
-        | Ask::PutPolicy { .. }
-        | Ask::WaiveFence { .. }
-        | Ask::WaiveFenceIn { .. }
-        | Ask::PutToken { .. }
-        | Ask::ExchangeToken(_)
-        | Ask::Secret(_)
-        | Ask::AllowRemovals { .. }
-        | Ask::ReportDetails(_)
-        | Ask::ReportGrowth(_)
-        | Ask::ReportCopies(_) => None,
-    }
-}
-
 fn waive_fence_in(state: &State, cluster: Option<Name>, incarnation: Incarnation) -> Result<Command, Rejection> {
     if incarnation != state.incarnation() {
         let problem = "another backup has been restored since then; check `roadstead admin status` before you waive a report again";
@@ -362,8 +311,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::ControlMigration { .. }
         | Ask::MoveGroup(_)
         | Ask::QueueMoves { .. } => true,
-        // `decide_storage` checks the fence itself.
-        Ask::Storage(_) => false,
+        Ask::Storage(ask) => matches!(ask, StorageAsk::MoveTenant { .. }),
         Ask::Plan(request) => request.needs_reports_of_all_clusters(),
         Ask::AcceptLoss(ask) => needs_reports_of_all_clusters(ask),
         Ask::Secret(command) => command.changes_tenant(),
@@ -418,7 +366,7 @@ fn allow_removals(state: &State, cluster: &Name, count: u32) -> Result<Command, 
 fn secret(state: &State, command: &SecretCommand) -> Decided {
     check_secret(state, command)?;
     if matches!(command, SecretCommand::Report(report) if !has_news_about_secrets(state, report)) {
-        return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
+        return Ok(Decision::unchanged(state.revision()));
     }
     Ok(Decision::Propose(Command::Secret(command.clone())))
 }
@@ -447,7 +395,7 @@ fn exchange_token(state: &State, exchange: &TokenExchange, now: Timestamp) -> De
     check_join_tokens_supported(state)?;
     let (cluster, token) = rules::check_exchange(state, exchange, now)?;
     if token.used_by.is_some() {
-        return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: cluster.changed })));
+        return Ok(Decision::unchanged(cluster.changed));
     }
     Ok(Decision::Propose(Command::ExchangeToken(Box::new(exchange.clone()))))
 }

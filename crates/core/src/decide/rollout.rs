@@ -3,7 +3,7 @@
 use super::working_copy::{Decided, Rollouts};
 use super::{Contacts, Decision, WorkingCopy};
 use crate::model::rollout::{IdleReport, ReadyReport, ReadyTenant, Rollout, RolloutCommand, RolloutRetry, RolloutState, RolloutStep};
-use crate::model::{ClusterId, Command, Done, FeatureLevel, Kind, Millis, Outcome, Rejection, RolloutAsk, Timestamp};
+use crate::model::{ClusterId, Command, FeatureLevel, Kind, Millis, Rejection, RolloutAsk, Timestamp};
 use crate::rules::rollout::{Progress, check_rollout_control, member_becoming_idle, member_becoming_ready, next_steps, proves_version};
 use crate::rules::{self, find_cluster};
 use crate::state::State;
@@ -88,7 +88,7 @@ fn propose_news(
     let mut report = report.clone();
     report.tenants.retain(|seen| is_news(cluster, seen));
     if report.tenants.is_empty() {
-        return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
+        return Ok(Decision::unchanged(state.revision()));
     }
     Ok(Decision::Propose(Command::Rollout(command(Box::new(report)))))
 }

@@ -1,13 +1,12 @@
 //! Turns requests about shared storage into commands.
 
-use super::reports::{reporting_cluster, unchanged};
 use super::working_copy::Decided;
 use super::{Decision, WorkingCopy};
-use crate::model::migration::MoveOptions;
 use crate::model::shared_storage::{Chosen, ObservedVolumes, StorageAsk, StorageCommand, Way};
-use crate::model::{ClusterId, Command, FeatureLevel, Rejection, Timestamp};
+use crate::model::{ClusterId, Command, DrainRequest, FeatureLevel, MoveRequest, Rejection, Timestamp};
 use crate::rules;
-use crate::rules::migration::{awaits_choice, check_drain, check_stop};
+use crate::rules::migration::{awaits_choice, check_drain};
+use crate::rules::reporting_cluster;
 use crate::rules::shared_storage::{check_drivers, check_storage, choose, permitted_drivers};
 use crate::state::State;
 
@@ -22,23 +21,18 @@ impl WorkingCopy {
             }
             StorageAsk::MoveTenant { name, to, options, way } => {
                 check_level(state)?;
-                rules::check_fence(state)?;
-                if !accepts_loss {
-                    check_stop(state, &rules::find_tenant(state, name)?)?;
-                }
-                let options = MoveOptions { accepts_loss, ..MoveOptions::clone(options) };
-                return self.move_tenant_by(state, name, to.as_ref(), &options, Some(*way), now);
+                return self.move_tenant(state, MoveRequest { name, to: to.as_ref(), options, way: Some(*way) }, accepts_loss, now);
             }
             StorageAsk::DrainCluster { name, way } => {
                 check_level(state)?;
-                check_drain(state, name, false)?;
+                check_drain(state, DrainRequest::new(name, false))?;
                 StorageCommand::DrainCluster { name: name.clone(), way: *way }
             }
             StorageAsk::ReportDrivers { cluster, uid, drivers } => {
                 let cluster = reporting_cluster(state, cluster, uid)?;
                 check_drivers(drivers)?;
                 if check_level(state).is_err() || permitted_drivers(state, cluster.id) == drivers {
-                    return Ok(unchanged(cluster));
+                    return Ok(Decision::unchanged(cluster.changed));
                 }
                 StorageCommand::PutDrivers { cluster: cluster.id, drivers: drivers.clone() }
             }
@@ -46,7 +40,7 @@ impl WorkingCopy {
                 let cluster = reporting_cluster(state, cluster, uid)?;
                 let chosen: Vec<Chosen> = tenants.iter().filter_map(|seen| choose_for(state, cluster.id, seen)).collect();
                 if chosen.is_empty() || rules::check_fence(state).is_err() {
-                    return Ok(unchanged(cluster));
+                    return Ok(Decision::unchanged(cluster.changed));
                 }
                 StorageCommand::Choose(chosen)
             }

@@ -27,24 +27,9 @@ impl WorkingCopy {
         self.moves.proposed(tenant.id, route);
     }
 
-    /// Checks whether a tenant can move now, and chooses its place: in the cluster `to`, or in the cluster that fits best.
-    pub(super) fn find_target(&self, state: &State, tenant: &Tenant, to: Option<ClusterId>) -> Result<Target, Rejection> {
-        self.find_target_by(state, tenant, to, None)
-    }
-
-    /// Like [`Self::find_target`]. `way` is the way that the request names for the volumes, if any.
-    pub(super) fn find_target_by(
-        &self,
-        state: &State,
-        tenant: &Tenant,
-        to: Option<ClusterId>,
-        way: Option<Way>,
-    ) -> Result<Target, Rejection> {
-        self.find_target_outside(state, tenant, to, way, &[])
-    }
-
-    /// Like [`Self::find_target_by`], but never chooses one of the `closed` clusters.
-    pub(super) fn find_target_outside(
+    /// Checks whether a tenant can move now, and chooses its place: in the cluster `to`, or in the cluster that fits best, but never in one of
+    /// the `closed` clusters. `way` is the way that the request names for the volumes, if any.
+    pub(super) fn find_target(
         &self,
         state: &State,
         tenant: &Tenant,
@@ -72,7 +57,7 @@ impl WorkingCopy {
         closed: &[ClusterId],
     ) -> Result<(Binding, Ledger), Rejection> {
         let source = check_movable(state, tenant)?;
-        let name = |cluster| state.cluster_by_id(cluster).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
+        let name = |cluster| state.cluster_name(cluster).to_owned();
         if to == Some(source.cluster) {
             return Err(refused(tenant, &format!("it is in cluster {} already", name(source.cluster))));
         }

@@ -10,7 +10,7 @@ use crate::rules::migration::refused;
 use crate::state::State;
 
 impl WorkingCopy {
-    /// Like [`Self::find_target_by`], for a move that needs its maintenance windows. Refuses a move that would wait forever.
+    /// Like [`Self::find_target`], for a move that needs its maintenance windows. Refuses a move that would wait forever.
     pub(super) fn find_timely_target(
         &self,
         state: &State,
@@ -20,9 +20,9 @@ impl WorkingCopy {
         now: Timestamp,
     ) -> Result<Target, Rejection> {
         let conflict = |(_, route): &Target| Schedule::of(state, Some(tenant), &[route.source, route.target]).conflict(now);
-        let best = self.find_target_by(state, tenant, to, way)?;
+        let best = self.find_target(state, tenant, to, way, &[])?;
         let Some(closed) = conflict(&best) else { return Ok(best) };
-        let other = self.find_target_outside(state, tenant, to, way, &conflicting_clusters(state, std::slice::from_ref(tenant), now));
+        let other = self.find_target(state, tenant, to, way, &conflicting_clusters(state, std::slice::from_ref(tenant), now));
         other.ok().filter(|other| conflict(other).is_none()).ok_or_else(|| refused(tenant, &closed.to_string()))
     }
 

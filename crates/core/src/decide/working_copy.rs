@@ -8,7 +8,9 @@ use super::moves::Moves;
 use super::soak_reports::SoakReports;
 use super::waiting::Waiting;
 use crate::ledger::{Ledger, PlacedTenants};
-use crate::model::{ClusterId, Command, Name, Outcome, Place, Rejection, ShardId, Share, Tenant, TenantId, TenantSpec, Timestamp};
+use crate::model::{
+    ClusterId, Command, Done, Name, Outcome, Place, Rejection, Revision, ShardId, Share, Tenant, TenantId, TenantSpec, Timestamp,
+};
 use crate::rules::capacity::overrun_clusters;
 use crate::rules::rollout::Silences;
 use crate::schedule::PlacementCache;
@@ -47,6 +49,13 @@ pub enum Decision {
     Propose(Command),
     /// The request is answered without a log entry, because it is a retry or changes nothing.
     Answer(Outcome),
+}
+
+impl Decision {
+    /// The answer to a request that changes nothing. `revision` is the last change of the request's object.
+    pub(super) fn unchanged(revision: Revision) -> Self {
+        Self::Answer(Outcome::Done(Done::Changed { revision }))
+    }
 }
 
 impl WorkingCopy {

@@ -29,6 +29,7 @@ mod outcome;
 mod report;
 mod request;
 mod command;
+mod newest;
 
 pub mod migration;
 pub mod shared_storage;
@@ -83,6 +84,7 @@ pub use tenant_spec::{Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, TenantSpec};
 pub use time::{Millis, Timestamp};
 pub use window::{DAY_MINUTES, MAX_OFFSETS, MAX_ZONE_BYTES, Window};
 
+pub(crate) use newest::{DrainAction, DrainRequest, MoveRequest, PutPolicy, PutPool};
 pub(crate) use observed::NOT_READY_WITHIN;
 pub(crate) use outcome::{expect, in_use, invalid, not_found};
 pub(crate) use resources::amount;

@@ -34,12 +34,3 @@ pub enum OrphansReport {
         namespaces: Vec<String>,
     },
 }
-
-impl OrphansReport {
-    /// The approximate size of the report in a log entry.
-    #[must_use]
-    pub fn approximate_bytes(&self) -> usize {
-        let Self::V1 { namespaces, .. } = self;
-        namespaces.iter().map(String::len).sum()
-    }
-}

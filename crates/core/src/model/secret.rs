@@ -140,16 +140,6 @@ pub enum SecretCommand {
 }
 
 impl SecretCommand {
-    /// The size of the command's keys and ciphertexts.
-    #[must_use]
-    pub fn size_bytes(&self) -> usize {
-        match self {
-            Self::Put { keys, copies, .. } => keys.iter().map(String::len).chain(copies.iter().map(|copy| copy.bytes.len())).sum(),
-            Self::Delete { .. } => 0,
-            Self::Report(report) => report.resealed.iter().map(|resealed| resealed.copy.bytes.len()).sum(),
-        }
-    }
-
     /// Whether the command changes a tenant, and must therefore wait for all clusters after a restore.
     pub(crate) fn changes_tenant(&self) -> bool {
         match self {

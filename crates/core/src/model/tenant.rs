@@ -159,6 +159,11 @@ impl Serialize for Tenant {
 }
 
 impl Tenant {
+    /// Whether the tenant runs in this cluster, or would run there. A moving tenant has a place in a second cluster.
+    pub(crate) fn is_served_by(&self, cluster: ClusterId) -> bool {
+        self.phase.binding().is_some_and(|binding| binding.cluster == cluster)
+    }
+
     /// Whether the tenant is pending although it had a place before.
     pub(crate) fn waits_again(&self) -> bool {
         matches!(self.phase, Phase::Pending { since } if since > self.created_at)

@@ -14,7 +14,7 @@ use crate::state::State;
 pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     state.cluster_by_id(lost).ok_or(Error::NoSuchCluster(lost))?;
     // A tenant that has moved away and runs elsewhere loses only its old volumes.
-    let serves_here = |tenant: &Tenant| tenant.phase.binding().is_some_and(|binding| binding.cluster == lost);
+    let serves_here = |tenant: &Tenant| tenant.is_served_by(lost);
     let mut tenants: Vec<Tenant> = state.tenants_of_cluster(lost).filter(serves_here).collect();
     // Tenants with data start only if its loss is accepted, so they must not take the room of tenants that start in any case.
     tenants.sort_by_cached_key(|tenant| (has_volumes(state, tenant, lost), Reverse(tenant.spec.priority)));
@@ -57,7 +57,7 @@ impl<'a> Survivors<'a> {
     }
 
     fn place(&mut self, cache: &mut PlacementCache, ledger: &mut Ledger, spec: &'a TenantSpec) -> Result<ClusterId, String> {
-        let name = |cluster| self.state.cluster_by_id(cluster).map_or_else(String::new, |cluster| cluster.spec.name.to_string());
+        let name = |cluster| self.state.cluster_name(cluster).to_owned();
         let placement = schedule::place(cache, ledger, &*self, spec).map_err(|none| describe_reason(&none.reason, &name))?;
         ledger.add(spec, Share::Full, placement.cluster, placement.shard);
         self.placed.add(&spec.name, placement.cluster, placement.shard);

@@ -1,6 +1,7 @@
 //! Whether a cluster may be declared, changed or deleted.
 
-use super::check_uid;
+use std::sync::Arc;
+
 use crate::model::{Cluster, ClusterId, ClusterSpec, FeatureLevel, Kind, Name, Rejection, in_use, invalid, not_found};
 use crate::state::State;
 
@@ -86,7 +87,25 @@ fn check_identity(state: &State, spec: &ClusterSpec) -> Result<(), Rejection> {
     }
 }
 
+pub(crate) fn named_cluster<'a>(state: &'a State, name: &Name) -> Result<&'a Arc<Cluster>, Rejection> {
+    state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))
+}
+
 pub(crate) fn find_cluster(state: &State, name: &Name) -> Result<ClusterId, Rejection> {
-    let not_found = || Rejection::NotFound { kind: Kind::Cluster, name: name.to_string() };
-    state.cluster(name.as_str()).map(|cluster| cluster.id).ok_or_else(not_found)
+    named_cluster(state, name).map(|cluster| cluster.id)
+}
+
+/// The cluster of an agent's report, if the report has that cluster's UID.
+pub(crate) fn reporting_cluster<'a>(state: &'a State, name: &Name, uid: &str) -> Result<&'a Arc<Cluster>, Rejection> {
+    let cluster = named_cluster(state, name)?;
+    check_uid(cluster, uid).map(|()| cluster)
+}
+
+/// A cluster's UID never changes. A report with another UID comes from another cluster, such as a copy.
+fn check_uid(cluster: &Cluster, uid: &str) -> Result<(), Rejection> {
+    if cluster.spec.uid.is_empty() || cluster.spec.uid == uid {
+        return Ok(());
+    }
+    let known = &cluster.spec.uid;
+    Err(invalid("uid", format!("{uid:?} is not the known {known:?} of this cluster: is it a copy?")))
 }

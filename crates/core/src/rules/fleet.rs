@@ -1,7 +1,7 @@
 //! Checks of class versions and of the policy.
 
 use crate::model::{
-    ClassVersion, FeatureLevel, MAX_QUANTITY, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, Millis, MovePolicy, MovesAtOnce, PodSize, PolicySpec,
+    ClassVersion, FeatureLevel, MAX_QUANTITY, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, Millis, MovePolicy, MovesAtOnce, PodSize, PutPolicy,
     Rejection, invalid,
 };
 use crate::state::State;
@@ -12,7 +12,7 @@ const MIN_REQUEST_WINDOW: Millis = Millis::from_secs(60);
 const MIN_REQUESTS: u32 = 1000;
 
 /// Rejects policy values that would break the service.
-pub(crate) fn check_policy(spec: &PolicySpec) -> Result<(), Rejection> {
+pub(crate) fn check_policy(state: &State, PutPolicy { spec, moves, plans, .. }: PutPolicy<'_>) -> Result<(), Rejection> {
     if spec.request_window < MIN_REQUEST_WINDOW {
         return Err(invalid("spec.request_window", format!("must be at least {} s", MIN_REQUEST_WINDOW.0 / 1000)));
     }
@@ -25,11 +25,15 @@ pub(crate) fn check_policy(spec: &PolicySpec) -> Result<(), Rejection> {
     if spec.pending_tries_per_batch == 0 {
         return Err(invalid("spec.pending_tries_per_batch", "must be at least 1"));
     }
+    moves.map_or(Ok(()), |moves| check_move_policy(state, moves))?;
+    if plans.is_some_and(|plans| plans.moves_per_owner == 0) {
+        return Err(invalid("spec.plans.moves_per_owner", "must be at least 1"));
+    }
     Ok(())
 }
 
 /// Rejects limits that would let no tenant move.
-pub(crate) fn check_move_policy(state: &State, policy: &MovePolicy) -> Result<(), Rejection> {
+fn check_move_policy(state: &State, policy: &MovePolicy) -> Result<(), Rejection> {
     if state.level() < FeatureLevel::MIGRATION {
         return Err(invalid("spec.moves", "not every replica can move tenants yet; upgrade all replicas first"));
     }

@@ -19,7 +19,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         // Until all clusters have reported after a restore, changes since the backup are unknown, so nothing is removed.
         Role::Absent if state.fenced_count() > 0 => Role::Stopped,
         // A shared disk may be deleted only after the other cluster has given it up, which ends the migration.
-        Role::Absent if volume_plan(state, tenant.id).shares_disks() && is_serving(tenant, cluster) => Role::Stopped,
+        Role::Absent if volume_plan(state, tenant.id).shares_disks() && tenant.is_served_by(cluster) => Role::Stopped,
         Role::Absent if old_copy.is_none() && purge_waits_for_old_copies(tenant, cluster) => Role::Stopped,
         role => role,
     };
@@ -34,7 +34,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         return None;
     }
     // A copy may fill a lost volume again. The cluster in which the tenant runs must not create it.
-    let is_binding = |uid: &VolumeUid| *uid != VolumeUid::LOST || is_serving(tenant, cluster);
+    let is_binding = |uid: &VolumeUid| *uid != VolumeUid::LOST || tenant.is_served_by(cluster);
     let volume = |volume: &VolumeSpec| VolumeIntent {
         name: volume.name.clone(),
         size: spec.size_of(volume),
@@ -42,7 +42,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid).filter(is_binding),
     };
     let copy = old_copy.map(|copy| as_source(state, tenant, copy)).or_else(|| copy_of(state, tenant, cluster));
-    let is_left_behind = copy.is_some() && !is_serving(tenant, cluster);
+    let is_left_behind = copy.is_some() && !tenant.is_served_by(cluster);
     Some(TenantIntent {
         id: tenant.id,
         epoch: place.binding.epoch,
@@ -73,14 +73,10 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
     })
 }
 
-fn is_serving(tenant: &Tenant, cluster: ClusterId) -> bool {
-    tenant.phase.binding().is_some_and(|serving| serving.cluster == cluster)
-}
-
 /// Whether a place of a purged tenant is deleted only after the old copies. The tenant's record ends with its own place, and shared disks
 /// are given up oldest first.
 fn purge_waits_for_old_copies(tenant: &Tenant, cluster: ClusterId) -> bool {
-    tenant.phase.is_purged() && tenant.old_copies.iter().any(|copy| copy.shares_disks() || is_serving(tenant, cluster))
+    tenant.phase.is_purged() && tenant.old_copies.iter().any(|copy| copy.shares_disks() || tenant.is_served_by(cluster))
 }
 
 /// An old copy is still the source of the migration that left it behind.

@@ -1,12 +1,13 @@
 //! Whether a join token may be stored or exchanged.
 
+use super::named_cluster;
 use crate::model::join::{JoinToken, MAX_UID_BYTES, TokenExchange};
-use crate::model::{Cluster, Kind, Name, Rejection, Timestamp, invalid, not_found};
+use crate::model::{Cluster, Name, Rejection, Timestamp, invalid};
 use crate::state::State;
 
 /// Checks that a join token may be created. The cluster must exist. If the token names a UID, that UID must be valid for this cluster.
 pub(crate) fn check_token<'a>(state: &'a State, name: &Name, token: &JoinToken) -> Result<&'a Cluster, Rejection> {
-    let cluster = state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?;
+    let cluster = named_cluster(state, name)?;
     if token.uid.len() > MAX_UID_BYTES {
         return Err(invalid("uid", format!("is longer than {MAX_UID_BYTES} bytes")));
     }

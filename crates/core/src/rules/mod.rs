@@ -40,15 +40,14 @@ pub use refusing_rules::name_refusing_rules;
 pub use reports::short_volumes;
 pub use resolve::resolve;
 
-pub(crate) use cluster::{check_cluster_spec, check_delete, check_no_orphans, find_cluster};
-pub(crate) use fleet::{check_class_version, check_move_policy, check_policy};
+pub(crate) use cluster::{check_cluster_spec, check_delete, check_no_orphans, find_cluster, named_cluster, reporting_cluster};
+pub(crate) use fleet::{check_class_version, check_policy};
 pub(crate) use join::{check_exchange, check_token};
 pub(crate) use placement::broken_constraints;
-pub(crate) use pool::{check_cloud, check_egress, check_no_orders, check_pool};
+pub(crate) use pool::{check_cloud, check_no_orders, check_pool};
 pub(crate) use quota::{check_quota, check_quota_with};
 pub(crate) use reports::{
-    changes_short_volumes, check_details, check_entry, check_growth, check_notices, check_observation, check_uid, check_volumes,
-    facts_after,
+    changes_short_volumes, check_details, check_entry, check_growth, check_notices, check_observation, check_volumes, facts_after,
 };
 pub(crate) use restore::{
     check_fence, ends_wait_for_orders, has_later_epoch, has_moved, has_waiver, is_newer_place, is_restoring, may_be_adopted, moving_after,

@@ -26,7 +26,7 @@ pub(super) fn orphan_refusal(state: &State, spec: &TenantSpec) -> Option<Refusal
     let name = spec.name.as_str();
     let head = name.get(..NAME_IN_NAMESPACE).unwrap_or(name);
     let (cluster, id) = state.records.orphans.iter().find_map(|(cluster, orphans)| {
-        let Orphans::V1(by_name) = &**orphans;
+        let Orphans::V1(by_name) = orphans;
         Some((&state.cluster_by_id(*cluster)?.spec.name, by_name.get(head)?))
     })?;
     let is_placed = state.tenant(name).is_some_and(|tenant| tenant.phase.binding().is_some());

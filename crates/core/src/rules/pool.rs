@@ -3,7 +3,7 @@
 use super::capacity::billed_currency;
 use super::cluster::check_cluster_limits;
 use crate::model::capacity::Cloud;
-use crate::model::{EgressPrice, FeatureLevel, Kind, MAX_QUANTITY, Name, PoolSpec, Rejection, in_use, invalid};
+use crate::model::{EgressPrice, FeatureLevel, Kind, MAX_QUANTITY, Name, PoolSpec, PutPool, Rejection, in_use, invalid};
 use crate::state::State;
 
 /// Checks that a pool may have these cloud settings, or none.
@@ -39,15 +39,17 @@ pub(crate) fn check_no_orders(state: &State, pool: &Name) -> Result<(), Rejectio
     Err(in_use(Kind::Pool, pool.as_str(), problem))
 }
 
-pub(crate) fn check_pool(spec: &PoolSpec) -> Result<(), Rejection> {
+/// Checks the fields that the request names.
+pub(crate) fn check_pool(state: &State, PutPool { spec, egress, cloud, .. }: PutPool<'_>) -> Result<(), Rejection> {
     if spec.price_micros > MAX_QUANTITY {
-        return Err(invalid("spec.price_micros", format!("must be at most {}", MAX_QUANTITY)));
+        return Err(invalid("spec.price_micros", format!("must be at most {MAX_QUANTITY}")));
     }
-    Ok(())
+    egress.map_or(Ok(()), |egress| check_egress(state, egress))?;
+    cloud.map_or(Ok(()), |cloud| check_cloud(state, spec, cloud))
 }
 
 /// Rejects a price for traffic if it is too high, or if the feature level does not support such prices yet.
-pub(crate) fn check_egress(state: &State, egress: EgressPrice) -> Result<(), Rejection> {
+fn check_egress(state: &State, egress: EgressPrice) -> Result<(), Rejection> {
     if state.level() < FeatureLevel::MIGRATION {
         return Err(invalid("spec.egress_price_micros", "not every replica can move tenants yet; upgrade all replicas first"));
     }

@@ -4,9 +4,9 @@ use crate::model::notice::{MAX_NOTICE_BYTES, MAX_NOTICES, NoticeReport, ShortVol
 use crate::model::routes::{MAX_ENTRY_ADDRESSES, MAX_ENTRY_BYTES};
 use crate::model::static_volumes::StaticVolumes;
 use crate::model::{
-    Bytes, Cluster, ClusterDetails, ClusterEntry, ClusterId, Epoch, FeatureLevel, GrowthRoom, MAX_DETAIL_BYTES, MAX_DETAILS,
-    MAX_NODE_SIZES, MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Name, Observation, ObservedFacts, Phase, Rejection,
-    Tenant, TenantFacts, TenantId, Trouble, VolumeUid, invalid, place_in,
+    Bytes, ClusterDetails, ClusterEntry, ClusterId, Epoch, FeatureLevel, GrowthRoom, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_NODE_SIZES,
+    MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Name, Observation, ObservedFacts, Phase, Rejection, Tenant,
+    TenantFacts, TenantId, Trouble, VolumeUid, invalid, place_in,
 };
 use crate::state::State;
 
@@ -125,15 +125,6 @@ pub(crate) fn check_details(details: &ClusterDetails) -> Result<(), Rejection> {
         }
     }
     Ok(())
-}
-
-/// A cluster's UID never changes. A report with another UID comes from another cluster, such as a copy.
-pub(crate) fn check_uid(cluster: &Cluster, uid: &str) -> Result<(), Rejection> {
-    if cluster.spec.uid.is_empty() || cluster.spec.uid == uid {
-        return Ok(());
-    }
-    let known = &cluster.spec.uid;
-    Err(invalid("uid", format!("{uid:?} is not the known {known:?} of this cluster: is it a copy?")))
 }
 
 /// The short volumes of a tenant, as its agent reported them last.

@@ -68,7 +68,7 @@ pub(crate) fn moving_after(
 
 /// Whether an operator has waived a report since the last restore.
 pub(crate) fn has_waiver(state: &State) -> bool {
-    state.records.waived_in.get(&()).is_some_and(|waived| **waived == state.incarnation())
+    state.records.waived_in.get(&()).is_some_and(|waived| *waived == state.incarnation())
 }
 
 /// Whether the tenant moved to the reporting cluster after the backup was taken, so that the restored state has no place for it there.

@@ -1,13 +1,11 @@
 //! Checks the commands about [secrets](crate::model::secret), and decides which clusters get a copy.
 
-use super::check_uid;
+use super::reporting_cluster;
 use crate::model::secret::{
     MAX_KEYS, MAX_SEALED_BYTES, MAX_SECRETS, PublicKey, Resealed, Sealed, SecretCommand, SecretIntent, SecretsIntent, SecretsReport,
     StoredSecret, TenantSecrets, is_key,
 };
-use crate::model::{
-    Cluster, ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, Tenant, TenantId, in_use, invalid, not_found, place_in,
-};
+use crate::model::{ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, Tenant, TenantId, in_use, invalid, not_found, place_in};
 use crate::state::{State, clusters_of};
 
 /// Checks a command against the state.
@@ -21,7 +19,7 @@ pub(crate) fn check_secret(state: &State, command: &SecretCommand) -> Result<(),
             if exists { Ok(()) } else { Err(not_found(Kind::Secret, &format!("{}/{name}", tenant.spec.name))) }
         }
         SecretCommand::Report(report) => {
-            reporting_cluster(state, report)?;
+            reporting_cluster(state, &report.cluster, &report.uid)?;
             report.resealed.iter().try_for_each(|resealed| check_size("secrets.resealed", &resealed.copy))
         }
     }
@@ -29,7 +27,7 @@ pub(crate) fn check_secret(state: &State, command: &SecretCommand) -> Result<(),
 
 /// Whether a report changes the state.
 pub(crate) fn has_news_about_secrets(state: &State, report: &SecretsReport) -> bool {
-    reporting_cluster(state, report).is_ok_and(|cluster| {
+    reporting_cluster(state, &report.cluster, &report.uid).is_ok_and(|cluster| {
         let is_needed = |resealed| tenant_that_needs(state, cluster.id, resealed).is_some();
         state.secret_key(cluster.id) != Some(report.key) || report.resealed.iter().any(is_needed)
     })
@@ -57,13 +55,6 @@ fn check_size(field: &str, copy: &Sealed) -> Result<(), Rejection> {
 
 fn find(state: &State, id: TenantId) -> Result<Tenant, Rejection> {
     state.tenant_by_id(id).ok_or_else(|| not_found(Kind::Tenant, &id.to_string()))
-}
-
-pub(crate) fn reporting_cluster<'a>(state: &'a State, report: &SecretsReport) -> Result<&'a Cluster, Rejection> {
-    let name = report.cluster.as_str();
-    let cluster = state.cluster(name).ok_or_else(|| not_found(Kind::Cluster, name))?;
-    check_uid(cluster, &report.uid)?;
-    Ok(cluster)
 }
 
 /// The tenant, if its other cluster lacks this copy, and if the reporting cluster can have made the copy. So an agent never replaces a copy,
@@ -114,7 +105,7 @@ pub fn recipients(state: &State, tenant: &Tenant) -> Result<Vec<PublicKey>, Reje
     }
     let key_of = |cluster: ClusterId| {
         state.secret_key(cluster).ok_or_else(|| {
-            let name = state.cluster_by_id(cluster).map_or("", |found| found.spec.name.as_str());
+            let name = state.cluster_name(cluster);
             refused(format!("the agent of cluster {name} has reported no key for secrets: {}", how_to_get_key(name)))
         })
     };

@@ -9,24 +9,24 @@ use crate::model::{Cluster, ClusterId, FeatureLevel, Name, Resources};
 impl State {
     /// How a pool rents clusters; `None` if it rents none.
     #[must_use]
-    pub fn cloud(&self, pool: &Name) -> Option<&Arc<Cloud>> {
+    pub fn cloud(&self, pool: &Name) -> Option<&Cloud> {
         self.records.clouds.get(pool)
     }
 
     /// The pools that rent clusters, sorted by name.
-    pub fn clouds(&self) -> impl Iterator<Item = (&Name, &Arc<Cloud>)> {
+    pub fn clouds(&self) -> impl Iterator<Item = (&Name, &Cloud)> {
         self.records.clouds.iter()
     }
 
     /// The order of a rented cluster, by the cluster's name.
     #[must_use]
     pub fn order(&self, name: &str) -> Option<&Order> {
-        self.records.orders.get(name).map(|order| &**order)
+        self.records.orders.get(name)
     }
 
     /// Every order, sorted by name.
     pub fn orders(&self) -> impl Iterator<Item = &Order> {
-        self.records.orders.values().map(|order| &**order)
+        self.records.orders.values()
     }
 
     /// The orders of a pool, sorted by name.
@@ -38,7 +38,7 @@ impl State {
     #[must_use]
     pub fn account(&self, pool: &Name) -> &Account {
         static EMPTY: LazyLock<Account> = LazyLock::new(Account::default);
-        self.records.accounts.get(pool).map_or(&*EMPTY, |account| account)
+        self.records.accounts.get(pool).unwrap_or(&EMPTY)
     }
 
     /// The pools that do not rent capacity although it is needed.
@@ -49,7 +49,7 @@ impl State {
     /// The last forecast.
     #[must_use]
     pub fn forecast(&self) -> Option<&Forecast> {
-        self.records.forecast.get(&()).map(|forecast| &**forecast)
+        self.records.forecast.get(&())
     }
 
     /// Arrivals and growth, the oldest hour first. Hours in which a segment did not change are left out.
@@ -60,13 +60,13 @@ impl State {
     /// The part of [`Self::demand_history`] from an hour on.
     pub(crate) fn demand_since(&self, first: Hour) -> impl Iterator<Item = (Hour, &Segment, &DemandHour)> {
         let hours = self.records.demand.between((first, Segment::default())..=(Hour(u64::MAX), Segment::default()));
-        hours.map(|((hour, segment), demand)| (*hour, segment, &**demand))
+        hours.map(|((hour, segment), demand)| (*hour, segment, demand))
     }
 
     /// How full a cluster was; `None` until the cluster or one of its tenants changes.
     #[must_use]
     pub fn fill_history(&self, id: ClusterId) -> Option<&FillHistory> {
-        self.records.fills.get(&id).map(|history| &**history)
+        self.records.fills.get(&id)
     }
 
     /// The number of tenants that have a place or volumes in a cluster.
@@ -125,7 +125,7 @@ impl State {
             self.put_pool(pool.clone());
             self.records.clouds.insert(name.clone(), cloud.clone());
             if let Some(price) = replaced.records.egress_prices.get(name) {
-                self.records.egress_prices.insert(name.clone(), price.clone());
+                self.records.egress_prices.insert(name.clone(), *price);
             }
         }
         for order in replaced.records.orders.values() {
@@ -137,7 +137,7 @@ impl State {
             }
         }
         if replaced.order_count() > self.order_count() {
-            self.records.order_count.insert((), Arc::new(OrderNumber(replaced.order_count())));
+            self.records.order_count.insert((), OrderNumber(replaced.order_count()));
         }
         self.copy_rented_resources();
     }
@@ -148,13 +148,6 @@ impl State {
         }
         if self.orders().any(|order| self.cloud(&order.pool).is_none()) {
             problems.push("an order of a pool that rents no clusters".to_owned());
-        }
-        let mut pools = self.clouds().map(|(pool, _)| pool).chain(self.records.accounts.iter().map(|(pool, _)| pool));
-        if pools.any(|pool| self.pool(pool.as_str()).is_none()) {
-            problems.push("cloud settings or an account of a pool that does not exist".to_owned());
-        }
-        if self.records.fills.iter().any(|(id, _)| self.cluster_by_id(*id).is_none()) {
-            problems.push("the fill history of a cluster that does not exist".to_owned());
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Packed, State, settled_place};
+use super::{Packed, Parent, State, settled_place};
 use crate::ledger::Ledger;
 use crate::model::migration::Stage;
-use crate::model::{ClusterEntry, MAX_OLD_COPIES, MAX_REASON_BYTES, Phase, Tenant, places};
+use crate::model::{MAX_OLD_COPIES, MAX_REASON_BYTES, Phase, Tenant, places};
 
 impl State {
     /// Checks all invariants. Returns a description of each broken invariant.
@@ -18,7 +18,7 @@ impl State {
         self.check_capacity(&mut problems);
         self.check_references(&mut problems);
         self.check_rollouts(&mut problems);
-        self.check_shared_storage(&mut problems);
+        self.check_parents(&mut problems);
         self.check_plans(&mut problems);
         self.check_groups(&mut problems);
         problems
@@ -37,17 +37,21 @@ impl State {
         problems.extend(wrong.chain(self.records.wrong_digests()).map(|map| format!("digest of {map}")));
     }
 
-    /// Checks that each record about shared storage has the record that it extends.
-    fn check_shared_storage(&self, problems: &mut Vec<String>) {
-        let records = &self.records;
-        let is_sound = records.cluster_storage.iter().all(|(id, _)| self.clusters.get(id).is_some())
-            && records.reattachments.iter().all(|(id, _)| self.migration_of(*id).is_some())
-            && records.vacated.iter().all(|(id, _)| self.tenants.get(*id).is_some())
-            && records.queued_ways.iter().all(|(id, _)| self.queued_move(*id).is_some())
-            && records.drain_ways.iter().all(|(id, _)| self.drain_of(*id).is_some());
-        if !is_sound {
-            problems.push("a record about shared storage whose cluster, tenant, move or drain does not exist".to_owned());
-        }
+    fn check_parents(&self, problems: &mut Vec<String>) {
+        self.records.for_each_parent(&mut |map, parent| {
+            let exists = match &parent {
+                Parent::Tenant(id) | Parent::Version(id) => self.tenants.get(*id).is_some(),
+                Parent::Bound(id) => self.tenant_by_id(*id).is_some_and(|tenant| matches!(tenant.phase, Phase::Bound { .. })),
+                Parent::Move(id) => self.migration_of(*id).is_some(),
+                Parent::QueuedMove(id) => self.queued_move(*id).is_some(),
+                Parent::Cluster(id) => self.cluster_by_id(*id).is_some(),
+                Parent::Drain(id) => self.drain_of(*id).is_some(),
+                Parent::Pool(name) => self.pool(name.as_str()).is_some(),
+            };
+            if !exists {
+                problems.push(format!("a record in {map} belongs to {parent:?}, which does not exist"));
+            }
+        });
     }
 
     /// Whether each old copy has a class and a cluster of its own, which only the target of a copy in progress may share.
@@ -121,31 +125,12 @@ impl State {
                 problems.push(format!("tenant {name} is misplaced but has no place"));
             }
         }
-        let records = &self.records;
-        let tenants = records.tenant_facts.iter().map(|(id, _)| id).chain(records.removal_approvals.iter().map(|(id, _)| id));
-        let tenants = tenants.chain(records.migrations.iter().map(|(id, _)| id)).chain(records.queued_moves.iter().map(|(id, _)| id));
-        let tenants = tenants.chain(records.tenant_secrets.iter().map(|(id, _)| id));
-        let tenants = tenants.chain(records.copy_progress.iter().map(|(id, _)| id)).chain(records.findings.iter().map(|(id, _)| id));
-        let tenants = tenants.chain(records.short_volumes.iter().map(|(id, _)| id));
-        if tenants.into_iter().any(|id| self.tenants.get(*id).is_none()) {
-            problems.push("a record of a tenant that does not exist".to_owned());
-        }
-        let clusters = records.cluster_infos.iter().map(|(id, _)| id);
-        let clusters = clusters.chain(records.cluster_details.iter().map(|(id, _)| id)).chain(records.join_tokens.iter().map(|(id, _)| id));
-        let clusters = clusters.chain(records.secret_keys.iter().map(|(id, _)| id));
-        let clusters = clusters.chain(records.mover_supports.iter().map(|(id, _)| id)).chain(records.drains.iter().map(|(id, _)| id));
-        let clusters = clusters.chain(records.static_volumes.iter().map(|(id, _)| id)).chain(records.orphans.iter().map(|(id, _)| id));
-        if clusters.into_iter().any(|id| self.clusters.get(id).is_none()) {
-            problems.push("a record of a cluster that does not exist".to_owned());
-        }
-        if self.clusters.values().any(|cluster| {
-            cluster.entry != records.cluster_entries.get(&cluster.id).map(|entry| ClusterEntry::clone(entry)).unwrap_or_default()
-        }) {
+
+        if self.clusters.values().any(|cluster| cluster.entry != self.records.cluster_entries.get(&cluster.id).cloned().unwrap_or_default())
+        {
             problems.push("copy of a cluster's entry".to_owned());
         }
-        if records.egress_prices.iter().any(|(pool, _)| self.pool(pool.as_str()).is_none()) {
-            problems.push("a price of a pool that does not exist".to_owned());
-        }
+
         let used: BTreeMap<_, _> =
             self.classes.used().map(|(class, tenants)| ((class.name.to_string(), class.version.clone()), tenants)).collect();
         if used != classes {

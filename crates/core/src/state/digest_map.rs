@@ -15,7 +15,7 @@ pub(crate) trait Digested<K> {
     fn digest(&self, key: &K) -> u64;
 }
 
-impl<K, V: Digested<K>> Digested<K> for Arc<V> {
+impl<K, V: Digested<K> + ?Sized> Digested<K> for Arc<V> {
     fn digest(&self, key: &K) -> u64 {
         V::digest(self, key)
     }

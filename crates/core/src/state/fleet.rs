@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::State;
 use super::digest::{self, Tag};
 use super::digest_map::Digested;
+use super::{Parent, State};
 use crate::model::{ClassVersion, Cluster, ClusterId, Name, Pool, Revision};
 
 impl Digested<ClusterId> for Cluster {
@@ -48,19 +48,7 @@ impl State {
         self.fenced -= u32::from(before.fenced);
         self.cluster_ids.remove(&before.spec.name);
         self.generations.remove(&id);
-        self.records.cluster_infos.remove(&id);
-        self.records.cluster_details.remove(&id);
-        self.records.join_tokens.remove(&id);
-        self.records.secret_keys.remove(&id);
-        self.records.mover_supports.remove(&id);
-        self.records.drains.remove(&id);
-        self.records.drain_ways.remove(&id);
-        self.records.drain_settings.remove(&id);
-        self.records.cluster_storage.remove(&id);
-        self.records.fills.remove(&id);
-        self.records.cluster_entries.remove(&id);
-        self.records.static_volumes.remove(&id);
-        self.records.orphans.remove(&id);
+        self.records.remove_all_of(&Parent::Cluster(id));
         let to_here: Vec<_> = self.queued_moves().filter(|(_, queued)| queued.to == Some(id)).map(|(tenant, _)| tenant).collect();
         for tenant in to_here {
             self.remove_queued_move(tenant);
@@ -84,10 +72,7 @@ impl State {
     }
 
     pub(crate) fn remove_pool(&mut self, name: &Name) -> Option<Arc<Pool>> {
-        self.records.egress_prices.remove(name);
-        self.records.clouds.remove(name);
-        self.records.accounts.remove(name);
-        self.records.billed_currencies.remove(name);
+        self.records.remove_all_of(&Parent::Pool(name.clone()));
         self.pools.remove(name)
     }
 

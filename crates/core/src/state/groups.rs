@@ -10,7 +10,7 @@ impl State {
     pub fn companions_of(&self, id: TenantId) -> impl Iterator<Item = Tenant> {
         let group = self.records.move_groups.get(&id);
         let members = group.into_iter().flat_map(|group| {
-            let MoveGroup::V1 { members } = &**group;
+            let MoveGroup::V1 { members } = group;
             members.iter().copied()
         });
         members

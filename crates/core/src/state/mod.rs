@@ -9,7 +9,7 @@
 //!   tenant), `fleet` (clusters and pools), `classes`, `records` (small maps), `requests` (request ids), `principals`.
 //! - Queries of other modules and crates: `read`, `rollouts`, `plans`, `groups`, `secrets`, `capacity`.
 //! - The whole state: `snapshot`, `build` (from a snapshot), `restore` (from a backup), `check` (invariants).
-//! - The types of the maps: `digest`, `digest_map`, `sorted`.
+//! - The types of the maps: `digest`, `digest_map`, `record_map`, `sorted`.
 
 mod store;
 mod tenants;
@@ -34,6 +34,7 @@ mod restore;
 mod check;
 pub(crate) mod digest;
 mod digest_map;
+mod record_map;
 mod sorted;
 
 pub use snapshot::{DecodedChunk, SnapshotReader, snapshot};
@@ -42,6 +43,7 @@ pub use tenants::Job;
 
 pub(crate) use history::KeptEvent;
 pub(crate) use packed::Packed;
+pub(crate) use records::Parent;
 pub(crate) use requests::Verdict;
 pub(crate) use secrets::clusters_of;
 pub(crate) use tenants::{PendingKey, pending_key};

@@ -11,7 +11,7 @@ impl State {
     #[must_use]
     pub fn plan_policy(&self) -> &PlanPolicy {
         static DEFAULT: PlanPolicy = PlanPolicy::DEFAULT;
-        self.records.plan_policy.get(&()).map_or(&DEFAULT, |policy| policy)
+        self.records.plan_policy.get(&()).unwrap_or(&DEFAULT)
     }
 
     /// The failure for which the fleet keeps room.
@@ -23,24 +23,24 @@ impl State {
     /// A plan by its name.
     #[must_use]
     pub fn plan(&self, name: &str) -> Option<&StoredPlan> {
-        self.records.plans.get(name).map(|plan| &**plan)
+        self.records.plans.get(name)
     }
 
     /// The progress of a plan.
     #[must_use]
     pub fn plan_run(&self, name: &str) -> Option<&Run> {
-        self.records.plan_runs.get(name).map(|run| &**run)
+        self.records.plan_runs.get(name)
     }
 
     /// Every plan with its progress, sorted by name.
     pub fn plans(&self) -> impl Iterator<Item = (&StoredPlan, &Run)> {
-        self.records.plans.values().zip(self.records.plan_runs.values()).map(|(plan, run)| (&**plan, &**run))
+        self.records.plans.values().zip(self.records.plan_runs.values())
     }
 
     /// The move of a plan that a tenant's migration carries out, until the soak time begins.
     #[must_use]
     pub fn planned_move(&self, id: TenantId) -> Option<&PlannedMove> {
-        self.records.planned_moves.get(&id).map(|planned| &**planned)
+        self.records.planned_moves.get(&id)
     }
 
     /// The name of the paused plan that keeps a moving tenant from being stopped.
@@ -87,11 +87,11 @@ impl State {
     /// A maintenance window by its name.
     #[must_use]
     pub fn maintenance_window(&self, name: &str) -> Option<&MaintenanceWindow> {
-        self.records.maintenance_windows.get(name).map(|window| &**window)
+        self.records.maintenance_windows.get(name)
     }
 
     /// Every maintenance window, sorted by name.
     pub fn maintenance_windows(&self) -> impl Iterator<Item = &MaintenanceWindow> {
-        self.records.maintenance_windows.values().map(|window| &**window)
+        self.records.maintenance_windows.values()
     }
 }

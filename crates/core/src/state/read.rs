@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::store::is_serving;
 use super::{KeptEvent, Packed, State, Verdict};
 use crate::ledger::Ledger;
 use crate::model::approval::RemovalApproval;
@@ -157,7 +156,7 @@ impl State {
     /// Volumes and trouble of a tenant, from its agent's last report.
     #[must_use]
     pub fn facts_of(&self, id: TenantId) -> Option<&TenantFacts> {
-        self.records.tenant_facts.get(&id).map(|facts| &**facts)
+        self.records.tenant_facts.get(&id)
     }
 
     /// A tenant's trouble in the cluster where it should run.
@@ -193,7 +192,7 @@ impl State {
     #[must_use]
     pub fn facts_in(&self, tenant: &Tenant, cluster: ClusterId) -> Option<&TenantFacts> {
         place_in(tenant, cluster).filter(|place| !place.is_old_copy())?;
-        if is_serving(tenant, cluster) {
+        if tenant.is_served_by(cluster) {
             return self.facts_of(tenant.id);
         }
         self.migration_of(tenant.id).map(|migration| &migration.other_facts)
@@ -207,29 +206,29 @@ impl State {
     /// The migration of a tenant that moves.
     #[must_use]
     pub fn migration_of(&self, id: TenantId) -> Option<&Migration> {
-        self.records.migrations.get(&id).map(|migration| &**migration)
+        self.records.migrations.get(&id)
     }
 
     /// Every migration, by the tenants' uids.
     pub fn migrations(&self) -> impl Iterator<Item = (TenantId, &Migration)> {
-        self.records.migrations.iter().map(|(id, migration)| (*id, &**migration))
+        self.records.migrations.iter().map(|(id, migration)| (*id, migration))
     }
 
     /// The progress of a moving tenant's copy; `None` until the source's agent reports progress.
     #[must_use]
     pub fn copy_progress(&self, id: TenantId) -> Option<CopyProgress> {
-        self.records.copy_progress.get(&id).map(|progress| **progress)
+        self.records.copy_progress.get(&id).copied()
     }
 
     /// The move of a tenant that waits in the queue.
     #[must_use]
     pub fn queued_move(&self, id: TenantId) -> Option<&QueuedMove> {
-        self.records.queued_moves.get(&id).map(|queued| &**queued)
+        self.records.queued_moves.get(&id)
     }
 
     /// Every move that waits in the queue, by the tenants' uids.
     pub fn queued_moves(&self) -> impl Iterator<Item = (TenantId, &QueuedMove)> {
-        self.records.queued_moves.iter().map(|(id, queued)| (*id, &**queued))
+        self.records.queued_moves.iter().map(|(id, queued)| (*id, queued))
     }
 }
 
@@ -238,7 +237,7 @@ impl State {
     /// The approval of a tenant's removal from one place, if there is a valid approval.
     pub(crate) fn removal_approval(&self, tenant: TenantId, place: &Place) -> Option<RemovalApproval> {
         let approval = self.records.removal_approvals.get(&tenant)?;
-        (approval.epoch == place.binding.epoch && approval.until > self.time).then_some(**approval)
+        (approval.epoch == place.binding.epoch && approval.until > self.time).then_some(*approval)
     }
 
     /// Tenants whose approval has expired.
@@ -287,6 +286,11 @@ impl State {
         self.clusters.get(&id)
     }
 
+    /// The name of a cluster, for messages. It is empty if the cluster does not exist.
+    pub(crate) fn cluster_name(&self, id: ClusterId) -> &str {
+        self.cluster_by_id(id).map_or("", |cluster| cluster.spec.name.as_str())
+    }
+
     /// Every cluster, sorted by name.
     #[must_use]
     pub fn clusters<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<Cluster>> + 'a> {
@@ -331,13 +335,13 @@ impl State {
     /// The join token of a cluster, even if it was already used.
     #[must_use]
     pub fn token_of(&self, id: ClusterId) -> Option<&JoinToken> {
-        self.records.join_tokens.get(&id).map(|token| &**token)
+        self.records.join_tokens.get(&id)
     }
 
     /// Versions and numbers of nodes of a cluster; `None` until its agent has reported them.
     #[must_use]
     pub fn info_of(&self, id: ClusterId) -> Option<&ClusterInfo> {
-        self.records.cluster_infos.get(&id).map(|info| &**info)
+        self.records.cluster_infos.get(&id)
     }
 
     /// The number of orphans that a cluster's agent has reported. It is not known which of them run.
@@ -357,13 +361,13 @@ impl State {
     /// Whether tenants can move from and to a cluster, once its agent has reported it.
     #[must_use]
     pub fn mover_support(&self, id: ClusterId) -> Option<&MoverSupport> {
-        self.records.mover_supports.get(&id).map(|support| &**support)
+        self.records.mover_supports.get(&id)
     }
 
     /// The static volumes of a cluster; `None` if tenants use no such volumes there.
     #[must_use]
     pub fn static_volumes(&self, id: ClusterId) -> Option<&StaticVolumes> {
-        self.records.static_volumes.get(&id).map(|volumes| &**volumes)
+        self.records.static_volumes.get(&id)
     }
 
     /// Why tenants cannot move from or to a cluster; `None` if they can.
@@ -381,18 +385,18 @@ impl State {
     /// The drain of a cluster; `None` if the cluster is not being drained.
     #[must_use]
     pub fn drain_of(&self, id: ClusterId) -> Option<&Drain> {
-        self.records.drains.get(&id).map(|drain| &**drain)
+        self.records.drains.get(&id)
     }
 
     /// Every drain, by the numbers of the clusters.
     pub fn drains(&self) -> impl Iterator<Item = (ClusterId, &Drain)> {
-        self.records.drains.iter().map(|(id, drain)| (*id, &**drain))
+        self.records.drains.iter().map(|(id, drain)| (*id, drain))
     }
 
     /// Details of a cluster; `None` until its agent has reported them.
     #[must_use]
     pub fn details_of(&self, id: ClusterId) -> Option<&KnownDetails> {
-        self.records.cluster_details.get(&id).map(|known| &**known)
+        self.records.cluster_details.get(&id)
     }
 }
 
@@ -407,7 +411,7 @@ impl State {
     /// The price of traffic that leaves the regions of a pool's clusters.
     #[must_use]
     pub fn egress_price(&self, pool: &Name) -> EgressPrice {
-        self.records.egress_prices.get(pool).map_or_else(EgressPrice::default, |price| **price)
+        self.records.egress_prices.get(pool).copied().unwrap_or_default()
     }
 
     /// All pools, in the order in which they are tried.
@@ -456,7 +460,7 @@ impl State {
     #[must_use]
     pub fn move_policy(&self) -> &MovePolicy {
         static DEFAULT: MovePolicy = MovePolicy::DEFAULT;
-        self.records.move_policy.get(&()).map_or(&DEFAULT, |policy| policy)
+        self.records.move_policy.get(&()).unwrap_or(&DEFAULT)
     }
 
     /// The limits of clusters, and the sums that count against them.

@@ -1,11 +1,11 @@
 //! Small maps of the state: reported facts, join tokens, approvals.
 //!
 //! To add a map, add one line to `records!`. The macro also adds the map to the state's digest, to snapshots and to the checks.
-
-use std::sync::Arc;
+//! `of` lists the parents with which a record is removed. Records without a parent are removed by the command that ends their purpose.
 
 use super::digest::{self, Tag};
-use super::digest_map::{DigestMap, Digested};
+use super::digest_map::Digested;
+use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
 use crate::model::capacity::{
@@ -28,17 +28,44 @@ use crate::model::{
     MovePolicy, Name, Revision, Sighting, TenantFacts, TenantId,
 };
 
+/// Room that is reserved for an encoded entry, so that most entries need one allocation.
+const ENTRY_BYTES: usize = 512;
+
+/// What records can belong to. When it ends, [`Records::remove_all_of`] removes its records from all maps.
+#[derive(Debug)]
+pub(crate) enum Parent {
+    Tenant(TenantId),
+    /// A tenant, as long as it keeps its class and version.
+    Version(TenantId),
+    /// A tenant, as long as its phase is `Bound`.
+    Bound(TenantId),
+    /// A tenant, as long as its phase is `Moving`.
+    Move(TenantId),
+    QueuedMove(TenantId),
+    Cluster(ClusterId),
+    Drain(ClusterId),
+    Pool(Name),
+}
+
 macro_rules! records {
-    ($($(#[$doc:meta])* $map:ident: $key:ty => $value:ty, tag $tag:literal, section $section:literal;)*) => {
+    ($($(#[$doc:meta])* $map:ident: $key:ty => $value:ty, tag $tag:literal, section $section:literal, of [$($parent:ident),*];)*) => {
         /// The maps. A clone shares all entries.
         #[derive(Clone, Debug, Default)]
         pub(crate) struct Records {
-            $($(#[$doc])* pub(crate) $map: DigestMap<$key, Arc<$value>>,)*
+            $($(#[$doc])* pub(crate) $map: RecordMap<$key, $value>,)*
         }
 
         $(impl Digested<$key> for $value {
             fn digest(&self, key: &$key) -> u64 {
-                digest::of(Tag::Record($tag), &(key, self))
+                digest::of_bytes(Tag::Record($tag), &Record::encode(self, key))
+            }
+        }
+
+        impl Record<$key> for $value {
+            fn encode(&self, key: &$key) -> Vec<u8> {
+                let mut bytes = Vec::with_capacity(ENTRY_BYTES);
+                codec::write(&(key, self), &mut bytes);
+                bytes
             }
         })*
 
@@ -46,20 +73,22 @@ macro_rules! records {
             /// The sections of a snapshot that contain these maps, in the order of the maps.
             pub(crate) const SECTIONS: &'static [u8] = &[$($section),*];
 
-            /// The sum of the maps' digests.
-            pub(crate) fn digest(&self) -> u64 {
-                [$(self.$map.digest()),*].into_iter().fold(0, u64::wrapping_add)
+            /// All maps, with their names and sections.
+            fn maps(&self) -> [(&'static str, u8, &dyn AnyMap); Self::SECTIONS.len()] {
+                [$((stringify!($map), $section, self.$map.untyped() as &dyn AnyMap)),*]
             }
 
-            /// The maps whose digest is wrong.
-            pub(crate) fn wrong_digests(&self) -> Vec<&'static str> {
-                let maps = [$((stringify!($map), self.$map.has_right_digest())),*];
-                maps.into_iter().filter(|(_, right)| !right).map(|(map, _)| map).collect()
+            pub(crate) fn remove_all_of(&mut self, parent: &Parent) {
+                $($(if let Parent::$parent(key) = parent {
+                    self.$map.remove(key);
+                })*)*
             }
 
-            /// Every entry in the form in which snapshots store it, with its section.
-            pub(crate) fn encoded(&self) -> impl Iterator<Item = (u8, Vec<u8>)> + Send + '_ {
-                std::iter::empty()$(.chain(self.$map.iter().map(|entry| ($section, encode(&entry)))))*
+            /// Calls `visit` with the name of the map and the parent, for each parent of each record.
+            pub(super) fn for_each_parent(&self, visit: &mut dyn FnMut(&'static str, Parent)) {
+                $($(for (key, _) in self.$map.untyped().iter() {
+                    visit(stringify!($map), Parent::$parent(key.to_owned()));
+                })*)*
             }
 
             /// Reads the first entry in a section's bytes and adds it to the section's map. Returns the remaining bytes.
@@ -70,7 +99,7 @@ macro_rules! records {
                 match section {
                     $($section => {
                         let ((key, value), rest) = codec::read_prefix::<($key, $value)>(bytes)?;
-                        self.$map.insert(key, Arc::new(value));
+                        self.$map.insert(key, value);
                         Ok(rest)
                     })*
                     _ => Err(codec::malformed(format!("unknown section {section}"))),
@@ -80,123 +109,134 @@ macro_rules! records {
     };
 }
 
-// Tags and sections are part of stored data. Never change or reuse a number.
+// Tags and sections are part of stored data. Never change or reuse a number. The parents of a map change the digests of old logs too.
 records! {
     /// Volumes and troubles of tenants, as agents reported them. Tenants without volumes and troubles have no entry.
-    tenant_facts: TenantId => TenantFacts, tag 10, section 9;
+    tenant_facts: TenantId => TenantFacts, tag 10, section 9, of [Tenant];
     /// Versions and numbers of nodes of clusters, as their agents reported them last.
-    cluster_infos: ClusterId => ClusterInfo, tag 11, section 10;
+    cluster_infos: ClusterId => ClusterInfo, tag 11, section 10, of [Cluster];
     /// Join tokens, at most one for each cluster.
-    join_tokens: ClusterId => JoinToken, tag 12, section 11;
+    join_tokens: ClusterId => JoinToken, tag 12, section 11, of [Cluster];
     /// Approved removals.
-    removal_approvals: TenantId => RemovalApproval, tag 13, section 12;
+    removal_approvals: TenantId => RemovalApproval, tag 13, section 12, of [Tenant];
     /// Details of clusters, as their agents reported them last.
-    cluster_details: ClusterId => KnownDetails, tag 14, section 13;
+    cluster_details: ClusterId => KnownDetails, tag 14, section 13, of [Cluster];
     /// Migrations of the tenants that move.
-    migrations: TenantId => Migration, tag 17, section 15;
+    migrations: TenantId => Migration, tag 17, section 15, of [Tenant];
     /// Whether tenants can move from and to clusters, as their agents reported it last.
-    mover_supports: ClusterId => MoverSupport, tag 16, section 16;
+    mover_supports: ClusterId => MoverSupport, tag 16, section 16, of [Cluster];
     /// How long recent moves stopped tenants, by the names of their classes.
-    restarts: Name => Restarts, tag 40, section 40;
+    restarts: Name => Restarts, tag 40, section 40, of [];
     /// Requested moves that have not begun.
-    queued_moves: TenantId => QueuedMove, tag 18, section 17;
+    queued_moves: TenantId => QueuedMove, tag 18, section 17, of [Tenant, QueuedMove];
     /// The storage that clusters share with other clusters.
-    cluster_storage: ClusterId => ClusterStorage, tag 70, section 70;
+    cluster_storage: ClusterId => ClusterStorage, tag 70, section 70, of [Cluster];
     /// Migrations between clusters that can reattach disks.
-    reattachments: TenantId => Reattachment, tag 71, section 71;
+    reattachments: TenantId => Reattachment, tag 71, section 71, of [Tenant, Move];
     /// Clusters that no longer name the disks of a tenant.
-    vacated: TenantId => Vacated, tag 72, section 72;
+    vacated: TenantId => Vacated, tag 72, section 72, of [Tenant];
     /// The ways that the requests of queued moves named for their volumes.
-    queued_ways: TenantId => Way, tag 73, section 73;
+    queued_ways: TenantId => Way, tag 73, section 73, of [Tenant, QueuedMove];
     /// The ways that the requests of drains named for their volumes.
-    drain_ways: ClusterId => Way, tag 74, section 74;
+    drain_ways: ClusterId => Way, tag 74, section 74, of [Cluster, Drain];
     /// Clusters that are being drained.
-    drains: ClusterId => Drain, tag 20, section 19;
+    drains: ClusterId => Drain, tag 20, section 19, of [Cluster, Drain];
     /// The settings that the requests of drains named.
-    drain_settings: ClusterId => DrainSettings, tag 135, section 135;
+    drain_settings: ClusterId => DrainSettings, tag 135, section 135, of [Cluster, Drain];
     /// The groups of tenants that move together, for each member from its request until its switch.
-    move_groups: TenantId => MoveGroup, tag 136, section 136;
+    move_groups: TenantId => MoveGroup, tag 136, section 136, of [];
     /// The progress of each moving tenant's copy.
-    copy_progress: TenantId => CopyProgress, tag 21, section 20;
+    copy_progress: TenantId => CopyProgress, tag 21, section 20, of [Tenant, Move];
     /// Volumes of placed tenants that have not reached their size.
-    short_volumes: TenantId => ShortVolumes, tag 30, section 30;
+    short_volumes: TenantId => ShortVolumes, tag 30, section 30, of [Tenant, Bound];
     /// Secrets that callers have given to tenants, as ciphertext.
-    tenant_secrets: TenantId => TenantSecrets, tag 85, section 85;
+    tenant_secrets: TenantId => TenantSecrets, tag 85, section 85, of [Tenant];
     /// The keys for which these secrets are encrypted, as the agents of clusters reported them last.
-    secret_keys: ClusterId => PublicKey, tag 86, section 86;
+    secret_keys: ClusterId => PublicKey, tag 86, section 86, of [Cluster];
     /// Where traffic enters clusters.
-    cluster_entries: ClusterId => ClusterEntry, tag 23, section 22;
+    cluster_entries: ClusterId => ClusterEntry, tag 23, section 22, of [Cluster];
     /// The latest roll-out of each class.
-    rollouts: Name => Rollout, tag 65, section 65;
+    rollouts: Name => Rollout, tag 65, section 65, of [];
     /// The members of these roll-outs, by class.
-    rollout_members: (Name, TenantId) => Member, tag 66, section 66;
+    rollout_members: (Name, TenantId) => Member, tag 66, section 66, of [];
     /// Tenants that have their version from a roll-out.
-    rolled_out: TenantId => RolledOut, tag 67, section 67;
+    rolled_out: TenantId => RolledOut, tag 67, section 67, of [Tenant, Version];
     /// Versions that have failed, by class and version.
-    failed_versions: (Name, String) => FailedVersion, tag 130, section 130;
+    failed_versions: (Name, String) => FailedVersion, tag 130, section 130, of [];
     /// Static volumes of clusters in which tenants use such volumes.
-    static_volumes: ClusterId => StaticVolumes, tag 31, section 31;
+    static_volumes: ClusterId => StaticVolumes, tag 31, section 31, of [Cluster];
     /// Prices of outgoing traffic, by pool name. Pools with free traffic have no entry.
-    egress_prices: Name => EgressPrice, tag 22, section 21;
+    egress_prices: Name => EgressPrice, tag 22, section 21, of [Pool];
     /// How pools rent clusters.
-    clouds: Name => Cloud, tag 75, section 75;
+    clouds: Name => Cloud, tag 75, section 75, of [Pool];
     /// The orders of rented clusters, by the names of the clusters.
-    orders: Name => Order, tag 76, section 76;
+    orders: Name => Order, tag 76, section 76, of [];
     /// How many clusters were ordered so far.
-    order_count: () => OrderNumber, tag 77, section 77;
+    order_count: () => OrderNumber, tag 77, section 77, of [];
     /// Bills, lead times and failures of the pools that rent clusters.
-    accounts: Name => Account, tag 78, section 78;
+    accounts: Name => Account, tag 78, section 78, of [Pool];
     /// The currencies of pools that have bills and no longer have cloud settings.
-    billed_currencies: Name => BilledCurrency, tag 131, section 131;
+    billed_currencies: Name => BilledCurrency, tag 131, section 131, of [Pool];
     /// How many tenants may return from rented clusters.
-    room_at_home: () => RoomAtHome, tag 79, section 79;
+    room_at_home: () => RoomAtHome, tag 79, section 79, of [];
     /// Arrivals and growth in the last four weeks.
-    demand: (Hour, Segment) => DemandHour, tag 80, section 80;
+    demand: (Hour, Segment) => DemandHour, tag 80, section 80, of [];
     /// The segments in `demand`, each with its last hour.
-    segments: Segment => Hour, tag 81, section 81;
+    segments: Segment => Hour, tag 81, section 81, of [];
     /// How full clusters were in the last four weeks.
-    fills: ClusterId => FillHistory, tag 82, section 82;
+    fills: ClusterId => FillHistory, tag 82, section 82, of [Cluster];
     /// The last forecast.
-    forecast: () => Forecast, tag 83, section 83;
+    forecast: () => Forecast, tag 83, section 83, of [];
     /// The policy for moves, once an operator has declared it.
-    move_policy: () => MovePolicy, tag 19, section 18;
+    move_policy: () => MovePolicy, tag 19, section 18, of [];
     /// What clusters have reported since a restore about tenants whose migration the restore may have undone. Empty unless a cluster is
     /// fenced.
-    sightings: TenantId => Sighting, tag 41, section 41;
+    sightings: TenantId => Sighting, tag 41, section 41, of [];
     /// The last incarnation in which an operator waived the report of a cluster.
-    waived_in: () => Incarnation, tag 42, section 42;
+    waived_in: () => Incarnation, tag 42, section 42, of [];
     /// For each tenant, the strongest claim of a cluster that has reported since a restore. Empty unless the service waits for reports.
-    data_claims: TenantId => DataClaim, tag 100, section 100;
+    data_claims: TenantId => DataClaim, tag 100, section 100, of [];
     /// Present while the service waits for the list of all rented clusters after a restore.
-    awaited_orders: () => AwaitedOrders, tag 101, section 101;
+    awaited_orders: () => AwaitedOrders, tag 101, section 101, of [];
     /// The entries that last changed the class or version of tenants. Tenants that have their first version have no entry.
-    class_changes: TenantId => Revision, tag 102, section 102;
+    class_changes: TenantId => Revision, tag 102, section 102, of [Tenant, Version];
     /// The policy for plans, once an operator has declared it.
-    plan_policy: () => PlanPolicy, tag 55, section 55;
+    plan_policy: () => PlanPolicy, tag 55, section 55, of [];
     /// Plans, by their names.
-    plans: Name => StoredPlan, tag 56, section 56;
+    plans: Name => StoredPlan, tag 56, section 56, of [];
     /// The progress of each plan.
-    plan_runs: Name => Run, tag 57, section 57;
+    plan_runs: Name => Run, tag 57, section 57, of [];
     /// The moves of plans that are in progress.
-    planned_moves: TenantId => PlannedMove, tag 58, section 58;
+    planned_moves: TenantId => PlannedMove, tag 58, section 58, of [];
     /// Maintenance windows, by their names.
-    maintenance_windows: Name => MaintenanceWindow, tag 59, section 59;
+    maintenance_windows: Name => MaintenanceWindow, tag 59, section 59, of [];
     /// The lag of replicated time behind the leader's wall clock, for windows.
-    clock_lag: () => ClockLag, tag 60, section 60;
+    clock_lag: () => ClockLag, tag 60, section 60, of [];
     /// What the movers of moving tenants have found.
-    findings: TenantId => StoredFindings, tag 120, section 120;
+    findings: TenantId => StoredFindings, tag 120, section 120, of [Tenant, Move];
     /// The volumes of the claims in `data_claims`.
-    claimed_volumes: TenantId => ClaimedVolumes, tag 121, section 121;
+    claimed_volumes: TenantId => ClaimedVolumes, tag 121, section 121, of [];
     /// Tenants that have not been ready with their present version.
-    untried_versions: TenantId => UntriedVersion, tag 122, section 122;
+    untried_versions: TenantId => UntriedVersion, tag 122, section 122, of [Tenant, Version];
     /// Moved tenants that did not start in a cluster, by cluster and class.
-    failed_starts: (ClusterId, Name) => FailedStarts, tag 123, section 123;
+    failed_starts: (ClusterId, Name) => FailedStarts, tag 123, section 123, of [];
     /// The orphans that a restore has removed from the state, as the agents of clusters reported them last.
-    orphans: ClusterId => Orphans, tag 124, section 124;
+    orphans: ClusterId => Orphans, tag 124, section 124, of [Cluster];
 }
 
-fn encode(entry: &impl serde::Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    codec::write(entry, &mut bytes);
-    bytes
+impl Records {
+    /// The sum of the maps' digests.
+    pub(crate) fn digest(&self) -> u64 {
+        self.maps().into_iter().map(|(.., map)| map.digest()).fold(0, u64::wrapping_add)
+    }
+
+    /// The maps whose digest is wrong.
+    pub(crate) fn wrong_digests(&self) -> Vec<&'static str> {
+        self.maps().into_iter().filter(|(.., map)| !map.has_right_digest()).map(|(name, ..)| name).collect()
+    }
+
+    /// Every entry in the form in which snapshots store it, with its section.
+    pub(crate) fn encoded(&self) -> impl Iterator<Item = (u8, Vec<u8>)> + Send + '_ {
+        self.maps().into_iter().flat_map(|(_, section, map)| map.encoded().map(move |entry| (section, entry)))
+    }
 }

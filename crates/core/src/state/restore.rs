@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::State;
-use super::requests::Requests;
 use crate::model::{Cluster, ClusterId, FeatureLevel, Revision, TenantId};
 
 impl State {
@@ -16,7 +15,7 @@ impl State {
 
     /// The entry that last changed a tenant's class or version; the oldest revision if no change is recorded.
     pub(crate) fn class_set_at(&self, id: TenantId) -> Revision {
-        self.records.class_changes.get(&id).map_or_else(Revision::default, |revision| **revision)
+        self.records.class_changes.get(&id).copied().unwrap_or_default()
     }
 
     /// Sets the index after which the log of the new group continues.
@@ -61,6 +60,6 @@ impl State {
 impl State {
     /// Deliberate fault, which the simulator must find: forgets which requests were answered.
     pub fn forget_requests(&mut self) {
-        self.requests = Requests::default();
+        self.requests = super::requests::Requests::default();
     }
 }

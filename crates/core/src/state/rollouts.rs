@@ -1,7 +1,5 @@
 //! Queries about roll-outs, and the upkeep of their records.
 
-use std::sync::Arc;
-
 use super::State;
 use crate::model::rollout::{FailedVersion, Member, RolledOut, Rollout};
 use crate::model::{Name, TenantId};
@@ -17,50 +15,50 @@ impl State {
     /// The latest roll-out of a class.
     #[must_use]
     pub fn rollout_of(&self, class: &str) -> Option<&Rollout> {
-        self.records.rollouts.get(class).map(|rollout| &**rollout)
+        self.records.rollouts.get(class)
     }
 
     /// The latest roll-out of every class, sorted by class.
     pub fn rollouts(&self) -> impl Iterator<Item = &Rollout> {
-        self.records.rollouts.values().map(|rollout| &**rollout)
+        self.records.rollouts.values()
     }
 
     /// The members of a class's roll-out, sorted by uid. Their tenants may have been deleted since.
     pub fn members_of<'a>(&'a self, class: &Name) -> impl Iterator<Item = (TenantId, &'a Member)> + use<'a> {
         let keys = (class.clone(), TenantId(0))..=(class.clone(), TenantId(u64::MAX));
-        self.records.rollout_members.between(keys).map(|((_, id), member)| (*id, &**member))
+        self.records.rollout_members.between(keys).map(|((_, id), member)| (*id, member))
     }
 
     /// One member of a class's roll-out.
     #[must_use]
     pub fn member_of(&self, class: &Name, id: TenantId) -> Option<&Member> {
-        self.records.rollout_members.get(&(class.clone(), id)).map(|member| &**member)
+        self.records.rollout_members.get(&(class.clone(), id))
     }
 
     /// The record of a tenant that has its version from a roll-out.
     #[must_use]
     pub fn rolled_out(&self, id: TenantId) -> Option<&RolledOut> {
-        self.records.rolled_out.get(&id).map(|rolled| &**rolled)
+        self.records.rolled_out.get(&id)
     }
 
     /// Every tenant that has its version from a roll-out, sorted by uid.
     pub(crate) fn all_rolled_out(&self) -> impl Iterator<Item = (TenantId, &RolledOut)> {
-        self.records.rolled_out.iter().map(|(id, rolled)| (*id, &**rolled))
+        self.records.rolled_out.iter().map(|(id, rolled)| (*id, rolled))
     }
 
     /// The stored record of a failed version. [`crate::rules::rollout::has_failed`] also considers the latest roll-out.
     pub(crate) fn failed_version(&self, class: &Name, version: &str) -> Option<&FailedVersion> {
-        self.records.failed_versions.get(&(class.clone(), version.to_owned())).map(|failed| &**failed)
+        self.records.failed_versions.get(&(class.clone(), version.to_owned()))
     }
 
     /// The stored records of a class's failed versions.
     pub(crate) fn failed_versions_of<'a>(&'a self, class: &'a Name) -> impl Iterator<Item = (&'a str, &'a FailedVersion)> {
         let of_class = self.records.failed_versions.iter().filter(move |((of, _), _)| of == class);
-        of_class.map(|((_, version), failed)| (version.as_str(), &**failed))
+        of_class.map(|((_, version), failed)| (version.as_str(), failed))
     }
 
     pub(crate) fn put_member(&mut self, class: &Name, id: TenantId, member: Member) {
-        self.records.rollout_members.insert((class.clone(), id), Arc::new(member));
+        self.records.rollout_members.insert((class.clone(), id), member);
     }
 
     /// Removes the roll-out of a class with its members.

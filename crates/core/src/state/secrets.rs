@@ -1,7 +1,5 @@
 //! Queries about the secrets of tenants, and the upkeep of their copies.
 
-use std::sync::Arc;
-
 use super::State;
 use crate::model::secret::{PublicKey, TenantSecrets};
 use crate::model::{ClusterId, Role, Tenant, TenantId, places};
@@ -10,13 +8,13 @@ impl State {
     /// The secrets of a tenant; `None` if it never had one.
     #[must_use]
     pub fn secrets_of(&self, tenant: TenantId) -> Option<&TenantSecrets> {
-        self.records.tenant_secrets.get(&tenant).map(|secrets| &**secrets)
+        self.records.tenant_secrets.get(&tenant)
     }
 
     /// The key that a cluster's agent has reported last.
     #[must_use]
     pub fn secret_key(&self, cluster: ClusterId) -> Option<PublicKey> {
-        self.records.secret_keys.get(&cluster).map(|key| **key)
+        self.records.secret_keys.get(&cluster).copied()
     }
 
     /// Drops the copies for keys that none of the tenant's clusters has. Keeps all copies if none of them has a key.
@@ -25,7 +23,7 @@ impl State {
         let keys: Vec<PublicKey> = clusters_of(tenant).filter_map(|cluster| self.secret_key(cluster)).collect();
         if !keys.is_empty() {
             secrets.given.values_mut().for_each(|secret| secret.copies.retain(|copy| keys.contains(&copy.key)));
-            self.records.tenant_secrets.insert(tenant.id, Arc::new(secrets));
+            self.records.tenant_secrets.insert(tenant.id, secrets);
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::Parent;
 use super::classes::Classes;
 use super::digest::{self, Tag};
 use super::digest_map::DigestMap;
@@ -119,16 +120,14 @@ impl State {
             self.drop_unused_copies(tenant);
         }
         if !matches!(tenant.phase, Phase::Moving(_)) {
-            self.records.copy_progress.remove(&tenant.id);
-            self.records.findings.remove(&tenant.id);
-            self.records.reattachments.remove(&tenant.id);
+            self.records.remove_all_of(&Parent::Move(tenant.id));
         }
         if settled_place(self, tenant).is_none() {
             // Only a tenant that is settled can begin to move.
             self.remove_queued_move(tenant.id);
         }
         if !matches!(tenant.phase, Phase::Bound { .. }) {
-            self.records.short_volumes.remove(&tenant.id);
+            self.records.remove_all_of(&Parent::Bound(tenant.id));
         }
         self.update_derived(before, Some(tenant));
     }
@@ -136,34 +135,23 @@ impl State {
     /// Removes a tenant with all its records.
     pub(crate) fn remove_tenant(&mut self, id: TenantId) -> Option<Tenant> {
         let before = self.tenants.remove(id)?;
-        self.records.tenant_facts.remove(&id);
-        self.records.tenant_secrets.remove(&id);
-        self.records.removal_approvals.remove(&id);
-        self.records.migrations.remove(&id);
-        self.remove_queued_move(id);
-        self.records.reattachments.remove(&id);
-        self.records.vacated.remove(&id);
-        self.records.copy_progress.remove(&id);
-        self.records.findings.remove(&id);
-        self.records.short_volumes.remove(&id);
+        self.records.remove_all_of(&Parent::Tenant(id));
         self.update_derived(Some(&before), None);
         Some(before)
     }
 
     /// Takes a tenant's move out of the queue.
     pub(crate) fn remove_queued_move(&mut self, id: TenantId) {
-        if self.records.queued_moves.remove(&id).is_some() {
-            self.records.queued_ways.remove(&id);
-        }
+        self.records.remove_all_of(&Parent::QueuedMove(id));
     }
 
     /// Replaces the facts that one cluster's agent has reported about a tenant. This can change the cluster's intent, which contains the
     /// UIDs of the tenant's volumes.
     pub(crate) fn put_facts(&mut self, cluster: ClusterId, tenant: &Tenant, facts: TenantFacts) {
         let same_volumes = self.volumes_in(tenant, cluster) == facts.volumes;
-        let record = self.records.migrations.get(&tenant.id).filter(|_| !is_serving(tenant, cluster));
-        match record.map(|record| Migration::clone(record)) {
-            Some(record) => _ = self.records.migrations.insert(tenant.id, Arc::new(Migration { other_facts: facts, ..record })),
+        let record = self.records.migrations.get(&tenant.id).filter(|_| !tenant.is_served_by(cluster));
+        match record.cloned() {
+            Some(record) => self.records.migrations.insert(tenant.id, Migration { other_facts: facts, ..record }),
             None => self.set_facts(tenant.id, facts),
         }
         if !same_volumes {
@@ -173,11 +161,7 @@ impl State {
 
     /// Stores a tenant's facts, or removes its entry if the facts are empty.
     pub(crate) fn set_facts(&mut self, id: TenantId, facts: TenantFacts) {
-        if facts == TenantFacts::default() {
-            self.records.tenant_facts.remove(&id);
-        } else {
-            self.records.tenant_facts.insert(id, Arc::new(facts));
-        }
+        self.records.tenant_facts.set(id, Some(facts).filter(|facts| *facts != TenantFacts::default()));
     }
 
     /// Updates the data outside of [`Tenants`] that is derived from a tenant: the ledger, the use of classes, the generations of clusters.
@@ -186,14 +170,13 @@ impl State {
         let (old, new) = (before.map(class_of), after.map(class_of));
         if old != new {
             if let Some(before) = before {
-                self.records.rolled_out.remove(&before.id);
-                self.records.class_changes.remove(&before.id);
+                self.records.remove_all_of(&Parent::Version(before.id));
                 if after.is_some() && self.level >= FeatureLevel::CLASS_MARKS {
-                    self.records.class_changes.insert(before.id, Arc::new(self.revision));
+                    self.records.class_changes.insert(before.id, self.revision);
                 }
-                self.records.untried_versions.remove(&before.id);
+
                 if after.is_some() && self.level >= FeatureLevel::FAILED_VERSIONS {
-                    self.records.untried_versions.insert(before.id, Arc::new(UntriedVersion::V1));
+                    self.records.untried_versions.insert(before.id, UntriedVersion::V1);
                 }
             }
             if let Some((class, version)) = old {
@@ -216,11 +199,6 @@ impl State {
             self.generations.insert(cluster, self.revision);
         }
     }
-}
-
-/// Whether a tenant runs, or should run, in a cluster. For a moving tenant, this is true in only one of its two clusters.
-pub(super) fn is_serving(tenant: &Tenant, cluster: ClusterId) -> bool {
-    tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster)
 }
 
 fn class_of(tenant: &Tenant) -> (&Name, &str) {

@@ -23,7 +23,7 @@ fn movable_fleet(cloud: Cloud) -> Fleet {
 }
 
 fn forecast(fleet: &Fleet) -> DrainForecast {
-    forecast_drain(&fleet.state, id_of(fleet, "c0"), |_| None)
+    forecast_drain(&fleet.state, id_of(fleet, "c0"), None, |_| None)
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_longer_wait_before_the_way_home_ends_the_plan_that_is_under_way() {
 fn the_forecast_for_a_rented_cluster_does_not_count_on_the_room_in_that_cluster() {
     let mut fleet = spilled_fleet(cloud(), 1);
     fleet.support_moves();
-    let renting = |fleet: &Fleet| forecast_drain(&fleet.state, id_of(fleet, "aws-1"), |_| None).renting;
+    let renting = |fleet: &Fleet| forecast_drain(&fleet.state, id_of(fleet, "aws-1"), None, |_| None).renting;
     let before = renting(&fleet);
     assert_eq!(before, ["room for 1 tenant is rented in pool aws (new nodes: 1, new clusters: 1)"]);
     drain(&mut fleet, "aws-1", false);

@@ -33,14 +33,14 @@ fn c0(fleet: &Fleet) -> ClusterId {
 #[test]
 fn a_drain_moves_every_tenant_that_can_move() {
     let mut fleet = fleet();
-    let forecast = forecast_drain(&fleet.state, c0(&fleet), |_| None);
+    let forecast = forecast_drain(&fleet.state, c0(&fleet), None, |_| None);
     assert_eq!((forecast.movable, forecast.stuck.len()), (4, 1));
     assert_eq!(forecast.stuck[0].tenant.spec.name, name("t4"));
     assert!(matches!(forecast.stuck[0].why, Rejection::Unplaceable { .. }));
     fleet.must(drain(false));
     fleet.act_later();
     assert_eq!(fleet.moving(), ["t0", "t1", "t2", "t3"]);
-    let forecast = forecast_drain(&fleet.state, c0(&fleet), |_| None);
+    let forecast = forecast_drain(&fleet.state, c0(&fleet), None, |_| None);
     assert_eq!((forecast.movable, forecast.moving, forecast.stuck.len()), (0, 4, 1));
     fleet.check();
 }
@@ -49,7 +49,7 @@ fn a_drain_moves_every_tenant_that_can_move() {
 fn the_forecast_counts_the_room_that_earlier_tenants_need() {
     let mut fleet = fleet();
     fleet.must(Ask::Report(Box::new(report("c1", Some(capacity(250)), Vec::new()))));
-    let forecast = forecast_drain(&fleet.state, c0(&fleet), |_| None);
+    let forecast = forecast_drain(&fleet.state, c0(&fleet), None, |_| None);
     assert_eq!((forecast.movable, forecast.stuck.len()), (2, 3));
 }
 
@@ -152,7 +152,7 @@ fn an_abort_does_not_delay_a_drain_after_a_later_move_has_succeeded() {
         fleet.must(Ask::Report(Box::new(report(cluster, None, vec![ObservedTenant { id, epoch, phase }]))));
     }
     fleet.act_later();
-    let movable = |fleet: &Fleet, cluster| forecast_drain(&fleet.state, id_of(fleet, cluster), |_| None).movable;
+    let movable = |fleet: &Fleet, cluster| forecast_drain(&fleet.state, id_of(fleet, cluster), None, |_| None).movable;
     assert_eq!((fleet.moving().len(), movable(&fleet, "c0")), (0, 0));
     fleet.must(move_to("c2"));
     carry(&mut fleet, "a", Stage::Soak);

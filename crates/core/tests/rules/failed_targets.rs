@@ -37,7 +37,7 @@ fn after_one_failure() -> Fleet {
 }
 
 fn why_d_stays(fleet: &Fleet) -> Option<String> {
-    let stuck = forecast_drain(&fleet.state, id_of(fleet, "c0"), |_| None).stuck;
+    let stuck = forecast_drain(&fleet.state, id_of(fleet, "c0"), None, |_| None).stuck;
     stuck.iter().find(|stuck| stuck.tenant.spec.name == name("d")).map(|stuck| stuck.why.to_string())
 }
 

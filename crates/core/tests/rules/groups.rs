@@ -162,7 +162,7 @@ fn a_group_waits_in_the_queue_as_a_whole_and_may_exceed_a_limit_that_is_too_smal
 #[test]
 fn a_drain_moves_a_group() {
     let mut fleet = pair();
-    let forecast = forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None);
+    let forecast = forecast_drain(&fleet.state, id_of(&fleet, "c0"), None, |_| None);
     assert_eq!((forecast.movable, forecast.stuck.len()), (2, 0));
     fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
     act(&mut fleet);

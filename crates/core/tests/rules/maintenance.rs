@@ -130,7 +130,7 @@ fn a_drain_chooses_among_the_targets_whose_windows_are_open() {
 fn a_drain_names_the_windows_that_its_tenants_wait_for() {
     let waits_at = |fleet: &Fleet, hour: u64| -> Vec<String> {
         let (state, cluster) = (&fleet.state, id_of(fleet, "c0"));
-        let forecast = forecast_drain(state, cluster, |_| None);
+        let forecast = forecast_drain(state, cluster, None, |_| None);
         closed_windows_of_drain(state, cluster, &forecast, Timestamp(hour * HOUR)).iter().map(ToString::to_string).collect()
     };
     let mut fleet = fleet_with(&[("a", "c0")]);
@@ -268,7 +268,7 @@ fn no_move_is_planned_or_begun_if_the_policys_window_is_never_open_with_its_wind
     limit_stops(&mut fleet, (5, 6));
     let conflict = "never open together: nights (2 to 4) and the policy's moves.window (05:00-06:00 Test)";
     assert!(fleet.refused(move_a(MoveOptions::default())).to_string().contains(conflict));
-    assert!(forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None).stuck[0].why.to_string().contains(conflict));
+    assert!(forecast_drain(&fleet.state, id_of(&fleet, "c0"), None, |_| None).stuck[0].why.to_string().contains(conflict));
     assert!(plan_at(&fleet, drain_c0(), 180, None).staying[0].why.contains("never open together"));
     fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
     act_at(&mut fleet, 3);
@@ -340,7 +340,7 @@ fn a_group_whose_windows_never_overlap_is_refused_by_moves_drains_and_plans() {
     let earlier = made(&fleet, drain_c0());
     fleet.must(store(earlier));
     separate_windows(&mut fleet);
-    let (forecast, plan) = (forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None), made(&fleet, drain_c0()));
+    let (forecast, plan) = (forecast_drain(&fleet.state, id_of(&fleet, "c0"), None, |_| None), made(&fleet, drain_c0()));
     let mut whys = vec![fleet.refused(move_both(None)).to_string(), fleet.refused(control("p", PlanControl::Apply)).to_string()];
     whys.extend(forecast.stuck.iter().map(|stuck| stuck.why.to_string()).chain(plan.staying.into_iter().map(|staying| staying.why)));
     assert_eq!(whys.len(), 6);

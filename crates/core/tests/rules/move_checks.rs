@@ -45,8 +45,8 @@ fn an_obstacle_ends_the_migration_before_the_copy_and_the_history_names_it() {
 fn a_target_with_an_obstacle_is_chosen_again_only_on_request() {
     let mut fleet = with_obstacle(Side::Target);
     roll_back(&mut fleet);
-    assert_eq!(forecast_move(&fleet.state, &name("a"), None).expect("movable").target, None);
-    assert_eq!(forecast_move(&fleet.state, &name("a"), Some(&name("c1"))).expect("movable").lacks, Vec::<String>::new());
+    assert_eq!(forecast_move(&fleet.state, &name("a"), &[], None, None).expect("movable").target, None);
+    assert_eq!(forecast_move(&fleet.state, &name("a"), &[], Some(&name("c1")), None).expect("movable").lacks, Vec::<String>::new());
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_drain_lists_a_tenant_with_an_obstacle_in_its_source() {
     let mut fleet = with_obstacle(Side::Source);
     let source = moving(&fleet).source.cluster;
     roll_back(&mut fleet);
-    let stuck = forecast_drain(&fleet.state, source, |_| None).stuck;
+    let stuck = forecast_drain(&fleet.state, source, None, |_| None).stuck;
     assert!(stuck.len() == 1 && stuck[0].why.to_string().contains(OBSTACLE), "{stuck:?}");
 }
 

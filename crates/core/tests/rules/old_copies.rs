@@ -317,7 +317,7 @@ fn a_move_waits_in_the_queue_during_the_soak_time() {
 #[test]
 fn a_drain_moves_a_tenant_in_its_soak_time_but_not_for_an_old_copy() {
     let mut fleet = soaking();
-    assert_eq!(forecast_drain(&fleet.state, id_of(&fleet, "c1"), |_| None).movable, 1);
+    assert_eq!(forecast_drain(&fleet.state, id_of(&fleet, "c1"), None, |_| None).movable, 1);
     fleet.must(Ask::DrainCluster { name: name("c1"), stop: false });
     pass(&mut fleet, 1);
     assert_eq!((stage_of(&fleet, "a"), moving(&fleet).source.cluster), (Some(Stage::Reserve), id_of(&fleet, "c1")));
@@ -325,7 +325,7 @@ fn a_drain_moves_a_tenant_in_its_soak_time_but_not_for_an_old_copy() {
         let before = fleet.tenant("a");
         fleet.must(Ask::DrainCluster { name: name("c0"), stop: false });
         pass(&mut fleet, FIRST_SOAK - 1);
-        assert_eq!((fleet.tenant("a"), forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None).moved), (before, 1));
+        assert_eq!((fleet.tenant("a"), forecast_drain(&fleet.state, id_of(&fleet, "c0"), None, |_| None).moved), (before, 1));
     }
 }
 

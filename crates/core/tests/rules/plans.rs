@@ -357,6 +357,6 @@ fn the_refusal_of_a_move_calls_only_cordoned_clusters_cordoned() {
     for other in ["c1", "c2", "c3"] {
         change_cluster(&mut fleet, ClusterSpec { cordoned: true, ..cluster(other, 10) });
     }
-    let lacks = forecast_move(&fleet.state, &name("a"), None).expect("a forecast").lacks;
+    let lacks = forecast_move(&fleet.state, &name("a"), &[], None, None).expect("a forecast").lacks;
     assert_eq!(lacks, ["none of 4 clusters fits: 3 cordoned, 1 that the tenant leaves or must avoid"]);
 }

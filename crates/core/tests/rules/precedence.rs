@@ -225,7 +225,7 @@ fn a_drain_cancels_queued_moves_into_its_cluster_and_reports_queued_moves_that_c
     fleet.must(Ask::CordonCluster { name: name("c2"), cordoned: true });
     fleet.must(drain("c0"));
     assert!(fleet.state.queued_move(fleet.tenant("in").id).is_none());
-    let forecast = forecast_drain(&fleet.state, id_of(&fleet, "c0"), |_| None);
+    let forecast = forecast_drain(&fleet.state, id_of(&fleet, "c0"), None, |_| None);
     assert_eq!(forecast.movable, 0);
     assert!(forecast.stuck[0].why.to_string().contains("its move in the queue cannot begin"));
 }

@@ -195,7 +195,7 @@ fn lead_times_are_learnt_from_orders() {
 fn a_client_that_does_not_know_cloud_settings_keeps_them() {
     let mut fleet = full_fleet(cloud());
     fleet.must(Ask::PutPool { spec: roadstead_core::model::PoolSpec { order: 20, ..burst("aws") }, expected: None });
-    assert_eq!(fleet.state.cloud(&name("aws")).map(|cloud| &**cloud), Some(&cloud()));
+    assert_eq!(fleet.state.cloud(&name("aws")), Some(&cloud()));
     assert!(fleet.refused(Ask::PutPool { spec: pool("aws"), expected: None }).to_string().contains("only a pool of kind burst"));
 }
 

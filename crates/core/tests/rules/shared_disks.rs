@@ -3,7 +3,7 @@
 mod world;
 mod safety;
 
-use roadstead_core::decide::forecast_drain_by;
+use roadstead_core::decide::forecast_drain;
 use roadstead_core::model::ObservedPhase::{Receiving, Running};
 use roadstead_core::model::migration::{MoveOptions, Side, Stage};
 use roadstead_core::model::shared_storage::*;
@@ -171,7 +171,7 @@ fn a_drain_that_hands_over_uses_only_clusters_with_the_same_storage() {
     for (elsewhere, expected) in [("c1", "c2"), ("c2", "c1")] {
         let mut fleet = fleet_with_tenant(3);
         fleet.must(declare(elsewhere, vec![storage("attic")]));
-        let forecast = |way| forecast_drain_by(&fleet.state, pair(&fleet).0, Some(way), |_| None).without_copy;
+        let forecast = |way| forecast_drain(&fleet.state, pair(&fleet).0, Some(way), |_| None).without_copy;
         assert_eq!([Way::Reattach, Way::Copy].map(forecast), [1, 0]);
         fleet.must(Ask::Storage(StorageAsk::DrainCluster { name: name("c0"), way: Way::Reattach }));
         fleet.act_later();

@@ -100,7 +100,7 @@ fn egress_must_fit_beside_the_present_rent_if_the_limit_no_longer_covers_full_no
 #[test]
 fn an_operator_is_warned_of_egress_beyond_the_monthly_limit_and_may_move_nevertheless() {
     let mut fleet = ready_to_leave(JANUARY + 15 * EURO);
-    let drain = |fleet: &Fleet| forecast_drain(&fleet.state, fleet.state.cluster("aws-1").expect("rented").id, |_| None).targets;
+    let drain = |fleet: &Fleet| forecast_drain(&fleet.state, fleet.state.cluster("aws-1").expect("rented").id, None, |_| None).targets;
     let warnings = |fleet: &Fleet, moves: usize| egress_warnings(&fleet.state, drain(fleet).into_iter().take(moves), fleet.time).len();
     assert_eq!([warnings(&fleet, 1), warnings(&fleet, 2)], [0, 1]);
     fleet.must(move_to("t-0", "c1"));

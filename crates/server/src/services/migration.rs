@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_api::v1::migration_service_server::MigrationService;
 use roadstead_core::decide::{
-    DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain_by, plan_rebalance, plans_before_drain,
+    DrainForecast, QueueReport, QueuedBecause, Stuck, closed_windows_of_drain, forecast_drain, plan_rebalance, plans_before_drain,
 };
 use roadstead_core::model::drain::DrainOrder;
 use roadstead_core::model::group::GroupRequest;
@@ -84,7 +84,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
     let obstacle = |tenant: &Tenant| {
         by_class.entry((tenant.spec.class.clone(), tenant.spec.version.clone())).or_insert_with(|| class_obstacle(state, tenant)).clone()
     };
-    let (drain, forecast) = (state.drain_of(cluster), forecast_drain_by(state, cluster, way, obstacle));
+    let (drain, forecast) = (state.drain_of(cluster), forecast_drain(state, cluster, way, obstacle));
     let stuck_tenant = |stuck: &Stuck| v1::StuckTenant {
         tenant: stuck.tenant.spec.name.to_string(),
         why: with_last_obstacle(state, stuck.tenant.id, explain(state, &stuck.why)),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_class::Class;
-use roadstead_core::decide::{MoveForecast, forecast_move_with};
+use roadstead_core::decide::{MoveForecast, forecast_move};
 use roadstead_core::model::migration::{MoveOptions, Side};
 use roadstead_core::model::shared_storage::{Choice, ReattachIntent, Way};
 use roadstead_core::model::{ClusterId, Kind, Millis, Name, Rejection, Tenant};
@@ -172,9 +172,7 @@ async fn find_target(
 ) -> Result<MoveForecast, ApiError> {
     let (state, name, with, to) = (Arc::clone(state), name.clone(), with.to_vec(), to.cloned());
     context
-        .heavy(move || {
-            forecast_move_with(&state, &name, &with, to.as_ref(), way).map_err(|why| rejection_error(&why, &cluster_names(&state)))
-        })
+        .heavy(move || forecast_move(&state, &name, &with, to.as_ref(), way).map_err(|why| rejection_error(&why, &cluster_names(&state))))
         .await
 }
 

@@ -198,7 +198,7 @@ impl Entry {
                 watch_event::Object::Cluster(cluster::wire_without_status(&pick(before, after, kind).spec))
             }
             Change::Pool { before, after, egress, cloud } => {
-                watch_event::Object::Pool(pool::wire(&pick(before, after, kind), *egress, cloud.as_ref()))
+                watch_event::Object::Pool(pool::wire(&pick(before, after, kind), *egress, cloud.as_deref()))
             }
             Change::Class { before, after } => watch_event::Object::Class(class::wire_without_template(&pick(before, after, kind), 0)),
             Change::Policy { after, moves, plans } => watch_event::Object::Policy(policy::wire(after, moves, plans)),

@@ -64,7 +64,7 @@ fn lacking<'a>(draft: &Draft<'a>, pool: &'a Name, cloud: &'a Cloud, wanted: &[&T
 
 /// The pools that rent clusters.
 fn pools(state: &State) -> impl Iterator<Item = (&Name, &Cloud)> {
-    state.pools().filter_map(|pool| Some((&pool.spec.name, &**state.cloud(&pool.spec.name)?)))
+    state.pools().filter_map(|pool| Some((&pool.spec.name, state.cloud(&pool.spec.name)?)))
 }
 
 fn offer<'a, 't>(before: &Draft<'a>, pool: &'a Name, cloud: &'a Cloud, wanted: &[&'t TenantSpec], limits: Limits) -> Offer<'a, 't> {

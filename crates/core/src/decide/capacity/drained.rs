@@ -35,7 +35,7 @@ impl WorkingCopy {
                 Ok(()) => true,
                 Err(closed) => closed.opens_in.is_some_and(|time| time <= RENT_AHEAD),
             };
-            let is_here = move |tenant: &Tenant| tenant.phase.binding().is_some_and(|binding| binding.cluster == cluster);
+            let is_here = move |tenant: &Tenant| tenant.is_served_by(cluster);
             state.tenants_of_cluster(cluster).filter(move |tenant| is_here(tenant) && is_due(tenant))
         });
         self.demand_of(state, drained, None, MAX_WAITING)

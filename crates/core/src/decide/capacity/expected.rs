@@ -146,12 +146,12 @@ pub(super) fn tenants_in(amount: Resources, size: Resources) -> u64 {
 
 /// The pools whose lead times and probabilities apply to a tenant: in the order of the price of their processors, up to the first one that
 /// may buy more. Pools that only forecast count only if no other pool would take the tenant.
-fn likely_pools<'a>(state: &'a State, spec: &TenantSpec, now: Timestamp) -> Vec<(&'a Name, &'a Arc<Cloud>)> {
+fn likely_pools<'a>(state: &'a State, spec: &TenantSpec, now: Timestamp) -> Vec<(&'a Name, &'a Cloud)> {
     let mut pools: Vec<_> = state.clouds().filter(|(pool, cloud)| accepts(&pattern(pool, cloud), spec)).collect();
     let any_buys = pools.iter().any(|(_, cloud)| !cloud.is_forecast_only);
     pools.retain(|(_, cloud)| !(any_buys && cloud.is_forecast_only));
     pools.sort_by_key(|(_, cloud)| (u128::from(cloud.prices.node_hour) << 32) / u128::from(cloud.node.cpu.0.max(1)));
-    let may_buy = |&(pool, cloud): &(&Name, &Arc<Cloud>)| {
+    let may_buy = |&(pool, cloud): &(&Name, &Cloud)| {
         let can_grow = state.orders_of(pool).any(|order| order.is_active() && order.nodes < cloud.max_nodes);
         let least = if can_grow { Size { clusters: 0, nodes: 1 } } else { Size { clusters: 1, nodes: cloud.min_nodes } };
         obstacle_to_buying(state, pool, cloud, least, now).is_none()

@@ -8,7 +8,7 @@ use super::expected::Expected;
 use crate::decide::working_copy::Decided;
 use crate::decide::{Decision, WorkingCopy, admission, headroom_to_keep};
 use crate::model::capacity::{CapacityAsk, CapacityCommand, OrderStage};
-use crate::model::{Command, Done, Millis, Outcome, Tenant, TenantSpec, Timestamp, WhenShort};
+use crate::model::{Command, Millis, Tenant, TenantSpec, Timestamp, WhenShort};
 use crate::rules::capacity::{check_capacity_ask, is_new_order_report, overrun_clusters};
 use crate::rules::{self, quota_reason};
 use crate::state::State;
@@ -25,7 +25,7 @@ pub(in crate::decide) fn decide_capacity(state: &State, ask: &CapacityAsk) -> De
     check_capacity_ask(state, ask)?;
     let is_known = matches!(ask, CapacityAsk::Report { order, report, .. } if !is_new_order_report(state, order, report));
     if is_known || matches!(ask, CapacityAsk::ConfirmOrders { incarnation } if !rules::ends_wait_for_orders(state, *incarnation)) {
-        return Ok(Decision::Answer(Outcome::Done(Done::Changed { revision: state.revision() })));
+        return Ok(Decision::unchanged(state.revision()));
     }
     Ok(Decision::Propose(Command::Capacity(CapacityCommand::Request(ask.clone()))))
 }

@@ -17,7 +17,7 @@ const MAX_PAUSE: Millis = Millis::from_secs(300);
 pub(super) fn home_wish(state: &State, now: Timestamp) -> Option<Wish> {
     let moves = Some(state.room_at_home()).filter(|tenants| *tenants > 0)?;
     let pools: Vec<_> = state.clouds().filter(|(pool, _)| !is_egress_unaffordable(state, pool, now)).collect();
-    let clouds = || pools.iter().flat_map(|&(pool, cloud)| state.orders_of(pool).map(move |order| (order, &**cloud)));
+    let clouds = || pools.iter().flat_map(|&(pool, cloud)| state.orders_of(pool).map(move |order| (order, cloud)));
     let longest = |setting: fn(&Cloud) -> Millis| clouds().map(|(_, cloud)| setting(cloud)).max();
     let rents = clouds().filter_map(|(order, cloud)| {
         Some(Rent {

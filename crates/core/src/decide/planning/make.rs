@@ -11,6 +11,7 @@ use crate::model::{
 };
 use crate::planner::{self, Casualty, Data, Proposal, Reason, Snapshot, StayReason};
 use crate::rules::capacity::egress_warnings;
+use crate::rules::find_cluster;
 use crate::rules::group::ties;
 use crate::rules::migration::{
     self, broken_beside_copy, copy_cost, detached_loss, has_data, has_lost_data, place_without, predicted_restart, volume_bytes,
@@ -117,19 +118,8 @@ pub fn make_at(state: &State, order: &Order, seed: u64, now: Timestamp, obstacle
     Ok(plan)
 }
 
-fn find_cluster(state: &State, name: &Name) -> Result<ClusterId, Rejection> {
-    state
-        .cluster(name.as_str())
-        .map(|cluster| cluster.id)
-        .ok_or_else(|| Rejection::NotFound { kind: Kind::Cluster, name: name.to_string() })
-}
-
 fn refused(cluster: &Name, problem: String) -> Rejection {
     Rejection::InUse { kind: Kind::Cluster, name: cluster.to_string(), problem }
-}
-
-fn cluster_name(state: &State, id: ClusterId) -> &str {
-    state.cluster_by_id(id).map_or("", |cluster| cluster.spec.name.as_str())
 }
 
 /// Asks the planner.
@@ -241,7 +231,7 @@ fn notes_on_rent(state: &State, cluster: ClusterId, name: &Name, proposal: &Prop
         notes.push("the cluster is rented, and is billed until the soak time of its last tenant has ended".to_owned());
     }
     if state.clouds().next().is_some() && proposal.stays.iter().any(|stay| matches!(stay.why, StayReason::NoRoom(_))) {
-        let forecast = forecast_drain(state, cluster, |tenant| obstacle(state, tenant));
+        let forecast = forecast_drain(state, cluster, None, |tenant| obstacle(state, tenant));
         let lead = format!("a plan rents nothing; with `roadstead drain {name}`");
         notes.extend(forecast.renting.iter().map(|note| one_line(&format!("{lead}, {note}"), MAX_TEXT_BYTES)));
     }
@@ -279,15 +269,15 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                 "it has no volumes, but it was moving, so it starts elsewhere only with --accept-loss".to_owned()
             }
             _ if let Some(copy) = tenant.old_copies.iter().rfind(|copy| copy.is_usable()) => {
-                let other = cluster_name(state, copy.binding.cluster);
+                let other = state.cluster_name(copy.binding.cluster);
                 format!("it would start without its older copy in {other}, where it has no room to run; make room there, and plan again")
             }
             _ if let Some((_, other)) = place_without(state, lost, &tenant) => {
-                let other = cluster_name(state, other.cluster);
+                let other = state.cluster_name(other.cluster);
                 format!("if its loss is accepted, it gets its damaged copy in {other}, and stays stopped while a volume is missing there")
             }
             _ if let Some(other) = migration::half_written(state, &tenant) => {
-                let other = cluster_name(state, other);
+                let other = state.cluster_name(other);
                 format!(
                     "its data is only there, but for an unfinished copy in {other}; if it is placed there, it stays stopped until you delete that"
                 )
@@ -319,7 +309,7 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
 /// Warns that a failover starts tenants without volumes, while tenants that they must stay together with remain in the lost cluster.
 fn note_on_split_groups(state: &State, plan: &Plan, lost: ClusterId) -> Option<String> {
     let staying: BTreeSet<TenantId> = plan.staying.iter().map(|staying| staying.id).collect();
-    let is_left = |other: &Tenant| staying.contains(&other.id) && other.phase.binding().is_some_and(|at| at.cluster == lost);
+    let is_left = |other: &Tenant| staying.contains(&other.id) && other.is_served_by(lost);
     let restarted = plan.moves.iter().filter(|planned| !staying.contains(&planned.id)).filter_map(|planned| state.tenant_by_id(planned.id));
     let mut split = restarted.filter_map(|tenant| {
         let (other, _) = ties(state, &tenant).into_iter().find(|(other, _)| is_left(other))?;

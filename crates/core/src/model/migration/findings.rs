@@ -59,18 +59,6 @@ pub enum FindingsReport {
     },
 }
 
-impl FindingsReport {
-    /// The approximate size of the report in a log entry.
-    #[must_use]
-    pub fn approximate_bytes(&self) -> usize {
-        let Self::V1 { movers, .. } = self;
-        let texts = |findings: &Findings| {
-            findings.differences.iter().chain(findings.trouble.iter().map(|(why, _)| why)).map(String::len).sum::<usize>()
-        };
-        movers.iter().map(|seen| 64 + texts(&seen.findings)).sum()
-    }
-}
-
 /// The stored findings of one mover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownFindings {

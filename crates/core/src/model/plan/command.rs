@@ -76,17 +76,6 @@ impl PlanRequest {
             Self::PutPolicy { .. } | Self::PutWindow { .. } | Self::DeleteWindow { .. } | Self::RecordLag(_) => false,
         }
     }
-
-    /// Roughly how many bytes the request adds to a log entry.
-    #[must_use]
-    pub fn approximate_bytes(&self) -> usize {
-        match self {
-            Self::Store { plan, .. } => 256 * (plan.moves.len() + plan.staying.len()) + 64 * plan.clusters.len(),
-            Self::PutPolicy { spec, .. } => 128 * spec.quotas.len(),
-            Self::PutWindow { spec, .. } => 1024 * spec.times.len() + 64 * (spec.clusters.len() + spec.classes.len() + spec.tenants.len()),
-            Self::Control { .. } | Self::DeleteWindow { .. } | Self::RecordLag(_) => 0,
-        }
-    }
 }
 
 /// A command.

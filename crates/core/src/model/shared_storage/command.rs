@@ -125,16 +125,3 @@ pub struct Chosen {
     /// The way of each volume, or the obstacle that aborts the migration.
     pub choices: Result<Vec<Choice>, String>,
 }
-
-impl StorageAsk {
-    /// The approximate size of the request's lists, in bytes.
-    #[must_use]
-    pub fn approximate_bytes(&self) -> usize {
-        match self {
-            Self::PutCluster { storage, .. } => 256 + 128 * storage.len(),
-            Self::ReportDrivers { drivers, .. } => 64 * drivers.len(),
-            Self::ReportVolumes { tenants, .. } => tenants.iter().map(|tenant| 32 + 320 * tenant.volumes.len()).sum(),
-            Self::MoveTenant { .. } | Self::DrainCluster { .. } => 0,
-        }
-    }
-}

@@ -13,7 +13,7 @@ pub fn bills(state: &State, pool: &Name, now: Timestamp) -> Vec<Bill> {
 /// The currency in which a pool has spent money, or pays rent now; `None` if all its bills are empty.
 pub(crate) fn billed_currency<'a>(state: &'a State, pool: &Name, now: Timestamp) -> Option<&'a str> {
     let has_spent = state.account(pool).rent.total() > 0 || bills(state, pool, now).iter().any(|bill| bill.total() > 0);
-    let former = || state.records.billed_currencies.get(pool).map(|former| &**former).map(|BilledCurrency::V1(code)| code.as_str());
+    let former = || state.records.billed_currencies.get(pool).map(|BilledCurrency::V1(code)| code.as_str());
     state.cloud(pool).map(|cloud| cloud.prices.currency.as_str()).or_else(former).filter(|_| has_spent)
 }
 

@@ -96,7 +96,7 @@ pub(crate) fn is_over_limit(state: &State, pool: &Name, cloud: &Cloud, now: Time
 
 /// The settings and the monthly limit of a pool that has one.
 pub(super) fn monthly_limit<'a>(state: &'a State, pool: &Name) -> Option<(&'a Cloud, u64)> {
-    state.cloud(pool).and_then(|cloud| Some((&**cloud, cloud.limit.month?)))
+    state.cloud(pool).and_then(|cloud| Some((cloud, cloud.limit.month?)))
 }
 
 /// The spending limit that a pool of this size could cross.

@@ -1,8 +1,8 @@
 //! Checks requests about rented capacity.
 
 use crate::model::capacity::{CapacityAsk, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, OrderReport, Progress};
-use crate::model::{FeatureLevel, Kind, Name, Rejection, in_use, invalid, not_found};
-use crate::rules::{check_cloud, check_egress, check_pool};
+use crate::model::{FeatureLevel, Kind, Name, PutPool, Rejection, in_use, invalid, not_found};
+use crate::rules::check_pool;
 use crate::state::State;
 
 pub(crate) fn is_leaving(report: &OrderReport) -> bool {
@@ -20,10 +20,8 @@ pub(crate) fn check_capacity_ask(state: &State, ask: &CapacityAsk) -> Result<(),
         return Err(invalid("spec.cloud", "not every replica can rent clusters yet; upgrade all replicas first"));
     }
     match ask {
-        CapacityAsk::PutPool { spec, egress, cloud, .. } => {
-            check_pool(spec)?;
-            check_egress(state, *egress)?;
-            check_cloud(state, spec, cloud.as_deref())
+        CapacityAsk::PutPool { spec, egress, cloud, expected } => {
+            check_pool(state, PutPool { spec, egress: Some(*egress), cloud: Some(cloud.as_deref()), expected: *expected })
         }
         CapacityAsk::Report { order, pool, report } => check_order_report(state, order, pool, report),
         CapacityAsk::PutForecast(forecast) => forecast.check(),

@@ -1,11 +1,9 @@
 //! How many bytes a move copies, and the price of their traffic.
 
+use crate::model::capacity::gb_price;
 use crate::model::{ClusterId, Tenant};
 use crate::rules::shared_storage::needs_no_copy;
 use crate::state::State;
-
-/// Prices are per GB of 10^9 bytes, as providers charge them.
-const BYTES_PER_GB: u128 = 1_000_000_000;
 
 /// The network between two regions, or within one region: provider and region of both ends, in ascending order.
 pub(crate) type Link<'a> = [(&'a str, &'a str); 2];
@@ -36,8 +34,7 @@ pub(crate) fn price(state: &State, source: ClusterId, target: ClusterId, bytes: 
 /// Price of sending this many bytes from a cluster to another region.
 pub(crate) fn egress_price(state: &State, source: ClusterId, bytes: u64) -> u64 {
     let pool = state.cluster_by_id(source).map(|cluster| &cluster.spec.pool);
-    let per_gb = pool.map_or(0, |pool| state.egress_price(pool).0);
-    u64::try_from(u128::from(per_gb) * u128::from(bytes) / BYTES_PER_GB).unwrap_or(u64::MAX)
+    gb_price(pool.map_or(0, |pool| state.egress_price(pool).0), bytes)
 }
 
 /// The bytes that a move copies if the volumes are full, and their price in millionths of the fleet's currency.

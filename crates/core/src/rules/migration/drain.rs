@@ -4,28 +4,30 @@ use std::sync::Arc;
 
 use crate::model::drain::{DrainOrder, DrainSettings};
 use crate::model::migration::MoveOptions;
-use crate::model::{Cluster, ClusterId, FeatureLevel, Kind, Millis, Name, Phase, Rejection, ShardId, in_use, invalid, not_found};
+use crate::model::{Cluster, ClusterId, DrainAction, DrainRequest, FeatureLevel, Kind, Millis, Phase, Rejection, ShardId, in_use, invalid};
+use crate::rules::named_cluster;
 use crate::state::State;
 
 /// Checks whether the drain of a cluster can begin or stop. Returns the cluster.
-pub(crate) fn check_drain(state: &State, name: &Name, stop: bool) -> Result<Arc<Cluster>, Rejection> {
-    let cluster = state.cluster(name.as_str()).ok_or_else(|| not_found(Kind::Cluster, name.as_str()))?;
+pub(crate) fn check_drain(state: &State, DrainRequest { name, action, .. }: DrainRequest<'_>) -> Result<Arc<Cluster>, Rejection> {
+    let cluster = named_cluster(state, name)?;
     let refused = |problem: &str| Err(in_use(Kind::Cluster, name.as_str(), problem));
     if state.level() < FeatureLevel::MIGRATION {
         return refused("not every replica can move tenants yet; upgrade all replicas first");
     }
-    if stop && state.drain_of(cluster.id).is_none() {
+    if action == DrainAction::Stop && state.drain_of(cluster.id).is_none() {
         return refused("it is not being drained");
     }
     Ok(cluster.clone())
 }
 
-/// Checks an order to drain a cluster. Returns the cluster.
-pub(crate) fn check_drain_order(state: &State, DrainOrder::V1 { name, .. }: &DrainOrder) -> Result<Arc<Cluster>, Rejection> {
+/// The request in a stored order, if all replicas can read such orders.
+pub(crate) fn drain_request<'a>(state: &State, order: &'a DrainOrder) -> Result<DrainRequest<'a>, Rejection> {
     if state.level() < FeatureLevel::COMPLETE_DRAINS {
         return Err(invalid("soak", "not every replica supports a soak time for drains yet; upgrade all replicas first"));
     }
-    check_drain(state, name, false)
+    let DrainOrder::V1 { name, way, soak, resumes } = order;
+    Ok(DrainRequest { name, action: if *resumes { DrainAction::BeginOrResume } else { DrainAction::Begin }, way: *way, soak: *soak })
 }
 
 impl State {
@@ -33,7 +35,7 @@ impl State {
     #[must_use]
     pub fn drain_soak(&self, cluster: ClusterId) -> Millis {
         let named = self.records.drain_settings.get(&cluster).map(|settings| {
-            let DrainSettings::V1 { soak } = **settings;
+            let DrainSettings::V1 { soak } = *settings;
             soak
         });
         named.or_else(|| self.home_soak(cluster)).unwrap_or(MoveOptions::default().soak)

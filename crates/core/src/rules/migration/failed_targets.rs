@@ -18,7 +18,7 @@ const TRIAL: Millis = Millis::from_secs(60);
 pub(crate) fn failed_targets<'a>(state: &'a State, class: &'a Name) -> impl Iterator<Item = (ClusterId, String)> + 'a {
     let recent = state.records.failed_starts.iter().filter(move |((_, of), failed)| of == class && failed.is_recent(state.time()));
     recent.filter_map(|((cluster, _), failed)| {
-        let (FailedStarts::V1 { earlier, last, .. }, name) = (&**failed, &state.cluster_by_id(*cluster)?.spec.name);
+        let (FailedStarts::V1 { earlier, last, .. }, name) = (failed, &state.cluster_by_id(*cluster)?.spec.name);
         let why = format!(
             "tenants {} and {last} did not start in {name}, so their class avoids it for an hour, or until a `roadstead move --to {name}` \
              succeeds",
@@ -102,6 +102,6 @@ pub(crate) fn was_changed_in(state: &State, tenant: &Tenant, record: &Migration)
 
 /// The tenant of a class that has recently returned from a cluster, because it did not start there.
 pub(crate) fn last_failed_start<'a>(state: &'a State, target_and_class: &(ClusterId, Name)) -> Option<&'a Name> {
-    let FailedStarts::V1 { last, .. } = &**state.records.failed_starts.get(target_and_class).filter(|it| it.is_recent(state.time()))?;
+    let FailedStarts::V1 { last, .. } = state.records.failed_starts.get(target_and_class).filter(|it| it.is_recent(state.time()))?;
     Some(last)
 }

@@ -28,7 +28,7 @@ pub(crate) fn check_findings(movers: &[ObservedFindings]) -> Result<(), Rejectio
 
 /// The findings of one side of a tenant's present migration; empty if the mover has reported none.
 pub(crate) fn known_findings(state: &State, id: TenantId, side: Side) -> KnownFindings {
-    let Some(StoredFindings::V1 { migration, source, target }) = state.records.findings.get(&id).map(|stored| &**stored) else {
+    let Some(StoredFindings::V1 { migration, source, target }) = state.records.findings.get(&id) else {
         return KnownFindings::default();
     };
     // A return is another migration, whose movers copy in the other direction.

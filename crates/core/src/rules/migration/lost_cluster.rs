@@ -18,7 +18,7 @@ use crate::state::State;
 pub(crate) fn surviving_copies(state: &State, lost: ClusterId) -> (BTreeMap<TenantId, ClusterId>, Ledger) {
     let (mut copies, mut ledger) = (BTreeMap::new(), state.ledger().clone());
     for tenant in state.tenants_of_cluster(lost) {
-        let serves_there = tenant.phase.binding().is_some_and(|binding| binding.cluster == lost);
+        let serves_there = tenant.is_served_by(lost);
         let (mut kept, mut copy) = (places(&tenant), other_side(state, &tenant).filter(|_| serves_there));
         ledger.remove_places(&tenant.spec, &kept);
         kept.retain(|place| place.binding.cluster != lost && (!serves_there || copy.is_some()));
@@ -73,7 +73,7 @@ pub(crate) fn check_room_beside_copies(state: &State, name: &Name, lost: Cluster
         let Some(copy) = best_copy(state, &tenant, lost) else { continue };
         ledger.remove_places(&tenant.spec, &places(&tenant));
         let Some((_, place)) = fallback_in(state, &ledger, &tenant, lost) else {
-            let other = state.cluster_by_id(copy.binding.cluster).map_or("", |cluster| cluster.spec.name.as_str());
+            let other = state.cluster_name(copy.binding.cluster);
             let problem = format!(
                 "tenant {} has its last intact copy in {other}, which has no room to run it; make room there, or delete the tenant first",
                 tenant.spec.name

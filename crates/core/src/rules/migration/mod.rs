@@ -51,7 +51,7 @@ pub use way_back::return_warnings;
 pub(crate) use abort::{recent_obstacles, why_target_is_forbidden};
 pub(crate) use control::{check_control, check_queue_control, finishes_only_old_copies};
 pub(crate) use cost::{Link, copy_cost, egress_price, link, price, volume_bytes};
-pub(crate) use drain::{check_drain, check_drain_order};
+pub(crate) use drain::{check_drain, drain_request};
 pub(crate) use failed_targets::{
     avoided_targets, doubt_about_target, failed_targets, has_stopped_companion, last_failed_start, was_changed_in,
 };

@@ -17,7 +17,7 @@ const STARTS_WITH_COPY: &str = "its latest writes are only there; if their loss 
 /// How a failover lists a tenant that starts with its copy in the cluster `other`. The text for an intact copy is a prefix of the text for
 /// a damaged one.
 pub(crate) fn starts_with_copy(state: &State, tenant: &Tenant, other: ClusterId) -> String {
-    let name = state.cluster_by_id(other).map_or("", |cluster| cluster.spec.name.as_str());
+    let name = state.cluster_name(other);
     let damage = if is_half_written(state, tenant, other) { " that a move may have half overwritten" } else { "" };
     format!("{STARTS_WITH_COPY}{name} with an older copy{damage}")
 }
@@ -59,7 +59,7 @@ pub(crate) fn unlisted_loss(state: &State, plan: &Plan) -> Option<Halt> {
 fn tenant_without_copy(state: &State, plan: &Plan) -> Option<Name> {
     let lost = plan.subject().filter(|_| state.level() >= FeatureLevel::OLD_COPIES)?.id;
     let (copies, _) = surviving_copies(state, lost);
-    let needs_copy = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.phase.binding().is_some_and(|at| at.cluster == lost);
+    let needs_copy = |tenant: &Tenant| !tenant.phase.is_deleted() && tenant.is_served_by(lost);
     plan.staying.iter().filter(|staying| staying.why.starts_with(STARTS_WITH_COPY)).find_map(|staying| {
         let tenant = state.tenant_by_id(staying.id).filter(needs_copy)?;
         let is_as_listed = copies.get(&tenant.id).is_some_and(|other| staying.why.starts_with(&starts_with_copy(state, &tenant, *other)));

@@ -69,7 +69,7 @@ pub fn left_by_failover(state: &State, plan: &Plan, run: &Run) -> Option<LeftByF
     let mut ids: BTreeSet<_> = plan.moves.iter().map(|planned| planned.id).chain(plan.staying.iter().map(|stays| stays.id)).collect();
     // Tenants may have arrived since the plan was made.
     if state.cluster_by_id(lost).is_some_and(|cluster| cluster.silent) {
-        ids.extend(state.tenants_of_cluster(lost).filter(|it| it.phase.binding().is_some_and(|at| at.cluster == lost)).map(|it| it.id));
+        ids.extend(state.tenants_of_cluster(lost).filter(|it| it.is_served_by(lost)).map(|it| it.id));
     }
     let mut left = LeftByFailover::default();
     for tenant in ids.into_iter().filter_map(|id| state.tenant_by_id(id)).filter(|tenant| !tenant.phase.is_deleted()) {

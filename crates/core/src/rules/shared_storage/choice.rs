@@ -4,7 +4,7 @@
 //! because the target attaches its new disk while the tenant still runs. So a volume is reattached whenever that is possible, unless the
 //! move's longest stop is shorter than [`REATTACH_TIME`].
 
-use super::reach::{common_storage, name_of};
+use super::reach::common_storage;
 use crate::model::shared_storage::{Backing, Choice, DiskReach, REATTACH_TIME, VolumeFacts, Way};
 use crate::model::{ClusterId, MAX_WHY_BYTES, Millis, Resource, amount, one_line};
 use crate::state::State;
@@ -50,7 +50,7 @@ fn reachable_storage<'a>(state: &'a State, source: ClusterId, target: ClusterId,
     match reach {
         DiskReach::Selected(label) => Err(format!("its PersistentVolume selects nodes by the label {label}")),
         DiskReach::Zones(zones) if !zones.iter().any(|zone| has_zone(state, target, zone)) => {
-            Err(format!("its disk is in zone {}, where {} has no node", zones.join(" and "), name_of(state, target)))
+            Err(format!("its disk is in zone {}, where {} has no node", zones.join(" and "), state.cluster_name(target)))
         }
         DiskReach::Anywhere | DiskReach::Zones(_) => Ok(&storage.name),
     }

@@ -47,7 +47,7 @@ pub fn why_no_reattachment(state: &State, source: ClusterId, target: ClusterId) 
     }
     match declared_storage(state, source).iter().find(|storage| declared_storage(state, target).contains(storage)) {
         Some(common) => common_storage(state, source, target, &common.driver).err(),
-        None => Some(format!("clusters {} and {} name no common `sharedStorage`", name_of(state, source), name_of(state, target))),
+        None => Some(format!("clusters {} and {} name no common `sharedStorage`", state.cluster_name(source), state.cluster_name(target))),
     }
 }
 
@@ -63,19 +63,19 @@ pub(super) fn common_storage<'a>(
 ) -> Result<&'a SharedStorage, String> {
     let is_common = |storage: &&SharedStorage| storage.driver == driver && declared_storage(state, target).contains(storage);
     let storage = declared_storage(state, source).iter().find(is_common).ok_or_else(|| {
-        format!("clusters {} and {} name no common `sharedStorage` with driver {driver}", name_of(state, source), name_of(state, target))
+        format!(
+            "clusters {} and {} name no common `sharedStorage` with driver {driver}",
+            state.cluster_name(source),
+            state.cluster_name(target)
+        )
     })?;
     match [source, target].into_iter().find(|cluster| !permitted_storage(state, *cluster).contains(storage)) {
         None => Ok(storage),
         Some(cluster) => {
-            let name = name_of(state, cluster);
+            let name = state.cluster_name(cluster);
             Err(format!("the agent of {name} may not hand over volumes: run `roadstead join {name} --shared-storage {driver} --apply`"))
         }
     }
-}
-
-pub(super) fn name_of(state: &State, cluster: ClusterId) -> &str {
-    state.cluster_by_id(cluster).map_or("", |cluster| cluster.spec.name.as_str())
 }
 
 /// Checks the storages in a cluster's document.

@@ -32,13 +32,13 @@ pub fn way_of_migration(state: &State, id: TenantId) -> Option<Way> {
 /// The way that the request of a queued move named, if any.
 #[must_use]
 pub fn queued_way(state: &State, id: TenantId) -> Option<Way> {
-    state.records.queued_ways.get(&id).map(|way| **way)
+    state.records.queued_ways.get(&id).copied()
 }
 
 /// The way that the request to drain a cluster named, if any.
 #[must_use]
 pub fn drain_way(state: &State, cluster: ClusterId) -> Option<Way> {
-    state.records.drain_ways.get(&cluster).map(|way| **way)
+    state.records.drain_ways.get(&cluster).copied()
 }
 
 /// The way of a move that begins without a way of its own: from its request in the queue, or else from the drain of its cluster.
@@ -58,5 +58,5 @@ pub(crate) fn reattach_intent(state: &State, id: TenantId, stage: Stage, other: 
 }
 
 pub(crate) fn vacated_of(state: &State, id: TenantId) -> Vacated {
-    state.records.vacated.get(&id).map(|vacated| Vacated::clone(vacated)).unwrap_or_default()
+    state.records.vacated.get(&id).cloned().unwrap_or_default()
 }
