@@ -134,8 +134,8 @@ fn imports(files: &BTreeMap<Segments, File>) -> Imports {
 }
 
 fn may_import(layer: &str, other: &str) -> bool {
-    let lower = LAYERS.iter().filter(|(name, _)| *name == layer).flat_map(|(_, lower)| *lower);
-    layer == other || lower.into_iter().any(|lower| may_import(lower, other))
+    let mut lower = LAYERS.iter().filter(|(name, _)| *name == layer).flat_map(|(_, lower)| *lower);
+    layer == other || lower.any(|lower| may_import(lower, other))
 }
 
 fn upward_imports(imports: &Imports) -> Vec<String> {
