@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use roadstead_class::{Class, check};
-use roadstead_cli::document::files::load_text;
+use roadstead_cli::input::load_text;
 use roadstead_core::model::ClassVersion;
 use serde_json::json;
 

@@ -14,7 +14,7 @@ use roadstead_agent::engine::ServiceEvent;
 use roadstead_agent::identity::exchange::refusal;
 use roadstead_agent::identity::{CertificateRenewer, CredentialStore, Credentials, RenewerSettings, unix_now_s};
 use roadstead_agent::session::Session;
-use roadstead_cli::client::endpoints_by;
+use roadstead_client::endpoints::endpoints_by;
 use roadstead_tests::cli::{self, Finished};
 use roadstead_tests::group::{self, Group};
 use roadstead_tests::process::{HUNG_AFTER, Process, until};

@@ -8,9 +8,10 @@ use anyhow::{Context, Result, ensure};
 use kube::Client;
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_client::AgentServiceClient;
-use roadstead_cli::export::write::{carry_out, profiles};
-use roadstead_cli::export::{ClusterProfile, ProfileOwner, Step, plan};
-use roadstead_cli::failure::Exit;
+use roadstead_client::ErrorKind;
+use roadstead_controllers::export::plan::{Step, plan};
+use roadstead_controllers::export::profile::{ClusterProfile, ProfileOwner};
+use roadstead_controllers::export::write::{carry_out, profiles};
 use roadstead_tests::cli::{Finished, run, try_run};
 use roadstead_tests::group::{Group, binary};
 use roadstead_tests::process::{Process, until};
@@ -261,7 +262,7 @@ async fn profiles_that_changed_since_the_decision_are_neither_deleted_nor_change
     let plan = |clusters: &[v1::Cluster], existing: &[ClusterProfile]| plan(clusters, existing, NAMESPACE, &owner, now);
     let conflicts = async |step: &Step| {
         let failure = carry_out(&exporter, NAMESPACE, step).await.err().with_context(|| format!("{step:?} succeeded"))?;
-        ensure!(failure.exit == Exit::Conflict, "{failure}");
+        ensure!(failure.kind == ErrorKind::Conflict, "{failure}");
         anyhow::Ok(())
     };
 

@@ -20,7 +20,7 @@ const PURE: [(&str, &[&str]); 4] = [
 ];
 
 /// The crates of this workspace that each crate may depend on. Lower crates never depend on higher ones.
-const DIRECTION: [(&str, &[&str]); 14] = [
+const DIRECTION: [(&str, &[&str]); 17] = [
     ("roadstead-core", &[]),
     ("roadstead-consensus", &["roadstead-core"]),
     ("roadstead-forecast", &["roadstead-core"]),
@@ -29,16 +29,33 @@ const DIRECTION: [(&str, &[&str]); 14] = [
     ("roadstead-class", &["roadstead-core"]),
     ("roadstead-seal", &["roadstead-core"]),
     ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core"]),
+    ("roadstead-client", &["roadstead-api", "roadstead-wire"]),
+    ("roadstead-documents", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-wire"]),
     ("roadstead-agent", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-mover", "roadstead-seal", "roadstead-wire"]),
     (
         "roadstead-server",
         &[
             "roadstead-api",
             "roadstead-class",
+            "roadstead-client",
             "roadstead-consensus",
+            "roadstead-controllers",
             "roadstead-core",
+            "roadstead-documents",
             "roadstead-forecast",
             "roadstead-seal",
+            "roadstead-wire",
+        ],
+    ),
+    (
+        "roadstead-controllers",
+        &[
+            "roadstead-agent",
+            "roadstead-api",
+            "roadstead-class",
+            "roadstead-client",
+            "roadstead-core",
+            "roadstead-documents",
             "roadstead-wire",
         ],
     ),
@@ -48,8 +65,11 @@ const DIRECTION: [(&str, &[&str]); 14] = [
             "roadstead-agent",
             "roadstead-api",
             "roadstead-class",
+            "roadstead-client",
             "roadstead-consensus",
+            "roadstead-controllers",
             "roadstead-core",
+            "roadstead-documents",
             "roadstead-mover",
             "roadstead-server",
             "roadstead-wire",
@@ -63,8 +83,11 @@ const DIRECTION: [(&str, &[&str]); 14] = [
             "roadstead-api",
             "roadstead-class",
             "roadstead-cli",
+            "roadstead-client",
             "roadstead-consensus",
+            "roadstead-controllers",
             "roadstead-core",
+            "roadstead-documents",
             "roadstead-forecast",
             "roadstead-mover",
             "roadstead-server",
@@ -294,5 +317,17 @@ mod tests {
             ("roadstead-cli".to_owned(), BTreeSet::from(["roadstead-server".to_owned()])),
         ]);
         assert_eq!(dependencies(&crates).len(), 1);
+    }
+
+    #[test]
+    fn what_clients_use_must_not_depend_on_the_server() {
+        for name in ["roadstead-wire", "roadstead-client", "roadstead-documents", "roadstead-controllers"] {
+            let server = "roadstead-server".to_owned();
+            let crates = BTreeMap::from([(name.to_owned(), BTreeSet::from([server.clone()])), (server, BTreeSet::new())]);
+            assert_eq!(
+                dependencies(&crates),
+                [format!("{name} must not depend on roadstead-server (see DIRECTION in xtask/src/purity.rs)")]
+            );
+        }
     }
 }

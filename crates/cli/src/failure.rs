@@ -1,13 +1,13 @@
 //! Failures of a command: an exit code, a message for people, and hints about the next step.
 
 use std::fmt;
-use std::time::Duration;
 
+use roadstead_client::ErrorKind;
+use roadstead_client::error::describe;
+use roadstead_documents::api_fields::in_document;
+use roadstead_documents::files::BadInput;
 use tonic::{Code, Status};
 use tonic_types::{FieldViolation, StatusExt};
-
-use crate::document::api_fields::in_document;
-use crate::document::files::BadInput;
 
 /// Exit codes, as docs/reference/cli.md lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,30 +83,8 @@ impl Failure {
     /// Decodes a server's status; `what` begins the message and names the call.
     #[must_use]
     pub fn from_status(what: &str, status: &Status) -> Self {
-        let details = status.get_error_details();
-        // Servers other than Roadstead's may send no message.
-        let message = if status.message().is_empty() { status.code().description() } else { status.message() };
-        let violations = details.bad_request().map(|bad| bad.field_violations.as_slice()).unwrap_or_default();
-        // The message contains the first violation.
-        let message = match violations.first() {
-            Some(first) => message.replacen(&format!("{}: ", first.field), &field_prefix(first), 1),
-            None => message.to_owned(),
-        };
-        let mut failure = Self::new(exit_of(status.code()), format!("{what}: {message}"));
-        if let [one] = violations
-            && status.message().contains(&one.description)
-        {
-            // The message contains the description already.
-        } else {
-            for violation in violations {
-                failure.message.push_str(&format!("\n  {}{}", field_prefix(violation), violation.description));
-            }
-        }
-        let info = details.error_info();
-        let reason = info.map(|info| info.reason.as_str()).unwrap_or_default();
-        let kind = info.and_then(|info| info.metadata.get("kind")).map(String::as_str).unwrap_or_default();
-        failure.hints.extend(next_step(status.code(), reason, kind).map(str::to_owned));
-        failure
+        let message = format!("{what}: {}", describe(status, field_prefix));
+        Self { exit: ErrorKind::from(status.code()).into(), message, hints: Vec::from_iter(next_step(status).map(str::to_owned)) }
     }
 }
 
@@ -163,25 +141,6 @@ impl BatchResult {
     }
 }
 
-/// How long the client should wait before a retry, according to the server. `None` if the server does not ask for a retry.
-#[must_use]
-pub fn retry_delay(status: &Status) -> Option<Duration> {
-    status.get_error_details().retry_info().and_then(|info| info.retry_delay)
-}
-
-fn exit_of(code: Code) -> Exit {
-    match code {
-        Code::NotFound => Exit::NotFound,
-        Code::AlreadyExists | Code::Aborted => Exit::Conflict,
-        Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => Exit::Unavailable,
-        Code::PermissionDenied | Code::Unauthenticated => Exit::Permission,
-        Code::InvalidArgument | Code::OutOfRange => Exit::Usage,
-        Code::Ok | Code::ResourceExhausted | Code::FailedPrecondition | Code::Unimplemented | Code::Internal | Code::DataLoss => {
-            Exit::Failed
-        }
-    }
-}
-
 /// Next step if a class does not exist.
 pub const LISTS_CLASSES: &str = "`roadstead get classes` lists the classes";
 /// Next step if a cluster does not exist.
@@ -192,12 +151,20 @@ const LISTS_TENANTS: &str = "`roadstead get tenants` lists the tenants";
 /// Next step if a pool does not exist.
 const DECLARES_POOLS: &str = "`roadstead get pools` lists the pools; to create one, add a document with `kind: Pool` to the input";
 
-fn next_step(code: Code, reason: &str, kind: &str) -> Option<&'static str> {
-    match (code, reason) {
+/// Next step if there is no leader.
+const START_MAJORITY: &str = "start enough replicas for a majority: `roadstead admin status --every-replica` shows which ones answer";
+
+fn next_step(status: &Status) -> Option<&'static str> {
+    let details = status.get_error_details();
+    let info = details.error_info();
+    let reason = info.map(|info| info.reason.as_str()).unwrap_or_default();
+    let kind = info.and_then(|info| info.metadata.get("kind")).map(String::as_str).unwrap_or_default();
+    match (status.code(), reason) {
         (_, "NOT_FOUND") => match kind {
             "class" => Some(LISTS_CLASSES),
             "cluster" => Some(LISTS_CLUSTERS),
             "tenant" => Some(LISTS_TENANTS),
+            "plan" => Some("`roadstead plan list` lists the plans; old plans expire"),
             _ => None,
         },
         (_, "REVISION_CONFLICT") => {
@@ -247,6 +214,71 @@ impl From<BadInput> for Failure {
     fn from(bad: BadInput) -> Self {
         let failure = Self::new(Exit::Usage, bad.to_string());
         if bad.names_unknown_pool() { failure.hint(DECLARES_POOLS) } else { failure }
+    }
+}
+
+impl From<ErrorKind> for Exit {
+    fn from(kind: ErrorKind) -> Self {
+        match kind {
+            ErrorKind::Failed => Self::Failed,
+            ErrorKind::Invalid => Self::Usage,
+            ErrorKind::NotFound => Self::NotFound,
+            ErrorKind::Conflict => Self::Conflict,
+            ErrorKind::Unavailable => Self::Unavailable,
+            ErrorKind::Permission => Self::Permission,
+        }
+    }
+}
+
+impl From<roadstead_client::Error> for Failure {
+    fn from(error: roadstead_client::Error) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<&roadstead_client::Error> for Failure {
+    fn from(error: &roadstead_client::Error) -> Self {
+        use roadstead_client::Error;
+        let failure = Self::new(error.kind().into(), error.to_string());
+        match error {
+            Error::NoServers => failure.hint("add --server HOST:PORT"),
+            Error::NotTls { host, .. } => Self::usage(format!("--server {error}"))
+                .hint(format!("write {host} or https://{host}, with the client port of the replica")),
+            Error::BadAddress(_) => Self::usage(format!("--server {error}")),
+            Error::Endpoint { .. } | Error::NotListed { .. } => failure,
+            Error::Unreadable { .. } => failure
+                .hint("`roadstead pki issue admin NAME` issues a certificate; `roadstead config get-contexts` shows which one is used"),
+            Error::NotYetValid { .. } => failure.hint("check the clocks of this machine and of the machine that issued the certificate"),
+            Error::Expired { .. } => {
+                failure.hint("renew it with `roadstead pki renew NAME --dir DIR`, or use another context: `roadstead config get-contexts`")
+            }
+            Error::Call { what, status, attempts } => {
+                let refusal = Self::from_status(what, status);
+                Self { message: refusal.message + &attempts.lines(), ..refusal }
+            }
+            Error::Unreachable { what, status, .. } | Error::NoAnswer { what, status, .. } => {
+                Self { hints: Self::from_status(what, status).hints, ..failure }
+            }
+            Error::CallWithoutLeader { .. } | Error::NoLeader(_) => failure.hint(START_MAJORITY),
+            Error::Compacted(status) => {
+                Self { exit: failure.exit, ..Self::from_status("watch", status) }.hint("start again with --initial")
+            }
+        }
+    }
+}
+
+impl From<roadstead_controllers::error::Error> for Failure {
+    fn from(error: roadstead_controllers::error::Error) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<&roadstead_controllers::error::Error> for Failure {
+    fn from(error: &roadstead_controllers::error::Error) -> Self {
+        match error.service.as_deref() {
+            Some(cause) => cause.into(),
+            None => Self { exit: error.kind.into(), message: error.message.clone(), hints: error.hints.clone() },
+        }
     }
 }
 

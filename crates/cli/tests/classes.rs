@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use roadstead_cli::document::Spec;
-use roadstead_cli::document::files::load_text;
-use roadstead_cli::join::needs::ClassNeeds;
+use roadstead_cli::input::load_text;
+use roadstead_controllers::join::needs::ClassNeeds;
+use roadstead_documents::document::Spec;
 
 fn class(requests: &str, manifests: &str) -> String {
     let content = serde_json::to_string(manifests).expect("JSON");

@@ -6,12 +6,13 @@ use std::path::Path;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use roadstead_api::v1;
-use roadstead_cli::document::Spec;
-use roadstead_cli::document::files::{BadInput, Known, check_references, load, load_text};
-use roadstead_cli::document::tenant::ClassRef;
 use roadstead_cli::failure::Failure;
-use roadstead_cli::output::objects::Object;
-use roadstead_cli::output::{json, yaml};
+use roadstead_cli::input::{load, load_text};
+use roadstead_cli::output::{json, objects, yaml};
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::{BadInput, Known, check_references};
+use roadstead_documents::object::Object;
+use roadstead_documents::tenant::ClassRef;
 
 /// One document of each kind, with every field.
 const EVERYTHING: &str = include_str!("everything.yaml");
@@ -196,7 +197,7 @@ fn apply_accepts_the_documents_that_get_prints() {
     let mut transcript = String::new();
     for item in &loaded {
         let object = on_the_server(&item.document.spec, &item.document.name);
-        let text = yaml(&[object.document(true)]).expect("YAML");
+        let text = yaml(&[objects::document(&object, true)]).expect("YAML");
         let mut expected = item.document.clone();
         if let Spec::Cluster(cluster) = &mut expected.spec {
             // The server does not store a capacity in the spec. It returns the reported capacity under `status`.
@@ -204,7 +205,7 @@ fn apply_accepts_the_documents_that_get_prints() {
         }
         let again = load_text("got.yaml", Path::new("."), text.as_bytes()).unwrap_or_else(|bad| panic!("{bad}\n{text}"));
         assert_eq!(again[0].document, expected, "{text}");
-        let from_json = json(&object.document(true)).expect("JSON");
+        let from_json = json(&objects::document(&object, true)).expect("JSON");
         let again = load_text("got.json", Path::new("."), from_json.as_bytes()).unwrap_or_else(|bad| panic!("{bad}\n{from_json}"));
         assert_eq!(again[0].document, expected, "{from_json}");
         transcript.push_str(&text);

@@ -2,8 +2,9 @@
 
 use roadstead_api::v1;
 use roadstead_cli::output::explanation::explained;
-use roadstead_cli::output::objects::{Object, render};
+use roadstead_cli::output::objects::render;
 use roadstead_cli::output::{Format, usage};
+use roadstead_documents::object::Object;
 
 const GIB: u64 = 1 << 30;
 

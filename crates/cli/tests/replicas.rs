@@ -6,9 +6,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use roadstead_cli::client::Client;
 use roadstead_cli::pki::Role;
 use roadstead_cli::trial::{Trial, declare, replicas, until_voters};
+use roadstead_client::Client;
 
 /// A test fails if it waits longer than this.
 const HUNG_AFTER: Duration = Duration::from_secs(180);

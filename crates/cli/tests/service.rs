@@ -18,13 +18,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::CommandFactory;
-use roadstead_cli::client::Client;
-use roadstead_cli::document::Spec;
-use roadstead_cli::document::files::load;
+use roadstead_cli::input::load;
 use roadstead_cli::pki::{Role, Subject};
 use roadstead_cli::trial::agents::{ModelClusters, capacities};
 use roadstead_cli::trial::{Trial, declare, replicas, until_reported, until_voters};
+use roadstead_client::Client;
 use roadstead_core::model::{Ask, Principal, Request};
+use roadstead_documents::document::Spec;
 use roadstead_server::server::RunningServer;
 use roadstead_wire::check::Check;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};

@@ -8,6 +8,7 @@ use roadstead_core::model::capacity::{
 };
 use roadstead_core::model::{Name, Resource, Timestamp, one_line};
 use roadstead_core::rules::capacity;
+use roadstead_core::spill::Wanted;
 use roadstead_core::state::State;
 
 use crate::check::{At, Check};
@@ -18,15 +19,8 @@ use crate::values::wire_timestamp;
 pub fn report(check: &mut Check, wire: Option<&v1::OrderReport>) -> Option<OrderReport> {
     let at = At::Top("report");
     let wire = check.required(at, wire)?;
-    let progress = match check.known(at.field("progress"), wire.progress)? {
-        v1::OrderProgress::Unspecified => return check.refuse(at.field("progress"), "must be given"),
-        v1::OrderProgress::Creating => Progress::Creating,
-        v1::OrderProgress::Joining => Progress::Joining,
-        v1::OrderProgress::Ready => Progress::Ready,
-        v1::OrderProgress::Failed => Progress::Failed,
-        v1::OrderProgress::OutOfQuota => Progress::OutOfQuota,
-        v1::OrderProgress::Deleting => Progress::Deleting,
-        v1::OrderProgress::Gone => Progress::Gone,
+    let Some(progress) = progress(check.known(at.field("progress"), wire.progress)?) else {
+        return check.refuse(at.field("progress"), "must be given");
     };
     Some(OrderReport {
         progress,
@@ -36,7 +30,21 @@ pub fn report(check: &mut Check, wire: Option<&v1::OrderReport>) -> Option<Order
     })
 }
 
-fn wire_report(report: &OrderReport) -> v1::OrderReport {
+fn progress(wire: v1::OrderProgress) -> Option<Progress> {
+    match wire {
+        v1::OrderProgress::Unspecified => None,
+        v1::OrderProgress::Creating => Some(Progress::Creating),
+        v1::OrderProgress::Joining => Some(Progress::Joining),
+        v1::OrderProgress::Ready => Some(Progress::Ready),
+        v1::OrderProgress::Failed => Some(Progress::Failed),
+        v1::OrderProgress::OutOfQuota => Some(Progress::OutOfQuota),
+        v1::OrderProgress::Deleting => Some(Progress::Deleting),
+        v1::OrderProgress::Gone => Some(Progress::Gone),
+    }
+}
+
+#[must_use]
+pub fn wire_report(report: &OrderReport) -> v1::OrderReport {
     let progress = match report.progress {
         Progress::Creating => v1::OrderProgress::Creating,
         Progress::Joining => v1::OrderProgress::Joining,
@@ -73,6 +81,27 @@ pub fn wire_order(state: &State, order: &Order) -> v1::Order {
         tenants: cluster.map_or(0, |cluster| u32::try_from(state.resident_count(cluster.id)).unwrap_or(u32::MAX)),
         hour_micros: state.cloud(&order.pool).map_or(0, |cloud| capacity::present_rent(state, cloud, once(order)).total()),
     }
+}
+
+/// What an order asks of a cloud; `None` if this version does not know the order's stage or progress.
+#[must_use]
+pub fn wanted(order: &v1::Order) -> Option<Wanted> {
+    let stage = match order.stage() {
+        v1::OrderStage::Unspecified => return None,
+        v1::OrderStage::Ordered => OrderStage::Ordered,
+        v1::OrderStage::Ready => OrderStage::Ready,
+        v1::OrderStage::Released => OrderStage::Released,
+        v1::OrderStage::Lost => OrderStage::Lost,
+        v1::OrderStage::Found => OrderStage::Found,
+    };
+    let report = match &order.report {
+        None => None,
+        Some(report) => {
+            let progress = progress(report.progress())?;
+            Some(OrderReport { progress, nodes: report.nodes, ready_nodes: report.ready_nodes, message: report.message.clone() })
+        }
+    };
+    Some(Wanted { stage, nodes: order.nodes, report, has_agent: order.has_agent && !order.silent })
 }
 
 /// What a pool has cost until `now`.

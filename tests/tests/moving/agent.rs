@@ -55,7 +55,7 @@ impl Agent {
         let replicas = move || {
             let read = |name: &str| std::fs::read_to_string(folder.join("pki").join(name)).map_err(|error| error.to_string());
             let (certificate, key) = (read(&format!("agent-{cluster}.crt"))?, read(&format!("agent-{cluster}.key"))?);
-            roadstead_cli::client::endpoints_by(&servers, &read("ca-bundle.crt")?, Some((&certificate, &key)))
+            roadstead_client::endpoints::endpoints_by(&servers, &read("ca-bundle.crt")?, Some((&certificate, &key)))
                 .map_err(|error| error.to_string())
         };
         Session { uid: self.cluster.clone(), replicas: Arc::new(replicas) }

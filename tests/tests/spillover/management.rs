@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use kube::{Api, Client};
-use roadstead_cli::spill::cluster_api::clusters::Clusters;
+use roadstead_controllers::spill::cluster_api::clusters::Clusters;
 use roadstead_tests::process::until;
 use roadstead_tests::testbed::{ControlPlane, Options, programs};
 use serde_json::{Value, json};

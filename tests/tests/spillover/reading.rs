@@ -1,7 +1,8 @@
 //! Templates, the status of Clusters, and kubeconfigs.
 
-use roadstead_cli::spill::cluster_api::{access, provider_errors, status};
-use roadstead_cli::spill::template::Template;
+use roadstead_api::v1;
+use roadstead_controllers::spill::cloud::Job;
+use roadstead_controllers::spill::cluster_api::{access, provider_errors, status, template_of};
 use roadstead_core::spill::{Contents, Rented, Seen, Trouble};
 use serde_json::{Value, json};
 
@@ -89,11 +90,13 @@ fn a_wrong_template_is_refused_with_the_field() {
         ("fixedWorkers", json!([{"name": "tenants", "kind": "MachinePool", "class": "c", "replicas": 1}]), "fixedWorkers: "),
         ("model", json!({}), "no other field"),
     ];
+    let order = v1::Order::default();
+    let read = |template: &Value| template_of(Job { order: &order, template: &template.to_string(), fleet: "" });
     for (field, value, expected) in wrong {
         let mut template = pool(1)["cloud"]["template"].take();
-        assert!(Template::from_value(&template).is_ok());
+        assert!(read(&template).is_ok());
         template[field] = value;
-        let why = Template::from_value(&template).expect_err(field);
+        let why = read(&template).expect_err(field);
         assert!(why.contains(expected), "{why}");
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use roadstead_class::Class;
+use roadstead_client::Client;
+use roadstead_documents::class::ClassSpec;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::{BadInput, Known, Loaded, Problem};
+use roadstead_documents::tenant::ClassRef;
 
-use crate::client::Client;
-use crate::document::Spec;
-use crate::document::class::ClassSpec;
-use crate::document::files::{BadInput, Known, Loaded, Problem};
-use crate::document::tenant::ClassRef;
 use crate::failure::Failure;
 use crate::output::print_note;
 
@@ -40,7 +40,7 @@ pub(crate) async fn check(client: &Client, loaded: &[Loaded], known: &Known) -> 
     for (class, tenant) in tenants {
         let parsed = match classes.get(&class) {
             Some(spec) => spec.parsed(&class.name),
-            None => ClassSpec::from(&client.class(&class, false).await?).parsed(&class.name),
+            None => ClassSpec::from(&client.class(&class.name, &class.version, false).await?).parsed(&class.name),
         };
         let Some(problem) = parsed.ok().flatten().and_then(|parsed| unreachable(tenant, &parsed)) else { continue };
         if known.classes.contains_key(&class) {

@@ -3,7 +3,7 @@
 //!
 //! Unchanged documents are not sent, so applying the same documents again changes nothing.
 
-pub mod change;
+pub mod compare;
 pub mod outdated;
 pub mod volumes;
 pub mod windows;
@@ -11,16 +11,17 @@ pub mod put;
 pub(crate) mod hostnames;
 mod together;
 
-pub use change::{Change, Difference, check_not_deleted, model_uid};
-
 use futures::StreamExt;
+use roadstead_client::Client;
+use roadstead_documents::change::{Change, Difference};
+use roadstead_documents::document::{Document, Kind, Spec};
+use roadstead_documents::files::{Known, Loaded, declared};
+use roadstead_documents::object::Object;
 
+use self::compare::compare;
 use self::volumes::ClassVolumes;
-use crate::client::Client;
-use crate::document::files::{Known, Loaded, declared};
-use crate::document::{Document, Kind, Spec};
 use crate::failure::{Exit, Failure};
-use crate::output::objects::Object;
+use crate::lookup;
 use crate::output::print_note;
 
 /// How many documents of one kind are applied concurrently: enough to fill the leader's batches without overloading the leader.
@@ -95,7 +96,7 @@ async fn apply_one(client: &Client, item: &Loaded, mode: ApplyOptions, volumes: 
             if !answer.as_ref().is_err_and(|failure| failure.exit == Exit::Conflict) {
                 break;
             }
-            let again = Change::compute(client, &item.document).await?;
+            let again = compare(client, &item.document).await?;
             if !is_only_reported(change.current.as_ref(), again.current.as_ref()) {
                 break;
             }
@@ -115,7 +116,7 @@ fn is_only_reported(before: Option<&Object>, after: Option<&Object>) -> bool {
 
 /// Compares a document with the server's object, and makes the checks of the client. Returns `None` if nothing differs.
 async fn prepare(client: &Client, item: &Loaded, mode: ApplyOptions, volumes: &ClassVolumes) -> Result<Option<Change>, Failure> {
-    let mut change = Change::compute(client, &item.document).await?;
+    let mut change = compare(client, &item.document).await?;
     change.report.take_if(|_| mode.skip_capacity);
     if change.difference() == Difference::Unchanged {
         return Ok(None);
@@ -145,7 +146,7 @@ async fn try_changes(
         Err(failure) if changes.len() > 1 => print_note!("note: {}", together::unchecked(&failure)),
         Err(_) => {}
     }
-    let missing = &client.known_if_allowed().await?.map_or_else(Known::default, |known| missing(loaded, &known));
+    let missing = &lookup::known_if_allowed(client).await?.map_or_else(Known::default, |known| missing(loaded, &known));
     let alone = changes.iter().map(|(item, change)| async move {
         if refers_to(&item.document, missing) {
             return Ok("not checked by the server: it refers to objects that this input would create".to_owned());

@@ -1,13 +1,12 @@
 //! Refuses a saved document that would undo a safeguard or a roll-out that came after the document was saved.
 
 use roadstead_api::v1;
+use roadstead_client::{Client, send};
+use roadstead_documents::change::Change;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::object::Object;
 
-use super::Change;
-use super::put::send;
-use crate::client::{Client, Services};
-use crate::document::files::Loaded;
 use crate::failure::{Exit, Failure};
-use crate::output::objects::Object;
 use crate::output::status;
 
 /// Checks that a document with an outdated revision lifts no cordon, ends no drain and removes no deletion protection. Other changes are
@@ -41,7 +40,9 @@ pub async fn replaced_version(client: &Client, change: &Change) -> Result<Option
         return Ok(None);
     }
     let (name, request) = (&current.name, v1::GetReplacedVersionsRequest { tenants: vec![current.name.clone()] });
-    let known = match send!(client, &format!("read the versions of tenant/{name}"), rollout, get_replaced_versions, request) {
+    let known = match send!(client, &format!("read the versions of tenant/{name}"), rollout, get_replaced_versions, request)
+        .map_err(Failure::from)
+    {
         Ok(answer) => answer.tenants,
         // The role `client` may not read roll-outs, and an older service has none.
         Err(failure) if matches!(failure.exit, Exit::Permission | Exit::Failed) => return Ok(None),

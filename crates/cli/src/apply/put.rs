@@ -2,28 +2,14 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::proposed_change::Request;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::change::{Change, model_uid};
+use roadstead_documents::object::Object;
+use roadstead_documents::plans::PlanPolicy;
 
 use super::ApplyOptions;
-use super::change::{Change, model_uid};
-use crate::client::{Client, Services, request_id};
-use crate::document::plans::PlanPolicy;
 use crate::failure::{Exit, Failure};
-use crate::output::objects::Object;
 use crate::output::{print_note, status};
-
-/// Calls a method of a service with the same request in all attempts.
-macro_rules! send {
-    ($client:expr, $what:expr, $service:ident, $method:ident, $request:expr) => {{
-        let request = $request;
-        $client
-            .call($what, |services: Services| {
-                let request = request.clone();
-                async move { services.$service().$method(request).await }
-            })
-            .await
-    }};
-}
-pub(crate) use send;
 
 /// Sends a change. Returns a detail for the message, such as the tenant's cluster.
 ///
@@ -32,10 +18,10 @@ pub(crate) use send;
 pub async fn put(client: &Client, change: &Change, mode: ApplyOptions) -> Result<String, Failure> {
     let what = what(change);
     match request(change, mode)? {
-        Request::PutPolicy(request) => send!(client, &what, fleet, put_policy, request).map(|_| String::new()),
-        Request::PutPool(request) => send!(client, &what, fleet, put_pool, request).map(|_| String::new()),
-        Request::PutMaintenanceWindow(request) => send!(client, &what, fleet, put_maintenance_window, request).map(|_| String::new()),
-        Request::PutClass(request) => send!(client, &what, fleet, put_class, request).map(|_| String::new()),
+        Request::PutPolicy(request) => Ok(send!(client, &what, fleet, put_policy, request).map(|_| String::new())?),
+        Request::PutPool(request) => Ok(send!(client, &what, fleet, put_pool, request).map(|_| String::new())?),
+        Request::PutMaintenanceWindow(request) => Ok(send!(client, &what, fleet, put_maintenance_window, request).map(|_| String::new())?),
+        Request::PutClass(request) => Ok(send!(client, &what, fleet, put_class, request).map(|_| String::new())?),
         Request::PutCluster(request) => {
             let answer = send!(client, &what, fleet, put_cluster, request)?;
             warn_of_misplaced(change, answer.misplaced_tenants);
@@ -132,7 +118,7 @@ pub(super) fn capacity_report(change: &Change, cluster: &v1::Cluster) -> Option<
 
 async fn report_capacity(client: &Client, report: v1::ReportCapacityRequest) -> Result<String, Failure> {
     let what = format!("report the capacity of cluster/{}", report.cluster);
-    send!(client, &what, fleet, report_capacity, report).map_err(Failure::after_changes)?;
+    send!(client, &what, fleet, report_capacity, report).map_err(|error| Failure::from(error).after_changes())?;
     Ok("capacity reported".to_owned())
 }
 

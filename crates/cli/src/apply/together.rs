@@ -3,13 +3,13 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::proposed_change::Request;
+use roadstead_client::{Client, send};
+use roadstead_documents::change::Change;
+use roadstead_documents::object::Object;
 use tonic::{Code, Status};
 
-use super::put::{self, send};
-use super::{ApplyOptions, Change};
-use crate::client::{Client, Services};
+use super::{ApplyOptions, put};
 use crate::failure::{Exit, Failure};
-use crate::output::objects::Object;
 
 /// Tries changes in order. For each change, returns what [`put::put`] would return after the changes before it.
 ///

@@ -1,13 +1,13 @@
 //! Finds the volumes that a change of the class version detaches. A renamed volume is one detached volume and one empty volume.
 
 use roadstead_api::v1;
+use roadstead_client::Client;
+use roadstead_documents::change::Change;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::object::Object;
 
-use super::Change;
-use crate::client::Client;
-use crate::document::Spec;
-use crate::document::files::Loaded;
 use crate::failure::{Exit, Failure};
-use crate::output::objects::Object;
 
 /// The class versions of the service, oldest first, followed by the new versions in the input.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ impl ClassVolumes {
     /// # Errors
     /// The call fails.
     pub async fn read(client: &Client, loaded: &[Loaded]) -> Result<Self, Failure> {
-        let mut classes = match client.classes(false).await {
+        let mut classes = match client.classes(false).await.map_err(Failure::from) {
             Err(failure) if failure.exit == Exit::Permission => Vec::new(),
             listed => listed?,
         };

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use roadstead_class::closest_name;
+use roadstead_client::Client;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::{Known, Loaded, declared};
 
-use crate::client::Client;
-use crate::document::Spec;
-use crate::document::files::{Known, Loaded, declared};
 use crate::failure::{Exit, Failure};
 use crate::output::print_note;
 
@@ -30,7 +30,7 @@ pub async fn warn_of_unknown_names(client: &Client, loaded: &[Loaded], known: &K
             names.iter().filter(|name| !existing.contains(name.0.as_str())).for_each(|name| warn(item, field, &name.0, existing));
         }
         for name in window.tenants.iter().filter(|name| !tenants.contains(name.0.as_str())).take(MAX_LOOKED_UP) {
-            match client.tenant(&name.0, false).await {
+            match client.tenant(&name.0, false).await.map_err(Failure::from) {
                 Ok(_) => {}
                 Err(failure) if failure.exit == Exit::NotFound => warn(item, "spec.tenants", &name.0, &tenants),
                 Err(failure) => return Err(failure),

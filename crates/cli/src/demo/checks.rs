@@ -5,15 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_api::v1;
+use roadstead_core::model::{DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP};
+use roadstead_documents::class::ClassSpec;
+use roadstead_documents::cluster::ClusterSpec;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::tenant::TenantSpec;
 
 use super::load::Acknowledged;
 use super::mix::DemoTenant;
 use super::tenant_watch::TenantEvents;
-use crate::document::Spec;
-use crate::document::class::ClassSpec;
-use crate::document::files::Loaded;
-use crate::document::fleet::{ClusterSpec, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP};
-use crate::document::tenant::TenantSpec;
 
 /// Maximum number of contradictions that a failed check prints.
 const MAX_NAMED: usize = 3;
@@ -199,7 +200,7 @@ fn exceeded(name: &str, cluster: &ClusterSpec, sum: &Sum) -> Vec<String> {
     let Some(capacity) = &cluster.capacity else { return contradictions };
     let overcommit = cluster.overcommit_percent;
     let percents = [overcommit.cpu, overcommit.memory, overcommit.pods, overcommit.storage, overcommit.attachments];
-    let amounts = |of: &crate::document::resources::Resources| [of.cpu.0, of.memory.0, of.pods, of.storage.0, of.attachments];
+    let amounts = |of: &roadstead_documents::resources::Resources| [of.cpu.0, of.memory.0, of.pods, of.storage.0, of.attachments];
     let (there, others) = (amounts(&capacity.allocatable), amounts(&capacity.used_by_others));
     for (index, resource) in RESOURCES.iter().enumerate() {
         let limit = u128::from(there[index]) * u128::from(percents[index].unwrap_or(100)) / 100;

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::mix::DemoTenant;
-use crate::apply::put::send;
-use crate::client::{Client, Services, request_id};
+use crate::connection::unattended;
 use crate::failure::Failure;
 
 /// Maximum number of concurrent placements. Small runs use fewer, so that placements are still running when the leader is killed.
@@ -126,10 +126,10 @@ async fn place_one(client: &Client, wanted: &DemoTenant) -> Result<v1::Tenant, F
 ///
 /// # Errors
 /// The certificates cannot be used.
-pub fn clients(context: &crate::client::config::Context, timeout: Duration) -> Result<Vec<Client>, Failure> {
+pub fn clients(context: &roadstead_client::Context, timeout: Duration) -> Result<Vec<Client>, Failure> {
     (0..CLIENTS)
         .map(|number| {
-            let client = Client::new(context, timeout)?;
+            let client = unattended(context, timeout)?;
             (0..number).for_each(|_| client.advance());
             Ok(client)
         })

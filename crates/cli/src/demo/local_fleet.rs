@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use roadstead_client::Client;
+use roadstead_documents::files::Loaded;
+
 use super::checks::Check;
-use crate::client::Client;
-use crate::document::files::Loaded;
 use crate::failure::Failure;
 use crate::pki::Role;
 use crate::trial::agents::capacities;

@@ -2,10 +2,10 @@
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use roadstead_documents::constraint::{AffinityTerm, Constraints, LimitScope, OwnerLimit, Preference};
+use roadstead_documents::quantity::{Bytes, Label, OwnerName};
+use roadstead_documents::tenant::{Desired, TenantSpec};
 
-use crate::document::constraint::{AffinityTerm, Constraints, LimitScope, OwnerLimit, Preference};
-use crate::document::quantity::{Bytes, Label, OwnerName};
-use crate::document::tenant::{Desired, TenantSpec};
 use crate::output::objects::rounded;
 
 /// Percentage of tenants for each class of examples/classes.yaml.

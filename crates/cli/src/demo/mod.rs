@@ -21,21 +21,20 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::document::Kind;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::moves::IfTooLong;
+use roadstead_documents::policy::PolicySpec;
+use roadstead_documents::quantity::Span;
 
 use self::checks::{Check, Evidence, run_checks};
 use self::load::{Placements, Progress};
 use self::tenant_watch::TenantWatch;
-use crate::apply::put::send;
-use crate::client::{Client, Services, request_id};
-use crate::document::Kind;
-use crate::document::files::{Loaded, load as load_documents};
-use crate::document::fleet::PolicySpec;
-use crate::document::moves::IfTooLong;
-use crate::document::quantity::Span;
 use crate::failure::{Exit, Failure};
+use crate::input::load as load_documents;
 use crate::output::explanation::explained;
-use crate::output::print_note;
-use crate::output::{Paint, colour, out, paint, usage};
+use crate::output::{Paint, colour, out, paint, print_note, usage};
 use crate::pki::{Role, Subject};
 use crate::trial::agents::{ModelClusters, capacities};
 use crate::trial::replicas::Process;
@@ -304,7 +303,7 @@ async fn explain_two(stage: &DemoService, wanted: &[mix::DemoTenant]) -> Result<
 
     let documents: Vec<Loaded> = load_documents(&[stage.trial.folder.join("examples/what-if")])?;
     let Some(refused) = documents.first() else { return Ok(BTreeSet::new()) };
-    let crate::document::Spec::Tenant(spec) = &refused.document.spec else { return Ok(BTreeSet::new()) };
+    let roadstead_documents::document::Spec::Tenant(spec) = &refused.document.spec else { return Ok(BTreeSet::new()) };
     let name = refused.document.name.clone();
     let request = v1::PlaceTenantRequest {
         request_id: request_id(),

@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::moves::IfTooLong;
 use serde_json::json;
 
 use super::checks::Check;
 use super::{POLL, local_fleet, seconds, step};
-use crate::apply::put::send;
-use crate::client::{Client, Services, request_id};
-use crate::document::Spec;
-use crate::document::files::Loaded;
-use crate::document::moves::IfTooLong;
 use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;

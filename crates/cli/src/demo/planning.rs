@@ -7,14 +7,13 @@ use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
 
 use super::checks::Check;
 use super::local_fleet::{self, Places, volume};
 use super::{seconds, step, tolerate_stalls};
-use crate::apply::put::send;
-use crate::client::{Client, Services, request_id};
-use crate::document::Spec;
-use crate::document::files::Loaded;
 use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;
@@ -90,7 +89,8 @@ async fn crowd_first_cluster(client: &Client) -> Result<String, Failure> {
 
 async fn uncordon(client: &Client, cluster: &str) -> Result<(), Failure> {
     let request = v1::UncordonClusterRequest { request_id: request_id(), name: cluster.to_owned() };
-    send!(client, &format!("uncordon cluster/{cluster}"), fleet, uncordon_cluster, request).map(drop)
+    send!(client, &format!("uncordon cluster/{cluster}"), fleet, uncordon_cluster, request)?;
+    Ok(())
 }
 
 /// Prints each move when it is done, until the plan is done.

@@ -8,21 +8,21 @@ use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
 use roadstead_api::v1::control_migration_request::Action;
+use roadstead_client::{Client, request_id, send};
+use roadstead_controllers::spill::round::list_orders;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::quantity::Span;
 
 use super::checks::Check;
 use super::local_fleet::{Places, volume};
 use super::{step, tolerate_stalls};
-use crate::apply::put::send;
-use crate::client::{Client, Services, request_id};
-use crate::document::Spec;
-use crate::document::files::{Loaded, load};
-use crate::document::quantity::Span;
 use crate::failure::Failure;
+use crate::input::load;
+use crate::output::journal::{Journal, Line};
 use crate::output::out;
 use crate::pki::Role;
-use crate::spill::journal::{Journal, Line};
-use crate::spill::model::LocalCloud;
-use crate::spill::round::list_orders;
+use crate::trial::cloud::LocalCloud;
 use crate::trial::local::LocalClusters;
 use crate::trial::{Trial, declare, replicas, until_reported, until_voters};
 
@@ -134,7 +134,8 @@ impl Fleet {
         }
         declare(&self.client, &documents).await?;
         let request = v1::UncordonClusterRequest { request_id: request_id(), name: RACK.to_owned() };
-        send!(self.client, "uncordon the rack", fleet, uncordon_cluster, request).map(drop)
+        send!(self.client, "uncordon the rack", fleet, uncordon_cluster, request)?;
+        Ok(())
     }
 
     /// One round of the model cloud. Fails if the stage that began at `begun` has taken too long.

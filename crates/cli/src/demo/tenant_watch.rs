@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use roadstead_api::v1;
 use roadstead_api::v1::watch_event::{Object, Type};
+use roadstead_client::Client;
+use roadstead_client::follow::{Follow, WatchUpdate};
 use tokio::task::JoinHandle;
 
-use crate::client::Client;
-use crate::client::follow::{Follow, WatchUpdate};
 use crate::failure::Failure;
 
 /// Events of one tenant.
@@ -64,7 +64,7 @@ impl TenantWatch {
                 match follow.next().await {
                     Ok(WatchUpdate::Event(_, event)) => note(&notes, *event),
                     Ok(WatchUpdate::InitialStateComplete(_) | WatchUpdate::InitialStateRestarted) => {}
-                    Err(failure) => return failure,
+                    Err(error) => return error.into(),
                 }
             }
         });

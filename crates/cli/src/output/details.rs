@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use roadstead_api::v1;
 use roadstead_api::v1::network_policies::Upheld;
+use roadstead_documents::resources::PodSize;
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
-
-use crate::document::resources::PodSize;
-use crate::document::tenant::timestamp_from_wire;
 
 /// `status.details` of a cluster's document.
 #[derive(Serialize)]

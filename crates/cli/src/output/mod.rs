@@ -13,6 +13,8 @@ pub mod diff;
 pub mod explanation;
 pub mod next_steps;
 pub mod usage;
+pub mod candidates;
+pub mod journal;
 pub mod terminal;
 
 use std::io::{ErrorKind, IsTerminal, Write};

@@ -2,8 +2,7 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::network_policies::Upheld;
-
-use super::objects::Object;
+use roadstead_documents::object::Object;
 
 /// The next steps for an object; empty if nothing needs attention.
 #[must_use]

@@ -1,35 +1,21 @@
 //! Converts the server's objects to documents and to table rows.
 
 use roadstead_api::v1;
+use roadstead_documents::class::ClassSpec;
+use roadstead_documents::cluster::ClusterSpec;
+use roadstead_documents::document::{Envelope, Kind, Metadata, POLICY_NAME};
+use roadstead_documents::object::Object;
+use roadstead_documents::policy::PolicySpec;
+use roadstead_documents::pool::{PoolKind, PoolPolicy, PoolSpec};
+use roadstead_documents::quantity::{Bytes, Cpu, Label, Span, duration_from_wire};
+use roadstead_documents::tenant::{TenantSpec, timestamp_from_wire};
+use roadstead_documents::window::WindowSpec;
 use serde::Serialize;
 
 use super::status;
 use super::table::{Cells, Table};
-use crate::document::class::ClassSpec;
-use crate::document::fleet::{ClusterSpec, PolicySpec, PoolKind, PoolPolicy, PoolSpec};
-use crate::document::quantity::{Bytes, Cpu, Label, Span};
-use crate::document::tenant::{TenantSpec, timestamp_from_wire};
-use crate::document::window::WindowSpec;
-use crate::document::{Envelope, Kind, Metadata, POLICY_NAME, duration_from_wire};
 use crate::failure::Failure;
 use crate::output::{Format, dash_or, json, yaml};
-
-/// An object of any kind, as the server returns it.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Object {
-    /// The policy.
-    Policy(v1::Policy),
-    /// A pool.
-    Pool(v1::Pool),
-    /// A class version.
-    Class(Box<v1::Class>),
-    /// A cluster.
-    Cluster(Box<v1::Cluster>),
-    /// A maintenance window.
-    Window(v1::MaintenanceWindow),
-    /// A tenant.
-    Tenant(Box<v1::Tenant>),
-}
 
 /// A document of any kind. It is serialized without the name of the variant.
 #[derive(Serialize)]
@@ -53,85 +39,56 @@ fn metadata(name: &str, revision: Option<&v1::Revision>) -> Metadata {
     Metadata { name: Label(name.to_owned()), revision: revision.map(|r| status::revision(Some(r))), ..Metadata::default() }
 }
 
-impl Object {
-    /// The kind of the object.
-    #[must_use]
-    pub fn kind(&self) -> Kind {
-        match self {
-            Self::Policy(_) => Kind::Policy,
-            Self::Pool(_) => Kind::Pool,
-            Self::Window(_) => Kind::Window,
-            Self::Class(_) => Kind::Class,
-            Self::Cluster(_) => Kind::Cluster,
-            Self::Tenant(_) => Kind::Tenant,
+/// The object as a document that `apply` accepts. The document contains `status` if `with_status` is true.
+#[must_use]
+pub fn document(object: &Object, with_status: bool) -> AnyDocument {
+    let with_status = |value: serde_json::Value| with_status.then_some(value);
+    match object {
+        Object::Policy(policy) => {
+            let spec = policy.spec.as_ref().map(Into::into).unwrap_or_default();
+            AnyDocument::Policy(Envelope::new(object.kind(), metadata(POLICY_NAME, policy.revision.as_ref()), spec, None))
+        }
+        Object::Pool(pool) => {
+            let spec = pool.spec.clone().unwrap_or_default();
+            AnyDocument::Pool(Envelope::new(object.kind(), metadata(&pool.name, pool.revision.as_ref()), (&spec).into(), None))
+        }
+        Object::Window(window) => {
+            let spec = window.spec.as_ref().map(Into::into).unwrap_or_default();
+            AnyDocument::Window(Envelope::new(object.kind(), metadata(&window.name, window.revision.as_ref()), spec, None))
+        }
+        Object::Class(class) => {
+            let metadata = metadata(&class.name, class.revision.as_ref());
+            AnyDocument::Class(Box::new(Envelope::new(object.kind(), metadata, (&**class).into(), with_status(status::class(class)))))
+        }
+        Object::Cluster(cluster) => {
+            let spec = cluster.spec.as_ref().map(Into::into).unwrap_or_default();
+            let metadata = metadata(&cluster.name, cluster.revision.as_ref());
+            let status = cluster.status.as_ref().map(status::cluster).and_then(with_status);
+            AnyDocument::Cluster(Box::new(Envelope::new(object.kind(), metadata, spec, status)))
+        }
+        Object::Tenant(tenant) => {
+            let spec = tenant.spec.clone().unwrap_or_default();
+            let metadata = Metadata {
+                uid: Some(tenant.uid.clone()).filter(|uid| !uid.is_empty()),
+                created: tenant.create_time.as_ref().map(timestamp_from_wire),
+                ..metadata(&tenant.name, tenant.revision.as_ref())
+            };
+            let status = status::tenant(tenant).and_then(with_status);
+            AnyDocument::Tenant(Box::new(Envelope::new(object.kind(), metadata, (&spec).into(), status)))
         }
     }
+}
 
-    /// Kind and name, as in `tenant/acme`.
-    #[must_use]
-    pub fn identity(&self) -> String {
-        let kind = self.kind().lower();
-        match self {
-            Self::Policy(_) => format!("{kind}/{POLICY_NAME}"),
-            Self::Pool(pool) => format!("{kind}/{}", pool.name),
-            Self::Window(window) => format!("{kind}/{}", window.name),
-            Self::Class(class) => format!("{kind}/{}@{}", class.name, class.version),
-            Self::Cluster(cluster) => format!("{kind}/{}", cluster.name),
-            Self::Tenant(tenant) => format!("{kind}/{}", tenant.name),
-        }
-    }
-
-    /// The object as a document that `apply` accepts. The document contains `status` if `with_status` is true.
-    #[must_use]
-    pub fn document(&self, with_status: bool) -> AnyDocument {
-        let with_status = |value: serde_json::Value| with_status.then_some(value);
-        match self {
-            Self::Policy(policy) => {
-                let spec = policy.spec.as_ref().map(Into::into).unwrap_or_default();
-                AnyDocument::Policy(Envelope::new(self.kind(), metadata(POLICY_NAME, policy.revision.as_ref()), spec, None))
-            }
-            Self::Pool(pool) => {
-                let spec = pool.spec.clone().unwrap_or_default();
-                AnyDocument::Pool(Envelope::new(self.kind(), metadata(&pool.name, pool.revision.as_ref()), (&spec).into(), None))
-            }
-            Self::Window(window) => {
-                let spec = window.spec.as_ref().map(Into::into).unwrap_or_default();
-                AnyDocument::Window(Envelope::new(self.kind(), metadata(&window.name, window.revision.as_ref()), spec, None))
-            }
-            Self::Class(class) => {
-                let metadata = metadata(&class.name, class.revision.as_ref());
-                AnyDocument::Class(Box::new(Envelope::new(self.kind(), metadata, (&**class).into(), with_status(status::class(class)))))
-            }
-            Self::Cluster(cluster) => {
-                let spec = cluster.spec.as_ref().map(Into::into).unwrap_or_default();
-                let metadata = metadata(&cluster.name, cluster.revision.as_ref());
-                let status = cluster.status.as_ref().map(status::cluster).and_then(with_status);
-                AnyDocument::Cluster(Box::new(Envelope::new(self.kind(), metadata, spec, status)))
-            }
-            Self::Tenant(tenant) => {
-                let spec = tenant.spec.clone().unwrap_or_default();
-                let metadata = Metadata {
-                    uid: Some(tenant.uid.clone()).filter(|uid| !uid.is_empty()),
-                    created: tenant.create_time.as_ref().map(timestamp_from_wire),
-                    ..metadata(&tenant.name, tenant.revision.as_ref())
-                };
-                let status = status::tenant(tenant).and_then(with_status);
-                AnyDocument::Tenant(Box::new(Envelope::new(self.kind(), metadata, (&spec).into(), status)))
-            }
-        }
-    }
-
-    /// Cells of a row in the table of this kind.
-    #[must_use]
-    pub fn cells(&self, wide: bool) -> Cells {
-        match self {
-            Self::Policy(policy) => policy_cells(policy),
-            Self::Pool(pool) => pool_cells(pool),
-            Self::Window(window) => window_cells(window),
-            Self::Class(class) => class_cells(class, wide),
-            Self::Cluster(cluster) => cluster_cells(cluster, wide),
-            Self::Tenant(tenant) => tenant_cells(tenant, wide),
-        }
+/// Cells of a row in the table of this kind.
+#[must_use]
+pub fn cells(object: &Object, wide: bool) -> Cells {
+    match object {
+        Object::Policy(policy) => policy_cells(policy),
+        Object::Pool(pool) => pool_cells(pool),
+        Object::Window(window) => window_cells(window),
+        Object::Class(class) => class_cells(class, wide),
+        Object::Cluster(cluster) => cluster_cells(cluster, wide),
+        Object::Tenant(tenant) => tenant_cells(tenant, wide),
     }
 }
 
@@ -284,9 +241,9 @@ pub fn render(objects: &[Object], format: Format, headings_too: bool, colour: bo
         Format::Name => Ok(objects.iter().map(|object| object.identity() + "\n").collect()),
         Format::Yaml => yaml(&documents(objects)),
         Format::Json => match objects {
-            [one] => json(&one.document(true)),
+            [one] => json(&document(one, true)),
             _ => json(
-                &serde_json::json!({ "apiVersion": crate::document::API_VERSION, "kind": crate::document::LIST_KIND, "items": documents(objects) }),
+                &serde_json::json!({ "apiVersion": roadstead_documents::document::API_VERSION, "kind": roadstead_documents::document::LIST_KIND, "items": documents(objects) }),
             ),
         },
         Format::Table | Format::Wide => {
@@ -294,7 +251,7 @@ pub fn render(objects: &[Object], format: Format, headings_too: bool, colour: bo
             let mut text = String::new();
             for kind in Kind::ALL {
                 let mut table = Table::new(&headings(kind, wide)).without_headings(!headings_too);
-                objects.iter().filter(|object| object.kind() == kind).for_each(|object| table.row(object.cells(wide)));
+                objects.iter().filter(|object| object.kind() == kind).for_each(|object| table.row(cells(object, wide)));
                 if !table.is_empty() {
                     if !text.is_empty() {
                         text.push('\n');
@@ -308,5 +265,5 @@ pub fn render(objects: &[Object], format: Format, headings_too: bool, colour: bo
 }
 
 fn documents(objects: &[Object]) -> Vec<AnyDocument> {
-    objects.iter().map(|object| object.document(true)).collect()
+    objects.iter().map(|object| document(object, true)).collect()
 }

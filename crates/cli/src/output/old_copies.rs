@@ -1,10 +1,9 @@
 //! The volumes that moves have left behind, in documents and as text.
 
 use roadstead_api::v1;
+use roadstead_documents::quantity::Bytes;
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
-
-use crate::document::quantity::Bytes;
-use crate::document::tenant::timestamp_from_wire;
 
 /// An item of `status.oldCopies` of a tenant or a migration.
 #[derive(Debug, Serialize)]

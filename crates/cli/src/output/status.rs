@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use roadstead_api::v1;
 use roadstead_class::namespace_of;
 use roadstead_core::model::{Name, TenantId};
+use roadstead_documents::quantity::Span;
+use roadstead_documents::resources::{Capacity, Requests, Resources};
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
 use super::dash_or;
 use super::details::ClusterDetails;
 use super::table::MISPLACED;
-use crate::document::quantity::Span;
-use crate::document::resources::{Capacity, Requests, Resources};
-use crate::document::tenant::timestamp_from_wire;
 
 /// A revision as text: `incarnation.index`.
 #[must_use]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use roadstead_api::v1;
+use roadstead_documents::quantity::{Bytes, Cpu};
 
 use super::bars::{bar, percent};
 use super::{Table, status};
-use crate::document::quantity::{Bytes, Cpu};
 
 /// Width of a bar in characters.
 const BAR_WIDTH: usize = 20;

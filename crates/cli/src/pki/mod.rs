@@ -99,7 +99,7 @@ impl Subject {
     /// # Errors
     /// [`Error::BadName`], [`Error::OwnersWithoutClient`].
     pub fn check(&self) -> Result<(), Error> {
-        let bad = |what, text: &str, reason: String| Error::BadName { what, text: super::document::read::shortened(text), reason };
+        let bad = |what, text: &str, reason: String| Error::BadName { what, text: roadstead_documents::read::shortened(text), reason };
         // The name must be valid in a URI, in a file name, and as the name of a cluster, because an agent has its cluster's name.
         Name::new(&self.name).map_err(|error| bad("the name", &self.name, error.to_string()))?;
         for owner in &self.owners {

@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 use roadstead_api::v1;
 use roadstead_api::v1::observed_tenant::Observed;
 use roadstead_api::v1::watch_event::{Object, Type};
+use roadstead_client::follow::{Follow, WatchUpdate};
+use roadstead_client::{Client, send};
+use roadstead_documents::change::model_uid;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
 use tokio::task::JoinSet;
 
 use super::Trial;
-use crate::apply::model_uid;
-use crate::apply::put::send;
-use crate::client::follow::{Follow, WatchUpdate};
-use crate::client::{Client, Services};
-use crate::document::Spec;
-use crate::document::files::Loaded;
+use crate::connection::unattended;
 use crate::failure::Failure;
 use crate::pki::{Role, Subject};
 
@@ -85,7 +85,7 @@ impl ModelClusters {
         let mut started = 0;
         for cluster in client.clusters(true).await? {
             if self.known.insert(cluster.name.clone(), ()).is_none() {
-                let agent = Client::new(&trial.context(&Subject::new(Role::Agent, &cluster.name))?, super::CALL_TIMEOUT)?;
+                let agent = unattended(&trial.context(&Subject::new(Role::Agent, &cluster.name))?, super::CALL_TIMEOUT)?;
                 let model = ModelCluster::new(agent, &cluster, capacities.get(&cluster.name));
                 self.tasks.spawn(model.run());
                 started += 1;

@@ -56,9 +56,11 @@ pub fn write(folder: &Path) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use roadstead_documents::document::Kind;
+    use roadstead_documents::files::{Known, check_references};
+
     use super::*;
-    use crate::document::Kind;
-    use crate::document::files::{Known, check_references, load};
+    use crate::input::load;
 
     #[test]
     fn the_examples_are_valid_documents_with_twenty_clusters() {

@@ -10,17 +10,18 @@ use roadstead_agent::local::LocalInterpreter;
 use roadstead_agent::session::Session;
 use roadstead_api::v1;
 use roadstead_class::Site;
+use roadstead_client::Client;
+use roadstead_client::endpoints::endpoints;
+use roadstead_controllers::spill::round::list_orders;
+use roadstead_documents::change::model_uid;
 use roadstead_wire::inventory::capacity_unchecked;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::Trial;
 use super::agents::{Capacities, default_capacity};
-use crate::apply::model_uid;
-use crate::client::{Client, endpoints};
 use crate::failure::Failure;
 use crate::pki::{Role, Subject};
-use crate::spill::round::list_orders;
 
 /// The folder of all clusters, in the folder of a [`Trial`].
 const CLUSTERS_FOLDER: &str = "clusters";
@@ -106,7 +107,7 @@ impl LocalClusters {
         let local = LocalInterpreter::open(&folder, uid, capacity_unchecked(capacity))
             .map_err(|error| Failure::failed(format!("cannot open {} as a cluster: {error}", folder.display())))?;
         let context = trial.context(&Subject::new(Role::Agent, name))?;
-        let replicas = Arc::new(move || endpoints(&context).map_err(|failure| failure.to_string()));
+        let replicas = Arc::new(move || endpoints(&context).map_err(|error| Failure::from(error).to_string()));
         let site = Site { cluster: name.to_owned(), other_storage: Some("folder".to_owned()), ..Site::default() };
         let (settings, session) = (Settings { site, ..Settings::default() }, Session { uid: local.uid(), replicas });
         let (stop, cluster) = (CancellationToken::new(), name.to_owned());

@@ -16,23 +16,26 @@ pub mod examples;
 pub mod replicas;
 pub mod agents;
 pub mod local;
+pub mod cloud;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use roadstead_client::{Client, Context};
 use roadstead_consensus::member::MemberInfo;
 use roadstead_core::model::SUPPORTED_LEVEL;
+use roadstead_documents::document::{Kind, Spec};
+use roadstead_documents::files::Loaded;
 use roadstead_server::config::free_loopback_address;
 use roadstead_server::lifecycle;
 use roadstead_server::log::Backend;
 use roadstead_server::tls::{Tls, TlsFiles};
 
 use crate::apply::{ApplyOptions, apply_all};
-use crate::client::Client;
-use crate::client::config::{Config, Context};
-use crate::document::files::{Loaded, load};
-use crate::document::{Kind, Spec};
+use crate::config::Config;
+use crate::connection::unattended;
 use crate::failure::Failure;
+use crate::input::load;
 use crate::pki::store::Files;
 use crate::pki::{Role, Store, Subject};
 use crate::verbs::server::lifecycle_failure;
@@ -155,7 +158,7 @@ impl Trial {
     /// # Errors
     /// The errors of [`Self::context`].
     pub fn client(&mut self, role: Role, name: &str) -> Result<Client, Failure> {
-        Client::new(&self.context(&Subject::new(role, name))?, CALL_TIMEOUT)
+        Ok(unattended(&self.context(&Subject::new(role, name))?, CALL_TIMEOUT)?)
     }
 
     /// Adds a context for an admin to the folder's config file, and returns the file's path. Other contexts stay.
@@ -211,7 +214,7 @@ pub async fn until_voters(client: &Client, voters: usize) -> Result<(), Failure>
             return Ok(());
         }
         if begun.elapsed() > READY_TIMEOUT {
-            return Err(status.err().unwrap_or_else(|| Failure::failed("the replicas did not form a group in time")));
+            return Err(status.err().map_or_else(|| Failure::failed("the replicas did not form a group in time"), Failure::from));
         }
         tokio::time::sleep(POLL).await;
     }
@@ -236,7 +239,7 @@ pub async fn until_reported(client: &Client) -> Result<(), Failure> {
     let begun = std::time::Instant::now();
     loop {
         let clusters = client.clusters(false).await?;
-        let orders = crate::spill::round::list_orders(client).await?.orders;
+        let orders = roadstead_controllers::spill::round::list_orders(client).await?.orders;
         let mut own = clusters.iter().filter(|cluster| orders.iter().all(|order| order.name != cluster.name));
         let missing = own.find(|cluster| cluster.status.as_ref().is_none_or(|status| status.report_time.is_none()));
         match missing {

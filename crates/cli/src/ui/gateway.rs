@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use axum::http::uri::PathAndQuery;
 use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
+use roadstead_client::{Client, Services, request_id};
 use roadstead_wire::json::{DynamicCodec, from_json, method, to_json};
 use tonic::{Request, Response, Status};
 
-use crate::client::{Client, Services, request_id};
 use crate::failure::{Exit, Failure};
 
 /// The methods that the page calls, by service. A session cannot reach any other method, such as those for classes, tokens and members.

@@ -12,6 +12,7 @@ mod http;
 use std::net::Ipv4Addr;
 
 use clap::Args;
+use roadstead_client::Context;
 use roadstead_wire::identity::Caller;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -19,8 +20,7 @@ use x509_parser::pem::Pem;
 
 use self::gateway::Gateway;
 use self::http::Site;
-use crate::client::Connection;
-use crate::client::config::Context;
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::print_line;
 

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
+use roadstead_client::leader::LeaderLookup;
+use roadstead_client::{Client, Error, request_id, send};
+use roadstead_documents::document::Kind;
+use roadstead_documents::tenant::timestamp_from_wire;
 use tokio::io::AsyncReadExt;
 
 use super::kinds::one_of_kind;
 use super::moves::stops::until_none_is_stopped;
-use crate::apply::put::send;
-use crate::client::leader::{LeaderLookup, no_leader};
-use crate::client::{Client, Connection, Services, request_id};
-use crate::document::Kind;
-use crate::document::tenant::timestamp_from_wire;
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::{Format, Table, dash_or, json, out, print_note, status, yaml};
 use crate::whole_file::{USUAL_MODE, WholeFile};
@@ -209,7 +209,7 @@ impl StatusVerb {
             }
             LeaderLookup::NotFound(status, why) => {
                 self.show(&status)?;
-                Err(no_leader(&format!("{why}; the status above is from member {}", status.member_id)))
+                Err(Error::NoLeader(format!("{why}; the status above is from member {}", status.member_id)).into())
             }
         }
     }
@@ -227,7 +227,7 @@ impl StatusVerb {
         }
         match (silent.is_empty(), led) {
             (true, true) => Ok(()),
-            (true, false) => Err(no_leader("no replica knows a leader")),
+            (true, false) => Err(Error::NoLeader("no replica knows a leader".to_owned()).into()),
             (false, _) => Err(Failure::new(Exit::Unavailable, silent.join("\n"))),
         }
     }
@@ -366,7 +366,7 @@ impl Backup {
         let mut stream = send!(client, "backup", admin, backup, v1::BackupRequest {})?;
         let mut file = WholeFile::begin(&self.output, USUAL_MODE).map_err(failed)?;
         let (mut bytes, mut revision) = (0usize, None);
-        while let Some(message) = stream.message().await.map_err(|error| client.failure("backup", &error))? {
+        while let Some(message) = stream.message().await.map_err(|error| client.error("backup", error))? {
             revision = revision.or(message.revision);
             bytes += message.chunk.len();
             file.append(&message.chunk).map_err(failed)?;
@@ -398,7 +398,7 @@ impl Restore {
             }
         });
         let stream = tokio_stream::wrappers::ReceiverStream::new(receiver);
-        let answer = leader.admin().restore(stream).await.map_err(|error| client.failure("restore", &error))?.into_inner();
+        let answer = leader.admin().restore(stream).await.map_err(|error| client.error("restore", error))?.into_inner();
         reader
             .await
             .map_err(|error| Failure::failed(error.to_string()))?

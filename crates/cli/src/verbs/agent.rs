@@ -15,7 +15,14 @@ use roadstead_agent::lease::Election;
 use roadstead_agent::probe::Probe;
 use roadstead_agent::session::Session;
 use roadstead_class::Site;
+use roadstead_client::Context;
+use roadstead_client::endpoints::{address, endpoints, endpoints_by};
+use roadstead_controllers::join::behaviour::BehaviourSettings;
+use roadstead_controllers::join::capacity::CapacitySettings;
+use roadstead_controllers::join::moves::CopySettings;
+use roadstead_controllers::join::site::SiteSettings;
 use roadstead_core::model::{ClusterDetails, ClusterEntry, NetworkPolicies};
+use roadstead_documents::tenant::checked_name;
 use roadstead_wire::identity::{Caller, Role};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,11 +30,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::agent_files::{self, EnrolmentFiles};
-use crate::client::config::Context;
-use crate::client::{Connection, address, endpoints, endpoints_by};
-use crate::document::tenant::checked_name;
+use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::join::{BehaviourSettings, CapacitySettings, CopySettings, SiteSettings};
 
 /// Name of the Lease that the active replica of the agent holds.
 const LEASE: &str = "roadstead-agent";
@@ -303,7 +307,7 @@ fn dial(servers: &[String]) -> Dial {
     Arc::new(move |credentials| {
         let Credentials { certificate, key, authorities } = credentials;
         let own = (!certificate.is_empty()).then_some((certificate.as_str(), key.as_str()));
-        endpoints_by(&servers, authorities, own).map_err(|failure| failure.to_string())
+        endpoints_by(&servers, authorities, own).map_err(|error| Failure::from(error).to_string())
     })
 }
 
@@ -323,7 +327,7 @@ fn own_cluster(certificate: &Path) -> Result<String, Failure> {
 }
 
 fn replicas(context: Context) -> roadstead_agent::session::Replicas {
-    Arc::new(move || endpoints(&context).map_err(|failure| failure.to_string()))
+    Arc::new(move || endpoints(&context).map_err(|error| Failure::from(error).to_string()))
 }
 
 /// The UID of the cluster's kube-system namespace. Retries until the API server answers.

@@ -7,19 +7,24 @@ use std::time::Instant;
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::change::{Change, Difference};
+use roadstead_documents::class::ClassSpec;
+use roadstead_documents::document::{Kind, Spec};
+use roadstead_documents::files::{BadInput, Known, Loaded, check_references};
+use roadstead_documents::object::Object;
+use roadstead_documents::tenant::ClassRef;
+use roadstead_documents::tree;
 
-use crate::apply::put::{place_of, send};
+use crate::apply::compare::compare;
+use crate::apply::put::place_of;
 use crate::apply::volumes::ClassVolumes;
-use crate::apply::{ApplyOptions, CONCURRENCY, Change, Difference, apply_all, outdated};
-use crate::client::{Client, Connection, Services, request_id};
-use crate::document::class::ClassSpec;
-use crate::document::files::{BadInput, Known, Loaded, check_references, load};
-use crate::document::tenant::ClassRef;
-use crate::document::{Kind, Spec, tree};
+use crate::apply::{ApplyOptions, CONCURRENCY, apply_all, outdated};
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure, LISTS_CLASSES, joined};
-use crate::output::objects::Object;
-use crate::output::print_note;
-use crate::output::{colour, diff, out, yaml};
+use crate::input::{self, load};
+use crate::lookup;
+use crate::output::{colour, diff, objects, out, print_note, yaml};
 
 /// Flag for the documents of a command.
 #[derive(Debug, Args)]
@@ -46,7 +51,7 @@ impl Input {
         let loaded = self.load()?;
         let client = connection.connect()?;
         let tenants_only = loaded.iter().all(|item| item.document.spec.kind() == Kind::Tenant);
-        let known = if tenants_only { client.known_if_allowed().await? } else { Some(client.known().await?) };
+        let known = if tenants_only { lookup::known_if_allowed(&client).await? } else { Some(lookup::known(&client).await?) };
         if let Some(known) = known {
             check_references(&loaded, &known).map_err(|bad| unknown(bad, &loaded, &known))?;
             crate::apply::hostnames::check(&client, &loaded, &known).await?;
@@ -71,7 +76,7 @@ fn warn_of_doubtful_pool(item: &Loaded) {
     };
     let blank = ["spendingLimit.hour", "spendingLimit.month"].into_iter().filter(is_blank);
     let blank = blank.map(|field| (field, "is blank, so the pool spends without this limit"));
-    for (field, doubt) in blank.chain(pool.cloud.iter().flat_map(|cloud| cloud.doubts())) {
+    for (field, doubt) in blank.chain(pool.cloud.iter().flat_map(|cloud| cloud.doubts(input::allows_moves))) {
         print_note!("warning: {}", item.problem(&format!("spec.cloud.{field}"), doubt));
     }
 }
@@ -124,7 +129,7 @@ async fn check_versions(client: &Client, loaded: &[Loaded], known: &Known) -> Re
             let warnings = accepted.map(|class| roadstead_class::warnings(&class)).unwrap_or_default();
             warnings.into_iter().for_each(|warning| print_note!("warning: {}", item.problem(&warning.field, warning.problem)));
         } else if !item.refusals.is_empty() {
-            let stored = ClassSpec::from(&client.class(&class, false).await?);
+            let stored = ClassSpec::from(&client.class(&class.name, &class.version, false).await?);
             if stored == ClassSpec::from(&spec.to_wire(&class.name)) {
                 let note = format!("{class} exists already and stays valid; as a new version, it would be refused");
                 item.refusals.iter().for_each(|problem| print_note!("warning: {problem} ({note})"));
@@ -157,7 +162,7 @@ async fn check_changes(client: &Client, loaded: &[Loaded], known: &Known) -> Res
         let created = |class: &&v1::Class| class.revision.as_ref().map(|revision| (revision.incarnation, revision.index));
         let Some(latest) = classes.iter().filter(|class| class.name == *name).max_by_key(created) else { continue };
         let before = ClassRef { name: name.clone(), version: latest.version.clone() };
-        let latest = client.class(&before, false).await?;
+        let latest = client.class(&before.name, &before.version, false).await?;
         // This version of `roadstead` may be unable to parse a class that another version has stored. The service checks the change anyway.
         if let (Ok(Some(old)), Ok(Some(new))) = (ClassSpec::from(&latest).parsed(name), spec.parsed(name)) {
             let found = roadstead_class::check_change(&old, &new).into_iter();
@@ -379,7 +384,7 @@ type Compared = (Change, Option<Failure>);
 /// Compares all documents concurrently. This ends before anything is printed, because calls would time out while a pager blocks the output.
 async fn compare_all(client: &Client, loaded: &[Loaded]) -> Result<Vec<Result<Compared, Failure>>, Failure> {
     let compared = loaded.iter().map(|item| async move {
-        let change = match Change::compute(client, &item.document).await {
+        let change = match compare(client, &item.document).await {
             Ok(change) => change,
             Err(failure) if failure.exit == Exit::Failed => return Ok(Err(failure)),
             Err(failure) => return Err(failure),
@@ -426,7 +431,7 @@ async fn print_object_changes(client: &Client, request: v1::DiffTenantRequest) -
 
 /// An object as YAML, without the fields that the server sets.
 fn spec_text(object: &Object) -> Result<String, Failure> {
-    let text = yaml(&[object.document(false)])?;
+    let text = yaml(&[objects::document(object, false)])?;
     Ok(text.lines().filter(|line| !line.starts_with("  revision:") && !line.starts_with("  uid:") && !line.starts_with("  created:")).fold(
         String::new(),
         |mut text, line| {
@@ -476,7 +481,7 @@ impl Adopt {
                 shard: self.shard,
             };
             let what = format!("adopt tenant/{}", item.document.name);
-            let answer = send!(client, &what, placement, adopt_tenant, request);
+            let answer = send!(client, &what, placement, adopt_tenant, request).map_err(Failure::from);
             let answer = answer.map_err(|failure| failure.at(&place));
             let answer = answer.map_err(|failure| if adopted > 0 { failure.after_changes() } else { failure })?;
             let tenant = answer.tenant.unwrap_or_default();

@@ -5,16 +5,17 @@ use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::document::Kind;
+use roadstead_documents::quantity::{Span, duration_from_wire};
+use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 use serde::Serialize;
 
 use super::kinds::{Word, connect_for_tenants, named, of_kind, one_of_kind};
 use super::plans::uncordon_warning;
-use crate::apply::put::{place_of, send};
-use crate::client::{Client, Connection, Services, request_id};
-use crate::document::quantity::Span;
-use crate::document::tenant::{ClassRef, timestamp_from_wire};
-use crate::document::{Kind, duration_from_wire};
+use crate::apply::put::place_of;
+use crate::connection::Connection;
 use crate::failure::{BatchResult, Exit, Failure, LISTS_CLASSES};
 use crate::output::{indented, json, out, print_note, status};
 
@@ -90,7 +91,7 @@ impl Delete {
         if self.wait && !self.dry_run {
             super::wait::until_released(&client, &released, self.connection.timeout.saturating_sub(begun.elapsed())).await?;
             for name in &released {
-                match client.tenant(name, false).await {
+                match client.tenant(name, false).await.map_err(Failure::from) {
                     Ok(tenant) => {
                         if let Some(until) = tenant.status.and_then(|status| status.retained_until) {
                             let until = timestamp_from_wire(&until);
@@ -179,7 +180,7 @@ impl Undelete {
                 continue;
             }
             let request = v1::UndeleteTenantRequest { request_id: request_id(), name: name.clone() };
-            let answer = send!(client, &format!("undelete tenant/{name}"), placement, undelete_tenant, request);
+            let answer = send!(client, &format!("undelete tenant/{name}"), placement, undelete_tenant, request).map_err(Failure::from);
             all.add(answer.map(|answer| {
                 let place = answer.tenant.and_then(|tenant| tenant.status).map(|status| place_of(&status)).unwrap_or_default();
                 out(&format!("tenant/{name} restored {place}\n"));
@@ -237,7 +238,7 @@ impl Cordon {
                 let plans = client.plans(false).await.unwrap_or_default();
                 plans.iter().filter_map(|plan| uncordon_warning(plan, &name)).for_each(|warning| print_note!("warning: {warning}"));
             }
-            all.add(answer.map(|detail| out(&format!("cluster/{name} {verb}ed{detail}\n"))))?;
+            all.add(answer.map(|detail| out(&format!("cluster/{name} {verb}ed{detail}\n"))).map_err(Failure::from))?;
         }
         all.finish()
     }
@@ -420,7 +421,7 @@ fn unprotects(name: &str) -> String {
 /// The retention time of a tenant's class. Fails if the certificate may not read classes.
 async fn retention(client: &Client, tenant: &v1::Tenant) -> Result<Option<Span>, Failure> {
     let Some(spec) = &tenant.spec else { return Ok(None) };
-    let class = client.class(&ClassRef { name: spec.class.clone(), version: spec.version.clone() }, false).await?;
+    let class = client.class(&spec.class, &spec.version, false).await?;
     Ok(class.retain.as_ref().map(duration_from_wire))
 }
 

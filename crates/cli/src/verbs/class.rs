@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Source, Topic, import};
 use roadstead_core::model::Name;
+use roadstead_documents::files::MAX_PROBLEMS;
 
-use crate::document::files::{MAX_PROBLEMS, load_text};
 use crate::failure::Failure;
+use crate::input::load_text;
 use crate::output::print_note;
 
 /// Subcommands of `roadstead class`.

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use roadstead_client::Context;
 
-use crate::client::config::{self, Config, Context};
+use crate::config::{self, Config};
 use crate::failure::{Exit, Failure};
-use crate::output::print_line;
-use crate::output::{Table, out, yaml};
+use crate::output::{Table, out, print_line, yaml};
 
 /// Contexts: addresses and certificate of a placement service.
 #[derive(Debug, Subcommand)]
@@ -112,7 +112,7 @@ impl SetContext {
     fn apply(self, config: &mut Config) -> Result<(), Failure> {
         let mut context = config.contexts.get(&self.name).cloned().unwrap_or_default();
         if !self.servers.is_empty() {
-            let addresses = self.servers.iter().map(|server| crate::client::address(server).map(str::to_owned));
+            let addresses = self.servers.iter().map(|server| roadstead_client::endpoints::address(server).map(str::to_owned));
             context.servers = addresses.collect::<Result<_, _>>()?;
         }
         for (slot, file) in [(&mut context.ca, self.ca), (&mut context.cert, self.cert), (&mut context.key, self.key)] {

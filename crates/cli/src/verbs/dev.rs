@@ -6,14 +6,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
+use roadstead_documents::document::Kind;
 
-use crate::document::Kind;
 use crate::failure::Failure;
+use crate::output::journal::{Journal, Line};
 use crate::output::out;
 use crate::pki::Role;
-use crate::spill::journal::{Journal, Line};
-use crate::spill::model::LocalCloud;
 use crate::trial::agents::capacities;
+use crate::trial::cloud::LocalCloud;
 use crate::trial::local::LocalClusters;
 use crate::trial::{Trial, count, declare, replicas, until_reported, until_voters};
 

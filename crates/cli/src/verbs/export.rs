@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
+use roadstead_client::Client;
+use roadstead_client::follow::{Follow, WatchUpdate};
+use roadstead_controllers::export::plan::{Step, plan};
+use roadstead_controllers::export::profile::{ClusterProfile, ProfileOwner};
+use roadstead_controllers::export::write::{carry_out, line, profiles};
 use serde_json::json;
 
-use crate::client::follow::{Follow, WatchUpdate};
-use crate::client::{Client, Connection, parse_span};
-use crate::export::write::{carry_out, line, profiles};
-use crate::export::{ClusterProfile, ProfileOwner, Step, plan};
+use crate::connection::{Connection, Management, parse_span};
 use crate::failure::{BatchResult, Exit, Failure};
-use crate::kube_api::Management;
-use crate::output::print_note;
-use crate::output::{ManifestFormat, json as json_text, out, yaml};
+use crate::output::{ManifestFormat, json as json_text, out, print_note, yaml};
 
 /// Changes within this time are written together.
 const BATCH_WINDOW: Duration = Duration::from_secs(1);
@@ -110,7 +110,7 @@ impl ClusterProfiles {
                 out(&format!("{}\n", line(step, dry_run_result(step))));
                 continue;
             }
-            let done = carry_out(cluster, &self.namespace, step).await;
+            let done = carry_out(cluster, &self.namespace, step).await.map_err(Failure::from);
             several.add(done.map(|word| out(&format!("{}\n", line(step, word)))))?;
         }
         several.finish()?;
@@ -156,7 +156,7 @@ impl ClusterProfiles {
         };
         report_once(String::new(), format!("checking {} clusters and profiles", steps.len()));
         for step in &steps {
-            match (carry_out(cluster, &self.namespace, step).await, step) {
+            match (carry_out(cluster, &self.namespace, step).await.map_err(Failure::from), step) {
                 (Err(failure), _) => report_once(name(step), failure.to_string()),
                 (Ok(word), Step::Foreign { .. }) => report_once(name(step), line(step, word)),
                 (Ok(_), Step::Keep(_)) => {}

@@ -2,18 +2,19 @@
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, Services};
+use roadstead_controllers::export::candidates::candidates;
+use roadstead_documents::document::Kind;
+use roadstead_documents::object::Object;
 
 use super::kinds::{ReadableWord, Target, named, targets};
 use super::{capacity, moves, plans, routes};
-use crate::client::{Client, Connection, Services};
-use crate::document::Kind;
-use crate::document::tenant::ClassRef;
-use crate::export::candidates::{HEADINGS, MORE_HEADINGS, candidates};
+use crate::connection::{Connection, Management};
 use crate::failure::{Exit, Failure, LISTS_CLASSES, joined};
-use crate::kube_api::Management;
-use crate::output::objects::{Object, render};
-use crate::output::print_note;
-use crate::output::{Format, Table, colour, dash_or, json, next_steps, out, status, yaml};
+use crate::lookup;
+use crate::output::candidates::{HEADINGS, MORE_HEADINGS};
+use crate::output::objects::{self, render};
+use crate::output::{Format, Table, colour, dash_or, json, next_steps, out, print_note, status, yaml};
 
 /// Words that `get` accepts instead of a kind. They list clusters of other managers.
 const CANDIDATES: [&str; 2] = ["candidate", "candidates"];
@@ -158,7 +159,7 @@ impl Get {
             return Err(Failure::usage(format!("{} does not apply to candidates: they have no filters", given.0)));
         }
         let client = self.connection.connect()?;
-        let profiles = crate::export::write::profiles(&self.management.connect().await?, None).await?;
+        let profiles = roadstead_controllers::export::write::profiles(&self.management.connect().await?, None).await?;
         let found = candidates(&profiles, &client.clusters(self.stale).await?);
         if found.is_empty() && matches!(self.output, Format::Table | Format::Wide) {
             print_note!("none");
@@ -172,7 +173,7 @@ impl Get {
                 let wide = self.output == Format::Wide;
                 let headings: Vec<_> = HEADINGS.into_iter().chain(MORE_HEADINGS.into_iter().filter(|_| wide)).collect();
                 let mut table = Table::new(&headings).without_headings(self.no_headers);
-                found.iter().for_each(|candidate| table.row(candidate.cells(wide)));
+                found.iter().for_each(|candidate| table.row(crate::output::candidates::cells(candidate, wide)));
                 table.render(colour())
             }
         });
@@ -233,7 +234,7 @@ impl Get {
                     Ok(found)
                 }
             }
-            (Some(name), kind) => Ok(vec![client.object(kind, name, self.stale).await?]),
+            (Some(name), kind) => Ok(vec![lookup::object(&client, kind, name, self.stale).await?]),
             (None, _) => self.all(client, target).await,
         }
     }
@@ -268,7 +269,7 @@ impl Get {
                 continue;
             }
             let whole = match self.output {
-                Format::Yaml | Format::Json => client.class(&ClassRef { name: class.name, version: class.version }, self.stale).await?,
+                Format::Yaml | Format::Json => client.class(&class.name, &class.version, self.stale).await?,
                 Format::Table | Format::Wide | Format::Name => class,
             };
             found.push(Object::Class(Box::new(whole)));
@@ -332,8 +333,8 @@ impl Describe {
         let named = named(&self.what)?;
         let client = self.connection.connect()?;
         for (kind, name) in named {
-            let object = client.object(kind, &name, false).await?;
-            out(&yaml(&[object.document(true)])?);
+            let object = lookup::object(&client, kind, &name, false).await?;
+            out(&yaml(&[objects::document(&object, true)])?);
             out(&next_steps::after(&object));
             let (what, more) = match &object {
                 Object::Tenant(tenant) => ("history", events_of(&client, &tenant.name).await),
@@ -367,7 +368,7 @@ pub async fn events_of(client: &Client, name: &str) -> Result<String, Failure> {
         .await?;
     let mut table = crate::output::Table::new(&["TIME", "EVENT", "BY", "REVISION", "MESSAGE"]);
     for event in answer.events {
-        let time = event.time.as_ref().map(crate::document::tenant::timestamp_from_wire).unwrap_or_default();
+        let time = event.time.as_ref().map(roadstead_documents::tenant::timestamp_from_wire).unwrap_or_default();
         let revision = status::revision(event.revision.as_ref());
         table.row(vec![time, event.kind, dash_or(&event.principal).to_owned(), revision, dash_or(&event.message).to_owned()]);
     }

@@ -5,13 +5,15 @@ use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::object::Object;
 
 use super::kinds::connect_for_tenants;
-use crate::apply::put::send;
-use crate::apply::{MAX_ATTEMPTS, check_not_deleted};
-use crate::client::{Client, Connection, Services, request_id};
+use crate::apply::MAX_ATTEMPTS;
+use crate::apply::compare::check_not_deleted;
+use crate::connection::Connection;
 use crate::failure::{BatchResult, Exit, Failure};
-use crate::output::objects::{Object, render};
+use crate::output::objects::render;
 use crate::output::{Format, out, print_note, status};
 
 /// Arguments of `roadstead hibernate`.
@@ -177,7 +179,7 @@ impl DesiredChange {
                 i_know,
                 ..v1::UpdateTenantRequest::default()
             };
-            match send!(client, &format!("change tenant/{name}"), placement, update_tenant, request) {
+            match send!(client, &format!("change tenant/{name}"), placement, update_tenant, request).map_err(Failure::from) {
                 Err(failure) if failure.exit == Exit::Conflict && attempts < MAX_ATTEMPTS => attempts += 1,
                 answer => return Ok((answer?.tenant.unwrap_or_default(), true)),
             }

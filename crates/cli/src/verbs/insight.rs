@@ -2,12 +2,12 @@
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::send;
+use roadstead_documents::document::{Kind, Spec};
 
 use super::apply::Input;
 use super::kinds::one_of_kind;
-use crate::apply::put::send;
-use crate::client::{Connection, Services};
-use crate::document::{Kind, Spec};
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::explanation::{explained, explanation};
 use crate::output::{colour, out, status, usage};

@@ -7,24 +7,28 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use roadstead_client::Context;
+use roadstead_controllers::join::behaviour::BehaviourSettings;
+use roadstead_controllers::join::capacity::CapacitySettings;
+use roadstead_controllers::join::cluster::{KubeCluster, WriteResult};
+use roadstead_controllers::join::detect::detect;
+use roadstead_controllers::join::issuers::{Issuers, issuers};
+use roadstead_controllers::join::moves::CopySettings;
+use roadstead_controllers::join::names::{AGENT, IMAGE, TOKEN_SECRET};
+use roadstead_controllers::join::needs::{ClassNeeds, KnownClasses};
+use roadstead_controllers::join::rule::Rule;
+use roadstead_controllers::join::settings::AgentSettings;
+use roadstead_controllers::join::site::SiteSettings;
+use roadstead_controllers::join::spec::{AgentSpec, Certificate, Token};
+use roadstead_controllers::join::{rejoin, rights, token};
+use roadstead_documents::document::Spec;
+use roadstead_documents::tenant::checked_name;
 use serde_json::{Value, json};
 
-use crate::client::config::Context;
-use crate::client::{Connection, parse_span};
-use crate::document::Spec;
-use crate::document::files::load;
-use crate::document::tenant::checked_name;
+use crate::connection::{Connection, parse_span};
 use crate::failure::{Exit, Failure};
-use crate::join::cluster::{KubeCluster, WriteResult};
-use crate::join::issuers::{Issuers, issuers};
-use crate::join::needs::{ClassNeeds, KnownClasses};
-use crate::join::rejoin;
-use crate::join::{
-    AGENT, AgentSettings, AgentSpec, BehaviourSettings, CapacitySettings, Certificate, CopySettings, IMAGE, SiteSettings, TOKEN_SECRET,
-    Token, detect, rights, token,
-};
-use crate::output::print_note;
-use crate::output::{ManifestFormat, json, out, yaml};
+use crate::input::load;
+use crate::output::{ManifestFormat, json, out, print_note, yaml};
 use crate::pki::authority::CERTIFICATE_DAYS;
 use crate::pki::{Role, Store, Subject};
 
@@ -178,18 +182,20 @@ impl Join {
         let mut needed = self.class_needs(settings.privileged).await?;
         print_notes(needed.notes.drain(..));
         if self.asks_service(&settings) {
-            let declared = self.connection.connect()?.cluster(&cluster, false).await.map_err(|failure| undeclared(failure, &cluster))?;
-            rejoin::take_region(&mut settings, &mut kept, declared.spec.unwrap_or_default().region);
+            let declared = self.connection.connect()?.cluster(&cluster, false).await.map_err(|error| undeclared(error.into(), &cluster))?;
+            print_notes(rejoin::take_region(&mut settings, &mut kept, declared.spec.unwrap_or_default().region));
         }
         if settings.servers.is_empty() {
             settings.servers = self.connection.resolve_servers()?;
         }
-        rejoin::print_kept(&kept);
+        print_notes(rejoin::kept_settings(&kept));
         print_notes(rejoin::moved(&servers, &settings.servers));
-        rejoin::warn_of_loopback(&settings.servers);
+        if let Some(warning) = rejoin::loopback_warning(&settings.servers) {
+            print_note!("warning: {warning}");
+        }
         print_notes(needed.storage_kinds.without_class(&settings.site));
         if let Some(kube) = &kube {
-            rejoin::print_missing_objects(kube, &settings).await;
+            print_notes(rejoin::missing_objects(kube, &settings).await);
             print_notes(detect(kube, &mut settings, &mut needed).await?);
         }
         let certificate = self.certificate(&cluster, kube.as_ref(), &settings).await?;
@@ -303,7 +309,7 @@ impl Join {
     }
 
     /// Rights in the existing role that the agent keeps, although the named classes do not need them.
-    async fn kept_rights(&self, kube: &KubeCluster, agent: &AgentSpec, known: KnownClasses) -> Result<Vec<rights::Rule>, Failure> {
+    async fn kept_rights(&self, kube: &KubeCluster, agent: &AgentSpec, known: KnownClasses) -> Result<Vec<Rule>, Failure> {
         let role = kube.read("rbac.authorization.k8s.io/v1", "ClusterRole", AGENT).await?;
         let beyond = role.as_ref().map(|role| rights::unneeded_rules(agent, role)).unwrap_or_default();
         let (kept, notes) = rejoin::keep_rights(beyond, known, self.anew);
@@ -384,7 +390,7 @@ impl Join {
         let token = token::random();
         let request = token::request(cluster, &token, uid, self.ttl)?;
         let made = self.connection.connect()?.put_token(&request).await;
-        let until = made.map_err(|failure| undeclared(failure, cluster))?;
+        let until = made.map_err(|error| undeclared(error.into(), cluster))?;
         let until = jiff::Timestamp::from_second(until.seconds).unwrap_or_default();
         print_note!("note: the token can be used once, until {until}; a newer token for {cluster} replaces it");
         Ok(token)
@@ -392,7 +398,7 @@ impl Join {
 
     async fn write_token_file(&self, cluster: &str, file: &Path) -> Result<(), Failure> {
         self.check_issuers().await?;
-        let declared = self.connection.connect()?.cluster(cluster, false).await.map_err(|failure| undeclared(failure, cluster))?;
+        let declared = self.connection.connect()?.cluster(cluster, false).await.map_err(|error| undeclared(error.into(), cluster))?;
         let token = self.new_token(cluster, self.uid.as_deref().unwrap_or_default()).await?;
         let failed = |error: std::io::Error| Failure::failed(format!("cannot write {}: {error}", file.display()));
         let mut options = std::fs::OpenOptions::new();

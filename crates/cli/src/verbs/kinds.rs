@@ -5,9 +5,10 @@ use std::ffi::OsStr;
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::{Arg, Command};
 use roadstead_class::closest_name;
+use roadstead_client::Client;
+use roadstead_documents::document::Kind;
 
-use crate::client::{Client, Connection};
-use crate::document::Kind;
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_note;
 
@@ -105,7 +106,7 @@ pub fn named(words: &[String]) -> Result<Vec<(Kind, String)>, Failure> {
         .into_iter()
         .map(|target| match (target.kind, target.name) {
             (kind, Some(name)) => Ok((kind, name)),
-            (Kind::Policy, None) => Ok((Kind::Policy, crate::document::POLICY_NAME.to_owned())),
+            (Kind::Policy, None) => Ok((Kind::Policy, roadstead_documents::document::POLICY_NAME.to_owned())),
             (kind, None) => Err(Failure::usage(format!("name the {}, as in `{}/NAME`", kind.lower(), kind.lower()))),
         })
         .collect()

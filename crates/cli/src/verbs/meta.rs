@@ -3,9 +3,10 @@
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
+use roadstead_documents::document::Kind;
+use roadstead_documents::schema;
 
 use super::kinds::{Word, kind};
-use crate::document::{Kind, schema};
 use crate::failure::Failure;
 use crate::output::{json, out};
 

@@ -4,20 +4,21 @@ use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::constraint::Constraints;
+use roadstead_documents::document::Kind;
+use roadstead_documents::quantity::Label;
+use roadstead_documents::tenant::{ClassRef, checked_name};
 use serde_json::{Map, Value};
 
 use super::apply::versions_of;
 use super::kinds::one_of_kind;
-use crate::apply::check_not_deleted;
-use crate::apply::put::{place_of, send};
-use crate::client::{Client, Connection, Services, request_id};
-use crate::document::Kind;
-use crate::document::constraint::Constraints;
-use crate::document::quantity::Label;
-use crate::document::tenant::{ClassRef, checked_name};
+use crate::apply::compare::check_not_deleted;
+use crate::apply::put::place_of;
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
-use crate::output::print_note;
-use crate::output::{indented, out};
+use crate::lookup;
+use crate::output::{indented, out, print_note};
 
 /// Arguments of `roadstead place`.
 #[derive(Debug, Args)]
@@ -91,7 +92,7 @@ impl Place {
             wait: Some(!self.no_queue),
             dry_run: self.dry_run,
         };
-        let answer = match send!(client, &format!("place tenant/{name}"), placement, place_tenant, request) {
+        let answer = match send!(client, &format!("place tenant/{name}"), placement, place_tenant, request).map_err(Failure::from) {
             Ok(answer) => answer,
             Err(failure) => return Err(self.explained(&client, &name, failure).await),
         };
@@ -117,7 +118,7 @@ impl Place {
         if self.cluster.is_none() && self.pool.is_none() {
             return Ok(());
         }
-        let Some(known) = client.known_if_allowed().await? else { return Ok(()) };
+        let Some(known) = lookup::known_if_allowed(&client).await? else { return Ok(()) };
         for (kind, given, there) in [(Kind::Cluster, &self.cluster, &known.clusters), (Kind::Pool, &self.pool, &known.pools)] {
             let Some(name) = given.as_ref().filter(|name| !there.contains(*name)) else { continue };
             let message = format!("--{0}: {0} `{name}` does not exist", kind.lower());

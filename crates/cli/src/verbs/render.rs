@@ -8,17 +8,17 @@ use roadstead_api::v1;
 use roadstead_class::{Class, RenderError, Rendered, Site, TrafficEntry, render};
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::model::{Bytes, Name, Owner, Revision, Role, ShardId, TenantId, VolumeSpec};
+use roadstead_documents::class::ClassSpec;
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::{BadInput, Loaded};
+use roadstead_documents::tenant::{ClassRef, TenantSpec};
 use serde_json::{Value, json};
 
 use super::apply::Input;
-use crate::client::Connection;
-use crate::document::Spec;
-use crate::document::class::ClassSpec;
-use crate::document::files::{BadInput, Loaded, load};
-use crate::document::tenant::{ClassRef, TenantSpec};
+use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::print_note;
-use crate::output::{ManifestFormat, json, out, yaml};
+use crate::input::load;
+use crate::output::{ManifestFormat, json, out, print_note, yaml};
 
 /// Maximum number of classes in a message.
 const MAX_NAMED: usize = 5;
@@ -139,7 +139,7 @@ impl Render {
     }
 
     async fn read_from_service(&self, class: &ClassRef) -> Result<v1::Class, Failure> {
-        self.connection.connect()?.class(class, false).await
+        Ok(self.connection.connect()?.class(&class.name, &class.version, false).await?)
     }
 
     /// The failure if neither the files nor the service have a class. The message lists the classes in the files.

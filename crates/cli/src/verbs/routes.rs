@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use roadstead_api::v1;
+use roadstead_client::Client;
 use serde::Serialize;
 
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Format, Table, colour, dash_or, json, out, status, yaml};
 

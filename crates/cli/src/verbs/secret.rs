@@ -7,12 +7,12 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::secret::{State, Use};
+use roadstead_client::calls::consistency;
+use roadstead_client::{request_id, send};
 use roadstead_core::model::secret::{MAX_SECRET_BYTES, SecretValues};
 use serde::Serialize;
 
-use crate::apply::put::send;
-use crate::client::calls::consistency;
-use crate::client::{Connection, Services, request_id};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Table, dash_or, json, out, print_note};
 

@@ -131,7 +131,7 @@ pub struct IssuerFlags {
     #[arg(long, value_name = "FILE", requires = "issuer_cert")]
     issuer_key: Option<PathBuf>,
     /// Validity of agents' certificates; 30d if omitted. Agents renew them after two thirds of this time.
-    #[arg(long, value_name = "TIME", requires = "issuer_cert", value_parser = crate::client::parse_span)]
+    #[arg(long, value_name = "TIME", requires = "issuer_cert", value_parser = crate::connection::parse_span)]
     agent_certificates: Option<Duration>,
 }
 

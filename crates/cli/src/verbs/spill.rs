@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::Client;
+use roadstead_controllers::spill::cloud::{ActionError, Job};
+use roadstead_controllers::spill::cluster_api::{ClusterApi, Settings, manifest, template_of};
+use roadstead_controllers::spill::round::{Survey, list_orders, round};
 use serde_json::json;
 
-use crate::client::{Client, Connection, parse_span};
+use crate::connection::{Connection, Management, parse_span, unattended};
 use crate::failure::{BatchResult, Failure};
-use crate::kube_api::Management;
+use crate::output::journal::{Journal, Line, activity, state};
 use crate::output::{ManifestFormat, json as json_text, out, print_line, print_note, yaml};
-use crate::spill::cluster_api::{ClusterApi, Settings, manifest, template_of};
-use crate::spill::journal::{Journal, Line, activity, state};
-use crate::spill::round::{Survey, list_orders, round};
-use crate::spill::{ActionError, Job};
 
 /// The shortest pause between two rounds, so that `--every 0s` does not flood the API servers.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -64,12 +64,14 @@ impl Spill {
         if let Some(format) = self.output {
             return print_clusters(&service, &self.namespace, format).await;
         }
+        let timeout = self.connection.timeout;
         let cloud = ClusterApi::new(Settings {
             management: self.management.connect().await?,
             namespace: self.namespace.clone(),
             credential_programs: self.credential_programs.clone(),
             context: self.connection.resolve()?,
-            timeout: self.connection.timeout,
+            connect: Box::new(move |context| unattended(context, timeout)),
+            notify: |note| print_note!("{note}"),
         });
         if self.dry_run {
             return dry_run(&service, &cloud).await;
@@ -86,7 +88,7 @@ impl Spill {
     async fn keep(&self, mut service: Client, cloud: &ClusterApi) -> Result<(), Failure> {
         let mut journal = Journal::default();
         loop {
-            let result = round(&service, cloud).await;
+            let result = round(&service, cloud).await.map_err(Failure::from);
             for line in journal.news(&result) {
                 match line {
                     Line::Done(text) => print_line!("{text}"),
@@ -126,7 +128,7 @@ async fn dry_run(service: &Client, cloud: &ClusterApi) -> Result<(), Failure> {
     for (order, template) in &samples(service).await? {
         let checked = cloud.create(Job { order, template, fleet: &fleet }, order.nodes, true).await.map_err(|error| match error {
             ActionError::Refused(why) => Failure::failed(why),
-            ActionError::Failed(failure) => failure,
+            ActionError::Failed(error) => error.into(),
         });
         let pool = format!("pool/{}", order.pool);
         several.add(checked.map(|()| print_line!("{pool}: the management cluster accepts its clusters")).map_err(|why| why.at(&pool)))?;

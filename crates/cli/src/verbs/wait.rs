@@ -6,14 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
 use roadstead_api::v1;
+use roadstead_client::{Client, send};
+use roadstead_controllers::join::needs::parsed;
+use roadstead_documents::tenant::ClassRef;
 use tokio::time::Instant;
 
 use super::warnings::Warnings;
-use crate::apply::put::send;
-use crate::client::{Client, Services};
-use crate::document::tenant::ClassRef;
 use crate::failure::{Exit, Failure};
-use crate::join::needs::parsed;
 use crate::output::status;
 
 /// Pause between reads of the tenants.
@@ -111,7 +110,8 @@ async fn unproven(client: &Client, tenants: &[v1::Tenant]) -> Vec<String> {
     }
     let mut found = Vec::new();
     for (class, names) in by_class {
-        if !client.class(&class, false).await.and_then(|class| parsed(&class)).is_ok_and(|class| class.is_proved_by_readiness()) {
+        let stored = client.class(&class.name, &class.version, false).await;
+        if !stored.is_ok_and(|class| parsed(&class).is_ok_and(|class| class.is_proved_by_readiness())) {
             found.extend(names);
         }
     }
@@ -218,7 +218,7 @@ async fn settled_before<T>(waiting: &BTreeMap<String, Option<Instant>>, read: im
 /// Some objects still differ, or the agent does not answer.
 async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
     let request = v1::DiffTenantRequest { name: name.to_owned(), spec: None, class: None };
-    let answer = send!(client, &format!("diff tenant/{name} in its cluster"), placement, diff_tenant, request);
+    let answer = send!(client, &format!("diff tenant/{name} in its cluster"), placement, diff_tenant, request).map_err(Failure::from);
     let answer = match answer {
         Ok(answer) => answer,
         Err(failure) if failure.exit == Exit::Permission => return Ok(()),
@@ -325,7 +325,7 @@ pub(super) async fn read_tenants(client: &Client, names: &BTreeSet<String>) -> R
     }
     let mut found = Vec::new();
     for name in names {
-        match client.tenant(name, false).await {
+        match client.tenant(name, false).await.map_err(Failure::from) {
             Ok(tenant) => found.push((name.clone(), Some(tenant))),
             Err(failure) if failure.exit == Exit::NotFound => found.push((name.clone(), None)),
             Err(failure) => return Err(failure),

@@ -3,15 +3,14 @@
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::watch_event::Object as Changed;
+use roadstead_client::follow::{Follow, WatchUpdate};
+use roadstead_documents::document::Kind;
+use roadstead_documents::object::Object;
 
 use super::kinds::{Word, kind};
-use crate::client::Connection;
-use crate::client::follow::{Follow, WatchUpdate};
-use crate::document::Kind;
+use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::objects::Object;
-use crate::output::print_note;
-use crate::output::{Format, json, out, status, write_stdout, yaml};
+use crate::output::{Format, json, objects, out, print_note, status, write_stdout, yaml};
 
 /// Arguments of `roadstead watch`.
 #[derive(Debug, Args)]
@@ -123,13 +122,13 @@ impl Watch {
         let position = format!("{}/{ordinal}", status::revision(Some(revision)));
         Ok(match self.output {
             Format::Name => write_stdout(&format!("{}\n", object.identity())),
-            Format::Yaml => write_stdout(&format!("--- # {how} {position}\n{}", yaml(&[object.document(true)])?)),
+            Format::Yaml => write_stdout(&format!("--- # {how} {position}\n{}", yaml(&[objects::document(&object, true)])?)),
             Format::Json => {
-                let value = serde_json::json!({ "type": how, "revision": position, "object": object.document(true) });
+                let value = serde_json::json!({ "type": how, "revision": position, "object": objects::document(&object, true) });
                 write_stdout(&format!("{}\n", serde_json::to_string(&value).unwrap_or(json(&value)?)))
             }
             Format::Table | Format::Wide => {
-                let cells = object.cells(self.output == Format::Wide);
+                let cells = objects::cells(&object, self.output == Format::Wide);
                 write_stdout(&format!("{position:<12} {how:<8} {:<7} {}\n", object.kind().lower(), cells.join("  ")))
             }
         })

@@ -1,7 +1,7 @@
 //! Watches, and `--wait` with a cluster that really runs its tenants.
 
 use futures::FutureExt;
-use roadstead_cli::client::follow::{Follow, WatchUpdate};
+use roadstead_client::follow::{Follow, WatchUpdate};
 
 use super::*;
 

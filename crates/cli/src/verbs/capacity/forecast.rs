@@ -1,10 +1,10 @@
 //! `get forecast`: expected arrivals and growth for each class and region, and the error so far.
 
 use roadstead_api::v1;
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde_json::json;
 
 use super::View;
-use crate::document::tenant::timestamp_from_wire;
 use crate::output::Table;
 
 /// The hours that are requested: a week.

@@ -5,11 +5,10 @@ mod orders;
 mod spend;
 
 use roadstead_api::v1;
+use roadstead_client::calls::consistency;
+use roadstead_client::{Client, send};
 use serde_json::Value;
 
-use crate::apply::put::send;
-use crate::client::calls::consistency;
-use crate::client::{Client, Services};
 use crate::failure::Failure;
 use crate::output::{Format, Table, colour, json, out, print_note, yaml};
 

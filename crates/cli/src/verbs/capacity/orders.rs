@@ -1,10 +1,10 @@
 //! `get orders`: what the service wants for each rented cluster, and what exists of it.
 
 use roadstead_api::v1;
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde_json::json;
 
 use super::{View, money};
-use crate::document::tenant::timestamp_from_wire;
 use crate::output::{Table, dash_or};
 
 const HEADINGS: [&str; 9] = ["NAME", "POOL", "STAGE", "PROVIDER", "NODES", "TENANTS", "PER HOUR", "ORDERED", "MESSAGE"];

@@ -1,11 +1,11 @@
 //! `get spend`: what each pool pays for what, what the way home has saved, and why no more is bought.
 
 use roadstead_api::v1;
+use roadstead_documents::quantity::duration_from_wire;
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde_json::{Value, json};
 
 use super::{View, money};
-use crate::document::duration_from_wire;
-use crate::document::tenant::timestamp_from_wire;
 use crate::output::Table;
 
 const HEADINGS: [&str; 10] = ["POOL", "MONTH", "RENTED", "PER HOUR", "NODES", "CLUSTERS", "VOLUMES", "EGRESS", "TOTAL", "SAVED"];

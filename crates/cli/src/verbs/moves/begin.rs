@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
 
 use super::document::{MigrationDocument, forecast, sentence};
 use super::follow::{Display, until_moved};
 use super::read::read;
 use super::ways::{self, Way};
-use crate::apply::put::send;
-use crate::client::{Client, Connection, Services, parse_span, request_id};
+use crate::connection::{Connection, parse_span};
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::{json, out, print_note};
 use crate::verbs::kinds::connect_for_tenants;
@@ -164,7 +164,7 @@ impl Move {
             i_know: self.i_know,
             along: along.to_vec(),
         };
-        send!(client, &format!("move tenant/{name}"), migration, move_tenant, request)
+        Ok(send!(client, &format!("move tenant/{name}"), migration, move_tenant, request)?)
     }
 
     /// Prints what the server answered about a tenant.

@@ -3,19 +3,18 @@
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
-use roadstead_api::v1;
-use roadstead_api::v1::MigrationStage as Stage;
 use roadstead_api::v1::control_migration_request::Action;
+use roadstead_api::v1::{self, MigrationStage as Stage};
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::document::Kind;
+use roadstead_documents::tenant::timestamp_from_wire;
 
 use super::document::sentence;
 use super::follow::{Display, until_moved};
 use super::read;
 use super::troubles::hold_up;
 use super::ways::{are_all_handed_over, is_any_handed_over};
-use crate::apply::put::send;
-use crate::client::{Client, Connection, Services, request_id};
-use crate::document::Kind;
-use crate::document::tenant::timestamp_from_wire;
+use crate::connection::Connection;
 use crate::failure::{BatchResult, Failure};
 use crate::output::{Format, out, print_note};
 use crate::verbs::kinds::{connect_for_tenants, one_of_kind};

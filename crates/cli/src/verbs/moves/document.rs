@@ -1,13 +1,13 @@
 //! A migration as a document, as a row of a table, and as text.
 
 use roadstead_api::v1;
+use roadstead_documents::document::{API_VERSION, Metadata};
+use roadstead_documents::quantity::{Label, Price, duration_from_wire};
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
 use super::troubles::{abort_warning, hold_up, trouble, whole_seconds, with_waited};
 use super::ways::{self, VolumeDocument};
-use crate::document::quantity::{Label, Price};
-use crate::document::tenant::timestamp_from_wire;
-use crate::document::{API_VERSION, Metadata, duration_from_wire};
 use crate::output::objects::rounded;
 use crate::output::{Cells, bars, dash_or, old_copies, status};
 

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_documents::document::Kind;
+use roadstead_documents::quantity::{Span, duration_from_wire, duration_to_wire};
 use roadstead_wire::cluster::orphan_warning;
 
 use super::follow::Display;
 use super::ways::{self, Way};
-use crate::apply::put::send;
-use crate::client::{Client, Connection, Services, request_id};
-use crate::document::quantity::Span;
-use crate::document::{Kind, duration_from_wire, duration_to_wire};
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::{out, print_note};
 use crate::verbs::kinds::one_of_kind;

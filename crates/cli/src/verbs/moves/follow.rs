@@ -6,16 +6,14 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
+use roadstead_client::{Client, send};
 
 use super::document::{bar_line, sentence, stage_name};
 use super::read::read;
 use super::recovery::TIME_TO_RECOVER;
 use super::troubles::{News, hold_up};
-use crate::apply::put::send;
-use crate::client::{Client, Services};
 use crate::failure::{Exit, Failure, joined};
-use crate::output::out;
-use crate::output::status;
+use crate::output::{out, status};
 use crate::verbs::wait::{read_tenants, until_running};
 
 /// How often moves are read.

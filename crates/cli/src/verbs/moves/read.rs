@@ -1,11 +1,10 @@
 //! `get migrations` and `describe migration`.
 
 use roadstead_api::v1;
+use roadstead_client::{Client, send};
+use roadstead_documents::document::{API_VERSION, LIST_KIND};
 
 use super::document::{HEADINGS, MORE_HEADINGS, MigrationDocument, cells, describe};
-use crate::apply::put::send;
-use crate::client::{Client, Services};
-use crate::document::{API_VERSION, LIST_KIND};
 use crate::failure::{Exit, Failure, joined};
 use crate::output::{Format, Table, colour, json, out, yaml};
 

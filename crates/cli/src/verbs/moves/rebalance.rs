@@ -2,11 +2,11 @@
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
 
 use super::document::bytes_and_price;
 use super::follow::{Display, is_done, until_moved};
-use crate::apply::put::send;
-use crate::client::{Client, Connection, Services, request_id};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{out, print_note};
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roadstead_api::v1;
+use roadstead_client::Client;
 use tokio::time::Instant;
 
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::print_note;
 use crate::verbs::wait::read_tenants;

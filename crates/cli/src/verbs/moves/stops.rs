@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use roadstead_api::v1::MigrationStage::{Activate, FinalCopy, Quiesce, RollBack};
+use roadstead_client::Client;
 use tokio::time::Instant;
 
-use crate::client::Client;
 use crate::output::{print_note, status};
 
 /// Most stops end within this time. A restore may be urgent, so it does not wait longer.

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use roadstead_api::v1;
-
-use crate::document::duration_from_wire;
-use crate::document::quantity::Span;
+use roadstead_documents::quantity::{Span, duration_from_wire};
 
 /// A trouble that may pass is news only after this time, because movers often fail once while the other side starts.
 const TROUBLE_IS_NEWS_AFTER: Span = Span(3000);

@@ -5,11 +5,12 @@ use std::time::Instant;
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
+use roadstead_client::Client;
 
 use super::follow::{check_emptiness, check_moved, follow, until_started, until_stopped, verdict};
 use super::read::print;
 use super::{plan_name, text};
-use crate::client::{Client, Connection};
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::{Format, out};
 
@@ -84,7 +85,7 @@ impl Apply {
             return Err(Failure::usage(format!("plan/{name} empties no cluster or shard")).hint("leave out --require-empty"));
         }
         let request = v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, ..Default::default() };
-        match client.send_plan_control(request).await {
+        match client.send_plan_control(request).await.map_err(Failure::from) {
             Ok(applied) if !watch => return control.report(&applied),
             Ok(_) => {}
             Err(refusal)

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::document::Totals;
 use super::plan_name;
 use super::text::about;
-use crate::client::Connection;
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::objects::rounded;
 use crate::output::{Format, Table, colour, json, out, yaml};

@@ -1,13 +1,13 @@
 //! A plan as a document, for `-o json` and `-o yaml`. `apply` does not accept this kind: `roadstead plan` makes plans.
 
 use roadstead_api::v1;
+use roadstead_documents::document::{API_VERSION, Metadata};
+use roadstead_documents::plans::Budget;
+use roadstead_documents::quantity::{Label, Price, Span, duration_from_wire};
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
 use super::text::{kind_name, move_state_name, state_name};
-use crate::document::plans::Budget;
-use crate::document::quantity::{Label, Price, Span};
-use crate::document::tenant::timestamp_from_wire;
-use crate::document::{API_VERSION, Metadata, duration_from_wire};
 use crate::output::status;
 
 /// A plan as a document. In a list of plans, `clusters`, `moves` and `staying` are empty.

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
+use roadstead_client::Client;
 use roadstead_wire::cluster::orphan_warning;
 
 use super::text::{kind_of, state_of, status_line, tenants};
-use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{bars, out, print_note};
 use crate::verbs::moves::recovery::check_moved_run;
@@ -39,7 +39,7 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
         .then(|| ProgressBar::new_spinner().with_style(ProgressStyle::with_template("{msg}").expect("a valid template")));
     let mut news = News::default();
     let ended = loop {
-        let plan = match client.plan(name).await {
+        let plan = match client.plan(name).await.map_err(Failure::from) {
             Ok(plan) => plan,
             Err(failure) => break Err(failure.hint(format!("the plan goes on; follow it with `roadstead plan apply {name} --watch`"))),
         };

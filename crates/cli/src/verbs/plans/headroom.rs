@@ -1,11 +1,11 @@
 //! `get headroom`: the room that is left after the loss of a cluster or region.
 
 use roadstead_api::v1;
+use roadstead_client::Client;
+use roadstead_documents::document::API_VERSION;
+use roadstead_documents::quantity::Cpu;
 use serde::Serialize;
 
-use crate::client::Client;
-use crate::document::API_VERSION;
-use crate::document::quantity::Cpu;
 use crate::failure::Failure;
 use crate::output::objects::rounded;
 use crate::output::{Format, Table, colour, json, out, yaml};

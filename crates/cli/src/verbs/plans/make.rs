@@ -2,13 +2,13 @@
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_documents::document::Kind;
+use roadstead_documents::plans::Budget;
+use roadstead_documents::quantity::{Bytes, Price, Span, duration_to_wire};
 
 use super::read::print;
 use super::text;
-use crate::client::Connection;
-use crate::document::plans::Budget;
-use crate::document::quantity::{Bytes, Price, Span};
-use crate::document::{Kind, duration_to_wire};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Format, out};
 use crate::verbs::kinds::one_of_kind;

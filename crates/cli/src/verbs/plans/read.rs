@@ -2,13 +2,14 @@
 
 use clap::Args;
 use roadstead_api::v1;
+use roadstead_client::Client;
+use roadstead_documents::document::{API_VERSION, LIST_KIND};
+use roadstead_documents::quantity::Price;
+use roadstead_documents::tenant::timestamp_from_wire;
 
 use super::document::PlanDocument;
 use super::{plan_name, text};
-use crate::client::{Client, Connection};
-use crate::document::quantity::Price;
-use crate::document::tenant::timestamp_from_wire;
-use crate::document::{API_VERSION, LIST_KIND};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::objects::rounded;
 use crate::output::{Cells, Format, Table, colour, dash_or, json, out, print_note, yaml};

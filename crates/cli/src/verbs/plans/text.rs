@@ -2,11 +2,10 @@
 
 use roadstead_api::v1;
 use roadstead_core::decide::planning::RUNS_ELSEWHERE;
+use roadstead_documents::plans::Budget;
+use roadstead_documents::quantity::{Price, Span, duration_from_wire};
+use roadstead_documents::tenant::timestamp_from_wire;
 
-use crate::document::duration_from_wire;
-use crate::document::plans::Budget;
-use crate::document::quantity::{Price, Span};
-use crate::document::tenant::timestamp_from_wire;
 use crate::output::objects::rounded;
 use crate::output::{Paint, Table, bars, colour, dash_or, indented, paint, status};
 

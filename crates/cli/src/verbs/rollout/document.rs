@@ -4,11 +4,11 @@ use roadstead_api::v1;
 use roadstead_api::v1::failure_limit::Limit;
 use roadstead_api::v1::rollout::State;
 use roadstead_core::model::rollout::BasisPoints;
+use roadstead_documents::document::{API_VERSION, Metadata};
+use roadstead_documents::quantity::{Label, duration_from_wire};
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
-use crate::document::quantity::Label;
-use crate::document::tenant::timestamp_from_wire;
-use crate::document::{API_VERSION, Metadata, duration_from_wire};
 use crate::output::{Table, dash_or, indented, status};
 
 /// The maximum number of problems in a text for people.

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_api::v1::rollout::State;
+use roadstead_client::{Client, send};
 
 use super::document::{headline, left_with};
-use crate::apply::put::send;
-use crate::client::{Client, Services};
 use crate::failure::Failure;
 use crate::output::{print_line, print_note};
 

@@ -14,16 +14,16 @@ use roadstead_api::v1;
 use roadstead_api::v1::control_rollout_request::Action;
 use roadstead_api::v1::rollout::State;
 use roadstead_class::closest_name;
+use roadstead_client::{Client, request_id, send};
 use roadstead_core::model::rollout::{Cohort, FailureLimit};
+use roadstead_documents::document::{API_VERSION, LIST_KIND};
+use roadstead_documents::tenant::ClassRef;
 use roadstead_wire::rollout::{wire_cohort, wire_failure_limit};
 
 use self::document::{RolloutDocument, describe, headline, table};
-use crate::apply::put::send;
-use crate::client::{Client, Connection, Services, parse_span, request_id};
-use crate::document::files::load;
-use crate::document::tenant::ClassRef;
-use crate::document::{API_VERSION, LIST_KIND};
+use crate::connection::{Connection, parse_span};
 use crate::failure::{Exit, Failure, joined};
+use crate::input::load;
 use crate::output::{colour, json, out, print_line, print_note};
 
 /// Arguments of `roadstead rollout`.
@@ -209,7 +209,7 @@ impl Rollout {
             dry_run: self.begin.dry_run,
             retry: self.retry,
         };
-        match send!(client, &what, rollout, start_rollout, request) {
+        match send!(client, &what, rollout, start_rollout, request).map_err(Failure::from) {
             Ok(answer) => {
                 if !answer.warning.is_empty() {
                     print_note!("warning: {}", answer.warning);

@@ -9,15 +9,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use roadstead_api::v1;
+use roadstead_client::{Client, send};
+use roadstead_documents::document::Spec;
+use roadstead_documents::files::Loaded;
+use roadstead_documents::tenant::ClassRef;
+use roadstead_documents::tree::Place;
 use serde::Serialize;
 
-use crate::apply::put::send;
-use crate::client::{Client, Services};
-use crate::document::Spec;
-use crate::document::files::{Loaded, load, load_text};
-use crate::document::tenant::ClassRef;
-use crate::document::tree::Place;
 use crate::failure::Failure;
+use crate::input::{load, load_text};
 use crate::output::{json, out, print_line, print_note};
 use crate::whole_file;
 

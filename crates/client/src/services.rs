@@ -1,0 +1,74 @@
+//! The gRPC services of one replica.
+
+use roadstead_api::v1::admin_service_client::AdminServiceClient;
+use roadstead_api::v1::fleet_service_client::FleetServiceClient;
+use roadstead_api::v1::join_service_client::JoinServiceClient;
+use roadstead_api::v1::migration_service_client::MigrationServiceClient;
+use roadstead_api::v1::placement_service_client::PlacementServiceClient;
+use roadstead_api::v1::plan_service_client::PlanServiceClient;
+use roadstead_api::v1::rollout_service_client::RolloutServiceClient;
+use roadstead_api::v1::secret_service_client::SecretServiceClient;
+use roadstead_api::v1::spill_service_client::SpillServiceClient;
+use tonic::transport::Channel;
+
+/// Size limit of answers. The largest answers are a page of tenants and an explanation for 1,000 clusters.
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
+
+/// The services of one replica.
+#[derive(Clone)]
+pub struct Services {
+    pub(crate) channel: Channel,
+}
+
+impl Services {
+    /// A client for any method of any service, for callers that choose the method at run time.
+    #[must_use]
+    pub fn any(&self) -> tonic::client::Grpc<Channel> {
+        tonic::client::Grpc::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for tenants.
+    #[must_use]
+    pub fn placement(&self) -> PlacementServiceClient<Channel> {
+        PlacementServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for the secrets that callers give to tenants.
+    #[must_use]
+    pub fn secret(&self) -> SecretServiceClient<Channel> {
+        SecretServiceClient::new(self.channel.clone())
+    }
+    /// Service for clusters, pools, classes and the policy.
+    #[must_use]
+    pub fn fleet(&self) -> FleetServiceClient<Channel> {
+        FleetServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for roll-outs of class versions.
+    #[must_use]
+    pub fn rollout(&self) -> RolloutServiceClient<Channel> {
+        RolloutServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for tenants that move between clusters.
+    #[must_use]
+    pub fn migration(&self) -> MigrationServiceClient<Channel> {
+        MigrationServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for rented capacity.
+    #[must_use]
+    pub fn spill(&self) -> SpillServiceClient<Channel> {
+        SpillServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for plans.
+    #[must_use]
+    pub fn plan(&self) -> PlanServiceClient<Channel> {
+        PlanServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+    /// Service for agents' tokens.
+    #[must_use]
+    pub fn join(&self) -> JoinServiceClient<Channel> {
+        JoinServiceClient::new(self.channel.clone())
+    }
+    /// Service for the administration of the replicas.
+    #[must_use]
+    pub fn admin(&self) -> AdminServiceClient<Channel> {
+        AdminServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+}

@@ -1,0 +1,23 @@
+//! Completes the settings of an agent with what its cluster shows.
+
+use super::cluster::KubeCluster;
+use super::names::IMAGE;
+use super::needs::ClassNeeds;
+use super::settings::AgentSettings;
+use super::{adjustments, entry, https, kubelet};
+use crate::error::Error;
+
+/// Completes the settings and the needs with what the cluster shows. Returns notes for the user.
+///
+/// # Errors
+/// The API server returns an error, or a setting cannot be detected.
+pub async fn detect(kube: &KubeCluster, settings: &mut AgentSettings, needed: &mut ClassNeeds) -> Result<Vec<String>, Error> {
+    let notes = [
+        kubelet::find_folder(kube, &mut settings.moves).await?,
+        entry::find_sources(kube, &mut settings.site).await,
+        https::detect(kube, &mut settings.site).await,
+    ];
+    kube.find_plurals(&mut needed.kinds).await?;
+    let adjusted = adjustments::detect(kube, settings.image.as_deref().unwrap_or(IMAGE), &mut settings.site).await;
+    Ok([adjusted].into_iter().chain(notes).flatten().collect())
+}

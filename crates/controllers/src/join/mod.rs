@@ -1,0 +1,37 @@
+//! Joins a Kubernetes cluster: creates the manifests of the cluster's agent from flags and classes.
+//!
+//! In reading order; a module imports only earlier ones, and only [`needs`] and the last group do I/O:
+//! - the input: [`names`], [`site`] (storage, routing and DNS of the cluster), [`capacity`] (that the agent cannot detect), [`behaviour`],
+//!   [`moves`], [`references`] (objects that must exist in the cluster), [`needs`] (rights and storage that classes need), [`issuers`]
+//!   (whether any replica issues certificates), [`token`], [`rule`] (of a role), [`spec`] (all of them);
+//! - manifests: [`rights`] (RBAC of the agent's account), [`admission`] (policies for the account), [`workload`] (Deployment, Secrets and
+//!   network policies), [`settings`] (from flags, or from an existing agent), `manifests` (all in order);
+//! - the cluster: [`cluster`] (reads and writes objects), [`kubelet`] (finds the kubelets' folder), [`entry`] (sources of traffic), [`https`]
+//!   (what the entry supports), [`adjustments`] (whether the cluster changes resources), [`detect`] (all four), [`rejoin`] (notes about kept
+//!   and removed settings).
+
+pub mod names;
+pub mod site;
+pub mod capacity;
+pub mod behaviour;
+pub mod moves;
+pub mod references;
+pub mod needs;
+pub mod issuers;
+pub mod token;
+pub mod rule;
+pub mod spec;
+
+pub mod rights;
+pub mod admission;
+pub mod workload;
+pub mod settings;
+mod manifests;
+
+pub mod cluster;
+pub mod kubelet;
+pub mod entry;
+pub mod https;
+pub mod adjustments;
+pub mod detect;
+pub mod rejoin;

@@ -1,0 +1,51 @@
+//! The service's objects that documents declare.
+
+use roadstead_api::v1;
+
+use crate::document::{Kind, POLICY_NAME};
+
+/// An object of any kind, as the server returns it.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Object {
+    /// The policy.
+    Policy(v1::Policy),
+    /// A pool.
+    Pool(v1::Pool),
+    /// A class version.
+    Class(Box<v1::Class>),
+    /// A cluster.
+    Cluster(Box<v1::Cluster>),
+    /// A maintenance window.
+    Window(v1::MaintenanceWindow),
+    /// A tenant.
+    Tenant(Box<v1::Tenant>),
+}
+
+impl Object {
+    /// The kind of the object.
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::Policy(_) => Kind::Policy,
+            Self::Pool(_) => Kind::Pool,
+            Self::Window(_) => Kind::Window,
+            Self::Class(_) => Kind::Class,
+            Self::Cluster(_) => Kind::Cluster,
+            Self::Tenant(_) => Kind::Tenant,
+        }
+    }
+
+    /// Kind and name, as in `tenant/acme`.
+    #[must_use]
+    pub fn identity(&self) -> String {
+        let kind = self.kind().lower();
+        match self {
+            Self::Policy(_) => format!("{kind}/{POLICY_NAME}"),
+            Self::Pool(pool) => format!("{kind}/{}", pool.name),
+            Self::Window(window) => format!("{kind}/{}", window.name),
+            Self::Class(class) => format!("{kind}/{}@{}", class.name, class.version),
+            Self::Cluster(cluster) => format!("{kind}/{}", cluster.name),
+            Self::Tenant(tenant) => format!("{kind}/{}", tenant.name),
+        }
+    }
+}
