@@ -18,18 +18,12 @@ pub fn consistency(stale: bool) -> i32 {
 
 impl Client {
     /// Tenants that match a filter, at most `limit`.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn tenants(&self, filter: &str, stale: bool, limit: usize) -> Result<Vec<v1::Tenant>, Error> {
         let page_size = PAGE_SIZE.min(u32::try_from(limit).unwrap_or(u32::MAX));
         self.tenants_by_page(page_size, filter, stale, limit, |_| true).await
     }
 
     /// The first `limit` tenants that match `filter`, which the service checks, and `is_wanted`, which this client checks.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn tenants_wanted(
         &self,
         filter: &str,
@@ -67,19 +61,12 @@ impl Client {
     }
 
     /// Stores the digest of a cluster's join token. Returns the time at which the token expires.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn put_token(&self, request: &v1::PutTokenRequest) -> Result<prost_types::Timestamp, Error> {
         let what = format!("create a token for cluster/{}", request.cluster);
         let answer = send!(self, &what, join, put_token, request)?;
         Ok(answer.until.unwrap_or_default())
     }
 
-    /// One tenant.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn tenant(&self, name: &str, stale: bool) -> Result<v1::Tenant, Error> {
         let request = v1::GetTenantRequest { name: name.to_owned(), consistency: consistency(stale) };
         let answer = send!(self, &format!("get tenant/{name}"), placement, get_tenant, request)?;
@@ -87,9 +74,6 @@ impl Client {
     }
 
     /// All clusters.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn clusters(&self, stale: bool) -> Result<Vec<v1::Cluster>, Error> {
         let (mut found, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -107,10 +91,6 @@ impl Client {
         }
     }
 
-    /// One cluster.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn cluster(&self, name: &str, stale: bool) -> Result<v1::Cluster, Error> {
         let request = v1::GetClusterRequest { name: name.to_owned(), consistency: consistency(stale) };
         let answer = send!(self, &format!("get cluster/{name}"), fleet, get_cluster, request)?;
@@ -118,9 +98,6 @@ impl Client {
     }
 
     /// Lists the moves from and to a cluster, or all moves if `cluster` is empty. Moves in progress come first, then queued moves in queue order.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn migrations(&self, cluster: &str, stale: bool) -> Result<Vec<v1::Migration>, Error> {
         let (mut found, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -140,9 +117,6 @@ impl Client {
     }
 
     /// All pools.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn pools(&self, stale: bool) -> Result<Vec<v1::Pool>, Error> {
         let request = v1::ListPoolsRequest { consistency: consistency(stale) };
         let answer = send!(self, "list pools", fleet, list_pools, request)?;
@@ -150,9 +124,6 @@ impl Client {
     }
 
     /// All class versions, without their templates.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn classes(&self, stale: bool) -> Result<Vec<v1::Class>, Error> {
         let request = v1::ListClassesRequest { consistency: consistency(stale) };
         let answer = send!(self, "list classes", fleet, list_classes, request)?;
@@ -160,19 +131,12 @@ impl Client {
     }
 
     /// One class version, with its template.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn class(&self, name: &str, version: &str, stale: bool) -> Result<v1::Class, Error> {
         let request = v1::GetClassRequest { name: name.to_owned(), version: version.to_owned(), consistency: consistency(stale) };
         let answer = send!(self, &format!("get class/{name}@{version}"), fleet, get_class, request)?;
         Ok(answer.class.unwrap_or_default())
     }
 
-    /// The policy.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn policy(&self, stale: bool) -> Result<v1::Policy, Error> {
         let request = v1::GetPolicyRequest { consistency: consistency(stale) };
         let answer = send!(self, "get policy", fleet, get_policy, request)?;
@@ -180,9 +144,6 @@ impl Client {
     }
 
     /// Status of all replicas, as known to the replica that answers.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn status(&self) -> Result<v1::GetStatusResponse, Error> {
         send!(self, "status", admin, get_status, v1::GetStatusRequest {})
     }

@@ -10,44 +10,29 @@ use crate::send;
 
 impl Client {
     /// Computes a plan, and stores it unless `dry_run` is set.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn create_plan(&self, spec: v1::PlanSpec, dry_run: bool) -> Result<v1::Plan, Error> {
         let request = v1::CreatePlanRequest { request_id: request_id(), spec: Some(spec), dry_run };
         Ok(send!(self, "make a plan", plan, create_plan, request)?.plan.unwrap_or_default())
     }
 
     /// One plan with its moves.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn plan(&self, name: &str) -> Result<v1::Plan, Error> {
         let request = v1::GetPlanRequest { name: name.to_owned(), consistency: consistency(false) };
         Ok(send!(self, &format!("get plan/{name}"), plan, get_plan, request)?.plan.unwrap_or_default())
     }
 
     /// All plans without their moves, newest first.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn plans(&self, stale: bool) -> Result<Vec<v1::Plan>, Error> {
         let request = v1::ListPlansRequest { consistency: consistency(stale) };
         Ok(send!(self, "list plans", plan, list_plans, request)?.plans)
     }
 
     /// Applies, pauses, resumes or aborts a plan. This cannot apply a failover.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn control_plan(&self, name: &str, action: Action) -> Result<v1::Plan, Error> {
         self.send_plan_control(v1::ControlPlanRequest { name: name.to_owned(), action: action.into(), ..Default::default() }).await
     }
 
     /// Like [`Self::control_plan`], with the confirmations of a failover. Adds the request id.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn send_plan_control(&self, request: v1::ControlPlanRequest) -> Result<v1::Plan, Error> {
         let verb = request.action().as_str_name().trim_start_matches("ACTION_").to_lowercase();
         let what = format!("{verb} plan/{}", request.name);
@@ -56,18 +41,12 @@ impl Client {
     }
 
     /// The room that is left after each failure of a kind.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn headroom(&self, survive: v1::FailureToSurvive, stale: bool) -> Result<v1::GetHeadroomResponse, Error> {
         let request = v1::GetHeadroomRequest { consistency: consistency(stale), survive: survive.into() };
         send!(self, "get headroom", plan, get_headroom, request)
     }
 
     /// All maintenance windows.
-    ///
-    /// # Errors
-    /// The call fails.
     pub async fn windows(&self, stale: bool) -> Result<Vec<v1::MaintenanceWindow>, Error> {
         let request = v1::ListMaintenanceWindowsRequest { consistency: consistency(stale) };
         Ok(send!(self, "list maintenance windows", fleet, list_maintenance_windows, request)?.windows)

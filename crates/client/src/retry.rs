@@ -49,7 +49,8 @@ pub enum Notice<'a> {
     Fenced { message: &'a str, timeout: Duration },
 }
 
-/// Connections to all replicas of one placement service; cheap to clone.
+/// Connections to all replicas of one placement service; cheap to clone. A call fails if the service refuses it, or if no attempt succeeds
+/// within the time limit.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,

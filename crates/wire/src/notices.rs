@@ -1,5 +1,5 @@
-//! Converts the notices of agents, and the sizes of volumes that have not grown. As in [`crate::observation`], texts are shortened and unknown kinds
-//! are left out.
+//! Converts the notices of agents, and the sizes of volumes that have not grown. As in [`crate::observation`], texts are shortened
+//! and unknown kinds are left out.
 
 use roadstead_api::v1;
 use roadstead_api::v1::tenant_notice::Kind;

@@ -185,7 +185,6 @@ fn wire_trouble(trouble: &Trouble) -> v1::Trouble {
     v1::Trouble { since: Some(wire_timestamp(trouble.since)), ..observation::wire_trouble(trouble.kind, trouble.why.clone()) }
 }
 
-/// Converts a spec.
 #[must_use]
 pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
     v1::TenantSpec {
@@ -208,7 +207,6 @@ pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
     }
 }
 
-/// Converts a phase.
 #[must_use]
 pub fn wire_phase(phase: &Phase) -> v1::Phase {
     match phase {
@@ -230,7 +228,6 @@ fn placed_or_running(running: bool) -> v1::Phase {
     if running { v1::Phase::Running } else { v1::Phase::Placed }
 }
 
-/// Converts a binding.
 #[must_use]
 pub fn wire_binding(binding: &Binding, cluster_name: &dyn Fn(ClusterId) -> String) -> v1::Binding {
     v1::Binding { cluster: cluster_name(binding.cluster), shard: u32::from(binding.shard.0), epoch: Some(wire_revision(binding.epoch)) }

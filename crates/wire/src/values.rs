@@ -43,7 +43,6 @@ pub(crate) fn resources_unchecked(wire: &v1::Resources) -> Resources {
     }
 }
 
-/// Converts amounts of all resources.
 #[must_use]
 pub fn wire_resources(resources: &Resources) -> v1::Resources {
     v1::Resources {
@@ -67,7 +66,6 @@ pub(crate) fn pod_size_unchecked(wire: Option<&v1::PodSize>) -> PodSize {
     wire.map_or_else(PodSize::default, |wire| PodSize { cpu: Millicores(wire.cpu_millicores), memory: Bytes(wire.memory_bytes) })
 }
 
-/// Converts the size of a pod or node.
 #[must_use]
 pub fn wire_pod_size(size: &PodSize) -> v1::PodSize {
     v1::PodSize { cpu_millicores: size.cpu.0, memory_bytes: size.memory.0 }
@@ -93,7 +91,6 @@ pub(crate) fn requests_unchecked(wire: Option<&v1::Requests>) -> Requests {
     }
 }
 
-/// Converts the resource requests of a tenant.
 #[must_use]
 pub fn wire_requests(requests: &Requests) -> v1::Requests {
     v1::Requests { total: Some(wire_resources(&requests.total)), largest_pod: Some(wire_pod_size(&requests.largest_pod)) }
@@ -105,20 +102,17 @@ pub fn revision(wire: &v1::Revision) -> Option<Revision> {
     Some(Revision { incarnation: Incarnation(u16::try_from(wire.incarnation).ok()?), index: wire.index })
 }
 
-/// Converts a revision.
 #[must_use]
 pub fn wire_revision(revision: Revision) -> v1::Revision {
     v1::Revision { incarnation: u32::from(revision.incarnation.0), index: revision.index }
 }
 
-/// Converts a point in time.
 #[must_use]
 pub fn wire_timestamp(time: Timestamp) -> WireTimestamp {
     let (seconds, nanos) = split(time.0);
     WireTimestamp { seconds, nanos }
 }
 
-/// Converts a duration.
 #[must_use]
 pub fn wire_duration(length: Millis) -> Duration {
     let (seconds, nanos) = split(length.0);
