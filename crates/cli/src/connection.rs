@@ -7,7 +7,8 @@ use clap::Args;
 use roadstead_client::{Client, Context, Notice};
 use roadstead_controllers::kube_api::connect_management;
 
-use crate::config::{self, Config};
+use crate::config;
+use crate::config::Config;
 use crate::failure::Failure;
 use crate::output::print_note;
 
@@ -97,10 +98,10 @@ pub fn unattended(context: &Context, timeout: Duration) -> Result<Client, roadst
 
 fn print_notice(notice: Notice<'_>) {
     match notice {
-        Notice::Delayed { attempts, until } => {
+        Notice::Delayed { attempts, until, has_answered } => {
             let left = until.saturating_duration_since(Instant::now());
             let clock = jiff::Timestamp::now().checked_add(left).unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%dT%H:%M:%SZ");
-            let none = if attempts.any_answered() { "the call has not succeeded yet" } else { "no replica has answered yet" };
+            let none = if has_answered { "the call has not succeeded yet" } else { "no replica has answered yet" };
             print_note!("{none}:{}\nretrying until {clock} (for {} s; --timeout changes this)", attempts.lines(), left.as_secs());
         }
         Notice::Fenced { message, timeout } => {

@@ -1,7 +1,7 @@
 //! The help of every command.
 
-use clap::CommandFactory;
-use roadstead_cli::verbs::Cli;
+use roadstead_cli::verbs::help::GROUPS;
+use roadstead_cli::verbs::{self, Cli};
 
 /// Width of the help in this test. The width of the terminal has no effect.
 const WIDTH: usize = 110;
@@ -18,7 +18,7 @@ fn collect(command: &mut clap::Command, path: &str, pages: &mut Vec<(String, Str
 }
 
 fn pages() -> Vec<(String, String)> {
-    let mut command = Cli::command().term_width(WIDTH);
+    let mut command = verbs::command().term_width(WIDTH);
     command.build();
     let mut pages = Vec::new();
     collect(&mut command, "roadstead", &mut pages);
@@ -34,6 +34,35 @@ fn every_verb_has_help_with_examples() {
 }
 
 #[test]
+fn every_command_is_in_one_group() {
+    let root = verbs::command();
+    let mut commands: Vec<&str> = root.get_subcommands().filter(|verb| !verb.is_hide_set()).map(clap::Command::get_name).collect();
+    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+    commands.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(commands, grouped);
+}
+
+#[test]
+fn the_reference_has_the_groups_of_the_help() {
+    let page = include_str!("../../../docs/reference/cli.md");
+    for (title, names) in GROUPS {
+        let (_, rest) = page.split_once(&format!("\n### {title}\n")).unwrap_or_else(|| panic!("no section `{title}`"));
+        let section = rest.split("\n#").next().unwrap_or_default();
+        for name in names {
+            assert!(["`", " "].iter().any(|end| section.contains(&format!("`{name}{end}"))), "`{title}` lacks `{name}`");
+        }
+    }
+}
+
+#[test]
+fn every_command_that_waits_can_also_watch() {
+    for (path, help) in pages() {
+        assert!(!help.contains("      --wait\n") || help.contains("  -w, --watch\n"), "{path}");
+    }
+}
+
+#[test]
 fn help_of_every_command() {
     let text: String = pages().iter().map(|(path, help)| format!("==== {path} ====\n{help}\n")).collect();
     // The snapshot contains no version number, so a release does not change the snapshot.
@@ -44,7 +73,7 @@ fn help_of_every_command() {
 fn every_example_can_be_copied_from_a_terminal_of_80_columns() {
     let mut too_long = Vec::new();
     for (path, _) in pages() {
-        let mut command = Cli::command();
+        let mut command = verbs::command();
         let verb = path.split(' ').skip(1).fold(&mut command, |verb, name| verb.find_subcommand_mut(name).expect("a verb"));
         let text = verb.get_after_help().map(ToString::to_string).unwrap_or_default();
         let examples = text.lines().skip_while(|line| *line != "Examples:").skip(1).take_while(|line| line.starts_with("  "));
@@ -57,7 +86,7 @@ fn every_example_can_be_copied_from_a_terminal_of_80_columns() {
 fn shells_complete_kinds_and_phases() {
     for shell in [clap_complete::Shell::Bash, clap_complete::Shell::Zsh, clap_complete::Shell::Fish] {
         let mut script = Vec::new();
-        clap_complete::generate(shell, &mut Cli::command(), "roadstead", &mut script);
+        clap_complete::generate(shell, &mut verbs::command(), "roadstead", &mut script);
         let script = String::from_utf8(script).expect("UTF-8");
         // The scripts for fish complete no positional arguments.
         let kinds: &[&str] =
@@ -78,5 +107,5 @@ fn shells_complete_kinds_and_phases() {
 
 #[test]
 fn clap_accepts_all_definitions() {
-    Cli::command().debug_assert();
+    verbs::command().debug_assert();
 }

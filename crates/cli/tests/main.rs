@@ -5,6 +5,7 @@ mod classes;
 mod demo;
 mod documents;
 mod help;
+mod suggestions;
 mod output;
 mod pki;
 mod replicas;

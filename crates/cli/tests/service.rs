@@ -1,6 +1,7 @@
 //! Runs the commands as processes against a real replica, and checks their effects, messages and exit codes.
 
 mod applying;
+mod grammar;
 mod joining;
 mod planning;
 mod rollouts;
@@ -64,13 +65,28 @@ impl Service {
         Self { folder, config, trial, client, running, fleet }
     }
 
-    /// Runs the binary with the context of the trial.
-    async fn run(&self, arguments: &[&str]) -> Ran {
+    /// The binary with the context of the trial.
+    fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_roadstead"));
         command.args(arguments).env("ROADSTEAD_CONFIG", &self.config).env("NO_COLOR", "1").env_remove("ROADSTEAD_SERVER");
         command.env("ROADSTEAD_TIMEOUT", TIMEOUT);
+        command
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Ran {
+        let mut command = self.command(arguments);
         let output = tokio::task::spawn_blocking(move || command.output()).await.expect("joined").expect("run");
         Ran::new(arguments, output)
+    }
+
+    /// Runs a command whose words are separated by spaces.
+    async fn line(&self, command: &str) -> Ran {
+        self.run(&command.split_whitespace().collect::<Vec<_>>()).await
+    }
+
+    /// The document that a successful command prints with `-o json`.
+    async fn json(&self, command: &str) -> serde_json::Value {
+        serde_json::from_str(&self.line(&format!("{command} -o json")).await.exits(0).out).expect("one JSON document")
     }
 
     /// Runs a command that should reach its time limit and print `texts`. If a text is missing, runs `undo` (unless it is empty) and
@@ -215,6 +231,11 @@ async fn commands_have_the_documented_effects_and_exit_codes() {
     applying::documents_from_get_can_be_applied(&service).await;
     applying::nothing_of_a_bad_input_is_applied(&service).await;
     usage::failures_have_their_exit_codes(&service).await;
+    grammar::every_kind_is_a_document_in_json_and_yaml(&service).await;
+    grammar::the_version_is_printed_even_if_the_service_does_not_answer(&service).await;
+    grammar::status_and_wait_show_what_does_not_come_true(&service).await;
+    grammar::files_are_deleted_in_reverse_order_and_watchers_see_it(&service).await;
+    grammar::logs_come_from_the_context_that_leads_to_the_tenants_cluster(&service).await;
     tenants::tenants_are_placed_and_deleted(&service).await;
     tenants::a_deleted_tenant_cannot_be_applied(&service).await;
     tenants::unknown_clusters_and_pools_are_refused(&service).await;

@@ -48,6 +48,10 @@ impl Attempts {
         self.0.iter().map(|entry| entry.server.clone()).collect()
     }
 
+    pub(crate) fn any_failed(&self) -> bool {
+        self.0.iter().any(|entry| entry.reason.is_some())
+    }
+
     /// Whether any replica answered.
     #[must_use]
     pub fn any_answered(&self) -> bool {

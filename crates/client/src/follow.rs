@@ -148,7 +148,11 @@ impl Follow {
             });
         }
         if since.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut self.is_reported, true) {
-            (self.client.inner.notify)(Notice::Delayed { attempts: &self.attempts, until: since + self.client.timeout() });
+            (self.client.inner.notify)(Notice::Delayed {
+                attempts: &self.attempts,
+                until: since + self.client.timeout(),
+                has_answered: self.attempts.any_answered(),
+            });
         }
         self.client.advance();
         tokio::time::sleep(PAUSE).await;

@@ -43,8 +43,9 @@ macro_rules! send {
 #[derive(Debug)]
 pub enum Notice<'a> {
     /// No attempt has succeeded within two seconds. The client retries `until` the time limit. Sent once for all calls of a client, and
-    /// once for each interruption of a watch.
-    Delayed { attempts: &'a Attempts, until: Instant },
+    /// once for each interruption of a watch. After a call has succeeded, only a failed attempt is a delay, because some calls wait for
+    /// agents. `has_answered` is whether any replica has answered this call or an earlier one.
+    Delayed { attempts: &'a Attempts, until: Instant, has_answered: bool },
     /// The service waits for agents' reports after a restore. Sent once per client.
     Fenced { message: &'a str, timeout: Duration },
 }
@@ -70,6 +71,8 @@ pub(crate) struct Inner {
     pub(crate) notify: Box<dyn Fn(Notice<'_>) + Send + Sync>,
     /// Whether [`Notice::Delayed`] was sent for a call.
     silence_reported: AtomicBool,
+    /// Whether any call has succeeded.
+    has_succeeded: AtomicBool,
 }
 
 impl Client {
@@ -95,9 +98,11 @@ impl Client {
             Ok((server.to_owned(), services(server, &tls, &context.cert)?))
         });
         let servers = servers.collect::<Result<Vec<_>, Error>>()?;
-        let (current, fence_reported, silence_reported) = (AtomicUsize::new(0), AtomicBool::new(false), AtomicBool::new(false));
+        let (current, [fence_reported, silence_reported, has_succeeded]) = (AtomicUsize::new(0), [false; 3].map(AtomicBool::new));
         let (certificate, notify) = (context.cert.clone(), Box::new(notify));
-        Ok(Self { inner: Arc::new(Inner { servers, current, timeout, tls, certificate, fence_reported, notify, silence_reported }) })
+        Ok(Self {
+            inner: Arc::new(Inner { servers, current, timeout, tls, certificate, fence_reported, notify, silence_reported, has_succeeded }),
+        })
     }
 
     /// The services of the replica that gets the next call.
@@ -145,8 +150,13 @@ impl Client {
         let until = Instant::now() + self.inner.timeout;
         let notice = async {
             tokio::time::sleep(NOTICE_AFTER).await;
+            let has_succeeded = self.inner.has_succeeded.load(Ordering::Relaxed);
+            while has_succeeded && !locked(&attempts).any_failed() {
+                tokio::time::sleep(MAX_PAUSE).await;
+            }
             if !self.inner.fence_reported.load(Ordering::Relaxed) && !self.inner.silence_reported.swap(true, Ordering::Relaxed) {
-                (self.inner.notify)(Notice::Delayed { attempts: &locked(&attempts), until });
+                let attempts = locked(&attempts);
+                (self.inner.notify)(Notice::Delayed { attempts: &attempts, until, has_answered: has_succeeded || attempts.any_answered() });
             }
             std::future::pending().await
         };
@@ -155,7 +165,10 @@ impl Client {
             never = notice => never,
         };
         let status = match answer {
-            Ok(answer) => return Ok(answer),
+            Ok(answer) => {
+                self.inner.has_succeeded.store(true, Ordering::Relaxed);
+                return Ok(answer);
+            }
             Err(status) => status,
         };
         let mut attempts = locked(&attempts).clone();

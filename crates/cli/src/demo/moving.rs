@@ -18,6 +18,7 @@ use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;
 use crate::verbs::wait::until_running;
+use crate::verbs::waiting::Waiting;
 
 /// Name of the tenant.
 const TENANT: &str = "shop";
@@ -67,7 +68,7 @@ async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failu
     let request =
         v1::PlaceTenantRequest { request_id: request_id(), name: TENANT.to_owned(), spec: Some(spec), wait: Some(true), dry_run: false };
     send!(client, "place the tenant", placement, place_tenant, request)?;
-    until_running(client, &[TENANT.to_owned()], TIMEOUT).await?;
+    until_running(client, &[TENANT.to_owned()], Waiting::within(TIMEOUT)).await?;
     let old = volume(trial, client).await?;
     for number in 0..FILES.0 {
         fs::write(old.join(format!("file-{number}")), vec![b'a' + u8::try_from(number % 26).unwrap_or(0); FILES.1])?;

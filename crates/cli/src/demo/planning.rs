@@ -12,13 +12,14 @@ use roadstead_documents::document::Spec;
 use roadstead_documents::files::Loaded;
 
 use super::checks::Check;
-use super::local_fleet::{self, Places, volume};
-use super::{seconds, step, tolerate_stalls};
+use super::local_fleet::{Places, volume};
+use super::{local_fleet, seconds, step, tolerate_stalls};
 use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;
 use crate::verbs::plans::show;
 use crate::verbs::wait::until_running;
+use crate::verbs::waiting::Waiting;
 
 /// Number of clusters.
 const CLUSTERS: usize = 3;
@@ -80,7 +81,7 @@ async fn crowd_first_cluster(client: &Client) -> Result<String, Failure> {
         let request = v1::PlaceTenantRequest { request_id: request_id(), name: name.clone(), spec: Some(spec), ..Default::default() };
         send!(client, &format!("place tenant/{name}"), placement, place_tenant, request)?;
     }
-    until_running(client, &names, TIMEOUT).await?;
+    until_running(client, &names, Waiting::within(TIMEOUT)).await?;
     for cluster in others {
         uncordon(client, &cluster.name).await?;
     }

@@ -4,6 +4,8 @@
 //! them.
 
 pub mod table;
+pub mod listing;
+pub mod flags;
 pub mod objects;
 pub mod details;
 pub mod status;
@@ -13,17 +15,15 @@ pub mod diff;
 pub mod explanation;
 pub mod next_steps;
 pub mod usage;
-pub mod candidates;
 pub mod journal;
 pub mod terminal;
 
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
 
+use crate::failure::Failure;
 pub use table::{Cells, Table};
 pub use terminal::printable;
-
-use crate::failure::Failure;
 
 /// Output formats of Kubernetes manifests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -40,12 +40,13 @@ pub enum ManifestFormat {
 pub enum Format {
     /// Columns.
     #[default]
+    #[value(alias = "text")]
     Table,
     /// More columns.
     Wide,
     /// JSON documents.
     Json,
-    /// YAML documents that `apply` accepts.
+    /// YAML documents.
     Yaml,
     /// Kind and name only.
     Name,

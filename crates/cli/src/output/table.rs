@@ -45,12 +45,7 @@ impl Table {
     /// The table as text; with `colour`, states are coloured.
     #[must_use]
     pub fn render(&self, colour: bool) -> String {
-        let width = |column: usize| {
-            let cells = self.rows.iter().map(|row| row.get(column).map_or(0, |cell| cell.chars().count()));
-            let heading = if self.show_headings { self.headings[column].chars().count() } else { 0 };
-            cells.max().unwrap_or(0).max(heading)
-        };
-        let widths: Vec<usize> = (0..self.headings.len()).map(width).collect();
+        let widths = self.widths();
         let mut text = String::new();
         if self.show_headings {
             let headings: Cells = self.headings.iter().map(|heading| (*heading).to_owned()).collect();
@@ -60,6 +55,23 @@ impl Table {
             text.push_str(&line(row, &widths, |cell| if colour { state_paint(cell) } else { None }));
         }
         text
+    }
+
+    /// The line of a row that follows after the table was printed. Forgets the earlier rows, except for the widths of their columns.
+    pub fn next_line(&mut self, cells: Cells, colour: bool) -> String {
+        self.row(cells.clone());
+        let widths = self.widths();
+        self.rows = vec![widths.iter().map(|width| " ".repeat(*width)).collect()];
+        line(&cells, &widths, |cell| if colour { state_paint(cell) } else { None })
+    }
+
+    fn widths(&self) -> Vec<usize> {
+        let width = |column: usize| {
+            let cells = self.rows.iter().map(|row| row.get(column).map_or(0, |cell| cell.chars().count()));
+            let heading = if self.show_headings { self.headings[column].chars().count() } else { 0 };
+            cells.max().unwrap_or(0).max(heading)
+        };
+        (0..self.headings.len()).map(width).collect()
     }
 
     /// Writes the table to stdout.

@@ -9,8 +9,7 @@ use super::authority::CERTIFICATE_DAYS;
 use super::store::Issued;
 use super::{Role, Store, Subject, show};
 use crate::failure::Failure;
-use crate::output::{Cells, Table};
-use crate::output::{print_line, print_note};
+use crate::output::{Cells, Table, print_line, print_note};
 
 /// Commands for certificates.
 #[derive(Debug, Subcommand)]
@@ -34,6 +33,7 @@ pub enum Pki {
     Revoke(Revoke),
     /// List issued certificates, or show a certificate file.
     #[command(after_help = "Examples:\n  roadstead pki show --dir pki\n  roadstead pki show --file pki/admin-alice.crt")]
+    #[command(aliases = ["list", "status"])]
     Show(Show),
     /// Replace the authority without an outage. Both authorities are trusted until --finish.
     #[command(after_help = "Examples:

@@ -14,6 +14,7 @@ use super::kinds::one_of_kind;
 use super::moves::stops::until_none_is_stopped;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
+use crate::output::flags::Output;
 use crate::output::{Format, Table, dash_or, json, out, print_note, status, yaml};
 use crate::whole_file::{USUAL_MODE, WholeFile};
 
@@ -27,6 +28,7 @@ const CHUNKS_AHEAD: usize = 4;
 pub enum Admin {
     /// Show the leader, members, revision and digest.
     #[command(after_help = "Examples:\n  roadstead admin status\n  roadstead admin status --every-replica")]
+    #[command(alias = "show")]
     Status(StatusVerb),
     /// List, add and remove members.
     #[command(subcommand, after_help = "Examples:\n  roadstead admin members list\n  roadstead admin members remove 5f3a0c1d2e4b6a70")]
@@ -49,6 +51,7 @@ The backup is sent to the leader, whichever replica the context names.")]
     Restore(Restore),
     /// Allow decisions although some agents have not reported since a restore.
     #[command(after_help = "Examples:\n  roadstead admin waive-fence eu-1 --i-know\n  roadstead admin waive-fence --all --i-know")]
+    #[command(override_usage = "roadstead admin waive-fence [OPTIONS] --i-know <[cluster] NAME|--all>")]
     WaiveFence(Waive),
 }
 
@@ -58,9 +61,8 @@ pub struct StatusVerb {
     /// Ask each replica of the context, instead of the leader only.
     #[arg(long)]
     every_replica: bool,
-    /// Output format.
-    #[arg(short, long, default_value = "table")]
-    output: Format,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
@@ -78,6 +80,7 @@ pub enum Members {
     Add(MembersAdd),
     /// Remove a member.
     #[command(after_help = "Examples:\n  roadstead admin members remove 5f3a0c1d2e4b6a70")]
+    #[command(alias = "delete")]
     Remove(MembersRemove),
 }
 
@@ -233,7 +236,7 @@ impl StatusVerb {
     }
 
     fn show(&self, found: &v1::GetStatusResponse) -> Result<(), Failure> {
-        match self.output {
+        match self.output.format {
             Format::Json => out(&json(&status_value(found))?),
             Format::Yaml => out(&yaml(&[status_value(found)])?),
             Format::Name => out(&format!("{}\n", found.member_id)),

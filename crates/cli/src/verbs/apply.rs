@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::Instant;
 
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
@@ -16,15 +15,17 @@ use roadstead_documents::object::Object;
 use roadstead_documents::tenant::ClassRef;
 use roadstead_documents::tree;
 
+use super::wait::{last_lines, until_settled_as_is};
+use super::waiting::{WaitFlags, Waiting};
 use crate::apply::compare::compare;
 use crate::apply::put::place_of;
 use crate::apply::volumes::ClassVolumes;
 use crate::apply::{ApplyOptions, CONCURRENCY, apply_all, outdated};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure, LISTS_CLASSES, joined};
-use crate::input::{self, load};
-use crate::lookup;
+use crate::input::load;
 use crate::output::{colour, diff, objects, out, print_note, yaml};
+use crate::{input, lookup};
 
 /// Flag for the documents of a command.
 #[derive(Debug, Args)]
@@ -199,16 +200,16 @@ fn compare_new_versions(loaded: &[Loaded], known: &Known) {
 
 The complete input is checked before anything is written. Then each document is applied separately, in
 this order: policy, pools, classes, clusters, tenants. A dry run tries all changes in this order on a copy
-of the service's state.")]
+of the service's state. --wait returns when the tenants run without trouble, or are stopped if their
+documents say so.")]
 pub struct Apply {
     #[command(flatten)]
     input: Input,
     /// Ask the service what would change, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Wait until the tenants have the state of their documents: running without trouble, or stopped.
-    #[arg(long)]
-    wait: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     /// Fail if there is no room for a tenant, instead of letting it wait.
     #[arg(long)]
     no_queue: bool,
@@ -228,7 +229,7 @@ impl Apply {
     /// # Errors
     /// A document is not valid, and nothing was changed. Or the service refuses some documents, and the other documents were applied.
     pub async fn run(self) -> Result<(), Failure> {
-        let begun = Instant::now();
+        let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
         let (client, loaded) = self.input.load_checked(&self.connection).await?;
         let mode = ApplyOptions {
             dry_run: self.dry_run,
@@ -259,16 +260,18 @@ impl Apply {
             let exit = if partly { Exit::Failed } else { first.exit };
             Failure { message: note, exit, ..first }
         });
-        let unready = if self.wait && !self.dry_run { self.wait_for(&client, &accepted, begun).await.err() } else { None };
+        let unready = if let Some(waiting) = waiting { Self::wait_for(&client, &accepted, waiting).await.err() } else { None };
         refused.into_iter().chain(unready).reduce(joined).map_or(Ok(()), Err)
     }
 
     /// Waits for the tenants among the `accepted` documents.
-    async fn wait_for(&self, client: &Client, accepted: &BTreeMap<String, Difference>, begun: Instant) -> Result<(), Failure> {
+    async fn wait_for(client: &Client, accepted: &BTreeMap<String, Difference>, waiting: Waiting) -> Result<(), Failure> {
         let name = |identity: &String| identity.strip_prefix("tenant/").map(str::to_owned);
         let all: Vec<String> = accepted.keys().filter_map(name).collect();
         let changed = accepted.keys().filter(|identity| accepted[*identity] == Difference::Configured).filter_map(name).collect();
-        super::wait::until_settled_as_is(client, &all, &changed, self.connection.timeout.saturating_sub(begun.elapsed())).await
+        until_settled_as_is(client, &all, &changed, waiting).await?;
+        out(&last_lines(client, &all).await);
+        Ok(())
     }
 }
 

@@ -1,202 +1,22 @@
-//! `delete`, `undelete`, `cordon`, `uncordon`, `allow-removals`, `forget`: commands that change named objects.
+//! `cordon`, `uncordon`, `allow-removals`, `forget`: commands that change clusters.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
 use roadstead_documents::document::Kind;
-use roadstead_documents::quantity::{Span, duration_from_wire};
-use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
-use roadstead_wire::cluster::orphan_warning;
+use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
-use super::kinds::{Word, connect_for_tenants, named, of_kind, one_of_kind};
+use super::kinds::{of_kind, one_of_kind};
 use super::plans::uncordon_warning;
-use crate::apply::put::place_of;
+use super::wait::{last_lines, until_settled};
+use super::waiting::WaitFlags;
 use crate::connection::Connection;
-use crate::failure::{BatchResult, Exit, Failure, LISTS_CLASSES};
-use crate::output::{indented, json, out, print_note, status};
-
-/// Arguments of `roadstead delete`.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  roadstead delete tenant acme                 # keeps its volumes for a time
-  roadstead delete tenant acme --purge --wait  # removes its volumes, too
-  roadstead delete class/shop@3.1.0 pool/attic --dry-run")]
-pub struct Delete {
-    /// Kind and names, or KIND/NAME.
-    #[arg(required = true, value_name = "KIND NAME", value_parser = Word, hide_possible_values = true)]
-    what: Vec<String>,
-    /// Remove a tenant's volumes instead of keeping them for the retention of its class.
-    #[arg(long)]
-    purge: bool,
-    /// Delete even if this loses a volume that is being deleted, or that only the target of a move has.
-    #[arg(long)]
-    i_know: bool,
-    /// Check whether the command would succeed, but change nothing.
-    #[arg(long)]
-    dry_run: bool,
-    /// Wait until the tenants are stopped; with --purge, until they are removed.
-    #[arg(long)]
-    wait: bool,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-impl Delete {
-    /// Deletes the named objects.
-    ///
-    /// # Errors
-    /// Some objects cannot be deleted. The message lists the reasons.
-    pub async fn run(self) -> Result<(), Failure> {
-        let named = named(&self.what)?;
-        let client = self.connection.connect()?;
-        let begun = Instant::now();
-        let (mut released, mut damaged, mut all) = (Vec::new(), BTreeSet::new(), BatchResult::default());
-        let mut may_undelete = true;
-        for (kind, name) in named {
-            // Read the tenant before the deletion, because a deleted pending tenant no longer exists.
-            let before = if kind == Kind::Tenant { client.tenant(&name, false).await.ok() } else { None };
-            let is_protected = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).is_some_and(|spec| spec.deletion_protection);
-            let mut deleted = self.one(&client, kind, &name).await;
-            // The service deletes a limited client's tenant only in the revision whose owner it has checked.
-            if deleted.as_ref().is_err_and(|failure| failure.exit == Exit::Conflict) {
-                deleted = self.one(&client, kind, &name).await;
-            }
-            let deleted = deleted.map_err(|failure| match failure.exit {
-                _ if is_protected => failure.hint(unprotects(&name)),
-                Exit::Failed => dependents(kind, &name).into_iter().fold(failure, Failure::hint),
-                Exit::Usage | Exit::NotFound | Exit::Conflict | Exit::Unavailable | Exit::Permission | Exit::Interrupted => failure,
-            });
-            let refused = deleted.is_err();
-            all.add(deleted)?;
-            if refused {
-                continue;
-            }
-            let dry = if self.dry_run { " (dry run)" } else { "" };
-            out(&format!("{}/{name} deleted{dry}\n", kind.lower()));
-            if kind == Kind::Tenant {
-                let before = before.unwrap_or_default();
-                let retain = if self.purge { Ok(None) } else { retention(&client, &before).await };
-                // Of the roles that may delete, only `client` may not read classes, and only `client` may not undelete.
-                may_undelete &= !retain.as_ref().is_err_and(|failure| failure.exit == Exit::Permission);
-                out(&indented(&fate_of_volumes(&name, &before, retain.ok().flatten(), self.purge, may_undelete)));
-                damaged.extend(loses_volume(&before).then(|| name.clone()));
-                released.push(name);
-            }
-        }
-        all.finish()?;
-        if self.wait && !self.dry_run {
-            super::wait::until_released(&client, &released, self.connection.timeout.saturating_sub(begun.elapsed())).await?;
-            for name in &released {
-                match client.tenant(name, false).await.map_err(Failure::from) {
-                    Ok(tenant) => {
-                        if let Some(until) = tenant.status.and_then(|status| status.retained_until) {
-                            let until = timestamp_from_wire(&until);
-                            out(&if damaged.contains(name) {
-                                format!("tenant/{name} is stopped; its remaining volumes are kept until {until}\n")
-                            } else {
-                                format!("tenant/{name} is stopped; {} it until {until}\n", restorer(name, may_undelete))
-                            });
-                        }
-                    }
-                    Err(failure) if failure.exit == Exit::NotFound => out(&format!("tenant/{name} is deleted\n")),
-                    // Ignore a failed read, because the deletion has succeeded.
-                    Err(_) => {}
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn one(&self, client: &Client, kind: Kind, name: &str) -> Result<(), Failure> {
-        let what = format!("delete {}/{name}", kind.lower());
-        let (request_id, dry_run, owned) = (request_id(), self.dry_run, name.to_owned());
-        match kind {
-            Kind::Policy => {
-                return Err(Failure::usage("the policy cannot be deleted").hint("to reset it, apply a policy with an empty spec"));
-            }
-            Kind::Window => {
-                let request = v1::DeleteMaintenanceWindowRequest { request_id, name: owned, dry_run };
-                send!(client, &what, fleet, delete_maintenance_window, request)?;
-            }
-            Kind::Pool => {
-                send!(client, &what, fleet, delete_pool, v1::DeletePoolRequest { request_id, name: owned, dry_run })?;
-            }
-            Kind::Class => {
-                let class: ClassRef = name.parse().map_err(|message: String| Failure::usage(message).hint(LISTS_CLASSES))?;
-                let request = v1::DeleteClassRequest { request_id, name: class.name, version: class.version, dry_run };
-                send!(client, &what, fleet, delete_class, request)?;
-            }
-            Kind::Cluster => {
-                let request = v1::DeleteClusterRequest { request_id, name: owned, forget: false, dry_run };
-                let info = client.cluster(name, false).await.ok().and_then(|cluster| cluster.status?.info);
-                send!(client, &what, fleet, delete_cluster, request)?;
-                if let Some(warning) = info.and_then(|info| orphan_warning(name, info.orphans)) {
-                    print_note!("warning: {warning}");
-                }
-            }
-            Kind::Tenant => {
-                let (purge, i_know) = (self.purge, self.i_know);
-                let request = v1::ReleaseTenantRequest { request_id, name: owned, purge, expected_revision: None, dry_run, i_know };
-                send!(client, &what, placement, release_tenant, request)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Arguments of `roadstead undelete`.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  roadstead undelete acme\n  roadstead undelete tenant acme globex --wait")]
-pub struct Undelete {
-    /// Tenants: NAME..., tenant NAME... or tenant/NAME...
-    #[arg(required = true, value_name = "NAME")]
-    names: Vec<String>,
-    /// Wait until the tenants run again, or are stopped if they were hibernated.
-    #[arg(long)]
-    wait: bool,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-impl Undelete {
-    /// Restores deleted tenants within their retention time.
-    ///
-    /// # Errors
-    /// Some tenants cannot be restored, or are not ready in time. The message lists the reasons.
-    pub async fn run(self) -> Result<(), Failure> {
-        let ((client, names), begun) = (connect_for_tenants(&self.connection, &self.names).await?, Instant::now());
-        let (mut all, mut present, mut restored) = (BatchResult::default(), Vec::new(), BTreeSet::new());
-        for name in names {
-            if let Ok(tenant) = client.tenant(&name, false).await
-                && !is_deleted(&tenant)
-            {
-                all.add(Ok(()))?;
-                out(&format!("tenant/{name} unchanged: it is not deleted\n"));
-                present.push(name);
-                continue;
-            }
-            let request = v1::UndeleteTenantRequest { request_id: request_id(), name: name.clone() };
-            let answer = send!(client, &format!("undelete tenant/{name}"), placement, undelete_tenant, request).map_err(Failure::from);
-            all.add(answer.map(|answer| {
-                let place = answer.tenant.and_then(|tenant| tenant.status).map(|status| place_of(&status)).unwrap_or_default();
-                out(&format!("tenant/{name} restored {place}\n"));
-                restored.insert(name.clone());
-                present.push(name);
-            }))?;
-        }
-        let undeleted = all.finish();
-        if !self.wait {
-            return undeleted;
-        }
-        undeleted.and(
-            super::wait::until_settled_as_is(&client, &present, &restored, self.connection.timeout.saturating_sub(begun.elapsed())).await,
-        )
-    }
-}
+use crate::failure::{BatchResult, Failure};
+use crate::output::flags::Report;
+use crate::output::{out, print_note, status};
 
 /// Arguments of `roadstead cordon` and `roadstead uncordon`.
 #[derive(Debug, Args)]
@@ -291,14 +111,13 @@ pub struct AllowRemovals {
     /// List the removals, but approve none.
     #[arg(long)]
     dry_run: bool,
-    /// Output format.
-    #[arg(short, long, default_value = "name", value_parser = ["name", "json"])]
-    output: String,
+    #[command(flatten)]
+    output: Report,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// The approved removals, as JSON.
+/// The approved removals, as a document.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Allowed {
@@ -321,10 +140,9 @@ impl AllowRemovals {
             v1::AllowRemovalsRequest { request_id: request_id(), cluster: name.clone(), count: self.count, dry_run: self.dry_run };
         let answer = send!(client, &format!("allow-removals cluster/{name}"), fleet, allow_removals, request)?;
         let until = answer.until.as_ref().map(timestamp_from_wire);
-        if self.output == "json" {
+        if !self.output.format.is_for_people() {
             let (tenants, waiting) = (answer.tenants, answer.waiting);
-            out(&json(&Allowed { cluster: name, tenants, until, waiting, dry_run: self.dry_run })?);
-            return Ok(());
+            return self.output.document(&Allowed { cluster: name, tenants, until, waiting, dry_run: self.dry_run });
         }
         let dry = if self.dry_run { " (dry run)" } else { "" };
         for tenant in &answer.tenants {
@@ -339,7 +157,9 @@ impl AllowRemovals {
 
 /// Arguments of `roadstead forget`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  roadstead forget eu-1 --i-know   # places its tenants in other clusters")]
+#[command(
+    after_help = "Examples:\n  roadstead forget eu-1 --i-know   # places its tenants in other clusters\n\n--wait returns when they run there."
+)]
 #[command(override_usage = "roadstead forget [OPTIONS] --i-know [cluster] <NAME>")]
 pub struct Forget {
     /// Cluster that is lost for good: NAME, cluster NAME or cluster/NAME.
@@ -352,6 +172,8 @@ pub struct Forget {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -363,6 +185,7 @@ impl Forget {
     pub async fn run(self) -> Result<(), Failure> {
         let name = one_of_kind(Kind::Cluster, &self.cluster)?;
         let client = self.connection.connect()?;
+        let waiting = self.waiting.begin(&self.connection);
         let status = client.cluster(&name, false).await?.status.unwrap_or_default();
         if status.has_agent && !status.silent {
             print_note!(
@@ -372,7 +195,8 @@ impl Forget {
             );
         }
         let tenants = client.tenants(&format!("cluster = \"{name}\""), false, usize::MAX).await?;
-        let (leaving, remaining): (Vec<v1::Tenant>, Vec<v1::Tenant>) = tenants.into_iter().partition(is_deleted);
+        let (leaving, remaining): (Vec<v1::Tenant>, Vec<v1::Tenant>) =
+            tenants.into_iter().partition(|tenant| status::deletion(tenant).is_some());
         let verb = if self.dry_run { "would" } else { "will" };
         out(&fate_of_tenants(&name, verb, &remaining, leaving.len()));
         let request = v1::DeleteClusterRequest { request_id: request_id(), name: name.clone(), forget: true, dry_run: self.dry_run };
@@ -382,6 +206,12 @@ impl Forget {
             return Ok(());
         }
         out(&format!("cluster/{name} forgotten\n"));
+        if let Some(waiting) = waiting {
+            let names: Vec<String> = remaining.into_iter().map(|tenant| tenant.name).collect();
+            until_settled(&client, &names, &BTreeSet::new(), waiting).await?;
+            out(&last_lines(&client, &names).await);
+            return Ok(());
+        }
         // Ignore a failed count, because the command has succeeded.
         if !remaining.is_empty()
             && let Ok(pending) = client.tenants("phase = PENDING", false, usize::MAX).await
@@ -394,74 +224,6 @@ impl Forget {
             }
         }
         Ok(())
-    }
-}
-
-/// An object cannot be deleted while other objects use it. Returns a hint with the command that lists these other objects.
-fn dependents(kind: Kind, name: &str) -> Option<String> {
-    match kind {
-        Kind::Pool => Some("`roadstead get clusters` lists the clusters with their pools".to_owned()),
-        Kind::Class => Some(format!("`roadstead get tenants --class {name}` lists the tenants")),
-        Kind::Cluster => Some(format!(
-            "`roadstead get tenants --cluster {name}` lists the tenants, and `roadstead get migrations` those with old or new volumes there; \
-             `roadstead drain {name}` moves the tenants away"
-        )),
-        Kind::Policy | Kind::Window | Kind::Tenant => None,
-    }
-}
-
-/// How to switch off a tenant's deletion protection.
-fn unprotects(name: &str) -> String {
-    format!(
-        "`roadstead get tenant {name} -o yaml > {name}.yaml`, remove `deletionProtection: true` from the file, then `roadstead apply -f \
-         {name}.yaml`"
-    )
-}
-
-/// The retention time of a tenant's class. Fails if the certificate may not read classes.
-async fn retention(client: &Client, tenant: &v1::Tenant) -> Result<Option<Span>, Failure> {
-    let Some(spec) = &tenant.spec else { return Ok(None) };
-    let class = client.class(&spec.class, &spec.version, false).await?;
-    Ok(class.retain.as_ref().map(duration_from_wire))
-}
-
-/// The beginning of a sentence about how a deleted tenant is restored.
-fn restorer(name: &str, may_undelete: bool) -> String {
-    if may_undelete { format!("`roadstead undelete {name}` restores") } else { "an operator can restore".to_owned() }
-}
-
-/// What happens to the volumes of a deleted tenant, and until when the tenant can be restored.
-fn fate_of_volumes(name: &str, before: &v1::Tenant, retain: Option<Span>, purge: bool, may_undelete: bool) -> String {
-    let status = before.status.clone().unwrap_or_default();
-    let back = format!("until then, {} the tenant", restorer(name, may_undelete));
-    match (status.phase(), status.retained_until, retain) {
-        (v1::Phase::Pending, _, _) => "the tenant was in no cluster and had no volumes; it cannot be restored".to_owned(),
-        _ if status::is_purged(before) => "its volumes are being removed already; the tenant cannot be restored".to_owned(),
-        _ if purge => "its volumes are removed as soon as the tenant is stopped; the tenant cannot be restored".to_owned(),
-        (_, _, retain) if loses_volume(before) => {
-            let time = retain.map_or_else(|| "the retention of its class".to_owned(), |retain| retain.to_string());
-            format!("the volume that is being deleted is lost, and the tenant cannot run without it; its other volumes are kept for {time}")
-        }
-        (v1::Phase::Retained, Some(until), _) => format!("its volumes are kept until {}; {back}", timestamp_from_wire(&until)),
-        (_, _, Some(Span(0))) => {
-            "its volumes are removed as soon as the tenant is stopped, because its class has no retention; the tenant cannot be restored"
-                .to_owned()
-        }
-        (_, _, Some(retain)) => format!("its volumes are kept for {retain} after it is stopped; {back}"),
-        (_, _, None) => format!("its volumes are kept for the retention of its class after it is stopped; {back}"),
-    }
-}
-
-/// Whether a tenant loses a volume when it is stopped, because the volume is being deleted.
-fn loses_volume(tenant: &v1::Tenant) -> bool {
-    tenant.status.as_ref().and_then(|status| status.trouble.as_ref()).is_some_and(|trouble| trouble.stop_loses_volume)
-}
-
-/// Whether a tenant is deleted. If its cluster is forgotten, a deleted tenant is removed for good.
-fn is_deleted(tenant: &v1::Tenant) -> bool {
-    match tenant.status.clone().unwrap_or_default().phase() {
-        v1::Phase::Releasing | v1::Phase::Retained | v1::Phase::Purging => true,
-        v1::Phase::Unspecified | v1::Phase::Pending | v1::Phase::Placed | v1::Phase::Running => false,
     }
 }
 
@@ -519,27 +281,5 @@ mod tests {
         let text = fate_of_tenants("eu-1", "will", &[moved], 0);
         assert!(text.contains("1 tenant will start with an older copy") && !text.contains("with empty volumes"), "{text}");
         assert!(fate_of_tenants("eu-1", "will", &[tenant(v1::Phase::Running)], 0).contains("start with empty volumes"));
-    }
-
-    #[test]
-    fn delete_prints_until_when_a_tenant_can_be_restored() {
-        let week = Some(Span(7 * 24 * 3600 * 1000));
-        let text = |phase, retain, purge| fate_of_volumes("acme", &tenant(phase), retain, purge, true);
-        let kept = text(v1::Phase::Running, week, false);
-        assert!(kept.contains("kept for 7d") && kept.contains("`roadstead undelete acme`"), "{kept}");
-        assert!(text(v1::Phase::Running, None, false).contains("for the retention of its class"));
-        for lost in [text(v1::Phase::Running, week, true), text(v1::Phase::Retained, week, true), text(v1::Phase::Pending, week, false)] {
-            assert!(!lost.contains("undelete") && lost.contains("cannot be restored"), "{lost}");
-        }
-        assert!(!text(v1::Phase::Placed, Some(Span(0)), false).contains("undelete"));
-        let mut damaged = tenant(v1::Phase::Running);
-        let trouble = v1::Trouble { stop_loses_volume: true, ..v1::Trouble::default() };
-        damaged.status = damaged.status.map(|status| v1::TenantStatus { trouble: Some(trouble), ..status });
-        let lost = fate_of_volumes("acme", &damaged, week, false, true);
-        assert!(lost.contains("is lost") && !lost.contains("undelete"), "{lost}");
-        let mut retained = tenant(v1::Phase::Retained);
-        let until = Some(prost_types::Timestamp { seconds: 1_800_000_000, nanos: 0 });
-        retained.status = retained.status.map(|status| v1::TenantStatus { retained_until: until, ..status });
-        assert!(fate_of_volumes("acme", &retained, week, false, true).contains("kept until 2027-01-15T08:00:00Z"));
     }
 }

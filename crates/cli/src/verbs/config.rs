@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use roadstead_client::Context;
 
-use crate::config::{self, Config};
+use crate::config;
+use crate::config::Config;
 use crate::failure::{Exit, Failure};
 use crate::output::{Table, out, print_line, yaml};
 
@@ -14,6 +15,7 @@ use crate::output::{Table, out, print_line, yaml};
 pub enum ConfigVerb {
     /// List the contexts; a star marks the current one.
     #[command(after_help = "Examples:\n  roadstead config get-contexts")]
+    #[command(alias = "list")]
     GetContexts,
     /// Select the current context.
     #[command(after_help = "Examples:\n  roadstead config use-context production")]
@@ -39,6 +41,7 @@ pub enum ConfigVerb {
     },
     /// Print the config file.
     #[command(after_help = "Examples:\n  roadstead config view")]
+    #[command(alias = "show")]
     View,
 }
 

@@ -28,6 +28,7 @@ const EXAMPLE_CLUSTERS: usize = 20;
 #[command(after_help = "Examples:
   roadstead dev                        # three replicas, 20 clusters
   roadstead dev --data /tmp/rs --clusters 3 --replicas 1
+  roadstead dev --port 7420            # replicas on 7420, 7421 and 7422
   roadstead dev --down own-fra-1       # rehearse a failover
 
 `dev` needs only this binary. It runs real replicas with mutual TLS on loopback. A cluster is a folder in DIR/clusters, a volume is a
@@ -44,6 +45,10 @@ pub struct Dev {
     /// Number of replicas.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
     replicas: u64,
+    /// Port on 127.0.0.1 for the clients of the first replica; further replicas get the next ports. If omitted: free ports, or those of the
+    /// first start.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_529))]
+    port: Option<u16>,
     /// Leave a cluster of an earlier start stopped, with its agent and its tenants, so that it falls silent. Repeatable.
     #[arg(long, value_name = "CLUSTER")]
     down: Vec<String>,
@@ -61,6 +66,9 @@ impl Dev {
         super::server::log_to_stderr(&self.log_filter, false)?;
         let mut fleet = LocalClusters::without(&self.data, &self.down)?;
         let mut trial = Trial::prepare(&self.data, usize::try_from(self.replicas).unwrap_or(3))?;
+        if let Some(port) = self.port {
+            use_ports(&mut trial, port)?;
+        }
         let again = trial.plans.iter().all(|plan| roadstead_server::lifecycle::exists(&plan.data));
         out(&format!(
             "{} {} replicas in {} ...\n",
@@ -124,7 +132,7 @@ impl Dev {
 
 Try in another terminal:
   export ROADSTEAD_CONFIG={config}
-  roadstead admin status
+  roadstead status
   roadstead top
   roadstead ui                        # the fleet in a browser
   roadstead apply -f {examples}/tenants.yaml{wait}
@@ -143,6 +151,23 @@ Ctrl-C stops everything. The same command continues with the same data.
             servers.join(", ")
         )
     }
+}
+
+/// Gives the replicas consecutive client ports. A replica keeps the address of its first start, so its port is checked before that start.
+fn use_ports(trial: &mut Trial, first: u16) -> Result<(), Failure> {
+    for (plan, port) in trial.plans.iter_mut().zip(first..=u16::MAX) {
+        let address = format!("127.0.0.1:{port}");
+        if !roadstead_server::lifecycle::exists(&plan.data) {
+            let taken =
+                |error| Failure::failed(format!("cannot listen on {address}: {error}")).hint("choose another --port, or leave it out");
+            std::net::TcpListener::bind(&address).map_err(taken)?;
+            plan.info.client_address = address;
+        } else if plan.info.client_address != address {
+            let message = format!("replica {} has had the address {} since its first start", plan.name, plan.info.client_address);
+            return Err(Failure::usage(message).hint("leave out --port, or use another --data"));
+        }
+    }
+    Ok(())
 }
 
 fn print_model_line(line: Line) {
@@ -173,8 +198,21 @@ mod tests {
     fn the_greeting_waits_for_the_example_tenants_only_if_all_clusters_exist() {
         let folder = tempfile::tempdir().unwrap();
         let trial = Trial::prepare(folder.path(), 1).unwrap();
-        let dev = Dev { data: folder.path().to_owned(), clusters: 3, replicas: 1, down: Vec::new(), log_filter: String::new() };
+        let dev = Dev { data: folder.path().to_owned(), clusters: 3, replicas: 1, port: None, down: Vec::new(), log_filter: String::new() };
         let waits = |clusters| dev.greeting(&trial, clusters, 1, folder.path()).contains("tenants.yaml --wait");
         assert!(waits(count(&trial.fleet_documents(usize::MAX).unwrap(), Kind::Cluster)) && !waits(3));
+    }
+
+    #[tokio::test]
+    async fn a_port_must_be_free_at_the_first_start_and_cannot_change_later() {
+        let (folder, taken) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let (mut trial, free) = (Trial::prepare(folder.path(), 1).unwrap(), roadstead_server::config::free_loopback_address().unwrap());
+        let other = taken.local_addr().unwrap().port();
+        assert!(use_ports(&mut trial, other).unwrap_err().message.contains("cannot listen"));
+        use_ports(&mut trial, free.port()).unwrap();
+        trial.make_replica(0).await.unwrap();
+        let mut again = Trial::prepare(folder.path(), 1).unwrap();
+        use_ports(&mut again, free.port()).unwrap();
+        assert!(use_ports(&mut again, other).unwrap_err().message.contains(&format!("has had the address {free}")));
     }
 }

@@ -1,7 +1,6 @@
 //! `hibernate` and `wake`: stop tenants and start them again.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use clap::Args;
 use roadstead_api::v1;
@@ -9,12 +8,15 @@ use roadstead_client::{Client, request_id, send};
 use roadstead_documents::object::Object;
 
 use super::kinds::connect_for_tenants;
+use super::wait::{outlast_starts, until_settled};
+use super::waiting::WaitFlags;
 use crate::apply::MAX_ATTEMPTS;
 use crate::apply::compare::check_not_deleted;
 use crate::connection::Connection;
 use crate::failure::{BatchResult, Exit, Failure};
+use crate::output::flags::Report;
 use crate::output::objects::render;
-use crate::output::{Format, out, print_note, status};
+use crate::output::{out, print_note, status};
 
 /// Arguments of `roadstead hibernate`.
 #[derive(Debug, Args)]
@@ -26,7 +28,7 @@ use crate::output::{Format, out, print_note, status};
 
 A stopped tenant keeps its place and its volumes, and still counts against all limits. Archived has the
 same effect as Hibernated. If you keep tenants in files, set `spec.desired` there, too. Otherwise the
-next `apply` starts them again.")]
+next `apply` starts them again. --wait returns when they are stopped.")]
 pub struct Hibernate {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -54,7 +56,7 @@ impl Hibernate {
 
 /// Arguments of `roadstead wake`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  roadstead wake acme\n  roadstead wake tenant acme globex --wait")]
+#[command(after_help = "Examples:\n  roadstead wake acme\n  roadstead wake tenant acme globex --wait   # returns when they run")]
 pub struct Wake {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -79,12 +81,10 @@ struct DesiredChange {
     /// Check whether the command would succeed, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Wait until the tenants are stopped (hibernate) or run (wake).
-    #[arg(long)]
-    wait: bool,
-    /// Output format: one line for each tenant, or the tenants as JSON.
-    #[arg(short, long, default_value = "name", value_parser = ["name", "json"])]
-    output: String,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
+    output: Report,
     #[command(flatten)]
     connection: Connection,
 }
@@ -95,14 +95,15 @@ fn is_stopped(desired: v1::Desired) -> bool {
 
 impl DesiredChange {
     async fn run(&self, names: &[String], desired: v1::Desired, i_know: bool) -> Result<(), Failure> {
-        let ((client, names), begun) = (connect_for_tenants(&self.connection, names).await?, Instant::now());
+        let (client, names) = connect_for_tenants(&self.connection, names).await?;
+        let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
         let (mut answered, mut changed, mut all) = (Vec::new(), BTreeSet::new(), BatchResult::default());
         let mut done = Ok(());
         for name in names {
             let answer = self.change_one(&client, &name, desired, i_know).await;
             done = all.add(answer.map(|(tenant, is_changed)| {
                 let word = if is_changed { format!("set to {}", word(desired)) } else { "unchanged".to_owned() };
-                self.print(&format!("tenant/{name} {word}{}\n", if self.dry_run { " (dry run)" } else { "" }));
+                self.output.text(&format!("tenant/{name} {word}{}\n", if self.dry_run { " (dry run)" } else { "" }));
                 let trouble = tenant.status.as_ref().and_then(|status| status.trouble.as_ref());
                 if let Some(trouble) = trouble.filter(|_| is_changed && is_stopped(desired)) {
                     print_note!("warning: tenant/{name} has a trouble, and may not start again: {}", trouble.why);
@@ -116,28 +117,17 @@ impl DesiredChange {
         }
         // Wait for the accepted tenants even if others were refused.
         let mut done = done.and_then(|()| all.finish());
-        if self.wait && !self.dry_run {
+        if let Some(waiting) = waiting {
             let names: Vec<String> = answered.iter().map(|tenant| tenant.name.clone()).collect();
-            // A tenant that is still starting has the phase of a stopped one. Only a trouble shows that its stop has not ended.
-            let is_placed = |it: &&v1::Tenant| is_stopped(desired) && it.status.as_ref().is_some_and(|it| it.phase() == v1::Phase::Placed);
-            let mut was_starting = false;
-            for v1::Tenant { name, .. } in answered.iter().filter(is_placed) {
-                was_starting = was_starting
-                    || changed.contains(name)
-                    || super::wait::age_of_change(&client, name).await.is_some_and(|age| age < super::wait::SETTLE_TIME);
-            }
-            if was_starting {
-                tokio::time::sleep(super::wait::SETTLE_TIME.min(self.connection.timeout)).await;
-            }
+            outlast_starts(&client, &answered, &changed, waiting).await;
             // The phase alone does not show that a tenant is awake: it stays `Running` if the tenant is woken before its agent has stopped
             // it. So also wait until the tenant's objects are up to date.
             let woken = if desired == v1::Desired::Running { changed } else { BTreeSet::new() };
-            let left = self.connection.timeout.saturating_sub(begun.elapsed());
-            done = done.and(super::wait::until_settled(&client, &names, &woken, left).await);
+            done = done.and(until_settled(&client, &names, &woken, waiting).await);
             answered.clear();
             for name in &names {
                 let tenant = client.tenant(name, false).await?;
-                self.print(&format!("tenant/{name} is {}\n", status::phase_column(&tenant)));
+                self.output.text(&format!("tenant/{name} is {}\n", status::phase_column(&tenant)));
                 // The wait follows the stored spec, which another command or a restore may have changed.
                 if done.is_ok() && tenant.spec.as_ref().is_some_and(|spec| is_stopped(spec.desired()) != is_stopped(desired)) {
                     done = Err(Failure::failed(format!("tenant/{name} is no longer set to {}", word(desired)))
@@ -146,18 +136,11 @@ impl DesiredChange {
                 answered.push(tenant);
             }
         }
-        if self.output == "json" {
+        if !self.output.format.is_for_people() {
             let objects: Vec<Object> = answered.into_iter().map(|tenant| Object::Tenant(Box::new(tenant))).collect();
-            out(&render(&objects, Format::Json, false, false)?);
+            out(&render(&objects, self.output.format, false, false)?);
         }
         done
-    }
-
-    /// Prints a line, except with `-o json`.
-    fn print(&self, line: &str) {
-        if self.output != "json" {
-            out(line);
-        }
     }
 
     /// The tenant after the change, and whether anything changed.

@@ -156,7 +156,7 @@ impl Events {
     pub async fn run(self) -> Result<(), Failure> {
         let name = one_of_kind(Kind::Tenant, &self.name)?;
         let client = self.connection.connect()?;
-        let found = super::get::events_of(&client, &name).await.map_err(|failure| match failure.exit {
+        let found = super::describe::events_of(&client, &name).await.map_err(|failure| match failure.exit {
             Exit::NotFound => {
                 failure.hint("a tenant's history is deleted with the tenant: `roadstead watch tenants` shows changes as they happen")
             }

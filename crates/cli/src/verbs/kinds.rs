@@ -12,13 +12,110 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_note;
 
+/// A kind that `get` and `describe` accept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readable {
+    /// A kind that `apply` and `delete` accept too.
+    Document(Kind),
+    Migration,
+    Drain,
+    Plan,
+    Rollout,
+    Order,
+    Route,
+    Secret,
+    Candidate,
+    Headroom,
+    Forecast,
+    Spend,
+}
+
+/// Every kind with its words: plural, singular, and further spellings.
+const KINDS: [(Readable, &str, &str, &[&str]); 17] = [
+    (Readable::Document(Kind::Policy), "policy", "policy", &["policies"]),
+    (Readable::Document(Kind::Pool), "pools", "pool", &[]),
+    (Readable::Document(Kind::Class), "classes", "class", &[]),
+    (Readable::Document(Kind::Cluster), "clusters", "cluster", &["cl"]),
+    (Readable::Document(Kind::Window), "windows", "window", &["maintenancewindow", "maintenancewindows"]),
+    (Readable::Document(Kind::Tenant), "tenants", "tenant", &["t"]),
+    (Readable::Migration, "migrations", "migration", &["mig", "move", "moves"]),
+    (Readable::Drain, "drains", "drain", &[]),
+    (Readable::Plan, "plans", "plan", &[]),
+    (Readable::Rollout, "rollouts", "rollout", &["roll-out", "roll-outs"]),
+    (Readable::Order, "orders", "order", &[]),
+    (Readable::Route, "routes", "route", &[]),
+    (Readable::Secret, "secrets", "secret", &[]),
+    (Readable::Candidate, "candidates", "candidate", &[]),
+    (Readable::Headroom, "headroom", "headroom", &[]),
+    (Readable::Forecast, "forecast", "forecast", &["forecasts"]),
+    (Readable::Spend, "spend", "spend", &[]),
+];
+
+impl Readable {
+    /// The plurals of all kinds.
+    pub fn plurals() -> impl Iterator<Item = &'static str> {
+        KINDS.into_iter().map(|(_, plural, ..)| plural)
+    }
+
+    /// Reads a kind in its singular, plural or short form.
+    ///
+    /// # Errors
+    /// The text is not a kind. The message lists the kinds.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let word = text.to_ascii_lowercase();
+        let found = KINDS.into_iter().find(|(_, plural, singular, more)| [*plural, *singular].iter().chain(*more).any(|it| *it == word));
+        found.map(|(kind, ..)| kind).ok_or_else(|| {
+            let similar = closest_name(text, Self::plurals()).map(|similar| format!("; did you mean `{similar}`?")).unwrap_or_default();
+            format!("`{text}` is not a kind{similar} (kinds: {})", Self::plurals().collect::<Vec<_>>().join(", "))
+        })
+    }
+
+    #[must_use]
+    pub fn plural(self) -> &'static str {
+        self.words().0
+    }
+
+    #[must_use]
+    pub fn singular(self) -> &'static str {
+        self.words().1
+    }
+
+    fn words(self) -> (&'static str, &'static str) {
+        let (_, plural, singular, _) = KINDS.into_iter().find(|(kind, ..)| *kind == self).expect("the table has every kind");
+        (plural, singular)
+    }
+
+    /// # Errors
+    /// Objects of this kind are no documents.
+    pub fn document(self) -> Result<Kind, String> {
+        let Self::Document(kind) = self else {
+            return Err(format!("this command does not accept {} (kinds: {})", self.plural(), Kind::ALL.map(Kind::plural).join(", ")));
+        };
+        Ok(kind)
+    }
+}
+
 /// A named object, or all objects of a kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Kind.
-    pub kind: Kind,
-    /// Name; `None` means all objects.
+    pub kind: Readable,
+    /// `None` means all objects.
     pub name: Option<String>,
+}
+
+impl Target {
+    /// # Errors
+    /// The target has no name, and is not the only policy.
+    pub fn required_name(&self) -> Result<&str, Failure> {
+        let (plural, kind) = self.kind.words();
+        match &self.name {
+            Some(name) => Ok(name),
+            None if self.kind == Readable::Document(Kind::Policy) => Ok(roadstead_documents::document::POLICY_NAME),
+            None => {
+                Err(Failure::usage(format!("name the {kind}, as in `{kind}/NAME`")).hint(format!("`roadstead get {plural}` lists them")))
+            }
+        }
+    }
 }
 
 /// An argument parser that accepts any word, and offers the kinds for shell completion.
@@ -37,7 +134,7 @@ impl TypedValueParser for Word {
     }
 }
 
-/// Like [`Word`], for commands that only read. These commands also accept migrations as a kind.
+/// Like [`Word`], for commands that only read. These commands accept every [`Readable`] kind.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadableWord;
 
@@ -49,31 +146,16 @@ impl TypedValueParser for ReadableWord {
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        let kinds = Kind::ALL.into_iter().map(Kind::plural).chain(["migrations"]);
-        Some(Box::new(kinds.map(PossibleValue::new)))
+        Some(Box::new(Readable::plurals().map(PossibleValue::new)))
     }
 }
 
-/// The kinds, for messages.
-const KINDS: &str = "kinds: tenants, clusters, pools, classes, windows, policy";
-
-/// Reads a kind in its singular, plural or short form.
+/// Reads a kind of document.
 ///
 /// # Errors
-/// The text is not a kind. The message lists the kinds.
+/// The text is not such a kind. The message lists the kinds.
 pub fn kind(text: &str) -> Result<Kind, String> {
-    match text.to_ascii_lowercase().as_str() {
-        "tenant" | "tenants" | "t" => Ok(Kind::Tenant),
-        "cluster" | "clusters" | "cl" => Ok(Kind::Cluster),
-        "pool" | "pools" => Ok(Kind::Pool),
-        "class" | "classes" => Ok(Kind::Class),
-        "window" | "windows" | "maintenancewindow" | "maintenancewindows" => Ok(Kind::Window),
-        "policy" | "policies" => Ok(Kind::Policy),
-        _ => Err(match closest_name(text, Kind::ALL.map(Kind::plural)) {
-            Some(similar) => format!("`{text}` is not a kind; did you mean `{similar}`? ({KINDS})"),
-            None => format!("`{text}` is not a kind ({KINDS})"),
-        }),
-    }
+    Readable::parse(text)?.document()
 }
 
 /// Reads `KIND`, `KIND NAME...` or `KIND/NAME...`.
@@ -81,12 +163,12 @@ pub fn kind(text: &str) -> Result<Kind, String> {
 /// # Errors
 /// A kind is unknown, or a name has no kind.
 pub fn targets(words: &[String]) -> Result<Vec<Target>, Failure> {
-    let [first, rest @ ..] = words else { return Err(Failure::usage(format!("a kind is missing ({KINDS})"))) };
+    let [first, rest @ ..] = words else { return Err(Failure::usage("a kind is missing")) };
     if first.contains('/') {
         return words.iter().map(|word| slashed(word)).collect();
     }
     let no_kind = |message: String| Failure::usage(message).hint("write the kind before the name, as in `tenant acme`");
-    let kinds: Vec<Kind> = first.split(',').map(kind).collect::<Result<_, _>>().map_err(no_kind)?;
+    let kinds: Vec<Readable> = first.split(',').map(Readable::parse).collect::<Result<_, _>>().map_err(no_kind)?;
     if rest.is_empty() {
         return Ok(kinds.into_iter().map(|kind| Target { kind, name: None }).collect());
     }
@@ -97,19 +179,13 @@ pub fn targets(words: &[String]) -> Result<Vec<Target>, Failure> {
     Ok(rest.iter().map(target).collect())
 }
 
-/// The same as [`targets`], but each object must have a name.
+/// The same as [`targets`], but each object must be a document and have a name.
 ///
 /// # Errors
 /// The errors of [`targets`], or a kind without a name.
 pub fn named(words: &[String]) -> Result<Vec<(Kind, String)>, Failure> {
-    targets(words)?
-        .into_iter()
-        .map(|target| match (target.kind, target.name) {
-            (kind, Some(name)) => Ok((kind, name)),
-            (Kind::Policy, None) => Ok((Kind::Policy, roadstead_documents::document::POLICY_NAME.to_owned())),
-            (kind, None) => Err(Failure::usage(format!("name the {}, as in `{}/NAME`", kind.lower(), kind.lower()))),
-        })
-        .collect()
+    let named = |target: Target| Ok((target.kind.document().map_err(Failure::usage)?, target.required_name()?.to_owned()));
+    targets(words)?.into_iter().map(named).collect()
 }
 
 /// Reads the names for a command that accepts only one kind. Users can write the kind before the names or omit it. A single word is always
@@ -168,7 +244,7 @@ fn slashed(word: &str) -> Result<Target, Failure> {
     if name.is_empty() {
         return Err(Failure::usage(format!("`{word}` has no name: write KIND/NAME")));
     }
-    Ok(Target { kind: kind(before).map_err(Failure::usage)?, name: Some(name.to_owned()) })
+    Ok(Target { kind: Readable::parse(before).map_err(Failure::usage)?, name: Some(name.to_owned()) })
 }
 
 #[cfg(test)]
@@ -181,7 +257,7 @@ mod tests {
 
     #[test]
     fn kinds_and_names_are_read_as_kubectl_reads_them() {
-        let one = |kind, name: Option<&str>| Target { kind, name: name.map(str::to_owned) };
+        let one = |kind, name: Option<&str>| Target { kind: Readable::Document(kind), name: name.map(str::to_owned) };
         assert_eq!(read(&["tenants"]).expect("kind"), [one(Kind::Tenant, None)]);
         assert_eq!(read(&["cl", "a", "b"]).expect("names"), [one(Kind::Cluster, Some("a")), one(Kind::Cluster, Some("b"))]);
         assert_eq!(read(&["pools,classes"]).expect("kinds"), [one(Kind::Pool, None), one(Kind::Class, None)]);
@@ -201,5 +277,17 @@ mod tests {
         for wrong in [&["pods"][..], &["tenant/"], &["tenant/a", "b"], &["pools,classes", "a"], &[]] {
             assert!(read(wrong).is_err(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn every_kind_is_named_like_a_document() {
+        for (kind, plural, singular, _) in KINDS {
+            let named = [Target { kind, name: Some("a".to_owned()) }];
+            assert_eq!(read(&[plural]).expect("a kind"), [Target { kind, name: None }]);
+            assert_eq!(read(&[singular, "a"]).expect("a name"), named);
+            assert_eq!(read(&[&format!("{singular}/a")]).expect("both in one"), named);
+        }
+        let words = ["plan".to_owned(), "a".to_owned()];
+        assert_eq!(of_kind(Kind::Tenant, &words).expect("two tenants"), words);
     }
 }

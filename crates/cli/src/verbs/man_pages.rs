@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Command, CommandFactory};
+use clap::{Args, Command};
 use clap_mangen::Man;
 
 use crate::failure::Failure;
@@ -21,7 +21,7 @@ impl ManPages {
     /// # Errors
     /// A page cannot be written.
     pub fn run(&self) -> Result<(), Failure> {
-        let mut command = super::Cli::command().disable_help_subcommand(true);
+        let mut command = super::command().disable_help_subcommand(true);
         command.build();
         let written = std::fs::create_dir_all(&self.folder).and_then(|()| write_pages(&command, &self.folder));
         written.map_err(|error| Failure::failed(format!("cannot write man pages to {}: {error}", self.folder.display())))

@@ -1,7 +1,7 @@
 //! `schema` and `completion`: print the JSON Schema of documents, and completion scripts for shells.
 
+use clap::Args;
 use clap::builder::TypedValueParser;
-use clap::{Args, CommandFactory};
 use clap_complete::Shell;
 use roadstead_documents::document::Kind;
 use roadstead_documents::schema;
@@ -45,7 +45,7 @@ impl Completion {
     /// Never.
     pub fn run(&self) -> Result<(), Failure> {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut super::Cli::command(), "roadstead", &mut script);
+        clap_complete::generate(self.shell, &mut super::command(), "roadstead", &mut script);
         out(&String::from_utf8_lossy(&script));
         Ok(())
     }

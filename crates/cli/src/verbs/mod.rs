@@ -1,12 +1,23 @@
 //! The commands, in the style of kubectl. This module lists all commands. Each submodule contains a group of commands.
+//!
+//! What all commands share stands in one place each: [`kinds`] (the table of kinds), [`waiting`] (`--wait` and `--watch`),
+//! [`crate::output::flags`] (`-o`), [`help`] (the groups of `--help`), [`suggestions`] (mistyped commands).
 
 pub mod kinds;
+pub mod waiting;
+pub mod help;
+pub mod suggestions;
 pub mod get;
+pub mod describe;
+pub mod health;
+pub mod logs;
 pub mod routes;
 pub mod capacity;
 pub mod apply;
 pub mod wait;
 mod warnings;
+pub mod conditions;
+pub mod delete;
 pub mod change;
 pub mod hibernate;
 pub mod secret;
@@ -31,12 +42,13 @@ pub mod export;
 pub mod spill;
 pub mod dev;
 pub mod config;
+pub mod version;
 pub mod meta;
 pub mod man_pages;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::failure::Failure;
 use crate::pki::verbs::Pki;
@@ -61,7 +73,13 @@ enum Verb {
     /// List objects, or print them as documents.
     Get(get::Get),
     /// Show an object with everything related to it.
-    Describe(get::Describe),
+    Describe(describe::Describe),
+    /// Show the health of the fleet, and what to do next.
+    Status(health::Status),
+    /// Print the logs of a tenant's containers.
+    Logs(logs::Logs),
+    /// Wait until objects are ready, done or deleted.
+    Wait(conditions::Wait),
     /// Apply documents: create missing objects, change objects that differ.
     Apply(apply::Apply),
     /// Show what `apply` would change.
@@ -76,9 +94,9 @@ enum Verb {
     /// Place one tenant without a file.
     Place(place::Place),
     /// Delete objects. Volumes of a tenant are kept for the retention of its class.
-    Delete(change::Delete),
+    Delete(delete::Delete),
     /// Restore deleted tenants.
-    Undelete(change::Undelete),
+    Undelete(delete::Undelete),
     /// Stop tenants. They keep their place and their volumes.
     Hibernate(hibernate::Hibernate),
     /// Start hibernated tenants.
@@ -157,7 +175,7 @@ enum Verb {
     /// Export the fleet to other programs.
     #[command(subcommand, after_help = "Examples:\n  roadstead export cluster-profiles --once --dry-run")]
     Export(export::Export),
-    /// Rent and return cloud clusters through Cluster API, as the placement service orders.
+    /// Rent and return cloud clusters through Cluster API, as the service orders.
     Spill(spill::Spill),
     /// Run a service and a fleet of local clusters on this machine.
     Dev(dev::Dev),
@@ -169,6 +187,8 @@ enum Verb {
     /// Create, renew and revoke certificates for tests and small installations.
     #[command(subcommand, after_help = "Examples:\n  roadstead pki init --dir pki\n  roadstead pki issue admin alice --dir pki")]
     Pki(Pki),
+    /// Print the versions of this program and of the service.
+    Version(version::Version),
     /// Print the JSON Schema of a document kind.
     Schema(meta::Schema),
     /// Print a completion script for a shell.
@@ -202,6 +222,10 @@ impl Verb {
         match self {
             Self::Get(verb) => verb.run().await,
             Self::Describe(verb) => verb.run().await,
+            Self::Status(verb) => verb.run().await,
+            Self::Logs(verb) => verb.run().await,
+            Self::Wait(verb) => verb.run().await,
+            Self::Version(verb) => verb.run().await,
             Self::Apply(verb) => verb.run().await,
             Self::Diff(verb) => verb.run().await,
             Self::Render(verb) => verb.run().await,
@@ -249,10 +273,26 @@ impl Verb {
     }
 }
 
+/// The definition of all commands, with the help that lists them in groups.
+#[must_use]
+pub fn command() -> clap::Command {
+    help::grouped(Cli::command())
+}
+
+/// Parses the arguments of a command line, the first of which is the program.
+///
+/// # Errors
+/// The usage is wrong, or the help or the version is requested.
+pub fn parse(arguments: &[std::ffi::OsString]) -> Result<Cli, clap::Error> {
+    let matches = command().try_get_matches_from(arguments).map_err(|error| suggestions::revised(error, &command(), arguments))?;
+    Cli::from_arg_matches(&matches)
+}
+
 /// Parses the arguments, runs the command, and prints a failure to stderr.
 #[must_use]
 pub fn main() -> ExitCode {
-    let failures = [Cli::parse().run().err(), crate::output::check_stdout().err()];
+    let cli = parse(&Vec::from_iter(std::env::args_os())).unwrap_or_else(|error| error.exit());
+    let failures = [cli.run().err(), crate::output::check_stdout().err()];
     match failures.into_iter().flatten().reduce(crate::failure::joined) {
         None => ExitCode::SUCCESS,
         Some(failure) => {

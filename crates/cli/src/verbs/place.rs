@@ -1,7 +1,5 @@
 //! `place`: places one tenant without a file.
 
-use std::time::Instant;
-
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
@@ -13,6 +11,8 @@ use serde_json::{Map, Value};
 
 use super::apply::versions_of;
 use super::kinds::one_of_kind;
+use super::wait::{last_lines, until_settled_as_is};
+use super::waiting::WaitFlags;
 use crate::apply::compare::check_not_deleted;
 use crate::apply::put::place_of;
 use crate::connection::Connection;
@@ -28,7 +28,7 @@ use crate::output::{indented, out, print_note};
       --region eu-central --set web=6 --set theme=dark --wait
   roadstead place kiosk --owner acme-gmbh --class shop-small@1.0.0 --dry-run
 
-The classes are in examples/. A dry run prints where the tenant would be placed.")]
+The classes are in examples/. A dry run prints where the tenant would be placed. --wait returns when it runs.")]
 #[command(override_usage = "roadstead place [OPTIONS] --owner <OWNER> --class <CLASS> [tenant] <NAME>")]
 pub struct Place {
     /// Name, a DNS label: NAME, tenant NAME or tenant/NAME.
@@ -67,9 +67,8 @@ pub struct Place {
     /// Print where the tenant would be placed, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Wait until the tenant runs.
-    #[arg(long)]
-    wait: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     connection: Connection,
 }
@@ -83,7 +82,7 @@ impl Place {
         let spec = self.spec()?;
         let name = checked_name(&one_of_kind(Kind::Tenant, &self.name)?).map_err(Failure::usage)?.0;
         let client = self.connection.connect()?;
-        let begun = Instant::now();
+        let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
         self.check_place(&client).await?;
         let request = v1::PlaceTenantRequest {
             request_id: request_id(),
@@ -105,9 +104,10 @@ impl Place {
         if status.phase() == v1::Phase::Pending && !self.dry_run {
             print_note!("next: `roadstead explain {name}` shows why it waits");
         }
-        if self.wait && !self.dry_run {
-            let left = self.connection.timeout.saturating_sub(begun.elapsed());
-            super::wait::until_settled_as_is(&client, std::slice::from_ref(&name), &Default::default(), left).await?;
+        if let Some(waiting) = waiting {
+            let names = [name];
+            until_settled_as_is(&client, &names, &Default::default(), waiting).await?;
+            out(&last_lines(&client, &names).await);
         }
         Ok(())
     }

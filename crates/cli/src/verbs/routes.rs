@@ -7,16 +7,8 @@ use roadstead_client::Client;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::output::{Format, Table, colour, dash_or, json, out, status, yaml};
-
-/// Words that `get` accepts for routes.
-const WORDS: [&str; 2] = ["route", "routes"];
-
-/// Whether the arguments of `get` ask for routes.
-#[must_use]
-pub fn asked_for(words: &[String]) -> bool {
-    matches!(words, [word] if WORDS.contains(&word.to_ascii_lowercase().as_str()))
-}
+use crate::output::listing::{Found, Listing, Row, Style};
+use crate::output::{Cells, dash_or, status};
 
 #[derive(Serialize)]
 struct Route {
@@ -27,31 +19,29 @@ struct Route {
     epoch: String,
 }
 
-/// Prints the routes of the tenants that match a filter.
+impl Row for Route {
+    const HEADINGS: &'static [&'static str] = &["HOSTNAME", "CLUSTER", "ADDRESS", "TENANT", "EPOCH"];
+
+    fn identity(&self) -> String {
+        format!("route/{}", self.hostname)
+    }
+
+    fn cells(&self, _wide: bool) -> Cells {
+        [&self.hostname, &self.cluster, dash_or(&self.addresses.join(",")), &self.tenant, &self.epoch].map(str::to_owned).into()
+    }
+}
+
+/// The routes of the tenants that match a filter; only those of `hostnames`, unless that list is empty.
 ///
 /// # Errors
 /// A call fails.
-pub async fn get(client: &Client, filter: &str, stale: bool, format: Format, headings: bool) -> Result<(), Failure> {
+pub async fn list(client: &Client, hostnames: &[String], filter: &str, stale: bool, style: Style) -> Result<Listing, Failure> {
     let (tenants, clusters) = tokio::try_join!(client.tenants(filter, stale, usize::MAX), client.clusters(stale))?;
     let entry = |cluster: v1::Cluster| Some((cluster.name, cluster.status?.entry?.addresses));
     let addresses: BTreeMap<String, Vec<String>> = clusters.into_iter().filter_map(entry).collect();
     let mut routes: Vec<Route> = tenants.iter().flat_map(|tenant| routes(tenant, &addresses)).collect();
     routes.sort_by(|a, b| (&a.hostname, &a.tenant).cmp(&(&b.hostname, &b.tenant)));
-    match format {
-        Format::Json => out(&json(&routes)?),
-        Format::Yaml => out(&yaml(&[routes])?),
-        Format::Name => routes.iter().for_each(|route| out(&format!("route/{}\n", route.hostname))),
-        Format::Table | Format::Wide if routes.is_empty() => eprintln!("none"),
-        Format::Table | Format::Wide => {
-            let mut table = Table::new(&["HOSTNAME", "CLUSTER", "ADDRESS", "TENANT", "EPOCH"]).without_headings(!headings);
-            for route in routes {
-                let address = dash_or(&route.addresses.join(",")).to_owned();
-                table.row(vec![route.hostname, route.cluster, address, route.tenant, route.epoch]);
-            }
-            out(&table.render(colour()));
-        }
-    }
-    Ok(())
+    Found::among(routes, "route", hostnames, |route| &route.hostname).listing(style, |routes| style.rows(routes, &routes))
 }
 
 /// The routes of a tenant. Only tenants that are placed and not deleted have routes.

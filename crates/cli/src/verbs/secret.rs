@@ -8,13 +8,15 @@ use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::secret::{State, Use};
 use roadstead_client::calls::consistency;
-use roadstead_client::{request_id, send};
+use roadstead_client::{Client, request_id, send};
 use roadstead_core::model::secret::{MAX_SECRET_BYTES, SecretValues};
 use serde::Serialize;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Table, dash_or, json, out, print_note};
+use crate::output::flags::Output;
+use crate::output::listing::{Found, Listing, Row, Style};
+use crate::output::{Cells, dash_or, out, print_note};
 
 /// The file name that stands for standard input.
 const STDIN: &str = "-";
@@ -27,6 +29,7 @@ pub enum SecretVerb {
     /// List a tenant's secrets and the secrets that its class asks for, without values.
     List(List),
     /// Delete a secret of a tenant, also from its cluster.
+    #[command(alias = "remove")]
     Delete(Delete),
 }
 
@@ -188,9 +191,8 @@ fn is_one_ended_line(value: &[u8]) -> bool {
 pub struct List {
     /// Name of the tenant.
     tenant: String,
-    /// Output format.
-    #[arg(short, long, default_value = "table", value_parser = ["table", "json"])]
-    output: String,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
@@ -207,26 +209,32 @@ struct Listed {
     set_at: Option<String>,
 }
 
+impl Row for Listed {
+    const HEADINGS: &'static [&'static str] = &["NAME", "STATE", "USE", "KEYS", "SET"];
+
+    fn identity(&self) -> String {
+        format!("secret/{}", self.name)
+    }
+
+    fn cells(&self, _wide: bool) -> Cells {
+        [&self.name, self.state, self.class_use, &self.keys.join(","), dash_or(self.set_at.as_deref().unwrap_or_default())]
+            .map(str::to_owned)
+            .into()
+    }
+}
+
 impl List {
     async fn run(self) -> Result<(), Failure> {
-        let client = self.connection.connect()?;
-        let request = v1::ListSecretsRequest { tenant: self.tenant.clone(), consistency: consistency(false) };
-        let answer = send!(client, &format!("list the secrets of tenant/{}", self.tenant), secret, list_secrets, request)?;
-        let secrets: Vec<Listed> = answer.secrets.into_iter().map(listed).collect();
-        if self.output == "json" {
-            out(&json(&secrets)?);
-        } else if secrets.is_empty() {
-            print_note!("none");
-        } else {
-            let mut table = Table::new(&["NAME", "STATE", "USE", "KEYS", "SET"]);
-            for Listed { name, state, class_use, keys, set_at } in secrets {
-                let set_at = dash_or(set_at.as_deref().unwrap_or_default()).to_owned();
-                table.row(vec![name, state.to_owned(), class_use.to_owned(), keys.join(","), set_at]);
-            }
-            table.print();
-        }
-        Ok(())
+        list(&self.connection.connect()?, &[self.tenant], false, self.output.style()).await?.print()
     }
+}
+
+/// The secrets of a tenant. `tenants` must have one name.
+pub(super) async fn list(client: &Client, tenants: &[String], stale: bool, style: Style) -> Result<Listing, Failure> {
+    let [tenant] = tenants else { return Err(Failure::usage("name one tenant, as in `roadstead get secrets acme`")) };
+    let request = v1::ListSecretsRequest { tenant: tenant.clone(), consistency: consistency(stale) };
+    let answer = send!(client, &format!("list the secrets of tenant/{tenant}"), secret, list_secrets, request)?;
+    Found::all(answer.secrets.into_iter().map(listed).collect()).listing(style, |secrets| style.rows(secrets, &secrets))
 }
 
 fn listed(secret: v1::Secret) -> Listed {

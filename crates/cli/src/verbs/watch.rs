@@ -10,6 +10,7 @@ use roadstead_documents::object::Object;
 use super::kinds::{Word, kind};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::flags::Output;
 use crate::output::{Format, json, objects, out, print_note, status, write_stdout, yaml};
 
 /// Arguments of `roadstead watch`.
@@ -33,9 +34,8 @@ pub struct Watch {
     /// Print the present state before the changes.
     #[arg(long)]
     initial: bool,
-    /// Output format; table prints one line for each change.
-    #[arg(short, long, default_value = "table")]
-    output: Format,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
@@ -47,16 +47,13 @@ impl Watch {
     /// The service refuses the watch, or no longer has the events after its position.
     pub async fn run(self) -> Result<(), Failure> {
         let kinds: Vec<Kind> = self.kinds.iter().map(|text| kind(text)).collect::<Result<_, _>>().map_err(|message: String| {
-            Failure::usage(message).hint("`watch` accepts kinds, not names; --owner and --cluster select tenants")
+            Failure::usage(message)
+                .hint("`watch` accepts kinds of documents, not names; `roadstead get KIND [NAME] --watch` accepts every kind and names")
         })?;
         self.check_filters(&kinds)?;
-        let wire = |kind: &Kind| match kind {
-            Kind::Policy => Ok(v1::WatchKind::Policy),
-            Kind::Pool => Ok(v1::WatchKind::Pool),
-            Kind::Class => Ok(v1::WatchKind::Class),
-            Kind::Cluster => Ok(v1::WatchKind::Cluster),
-            Kind::Window => Err(Failure::usage("maintenance windows cannot be watched").hint("`roadstead get windows` lists them")),
-            Kind::Tenant => Ok(v1::WatchKind::Tenant),
+        let wire = |kind: &Kind| {
+            streamed(*kind)
+                .ok_or_else(|| Failure::usage("maintenance windows cannot be watched").hint("use `roadstead get windows --watch`"))
         };
         let request = v1::WatchRequest {
             kinds: kinds.iter().map(|kind| wire(kind).map(i32::from)).collect::<Result<_, _>>()?,
@@ -75,7 +72,7 @@ impl Watch {
                 }
                 WatchUpdate::InitialStateRestarted => print_note!("the replica failed: the present state is printed again"),
                 WatchUpdate::InitialStateComplete(revision) => {
-                    if self.output == Format::Table {
+                    if self.output.format == Format::Table {
                         out(&format!("-- present state as of revision {}; changes follow --\n", status::revision(Some(&revision))));
                     }
                 }
@@ -111,16 +108,9 @@ impl Watch {
             v1::watch_event::Type::Deleted => "DELETED",
         };
         let ordinal = event.ordinal;
-        let object = match event.object {
-            None => return Ok(true),
-            Some(Changed::Tenant(tenant)) => Object::Tenant(Box::new(tenant)),
-            Some(Changed::Cluster(cluster)) => Object::Cluster(Box::new(cluster)),
-            Some(Changed::Pool(pool)) => Object::Pool(pool),
-            Some(Changed::Class(class)) => Object::Class(Box::new(class)),
-            Some(Changed::Policy(policy)) => Object::Policy(policy),
-        };
+        let Some(object) = object_of(event) else { return Ok(true) };
         let position = format!("{}/{ordinal}", status::revision(Some(revision)));
-        Ok(match self.output {
+        Ok(match self.output.format {
             Format::Name => write_stdout(&format!("{}\n", object.identity())),
             Format::Yaml => write_stdout(&format!("--- # {how} {position}\n{}", yaml(&[objects::document(&object, true)])?)),
             Format::Json => {
@@ -128,9 +118,32 @@ impl Watch {
                 write_stdout(&format!("{}\n", serde_json::to_string(&value).unwrap_or(json(&value)?)))
             }
             Format::Table | Format::Wide => {
-                let cells = objects::cells(&object, self.output == Format::Wide);
+                let cells = objects::cells(&object, self.output.format == Format::Wide);
                 write_stdout(&format!("{position:<12} {how:<8} {:<7} {}\n", object.kind().lower(), cells.join("  ")))
             }
         })
     }
+}
+
+/// The kind in a watch of the API; `None` if the service does not stream its changes.
+pub(super) fn streamed(kind: Kind) -> Option<v1::WatchKind> {
+    match kind {
+        Kind::Policy => Some(v1::WatchKind::Policy),
+        Kind::Pool => Some(v1::WatchKind::Pool),
+        Kind::Class => Some(v1::WatchKind::Class),
+        Kind::Cluster => Some(v1::WatchKind::Cluster),
+        Kind::Tenant => Some(v1::WatchKind::Tenant),
+        Kind::Window => None,
+    }
+}
+
+/// The object of an event; `None` for a kind that this version does not know.
+pub(super) fn object_of(event: v1::WatchEvent) -> Option<Object> {
+    Some(match event.object? {
+        Changed::Tenant(tenant) => Object::Tenant(Box::new(tenant)),
+        Changed::Cluster(cluster) => Object::Cluster(Box::new(cluster)),
+        Changed::Pool(pool) => Object::Pool(pool),
+        Changed::Class(class) => Object::Class(Box::new(class)),
+        Changed::Policy(policy) => Object::Policy(policy),
+    })
 }

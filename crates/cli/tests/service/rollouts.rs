@@ -40,6 +40,11 @@ async fn a_broken_version_stops_at_its_canary_and_a_good_one_reaches_every_tenan
     service.run(&rollout("job@2")).await.exits(1).says("is Stopped").says("tenant/canary failed: ").says("has stopped");
     assert_eq!(versions(&service, &names).await, ["2", "1", "1"]);
     service.run(&["rollout", "list"]).await.exits(0).says("Stopped");
+    assert_eq!(service.json("get rollout job").await["status"]["state"], "Stopped");
+    service.line("describe rollout/job").await.exits(0).says("tenant/canary failed: ");
+    service.line("wait rollout job").await.exits(1).says("has stopped");
+    let history = service.json("rollout history job").await;
+    assert_eq!((&history[0]["tenants"], &history[1]["rollout"]), (&2.into(), &"Stopped".into()), "{history}");
     service.run(&["rollout", "undo", "job", "--watch"]).await.exits(0).says("rollout/job back from 2 is Done: 1 of 1 ready");
     service.run(&["rollout", "job@2", "--cohort", "100%", "--watch"]).await.exits(1).says("roadstead rollout job@2 --retry");
     service.run(&["rollout", "job@2", "--retry", "--dry-run"]).await.exits(0).says("would change 3 of 3 tenants");
@@ -76,7 +81,7 @@ async fn outdated_documents_are_refused_until_they_are_written() {
     let yaml = service.write("a.yaml", [block, &tenant("flow", "job@1"), "---\n", &tenant("edited", "job@1")].concat());
     let (json_file, escaped) = (service.write("b.json", json), service.write("c.yaml", escapes));
     service.run(&["apply", "-f", &yaml, "-f", &json_file, "-f", &escaped]).await.exits(0);
-    service.run(&["rollout", "job@10", "--watch"]).await.exits(0).says("5 unverified");
+    service.run(&["rollout", "job@10", "--wait"]).await.exits(0).says("5 unverified");
     service.run(&["rollout", "job@1", "--dry-run"]).await.exits(0).says("warning: the later roll-out of job@10 has replaced job@1,");
 
     for command in [&["apply", "-f", &json_file][..], &["apply", "--dry-run", "-f", &json_file], &["diff", "-f", &json_file]] {

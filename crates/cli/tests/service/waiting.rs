@@ -40,7 +40,7 @@ async fn wait_returns_after_a_change_is_carried_out_without_trouble() {
     let [good, broken, mended] =
         [1, 2, 3].map(|version| service.write(&format!("{version}.yaml"), tenant("worker", &format!("job@{version}"))));
     let apply_good = ["apply", "--wait", "-f", &good];
-    service.run(&apply_good).await.exits(0).says("tenant/worker created on own");
+    service.run(&apply_good).await.exits(0).says("tenant/worker created on own").says("tenant/worker is Running\n");
     let texts = ["tenant/worker configured", "1 of 1 tenants are not in their desired state yet", "worker is ", "exit status: 3"];
     service.time_out(&["apply", "--wait", "-f", &broken], 20, &texts, &apply_good).await.exits(5);
     service.run(&["apply", "--wait", "-f", &mended]).await.exits(0).says("tenant/worker configured");
@@ -48,6 +48,7 @@ async fn wait_returns_after_a_change_is_carried_out_without_trouble() {
     let woken = service.run(&["wake", "worker", "--wait"]).await.exits(0);
     assert!(woken.out.ends_with("tenant/worker is Running\n"), "{}", woken.out);
     service.run(&["hibernate", "worker", "--wait"]).await.exits(0).says("tenant/worker is Hibernated");
+    service.line("delete tenant worker --purge --watch").await.exits(0).says("tenant/worker is deleted\n");
     folders.end().await;
     service.stop().await;
 }

@@ -1,7 +1,7 @@
-//! `get forecast`, `get orders` and `get spend`. Each of the modules turns one answer of the service into a [`View`].
+//! `get forecast`, `get orders` and `get spend`. Each of the modules shows one answer of the service.
 
 mod forecast;
-mod orders;
+pub mod orders;
 mod spend;
 
 use roadstead_api::v1;
@@ -10,18 +10,8 @@ use roadstead_client::{Client, send};
 use serde_json::Value;
 
 use crate::failure::Failure;
-use crate::output::{Format, Table, colour, json, out, print_note, yaml};
-
-/// What `get` shows about rented capacity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Topic {
-    /// Expected arrivals and growth.
-    Forecast,
-    /// The rented clusters.
-    Orders,
-    /// The bill.
-    Spend,
-}
+use crate::output::listing::{Listing, Style};
+use crate::output::{Format, Table, colour};
 
 /// An answer in all formats.
 struct View {
@@ -34,49 +24,27 @@ struct View {
     names: Vec<String>,
 }
 
-/// The topic that the arguments of `get` ask for, if any.
-#[must_use]
-pub fn asked_for(words: &[String]) -> Option<Topic> {
-    let [word] = words else { return None };
-    match word.to_ascii_lowercase().as_str() {
-        "forecast" | "forecasts" => Some(Topic::Forecast),
-        "order" | "orders" => Some(Topic::Orders),
-        "spend" => Some(Topic::Spend),
-        _ => None,
+impl View {
+    fn listing(self, style: Style) -> Result<Listing, Failure> {
+        let text = style.format.render(&self.document, || match style.format {
+            Format::Name => self.names.iter().map(|name| format!("{name}\n")).collect(),
+            _ if self.table.is_empty() => String::new(),
+            _ => self.table.without_headings(!style.headings).render(colour()),
+        })?;
+        Ok(Listing { text, notes: if style.format.is_for_people() { self.notes } else { Vec::new() }, missing: Vec::new() })
     }
 }
 
-/// Prints a topic.
-///
-/// # Errors
-/// A call fails.
-pub async fn get(client: &Client, topic: Topic, stale: bool, format: Format, headings: bool) -> Result<(), Failure> {
-    let (consistency, wide) = (consistency(stale), format == Format::Wide);
-    let view = match topic {
-        Topic::Forecast => {
-            let request = v1::GetForecastRequest { hours: forecast::HOURS, consistency };
-            forecast::view(&send!(client, "read the forecast", spill, get_forecast, request)?)
-        }
-        Topic::Orders => orders::view(&send!(client, "list orders", spill, list_orders, v1::ListOrdersRequest { consistency })?.orders),
-        Topic::Spend => {
-            let pools = send!(client, "read the bill", spill, get_spend, v1::GetSpendRequest { consistency })?.pools;
-            let has_shortage = pools.iter().any(|pool| pool.shortage.is_some());
-            let declared = if has_shortage { client.pools(stale).await? } else { Vec::new() };
-            spend::view(&pools, &declared, wide)
-        }
-    };
-    match format {
-        Format::Json => out(&json(&view.document)?),
-        Format::Yaml => out(&yaml(&[view.document])?),
-        Format::Name => out(&view.names.iter().map(|name| format!("{name}\n")).collect::<String>()),
-        Format::Table | Format::Wide => {
-            if !view.table.is_empty() {
-                out(&view.table.without_headings(!headings).render(colour()));
-            }
-            view.notes.iter().for_each(|note| print_note!("{note}"));
-        }
-    }
-    Ok(())
+pub(super) async fn forecast(client: &Client, stale: bool, style: Style) -> Result<Listing, Failure> {
+    let request = v1::GetForecastRequest { hours: forecast::HOURS, consistency: consistency(stale) };
+    forecast::view(&send!(client, "read the forecast", spill, get_forecast, request)?).listing(style)
+}
+
+pub(super) async fn spend(client: &Client, stale: bool, style: Style) -> Result<Listing, Failure> {
+    let pools = send!(client, "read the bill", spill, get_spend, v1::GetSpendRequest { consistency: consistency(stale) })?.pools;
+    let has_shortage = pools.iter().any(|pool| pool.shortage.is_some());
+    let declared = if has_shortage { client.pools(stale).await? } else { Vec::new() };
+    spend::view(&pools, &declared, style.format == Format::Wide).listing(style)
 }
 
 /// Millionths of the currency, rounded to hundredths.

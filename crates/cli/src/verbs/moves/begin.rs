@@ -1,20 +1,24 @@
 //! `move`: begins to move tenants to other clusters.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
 
-use super::document::{MigrationDocument, forecast, sentence};
-use super::follow::{Display, until_moved};
+use super::display::Display;
+use super::document::{MigrationDocument, forecast, is_held, sentence};
+use super::follow::{Goal, until_moved};
 use super::read::read;
-use super::ways::{self, Way};
+use super::ways;
+use super::ways::Way;
 use crate::connection::{Connection, parse_span};
 use crate::failure::{BatchResult, Exit, Failure};
-use crate::output::{json, out, print_note};
+use crate::output::flags::Report;
+use crate::output::print_note;
 use crate::verbs::kinds::connect_for_tenants;
+use crate::verbs::waiting::WaitFlags;
 
 /// Arguments of `roadstead move`.
 #[derive(Debug, Args)]
@@ -31,7 +35,8 @@ The volumes are copied in rounds while the tenant runs. The tenant is stopped on
 changes, and starts in the other cluster after both clusters have proven that they hold the same data.
 Volumes in a storage that both clusters share are not copied, but handed over.
 The policy limits how many tenants move at once. Further moves wait in a queue.
-Tenants that must stay together move together, if one command names them all.")]
+Tenants that must stay together move together, if one command names them all.
+--wait returns when the tenants run in their new clusters; with --hold, when they are ready for the switch.")]
 pub struct Move {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -63,15 +68,10 @@ pub struct Move {
     /// Show where the tenants would go, how much would be copied, and what is missing. Changes nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Wait until the tenants run in their new cluster, and print each stage.
-    #[arg(long)]
-    wait: bool,
-    /// Show progress bars until the tenants run in their new cluster, however long that takes.
-    #[arg(long, conflicts_with = "wait")]
-    watch: bool,
-    /// Output format: one line for each tenant, or the migrations as JSON.
-    #[arg(short, long, default_value = "name", value_parser = ["name", "json"])]
-    output: String,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
+    output: Report,
     #[command(flatten)]
     connection: Connection,
 }
@@ -82,8 +82,9 @@ impl Move {
     /// # Errors
     /// All refusals.
     pub async fn run(self) -> Result<(), Failure> {
-        let ((client, names), begun) = (connect_for_tenants(&self.connection, &self.names).await?, Instant::now());
-        let mut display = Display::new(self.watch, self.output == "json");
+        let (client, names) = connect_for_tenants(&self.connection, &self.names).await?;
+        let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
+        let mut display = Display::new(waiting, self.output);
         let (mut moving, mut forecasts, mut all) = (Vec::new(), Vec::new(), BatchResult::default());
         let mut companions = BTreeMap::new();
         for name in &names {
@@ -96,15 +97,12 @@ impl Move {
             all.add(answer.and_then(|answer| self.accept(name, answer, &display)).map(|migration| moving.push(migration)))?;
         }
         let mut done = all.finish();
-        if (self.wait || self.watch) && !self.dry_run {
-            let deadline = self.wait.then(|| begun + self.connection.timeout);
-            let (latest, moved) = until_moved(&client, moving, &mut display, deadline).await;
+        if let Some(waiting) = waiting {
+            let goal = if self.hold { Goal::Ready } else { Goal::Moved };
+            let (latest, moved) = until_moved(&client, moving, goal, &mut display, waiting).await;
             (moving, done) = (latest, done.and(moved));
         }
-        if self.output == "json" {
-            let documents = if self.dry_run { forecasts } else { moving.iter().map(MigrationDocument::from).collect() };
-            out(&json(&documents)?);
-        }
+        self.output.document(&if self.dry_run { forecasts } else { moving.iter().map(MigrationDocument::from).collect() })?;
         done
     }
 
@@ -140,10 +138,9 @@ impl Move {
 
     /// The migration that a repeated `move --to CLUSTER --wait` follows. With `--hold`, this is no migration that would switch by itself.
     async fn begun_earlier(&self, client: &Client, name: &str) -> Option<v1::Migration> {
-        let to = self.to.as_ref().filter(|_| (self.wait || self.watch) && !self.dry_run)?;
+        let to = self.to.as_ref().filter(|_| self.waiting.begin(&self.connection).is_some() && !self.dry_run)?;
         let found = read(client, name).await.ok()?;
-        let is_held = found.options.as_ref().is_some_and(|options| options.hold);
-        (found.target == *to && found.stage() != v1::MigrationStage::RollBack && (is_held || !self.hold)).then_some(found)
+        (found.target == *to && found.stage() != v1::MigrationStage::RollBack && (is_held(&found) || !self.hold)).then_some(found)
     }
 
     async fn begin(&self, client: &Client, name: &str, along: &[String]) -> Result<v1::MoveTenantResponse, Failure> {

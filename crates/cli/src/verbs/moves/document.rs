@@ -7,14 +7,13 @@ use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
 use super::troubles::{abort_warning, hold_up, trouble, whole_seconds, with_waited};
-use super::ways::{self, VolumeDocument};
+use super::ways;
+use super::ways::VolumeDocument;
+use crate::output::listing::Row;
 use crate::output::objects::rounded;
 use crate::output::{Cells, bars, dash_or, old_copies, status};
 
 const KIND: &str = "Migration";
-/// Headings of the table, followed by the additional headings of the wide table.
-pub(super) const HEADINGS: [&str; 7] = ["TENANT", "FROM", "TO", "STAGE", "COPIED", "STOP", "WAITS FOR"];
-pub(super) const MORE_HEADINGS: [&str; 4] = ["ROUND", "LEFT", "RATE", "SINCE"];
 
 /// A migration as a document. `apply` does not accept this kind: `roadstead move` begins migrations.
 #[derive(Serialize)]
@@ -186,26 +185,34 @@ impl From<&v1::Migration> for MigrationDocument {
     }
 }
 
-/// A row of the table.
-pub(super) fn cells(migration: &v1::Migration, wide: bool) -> Cells {
-    let progress = migration.progress.unwrap_or_default();
-    let stop = migration.predicted_stop.as_ref().map_or_else(|| "-".to_owned(), |stop| duration_from_wire(stop).to_string());
-    let mut cells = vec![
-        migration.tenant.clone(),
-        migration.source.clone(),
-        dash_or(&migration.target).to_owned(),
-        stage_name(migration.stage()).to_owned(),
-        copied(migration).unwrap_or_else(|| "-".to_owned()),
-        stop,
-        dash_or(&hold_up(migration)).to_owned(),
-    ];
-    if wide {
-        cells.push(if progress.round == 0 { "-".to_owned() } else { progress.round.to_string() });
-        cells.push(rounded(progress.bytes_left));
-        cells.push(format!("{}/s", rounded(progress.bytes_per_second)));
-        cells.push(migration.start_time.as_ref().map(timestamp_from_wire).unwrap_or_else(|| "-".to_owned()));
+impl Row for v1::Migration {
+    const HEADINGS: &'static [&'static str] = &["TENANT", "FROM", "TO", "STAGE", "COPIED", "STOP", "WAITS FOR"];
+    const MORE_HEADINGS: &'static [&'static str] = &["ROUND", "LEFT", "RATE", "SINCE"];
+
+    fn identity(&self) -> String {
+        format!("migration/{}", self.tenant)
     }
-    cells
+
+    fn cells(&self, wide: bool) -> Cells {
+        let progress = self.progress.unwrap_or_default();
+        let stop = self.predicted_stop.as_ref().map_or_else(|| "-".to_owned(), |stop| duration_from_wire(stop).to_string());
+        let mut cells = vec![
+            self.tenant.clone(),
+            self.source.clone(),
+            dash_or(&self.target).to_owned(),
+            stage_name(self.stage()).to_owned(),
+            copied(self).unwrap_or_else(|| "-".to_owned()),
+            stop,
+            dash_or(&hold_up(self)).to_owned(),
+        ];
+        if wide {
+            cells.push(if progress.round == 0 { "-".to_owned() } else { progress.round.to_string() });
+            cells.push(rounded(progress.bytes_left));
+            cells.push(format!("{}/s", rounded(progress.bytes_per_second)));
+            cells.push(self.start_time.as_ref().map(timestamp_from_wire).unwrap_or_else(|| "-".to_owned()));
+        }
+        cells
+    }
 }
 
 /// The copied part of the present round, in percent. While that round's size is unknown: all, if the running tenant has a verified copy.
@@ -273,7 +280,7 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
         + &old_copies::lines(&format!("{:<16}", "Old copy"), &migration.old_copies)
 }
 
-pub(super) fn stage_name(stage: v1::MigrationStage) -> &'static str {
+pub(crate) fn stage_name(stage: v1::MigrationStage) -> &'static str {
     match stage {
         v1::MigrationStage::Unspecified => "Unknown",
         v1::MigrationStage::Reserve => "Reserve",
@@ -286,6 +293,22 @@ pub(super) fn stage_name(stage: v1::MigrationStage) -> &'static str {
         v1::MigrationStage::RollBack => "RollBack",
         v1::MigrationStage::Queued => "Queued",
     }
+}
+
+/// Whether the tenant belongs to its target, and the migration only keeps or deletes the old volumes.
+pub(super) fn is_done(migration: &v1::Migration) -> bool {
+    matches!(migration.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup)
+}
+
+/// Whether the move was begun with `--hold`.
+pub(super) fn is_held(migration: &v1::Migration) -> bool {
+    migration.options.as_ref().is_some_and(|options| options.hold)
+}
+
+/// Whether a held migration has copied the volumes, and only lacks `migration switch`.
+pub(super) fn is_ready(migration: &v1::Migration) -> bool {
+    let is_copied = migration.stage() == v1::MigrationStage::PreCopy && migration.copied_until.is_some();
+    is_held(migration) && is_copied && !migration.paused && !migration.in_trouble
 }
 
 /// Describes what happens to a tenant in the present stage. Callers put the tenant's name before this text.

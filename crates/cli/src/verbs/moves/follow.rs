@@ -1,104 +1,67 @@
 //! `--wait` and `--watch`: follow moves until the tenants run in their new clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
 use roadstead_client::{Client, send};
 
-use super::document::{bar_line, sentence, stage_name};
+use super::display::Display;
+use super::document::{MigrationDocument, is_done, is_ready, sentence};
 use super::read::read;
 use super::recovery::TIME_TO_RECOVER;
-use super::troubles::{News, hold_up};
+use super::troubles::hold_up;
 use crate::failure::{Exit, Failure, joined};
-use crate::output::{out, status};
+use crate::output::flags::Report;
+use crate::output::status;
 use crate::verbs::wait::{read_tenants, until_running};
+use crate::verbs::waiting::Waiting;
 
 /// How often moves are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
 /// To follow more tenants than this, the client lists all migrations instead of reading each migration.
 const MANY: usize = 20;
-/// The maximum number of progress bars at a time.
-const MAX_BARS: usize = 20;
 
-/// Shows the progress of moves: as progress bars, or as a line for each new stage.
-pub(super) struct Display {
-    bars: Option<ProgressBar>,
-    stages: BTreeMap<String, &'static str>,
-    news: News,
-    is_silent: bool,
+/// What a command waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::verbs) enum Goal {
+    /// The tenants run in their targets.
+    Moved,
+    /// Like `Moved`, but a held migration only has to be ready for the switch.
+    Ready,
 }
 
-impl Display {
-    /// Creates a display. If stderr is not a terminal, the display prints lines instead of progress bars.
-    pub(super) fn new(with_bars: bool, is_silent: bool) -> Self {
-        let bars = (with_bars && !is_silent && std::io::stderr().is_terminal()).then(|| {
-            let style = ProgressStyle::with_template("{msg}").expect("a valid template");
-            ProgressBar::new_spinner().with_style(style)
-        });
-        Self { bars, stages: BTreeMap::new(), news: News::default(), is_silent }
+/// Follows the migrations that these tenants have now. In a format for programs, prints their last known state.
+pub(in crate::verbs) async fn follow_named(
+    client: &Client,
+    names: &[String],
+    goal: Goal,
+    report: Report,
+    waiting: Waiting,
+) -> Result<(), Failure> {
+    let mut begun = Vec::new();
+    for name in names {
+        begun.push(read(client, name).await?);
     }
-
-    /// Shows the present state of moves. `summary` is shown below the bars.
-    pub(super) fn show(&mut self, migrations: &[v1::Migration], summary: &str) {
-        let with_waits = self.bars.is_none();
-        let news: String = migrations.iter().map(|migration| self.news.lines(migration, with_waits)).collect();
-        if !news.is_empty() {
-            self.print(&news);
-        }
-        if let Some(bars) = &self.bars {
-            let is_active = |migration: &&v1::Migration| {
-                use v1::MigrationStage::{Cleanup, Queued, Soak};
-                !matches!(migration.stage(), Queued | Soak | Cleanup)
-            };
-            let shown: Vec<&v1::Migration> = migrations.iter().filter(is_active).take(MAX_BARS).collect();
-            let width = shown.iter().map(|migration| migration.tenant.chars().count()).max().unwrap_or(0);
-            let lines: Vec<String> = shown.into_iter().map(|migration| bar_line(migration, width)).collect();
-            return bars.set_message([lines, vec![summary.to_owned()]].concat().join("\n"));
-        }
-        for migration in migrations {
-            let is_held = migration.options.as_ref().is_some_and(|options| options.hold);
-            let is_copied = migration.stage() == v1::MigrationStage::PreCopy && migration.copied_until.is_some();
-            let is_ready = is_held && is_copied && !migration.paused && !migration.in_trouble;
-            let (stage, text) = if is_ready {
-                ("Ready", format!("is ready for `roadstead migration switch {}`", migration.tenant))
-            } else {
-                (stage_name(migration.stage()), sentence(migration))
-            };
-            if self.stages.insert(migration.tenant.clone(), stage) != Some(stage) {
-                self.print(&format!("tenant/{} {text}\n", migration.tenant));
-            }
-        }
+    let (latest, moved) = until_moved(client, begun, goal, &mut Display::new(Some(waiting), report), waiting).await;
+    match &Vec::from_iter(latest.iter().map(MigrationDocument::from))[..] {
+        [one] => report.document(one)?,
+        several => report.document(&several)?,
     }
-
-    /// Prints a line for people.
-    pub(super) fn print(&self, line: &str) {
-        match &self.bars {
-            _ if self.is_silent => {}
-            Some(bars) => bars.suspend(|| out(line)),
-            None => out(line),
-        }
-    }
-
-    /// Removes the progress bars.
-    pub(super) fn finish(&self) {
-        if let Some(bars) = &self.bars {
-            bars.finish_and_clear();
-        }
-    }
+    moved
 }
 
 /// Follows moves until each move has ended: the tenant runs in its new cluster, or stays in its old cluster. Returns the last known state
-/// of the moves. Also returns a failure if a tenant did not move or `deadline` has passed.
+/// of the moves. Also returns a failure if a tenant did not move or the time limit is over.
 pub(super) async fn until_moved(
     client: &Client,
     begun: Vec<v1::Migration>,
+    goal: Goal,
     display: &mut Display,
-    deadline: Option<Instant>,
+    waiting: Waiting,
 ) -> (Vec<v1::Migration>, Result<(), Failure>) {
     let (mut latest, mut failures) = (BTreeMap::new(), Vec::new());
+    let is_held_ready = |migration: &v1::Migration| goal == Goal::Ready && is_ready(migration);
     let mut open: Vec<String> = begun.iter().map(|migration| migration.tenant.clone()).collect();
     // The moves that are done before the last read, as in a repeated command. Their tenants may have broken since, or their clusters
     // become silent.
@@ -135,7 +98,7 @@ pub(super) async fn until_moved(
                     failures.push(went_on(&name, &known.target, &now.target));
                 }
                 Some(now) => {
-                    if !is_done(&now) {
+                    if !is_done(&now) && !is_held_ready(&now) {
                         still_open.push(name.clone());
                     }
                     latest.insert(name, now);
@@ -156,12 +119,12 @@ pub(super) async fn until_moved(
         }
         let now: Vec<v1::Migration> = latest.values().cloned().collect();
         display.show(&now, &format!("{} of {} tenants have moved", now.len() - open.len() - failures.len(), now.len()));
-        if let Some(waiting) = open.first().filter(|_| deadline.is_some_and(|deadline| Instant::now() > deadline)) {
-            let why = latest.get(waiting).map(hold_up).unwrap_or_default();
-            let message = format!("tenant/{waiting} still moves: {why}");
+        if let Some(name) = open.first().filter(|_| waiting.is_over()) {
+            let why = latest.get(name).map(hold_up).unwrap_or_default();
+            let message = format!("tenant/{name} still moves: {why}");
             failures.push(
                 Failure::new(Exit::Unavailable, message)
-                    .hint(format!("the migration continues; follow it with `roadstead describe migration {waiting}`")),
+                    .hint(format!("the migration continues; follow it with `roadstead migration status {name} --watch`")),
             );
             break;
         }
@@ -171,16 +134,15 @@ pub(super) async fn until_moved(
     }
     display.finish();
     // A return ends even if the tenant never becomes ready, and a tenant may break after its move.
-    let doubtful = || latest.values().filter(|last| last.unready || done.contains(&last.tenant));
+    let doubtful = || latest.values().filter(|last| !is_held_ready(last) && (last.unready || done.contains(&last.tenant)));
     let found = read_tenants(client, &doubtful().map(|last| last.tenant.clone()).collect()).await;
     let is_deleted = |tenant: &Option<v1::Tenant>| tenant.as_ref().is_none_or(|tenant| status::deletion(tenant).is_some());
     // One of several tenants may be deleted while the others move.
     let kept = found.map_err(|failure| failures.push(failure)).into_iter().flatten().filter(|(_, it)| latest.len() == 1 || !is_deleted(it));
     let unready: Vec<String> = kept.map(|(name, _)| name).collect();
     if failures.is_empty() && !unready.is_empty() {
-        let left = deadline.map_or(if done.is_empty() { Duration::ZERO } else { TIME_TO_RECOVER }, |deadline| {
-            deadline.saturating_duration_since(Instant::now())
-        });
+        let patience = if done.is_empty() { Duration::ZERO } else { TIME_TO_RECOVER };
+        let left = if waiting.is_watch() { Waiting::within(patience) } else { waiting };
         failures.extend(until_running(client, &unready, left).await.err());
         for last in doubtful() {
             if is_in(client, &last.tenant, &last.source).await {
@@ -190,11 +152,10 @@ pub(super) async fn until_moved(
             }
         }
     }
+    if failures.is_empty() {
+        latest.values().for_each(|last| display.conclude(last, is_held_ready(last)));
+    }
     (latest.into_values().collect(), failures.into_iter().reduce(joined).map_or(Ok(()), Err))
-}
-
-pub(super) fn is_done(migration: &v1::Migration) -> bool {
-    matches!(migration.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup)
 }
 
 fn went_on(name: &str, wanted: &str, other: &str) -> Failure {

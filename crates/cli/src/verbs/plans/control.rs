@@ -1,28 +1,27 @@
-//! `plan apply`, `plan pause`, `plan resume` and `plan abort`.
-
-use std::time::Instant;
+//! `plan status`, `plan apply`, `plan pause`, `plan resume` and `plan abort`.
 
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 use roadstead_client::Client;
 
-use super::follow::{check_emptiness, check_moved, follow, until_started, until_stopped, verdict};
+use super::follow::until_done;
 use super::read::print;
 use super::{plan_name, text};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
-use crate::output::{Format, out};
+use crate::output::flags::Output;
+use crate::output::out;
+use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags};
 
-/// Arguments of the commands that change the state of a plan.
+/// Arguments of the commands that concern one stored plan.
 #[derive(Debug, Args)]
 pub struct Control {
     /// Plan: NAME or plan/NAME.
     #[arg(value_name = "PLAN", value_parser = plan_name)]
     plan: String,
-    /// Output format.
-    #[arg(short, long, default_value = "table")]
-    output: Format,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
@@ -32,16 +31,39 @@ impl Control {
         self.report(&self.connection.connect()?.control_plan(&self.plan, action).await?)
     }
 
-    fn is_for_people(&self) -> bool {
-        matches!(self.output, Format::Table | Format::Wide)
-    }
-
     fn report(&self, plan: &v1::Plan) -> Result<(), Failure> {
-        if self.is_for_people() {
+        if self.output.format.is_for_people() {
             out(&format!("{}\n", text::status_line(plan)));
             return Ok(());
         }
-        print(plan, self.output)
+        print(plan, self.output.format)
+    }
+}
+
+/// Arguments of `roadstead plan status` and `roadstead plan resume`.
+#[derive(Debug, Args)]
+pub struct Followed {
+    #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
+    control: Control,
+}
+
+impl Followed {
+    pub(super) async fn status(self) -> Result<(), Failure> {
+        let Control { plan, output, connection } = self.control;
+        let client = connection.connect()?;
+        match self.waiting.begin(&connection) {
+            Some(waiting) => until_done(&client, &plan, output.format, waiting, false).await,
+            None => print(&client.plan(&plan).await?, output.format),
+        }
+    }
+
+    pub(super) async fn resume(self) -> Result<(), Failure> {
+        let Some(waiting) = self.waiting.begin(&self.control.connection) else { return self.control.run(Action::Resume).await };
+        let client = self.control.connection.connect()?;
+        client.control_plan(&self.control.plan, Action::Resume).await?;
+        until_done(&client, &self.control.plan, self.control.output.format, waiting, false).await
     }
 }
 
@@ -58,15 +80,9 @@ aborted, if a move is skipped or fails, or if tenants stay that the plan did not
 listed as staying when it was made are a failure only with --require-empty, and so are orphans.")]
 pub struct Apply {
     #[command(flatten)]
-    control: Control,
-    /// Show the progress until the plan has ended.
-    #[arg(long, group = "follow")]
-    watch: bool,
-    /// Like --watch, but give up after --timeout.
-    #[arg(long, group = "follow")]
-    wait: bool,
+    waiting: WaitFlags,
     /// With --watch or --wait: fail if any tenant that is not deleted stays in the cluster or shard that the plan empties.
-    #[arg(long, requires = "follow")]
+    #[arg(long, requires = WAIT_FLAGS)]
     require_empty: bool,
     /// For a failover: you have made sure that the cluster is stopped for good. Otherwise its tenants would run twice.
     #[arg(long)]
@@ -74,19 +90,21 @@ pub struct Apply {
     /// For a failover: give up the data that the plan lists. These tenants start with empty volumes, and the cluster is forgotten.
     #[arg(long, requires = "confirm_stopped")]
     accept_loss: bool,
+    #[command(flatten)]
+    control: Control,
 }
 
 impl Apply {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { control, watch, wait, require_empty, confirm_stopped, accept_loss } = self;
+        let Self { control, waiting, require_empty, confirm_stopped, accept_loss } = self;
         let (client, name) = (control.connection.connect()?, control.plan.clone());
-        let (watch, deadline) = (watch || wait, wait.then(|| Instant::now() + control.connection.timeout));
+        let waiting = waiting.begin(&control.connection);
         if require_empty && !confirm_stopped && !text::empties(&client.plan(&name).await?) {
             return Err(Failure::usage(format!("plan/{name} empties no cluster or shard")).hint("leave out --require-empty"));
         }
         let request = v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, ..Default::default() };
         match client.send_plan_control(request).await.map_err(Failure::from) {
-            Ok(applied) if !watch => return control.report(&applied),
+            Ok(applied) if waiting.is_none() => return control.report(&applied),
             Ok(_) => {}
             Err(refusal)
                 if refusal.exit == Exit::Failed
@@ -98,23 +116,14 @@ impl Apply {
                     return Err(refusal.hint(format!("it ran without --accept-loss; make a new plan: roadstead plan failover {cluster}")));
                 }
                 // The plan may have ended before this command began to watch it.
-                if !watch {
+                if waiting.is_none() {
                     return Err(refusal);
                 }
             }
             Err(failure) => return Err(failure),
         }
-        let mut ended = follow(&client, &control.plan, !control.is_for_people(), deadline).await?;
-        ended = until_started(&client, ended, deadline).await?;
-        if require_empty {
-            ended = until_stopped(&client, ended, deadline).await?;
-        }
-        if !control.is_for_people() {
-            print(&ended, control.output)?;
-        }
-        let moved = check_moved(&client, &ended).await;
-        verdict(&ended)?;
-        check_emptiness(&ended, require_empty).and(moved)
+        let Some(waiting) = waiting else { return Ok(()) };
+        until_done(&client, &control.plan, control.output.format, waiting, require_empty).await
     }
 }
 

@@ -11,6 +11,7 @@ use super::plan_name;
 use super::text::about;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::flags::Output;
 use crate::output::objects::rounded;
 use crate::output::{Format, Table, colour, json, out, yaml};
 
@@ -24,9 +25,8 @@ pub struct Diff {
     /// The second plan.
     #[arg(value_name = "B", value_parser = plan_name)]
     second: String,
-    /// Output format.
-    #[arg(short, long, default_value = "table")]
-    output: Format,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
@@ -36,7 +36,7 @@ impl Diff {
         let client = self.connection.connect()?;
         let (a, b) = tokio::try_join!(client.plan(&self.first), client.plan(&self.second))?;
         let difference = Difference::between(&a, &b);
-        out(&match self.output {
+        out(&match self.output.format {
             Format::Table | Format::Wide => difference.text(),
             Format::Json => json(&difference)?,
             Format::Yaml => yaml(&[difference])?,

@@ -1,4 +1,4 @@
-//! `plan apply --watch`: follows a plan until it has ended.
+//! `--wait` and `--watch`: follow a plan until it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -9,11 +9,13 @@ use roadstead_api::v1;
 use roadstead_client::Client;
 use roadstead_wire::cluster::orphan_warning;
 
+use super::read::print;
 use super::text::{kind_of, state_of, status_line, tenants};
-use crate::failure::{Exit, Failure};
-use crate::output::{bars, out, print_note};
+use crate::failure::Failure;
+use crate::output::{Format, bars, out, print_note};
 use crate::verbs::moves::recovery::check_moved_run;
 use crate::verbs::wait::{SETTLE_TIME, read_tenants};
+use crate::verbs::waiting::Waiting;
 
 /// How often the plan is read. The service checks all waiting moves each time.
 const READ_EVERY: Duration = Duration::from_secs(1);
@@ -29,20 +31,42 @@ const DETAIL_IS_NEWS_AFTER: Duration = Duration::from_secs(30);
 /// # Errors
 /// A call fails, the plan is aborted, or a move is skipped or fails.
 pub async fn until_ended(client: &Client, name: &str) -> Result<v1::Plan, Failure> {
-    let plan = follow(client, name, false, None).await?;
+    let plan = follow(client, name, false, Waiting::WATCH).await?;
     verdict(&plan).map(|()| plan)
 }
 
-/// Reads a plan until it has ended, or `deadline` has passed. Unless `is_silent`, prints a line for each change.
-pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadline: Option<Instant>) -> Result<v1::Plan, Failure> {
-    let bar = (!is_silent && std::io::stderr().is_terminal())
+/// Follows a plan that was applied until it has ended, and checks that its purpose holds.
+///
+/// # Errors
+/// The plan is not applied or has not done its work, the time limit is over, or a call fails.
+pub async fn until_done(client: &Client, name: &str, format: Format, waiting: Waiting, require_empty: bool) -> Result<(), Failure> {
+    let mut ended = follow(client, name, !format.is_for_people(), waiting).await?;
+    ended = until_started(client, ended, waiting).await?;
+    if require_empty {
+        ended = until_stopped(client, ended, waiting).await?;
+    }
+    if !format.is_for_people() {
+        print(&ended, format)?;
+    }
+    let moved = check_moved(client, &ended).await;
+    verdict(&ended)?;
+    check_emptiness(&ended, require_empty).and(moved)
+}
+
+/// Reads a plan until it has ended. Unless `is_silent`, prints a line for each change.
+async fn follow(client: &Client, name: &str, is_silent: bool, waiting: Waiting) -> Result<v1::Plan, Failure> {
+    let bar = (waiting.is_watch() && !is_silent && std::io::stderr().is_terminal())
         .then(|| ProgressBar::new_spinner().with_style(ProgressStyle::with_template("{msg}").expect("a valid template")));
     let mut news = News::default();
+    let go_on = format!("the plan goes on; follow it with `roadstead plan status {name} --watch`");
     let ended = loop {
         let plan = match client.plan(name).await.map_err(Failure::from) {
             Ok(plan) => plan,
-            Err(failure) => break Err(failure.hint(format!("the plan goes on; follow it with `roadstead plan apply {name} --watch`"))),
+            Err(failure) => break Err(failure.hint(go_on)),
         };
+        if state_of(&plan) == v1::PlanState::Proposed {
+            break Err(Failure::failed(format!("plan/{name} is not applied")).hint(format!("`roadstead plan apply {name}` carries it out")));
+        }
         let is_first = news.status.is_none();
         let lines = news.since_last_time(&plan, Instant::now());
         match &bar {
@@ -56,9 +80,8 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
         if matches!(state_of(&plan), v1::PlanState::Done | v1::PlanState::Aborted) {
             break check_departures(client, &plan, !is_first).await.map(|()| plan);
         }
-        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-            let failure = Failure::new(Exit::Unavailable, format!("the time is up; {}", status_line(&plan)));
-            break Err(failure.hint(format!("the plan goes on; follow it with `roadstead plan apply {name} --watch`")));
+        if let Err(failure) = waiting.check(&status_line(&plan), &go_on) {
+            break Err(failure);
         }
         tokio::time::sleep(READ_EVERY).await;
     };
@@ -69,14 +92,11 @@ pub(super) async fn follow(client: &Client, name: &str, is_silent: bool, deadlin
 }
 
 /// Reads a plan that is done until no deleted tenant may run in the place that it empties. Does not wait if other tenants stay there.
-pub(super) async fn until_stopped(client: &Client, mut plan: v1::Plan, deadline: Option<Instant>) -> Result<v1::Plan, Failure> {
+async fn until_stopped(client: &Client, mut plan: v1::Plan, waiting: Waiting) -> Result<v1::Plan, Failure> {
     let mut printed = 0;
     while let Some(&v1::PlanStatus { stopping: stopping @ 1.., remaining: Some(0), .. }) = plan.status.as_ref() {
         let wait = format!("plan/{} is done; deleted tenants that are not reported as stopped yet: {stopping}", plan.name);
-        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-            let hint = "`roadstead get tenants --phase releasing` lists them; run this command again to go on waiting";
-            return Err(Failure::new(Exit::Unavailable, format!("the time is up; {wait}")).hint(hint));
-        }
+        waiting.check(&wait, "`roadstead get tenants --phase releasing` lists them; run this command again to go on waiting")?;
         if std::mem::replace(&mut printed, stopping) != stopping {
             print_note!("{wait}");
         }
@@ -88,21 +108,18 @@ pub(super) async fn until_stopped(client: &Client, mut plan: v1::Plan, deadline:
 
 /// Reads a failover that is done until each of its tenants cannot start, or has run for [`SETTLE_TIME`]: a tenant may crash just after its
 /// start.
-pub(super) async fn until_started(client: &Client, mut plan: v1::Plan, deadline: Option<Instant>) -> Result<v1::Plan, Failure> {
+async fn until_started(client: &Client, mut plan: v1::Plan, waiting: Waiting) -> Result<v1::Plan, Failure> {
     let (mut printed, mut started_at) = (0, Instant::now());
     while kind_of(&plan) == v1::PlanKind::Failover && state_of(&plan) == v1::PlanState::Done {
         let v1::PlanStatus { starting, unforeseen, .. } = plan.status.clone().unwrap_or_default();
-        let is_late = deadline.is_some_and(|deadline| Instant::now() > deadline);
+        let is_late = waiting.is_over();
         if starting > 0 {
             started_at = Instant::now();
             let wait = format!("plan/{} is done; tenants that are not ready yet: {starting}", plan.name);
             if std::mem::replace(&mut printed, starting) != starting {
                 print_note!("{wait}");
             }
-            if is_late {
-                let failure = Failure::new(Exit::Unavailable, format!("the time is up; {wait}"));
-                return Err(failure.hint("run this command again to go on waiting"));
-            }
+            waiting.check(&wait, "run this command again to go on waiting")?;
         }
         if is_late || (starting == 0 && (unforeseen > 0 || started_at.elapsed() >= SETTLE_TIME)) {
             if printed > 0 && starting + unforeseen == 0 {
@@ -141,16 +158,18 @@ async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -
 }
 
 /// Names the moved tenants that are not ready in their targets, and fails if one stays down.
-pub(super) async fn check_moved(client: &Client, plan: &v1::Plan) -> Result<(), Failure> {
+async fn check_moved(client: &Client, plan: &v1::Plan) -> Result<(), Failure> {
     let done = || plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done);
     for v1::PlanMove { tenant, target, detail, .. } in done().filter(|planned| !planned.detail.is_empty()).take(MAX_LINES) {
-        print_note!("warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead migration back {tenant}` returns it");
+        print_note!(
+            "warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead describe migration {tenant}` shows what to do"
+        );
     }
     check_moved_run(client, done().map(|planned| (planned.tenant.clone(), planned.source.clone())).collect()).await
 }
 
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
-pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
+fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     let (name, status) = (&plan.name, plan.status.clone().unwrap_or_default());
     let is_failover = plan.spec.as_ref().is_some_and(|spec| spec.kind() == v1::PlanKind::Failover);
     let is_meant_to_stay = |planned: &v1::PlanMove| is_failover && plan.staying.iter().any(|staying| staying.tenant == planned.tenant);
@@ -160,11 +179,11 @@ pub(super) fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
         _ if missed > 0 => format!("{missed} of the {} moves of plan/{name} did not happen", plan.moves.len()),
         _ => return Ok(()),
     };
-    Err(Failure::failed(message).hint(format!("`roadstead plan show {name}` has the reasons; a new plan starts from the present state")))
+    Err(Failure::failed(message).hint(format!("`roadstead plan status {name}` has the reasons; a new plan starts from the present state")))
 }
 
 /// Fails if a plan that is done has left tenants that it did not foresee, or with `require_empty` any orphan or tenant that is not deleted.
-pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<(), Failure> {
+fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<(), Failure> {
     let (name, cluster, status) = (&plan.name, plan.spec.clone().unwrap_or_default().cluster, plan.status.clone().unwrap_or_default());
     if require_empty && status.remaining.is_none() {
         let hint = format!("upgrade the service, or check with `roadstead get tenants --cluster {cluster}`");
@@ -190,7 +209,7 @@ pub(super) fn check_emptiness(plan: &v1::Plan, require_empty: bool) -> Result<()
     }
     let unforeseen = if status.unforeseen > 0 { format!(", {} of them unforeseen", status.unforeseen) } else { String::new() };
     let listed: String = plan.staying.iter().take(MAX_LINES).map(|stays| format!("\n  tenant/{}: {}", stays.tenant, stays.why)).collect();
-    let hint = format!("`roadstead plan show {name}` lists them all; a new plan starts from the present state");
+    let hint = format!("`roadstead plan status {name}` lists them all; a new plan starts from the present state");
     Err(Failure::failed(format!("{message}{unforeseen}:{listed}")).hint(hint))
 }
 

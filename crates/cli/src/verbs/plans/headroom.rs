@@ -7,23 +7,9 @@ use roadstead_documents::quantity::Cpu;
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::output::listing::{Listing, Style};
 use crate::output::objects::rounded;
-use crate::output::{Format, Table, colour, json, out, yaml};
-
-/// Returns the failure to examine if the arguments of `get` are `headroom`, `headroom cluster` or `headroom region`.
-///
-/// # Errors
-/// Another word follows `headroom`.
-pub fn asked_for(words: &[String]) -> Result<Option<v1::FailureToSurvive>, Failure> {
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words[..] {
-        ["headroom"] => Ok(Some(v1::FailureToSurvive::Unspecified)),
-        ["headroom", "cluster" | "clusters"] => Ok(Some(v1::FailureToSurvive::Cluster)),
-        ["headroom", "region" | "regions"] => Ok(Some(v1::FailureToSurvive::Region)),
-        ["headroom", ..] => Err(Failure::usage("write `headroom`, `headroom cluster` or `headroom region`")),
-        _ => Ok(None),
-    }
-}
+use crate::output::{Format, Table, colour};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -49,11 +35,17 @@ struct Loss<'a> {
     scarce: &'a str,
 }
 
-/// Prints the headroom for each possible failure, the worst first.
+/// The headroom for each possible failure, the worst first. `words` may name the failure: `cluster` or `region`.
 ///
 /// # Errors
-/// The call fails.
-pub async fn get(client: &Client, survive: v1::FailureToSurvive, stale: bool, format: Format, headings: bool) -> Result<(), Failure> {
+/// Another word follows `headroom`, or the call fails.
+pub async fn list(client: &Client, words: &[String], stale: bool, style: Style) -> Result<Listing, Failure> {
+    let survive = match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        [] => v1::FailureToSurvive::Unspecified,
+        ["cluster" | "clusters"] => v1::FailureToSurvive::Cluster,
+        ["region" | "regions"] => v1::FailureToSurvive::Region,
+        _ => return Err(Failure::usage("write `headroom`, `headroom cluster` or `headroom region`")),
+    };
     let answer = client.headroom(survive, stale).await?;
     let losses = answer.headrooms.iter().map(|v1::Headroom { lost, survives, tenants, needs, room, spare, scarce }| Loss {
         lost,
@@ -72,14 +64,12 @@ pub async fn get(client: &Client, survive: v1::FailureToSurvive, stale: bool, fo
         spare: answer.headrooms.first().map_or(0, |worst| worst.spare),
         losses: losses.collect(),
     };
-    out(&match format {
-        Format::Json => json(&document)?,
-        Format::Yaml => yaml(&[document])?,
+    let text = style.format.render(&document, || match style.format {
         Format::Name => document.losses.iter().map(|loss| format!("{}/{}\n", document.failure, loss.lost)).collect(),
-        Format::Table | Format::Wide if headings => table(&document, true) + &conclusion(&document, answer.average.unwrap_or_default()),
-        Format::Table | Format::Wide => table(&document, false),
-    });
-    Ok(())
+        _ if style.headings => table(&document, true) + &conclusion(&document, answer.average.unwrap_or_default()),
+        _ => table(&document, false),
+    })?;
+    Ok(Listing { text, ..Listing::default() })
 }
 
 fn table(document: &HeadroomDocument<'_>, headings: bool) -> String {

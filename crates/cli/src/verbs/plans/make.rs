@@ -10,6 +10,7 @@ use super::read::print;
 use super::text;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::flags::Output;
 use crate::output::{Format, out};
 use crate::verbs::kinds::one_of_kind;
 
@@ -19,22 +20,21 @@ struct Request {
     /// Show the plan, but do not store it.
     #[arg(long)]
     dry_run: bool,
-    /// Output format. `wide` lists every move.
-    #[arg(short, long, default_value = "table")]
-    output: Format,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Request {
     async fn send(self, spec: v1::PlanSpec) -> Result<(), Failure> {
-        if self.dry_run && self.output == Format::Name {
+        if self.dry_run && self.output.format == Format::Name {
             return Err(Failure::usage("a plan that is not stored has no name").hint("leave out --dry-run, or -o name"));
         }
         let plan = self.connection.connect()?.create_plan(spec, self.dry_run).await?;
-        match self.output {
+        match self.output.format {
             Format::Table => out(&text::show_briefly(&plan)),
-            Format::Wide | Format::Json | Format::Yaml | Format::Name => print(&plan, self.output)?,
+            Format::Wide | Format::Json | Format::Yaml | Format::Name => print(&plan, self.output.format)?,
         }
         Ok(())
     }
@@ -120,6 +120,7 @@ impl Evacuate {
 
 /// Arguments of `roadstead plan upgrade`.
 #[derive(Debug, Args)]
+#[command(override_usage = "roadstead plan upgrade [OPTIONS] [cluster] <CLUSTER>")]
 #[command(after_help = "Examples:
   roadstead plan upgrade eu-1 --to v1.35              # empties the cluster
   roadstead plan upgrade eu-1 --to v1.35 --in-place   # moves nothing
@@ -150,6 +151,7 @@ impl Upgrade {
 
 /// Arguments of `roadstead plan failover`.
 #[derive(Debug, Args)]
+#[command(override_usage = "roadstead plan failover [OPTIONS] [cluster] <CLUSTER>")]
 #[command(after_help = "Examples:
   roadstead plan failover eu-1 --dry-run     # what would its loss mean?
   roadstead plan failover eu-1

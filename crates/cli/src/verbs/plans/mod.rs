@@ -1,7 +1,7 @@
 //! `roadstead plan`: makes, shows and controls plans. Also `get plans` and `get headroom`.
 //!
-//! Modules in reading order: `make` (the commands that make plans), `control` (`apply`, `pause`, `resume`, `abort`), `follow` (`--watch`),
-//! `read` (`show`, `list`), `diff`, `text` (a plan for people), `document` (a plan for programs), `headroom`.
+//! Modules in reading order: `make` (the commands that make plans), `control` (`status`, `apply`, `pause`, `resume`, `abort`), `follow`
+//! (`--wait`, `--watch`), `read` (`list`), `diff`, `text` (a plan for people), `document` (a plan for programs), `headroom`.
 
 mod make;
 mod control;
@@ -16,13 +16,12 @@ use clap::Subcommand;
 use roadstead_api::v1::PlanKind;
 use roadstead_api::v1::control_plan_request::Action;
 
-pub use document::PlanDocument;
-pub use follow::until_ended;
-pub use read::{asked_for, get};
-pub use text::show;
-pub(super) use text::uncordon_warning;
-
 use crate::failure::Failure;
+pub use document::PlanDocument;
+pub use follow::{until_done, until_ended};
+pub use read::list;
+pub use text::show;
+pub(super) use text::{state_name, state_of, uncordon_warning};
 
 /// The examples of `roadstead plan --help`.
 pub const EXAMPLES: &str = "Examples:
@@ -41,9 +40,11 @@ pub enum PlanVerb {
     Rebalance(make::Options),
     /// Plan to cordon a cluster and to move all its tenants away.
     #[command(after_help = "Examples:\n  roadstead plan drain eu-1\n  roadstead plan drain eu-1 --soak 1h -o name")]
+    #[command(override_usage = "roadstead plan drain [OPTIONS] [cluster] <CLUSTER>")]
     Drain(make::OfCluster),
     /// Plan to move tenants into a cluster until it is as full as the others.
     #[command(after_help = "Examples:\n  roadstead uncordon eu-1\n  roadstead plan fill eu-1")]
+    #[command(override_usage = "roadstead plan fill [OPTIONS] [cluster] <CLUSTER>")]
     Fill(make::OfCluster),
     /// Plan to move all tenants out of one shard.
     Evacuate(make::Evacuate),
@@ -52,7 +53,9 @@ pub enum PlanVerb {
     /// Show what the loss of a cluster means, and plan to start its tenants elsewhere.
     Failover(make::Failover),
     /// Show a plan with all its moves and their progress.
-    Show(read::Show),
+    #[command(aliases = ["show", "describe"])]
+    #[command(after_help = "Examples:\n  roadstead plan status drain-3f9a1c\n  roadstead plan status drain-3f9a1c --watch")]
+    Status(control::Followed),
     /// Show how two plans differ.
     Diff(diff::Diff),
     /// Carry out a plan.
@@ -62,7 +65,7 @@ pub enum PlanVerb {
     Pause(control::Control),
     /// Continue a paused plan.
     #[command(after_help = "Examples:\n  roadstead plan resume drain-3f9a1c")]
-    Resume(control::Control),
+    Resume(control::Followed),
     /// End a plan. Tenants that have moved stay in their targets.
     #[command(
         after_help = "Examples:\n  roadstead plan abort drain-3f9a1c\n\nMigrations that have not stopped their tenants yet are aborted too."
@@ -85,11 +88,11 @@ impl PlanVerb {
             Self::Evacuate(verb) => verb.run().await,
             Self::Upgrade(verb) => verb.run().await,
             Self::Failover(verb) => verb.run().await,
-            Self::Show(verb) => verb.run().await,
+            Self::Status(verb) => verb.status().await,
             Self::Diff(verb) => verb.run().await,
             Self::Apply(verb) => verb.run().await,
             Self::Pause(verb) => verb.run(Action::Pause).await,
-            Self::Resume(verb) => verb.run(Action::Resume).await,
+            Self::Resume(verb) => verb.resume().await,
             Self::Abort(verb) => verb.run(Action::Abort).await,
             Self::List(verb) => verb.run().await,
         }

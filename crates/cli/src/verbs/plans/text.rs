@@ -37,7 +37,7 @@ pub(super) fn kind_of(plan: &v1::Plan) -> v1::PlanKind {
     plan.spec.as_ref().map_or(v1::PlanKind::Unspecified, v1::PlanSpec::kind)
 }
 
-pub(super) fn state_of(plan: &v1::Plan) -> v1::PlanState {
+pub(crate) fn state_of(plan: &v1::Plan) -> v1::PlanState {
     plan.status.as_ref().map_or(v1::PlanState::Unspecified, v1::PlanStatus::state)
 }
 
@@ -54,7 +54,7 @@ pub(super) fn kind_name(kind: v1::PlanKind) -> &'static str {
     }
 }
 
-pub(super) fn state_name(state: v1::PlanState) -> &'static str {
+pub(crate) fn state_name(state: v1::PlanState) -> &'static str {
     match state {
         v1::PlanState::Unspecified => "Unknown",
         v1::PlanState::Proposed => "Proposed",
@@ -230,7 +230,7 @@ pub(super) fn tenants(count: usize) -> String {
 
 /// A table below a title. `more` is the number of rows that were left out.
 fn section(plan: &v1::Plan, title: &str, table: &Table, more: usize) -> String {
-    let how = if plan.name.is_empty() { "-o wide".to_owned() } else { format!("roadstead plan show {}", plan.name) };
+    let how = if plan.name.is_empty() { "-o wide".to_owned() } else { format!("roadstead plan status {}", plan.name) };
     let more = if more == 0 { String::new() } else { format!("and {more} more ({how})\n") };
     format!("{}\n{}", paint(title, Paint::Bold, colour()), indented(&(table.render(colour()) + &more)))
 }

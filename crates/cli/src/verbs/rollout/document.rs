@@ -9,7 +9,8 @@ use roadstead_documents::quantity::{Label, duration_from_wire};
 use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
-use crate::output::{Table, dash_or, indented, status};
+use crate::output::listing::Row;
+use crate::output::{Cells, Table, dash_or, indented, status};
 
 /// The maximum number of problems in a text for people.
 const MAX_SHOWN: usize = 20;
@@ -146,7 +147,7 @@ fn waited(rollout: &v1::Rollout) -> Option<String> {
     Some(duration_from_wire(&prost_types::Duration { nanos: 0, ..waited }).to_string())
 }
 
-fn state_name(rollout: &v1::Rollout) -> &'static str {
+pub(crate) fn state_name(rollout: &v1::Rollout) -> &'static str {
     match rollout.state() {
         State::Unspecified if rollout.id.is_none() => "DryRun",
         State::Unspecified => "Unknown",
@@ -228,22 +229,28 @@ fn next_steps(rollout: &v1::Rollout) -> String {
     }
 }
 
-/// One row for each roll-out.
-pub(super) fn table(rollouts: &[v1::Rollout]) -> Table {
-    let mut table = Table::new(&["CLASS", "VERSION", "STATE", "COHORT", "READY", "FAILED", "SKIPPED", "STARTED", "BY"]);
-    for rollout in rollouts {
-        let counts = rollout.counts.unwrap_or_default();
-        table.row(vec![
-            rollout.class.clone(),
-            format!("{}{}", if rollout.undo { "undo:" } else { "" }, rollout.version),
-            state_name(rollout).to_owned(),
-            present_cohort(rollout).to_owned(),
+impl Row for v1::Rollout {
+    const HEADINGS: &'static [&'static str] = &["CLASS", "VERSION", "STATE", "COHORT", "READY", "FAILED", "SKIPPED", "STARTED", "BY"];
+    const MORE_HEADINGS: &'static [&'static str] = &["WHY"];
+
+    fn identity(&self) -> String {
+        format!("rollout/{}", self.class)
+    }
+
+    fn cells(&self, wide: bool) -> Cells {
+        let counts = self.counts.unwrap_or_default();
+        let mut cells = vec![
+            self.class.clone(),
+            format!("{}{}", if self.undo { "undo:" } else { "" }, self.version),
+            state_name(self).to_owned(),
+            present_cohort(self).to_owned(),
             format!("{}/{}", counts.ready, counts.total),
             counts.failed.to_string(),
             counts.skipped.to_string(),
-            timestamp_from_wire(&prost_types::Timestamp { nanos: 0, ..rollout.start_time.unwrap_or_default() }),
-            rollout.started_by.clone(),
-        ]);
+            timestamp_from_wire(&prost_types::Timestamp { nanos: 0, ..self.start_time.unwrap_or_default() }),
+            self.started_by.clone(),
+        ];
+        cells.extend(wide.then(|| dash_or(&self.why).to_owned()));
+        cells
     }
-    table
 }

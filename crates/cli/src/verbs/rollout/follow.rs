@@ -1,27 +1,33 @@
-//! `--watch`: follows a roll-out until it ends or stops.
+//! `--wait` and `--watch`: follow a roll-out until it ends or stops.
 
 use std::time::Duration;
 
 use roadstead_api::v1;
 use roadstead_api::v1::rollout::State;
-use roadstead_client::{Client, send};
+use roadstead_client::Client;
 
 use super::document::{headline, left_with};
+use super::read::{print, read};
 use crate::failure::Failure;
-use crate::output::{print_line, print_note};
+use crate::output::{Format, print_line, print_note};
+use crate::verbs::waiting::Waiting;
 
 /// How often the roll-out is read.
 const READ_EVERY: Duration = Duration::from_secs(1);
 
-/// The latest roll-out of a class.
-pub(super) async fn read(client: &Client, class: &str) -> Result<v1::Rollout, Failure> {
-    let request = v1::GetRolloutRequest { class: class.to_owned(), ..v1::GetRolloutRequest::default() };
-    Ok(send!(client, &format!("read rollout/{class}"), rollout, get_rollout, request)?.rollout.unwrap_or_default())
+/// Follows a roll-out until it ends or stops, and prints it.
+///
+/// # Errors
+/// The roll-out has not changed all its tenants, the time limit is over, or a call fails.
+pub async fn until_done(client: &Client, rollout: v1::Rollout, format: Format, waiting: Waiting) -> Result<(), Failure> {
+    let rollout = until_halted(client, rollout, !format.is_for_people(), waiting).await?;
+    print(&rollout, format)?;
+    verdict(&rollout)
 }
 
 /// Prints a line for each change of a roll-out while it runs or is paused, and returns its last state. If `to_stderr`, stdout is left for
 /// a document.
-pub(super) async fn until_halted(client: &Client, mut rollout: v1::Rollout, to_stderr: bool) -> Result<v1::Rollout, Failure> {
+async fn until_halted(client: &Client, mut rollout: v1::Rollout, to_stderr: bool, waiting: Waiting) -> Result<v1::Rollout, Failure> {
     let mut printed = (String::new(), 0);
     while matches!(rollout.state(), State::Running | State::Paused) {
         let line = headline(&rollout);
@@ -34,6 +40,7 @@ pub(super) async fn until_halted(client: &Client, mut rollout: v1::Rollout, to_s
             (false, false) => print_line!("{line}"),
         }
         printed = news;
+        waiting.check(&line, &format!("the roll-out goes on; follow it with `roadstead rollout status {} --watch`", rollout.class))?;
         tokio::time::sleep(READ_EVERY).await;
         let next = read(client, &rollout.class).await?;
         if next.id != rollout.id {

@@ -1,9 +1,12 @@
 //! `rollout`: changes the tenants of a class to another version, in stages.
 //!
-//! Modules in reading order: this module (arguments and calls), `document` (output), `follow` (`--watch`), `write` (`--write`).
+//! Modules in reading order: this module (arguments and calls), `document` (output), `read`, `history`, `follow` (`--wait`,
+//! `--watch`), `write` (`--write`).
 
 pub mod document;
-mod follow;
+pub mod read;
+mod history;
+pub mod follow;
 mod write;
 
 use std::path::PathBuf;
@@ -13,18 +16,19 @@ use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_api::v1::control_rollout_request::Action;
 use roadstead_api::v1::rollout::State;
-use roadstead_class::closest_name;
 use roadstead_client::{Client, request_id, send};
 use roadstead_core::model::rollout::{Cohort, FailureLimit};
-use roadstead_documents::document::{API_VERSION, LIST_KIND};
 use roadstead_documents::tenant::ClassRef;
 use roadstead_wire::rollout::{wire_cohort, wire_failure_limit};
 
-use self::document::{RolloutDocument, describe, headline, table};
+use self::document::headline;
 use crate::connection::{Connection, parse_span};
 use crate::failure::{Exit, Failure, joined};
 use crate::input::load;
-use crate::output::{colour, json, out, print_line, print_note};
+use crate::output::flags::Output;
+use crate::output::{Format, print_line, print_note};
+use crate::verbs::suggestions::suggest;
+use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
 
 /// Arguments of `roadstead rollout`.
 #[derive(Debug, Args)]
@@ -41,7 +45,7 @@ use crate::output::{colour, json, out, print_line, print_note};
   roadstead rollout --write tenants/         # updates the documents
 
 A cohort begins when the agents have reported the previous tenants as ready with the new version.
-If you interrupt --watch, the roll-out goes on. With --watch, the exit code is 1 if the roll-out
+If you interrupt --watch, the roll-out goes on. With --wait or --watch, the exit code is 1 if it
 stops or is aborted, or if tenants have failed or were skipped. The same command again finds the
 roll-out as it is, and exits with 1 if it has stopped, or was aborted or undone."
 )]
@@ -81,10 +85,14 @@ pub struct Rollout {
 enum RolloutVerb {
     /// Show the latest roll-out of a class.
     #[command(after_help = "Examples:\n  roadstead rollout status shop\n  roadstead rollout status shop --watch")]
+    #[command(aliases = ["show", "describe"])]
     Status(StatusArgs),
     /// List the latest roll-out of every class.
     #[command(after_help = "Examples:\n  roadstead rollout list\n  roadstead rollout list -o json")]
     List(CommonFlags),
+    /// List the versions of a class, oldest first, with their numbers of tenants and the latest roll-out.
+    #[command(after_help = "Examples:\n  roadstead rollout history shop")]
+    History(ClassArgs),
     /// Change no further tenant until the roll-out is resumed.
     #[command(after_help = "Examples:\n  roadstead rollout pause shop")]
     Pause(ClassArgs),
@@ -102,9 +110,8 @@ enum RolloutVerb {
 
 #[derive(Debug, Args)]
 struct CommonFlags {
-    /// Output format: text for people, or JSON.
-    #[arg(short, long, default_value = "text", value_parser = ["text", "json"])]
-    output: String,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     connection: Connection,
 }
@@ -113,11 +120,10 @@ struct CommonFlags {
 #[derive(Debug, Args)]
 struct BeginFlags {
     /// Show what would happen, but change nothing.
-    #[arg(long)]
+    #[arg(long, conflicts_with = WAIT_FLAGS)]
     dry_run: bool,
-    /// Print the progress until the roll-out ends or stops, however long that takes.
-    #[arg(long, conflicts_with = "dry_run")]
-    watch: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     /// Write the versions that roll-outs gave tenants into their documents in these files or folders. With a class, this implies --watch,
     /// and the files are written afterwards.
     #[arg(long, value_name = "FILE", num_args = 1..)]
@@ -137,9 +143,8 @@ struct ClassArgs {
 
 #[derive(Debug, Args)]
 struct StatusArgs {
-    /// Print the progress until the roll-out ends or stops, however long that takes.
-    #[arg(long)]
-    watch: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     of: ClassArgs,
 }
@@ -160,7 +165,7 @@ fn class_version(text: &str) -> Result<ClassRef, String> {
     }
     let command = RolloutVerb::augment_subcommands(clap::Command::new("rollout"));
     let verbs: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
-    Err(match closest_name(text, verbs.iter().copied()) {
+    Err(match suggest(&command, text) {
         Some(verb) => format!("there is no such subcommand; did you mean `roadstead rollout {verb}`?"),
         None => format!("write a class with its version, as in shop@3.2.0, or one of the subcommands {}", verbs.join(", ")),
     })
@@ -169,7 +174,7 @@ fn class_version(text: &str) -> Result<ClassRef, String> {
 fn class_name(text: &str) -> Result<String, String> {
     match text.split_once('@') {
         Some((name, _)) => Err(format!("a class has one roll-out at a time, so name only the class: {name}")),
-        None => Ok(text.to_owned()),
+        None => Ok(text.trim_start_matches("rollout/").trim_start_matches("class/").to_owned()),
     }
 }
 
@@ -186,7 +191,9 @@ impl Rollout {
         match (self.verb.take(), self.class.take()) {
             (Some(verb), _) => verb.run().await,
             (None, Some(class)) => self.start(class).await,
-            (None, None) => write::write(&self.begin.connect()?, &self.begin.write, self.begin.dry_run, self.begin.common.is_json()).await,
+            (None, None) => {
+                write::write(&self.begin.connect()?, &self.begin.write, self.begin.dry_run, self.begin.common.output.format).await
+            }
         }
     }
 
@@ -218,9 +225,9 @@ impl Rollout {
             }
             Err(failure) => {
                 // Show the roll-out that the command has run into, with its failed tenants.
-                let latest = if failure.exit == Exit::Failed { follow::read(&client, &class.name).await.ok() } else { None };
+                let latest = if failure.exit == Exit::Failed { read::read(&client, &class.name).await.ok() } else { None };
                 if let Some(latest) = latest.filter(|latest| latest.version == class.version) {
-                    self.begin.common.show(&client, latest, false).await?;
+                    self.begin.common.show(&client, latest, None).await?;
                 }
                 Err(failure)
             }
@@ -231,14 +238,15 @@ impl Rollout {
 impl RolloutVerb {
     async fn run(self) -> Result<(), Failure> {
         match self {
-            Self::Status(StatusArgs { watch, of }) => {
-                let client = of.common.connection.connect()?;
-                of.common.show(&client, follow::read(&client, &of.class).await?, watch).await
+            Self::Status(StatusArgs { waiting, of }) => {
+                let (client, waiting) = (of.common.connection.connect()?, waiting.begin(&of.common.connection));
+                of.common.show(&client, read::read(&client, &of.class).await?, waiting).await
             }
-            Self::List(common) => list(&common).await,
-            Self::Pause(of) => control(&of, Action::Pause, false).await,
-            Self::Resume(StatusArgs { watch, of }) => control(&of, Action::Resume, watch).await,
-            Self::Abort(of) => control(&of, Action::Abort, false).await,
+            Self::List(common) => read::list(&common.connection.connect()?, &[], false, common.output.style()).await?.print(),
+            Self::History(of) => history::print(&of.common.connection.connect()?, &of.class, of.common.output.style()).await,
+            Self::Pause(of) => control(&of, Action::Pause, None).await,
+            Self::Resume(StatusArgs { waiting, of }) => control(&of, Action::Resume, waiting.begin(&of.common.connection)).await,
+            Self::Abort(of) => control(&of, Action::Abort, None).await,
             Self::Undo(UndoArgs { class, begin }) => {
                 let client = begin.connect()?;
                 let request = v1::UndoRolloutRequest { request_id: request_id(), class: class.clone(), dry_run: begin.dry_run };
@@ -250,17 +258,12 @@ impl RolloutVerb {
 }
 
 impl CommonFlags {
-    fn is_json(&self) -> bool {
-        self.output == "json"
-    }
-
-    /// Prints a roll-out. With `watch`, follows it first, and fails unless it changes all its tenants.
-    async fn show(&self, client: &Client, mut rollout: v1::Rollout, watch: bool) -> Result<(), Failure> {
-        if watch {
-            rollout = follow::until_halted(client, rollout, self.is_json()).await?;
+    /// Prints a roll-out. With `waiting`, follows it first, and fails unless it changes all its tenants.
+    async fn show(&self, client: &Client, rollout: v1::Rollout, waiting: Option<Waiting>) -> Result<(), Failure> {
+        match waiting {
+            Some(waiting) => follow::until_done(client, rollout, self.output.format, waiting).await,
+            None => read::print(&rollout, self.output.format),
         }
-        out(&if self.is_json() { json(&RolloutDocument::from(&rollout))? } else { describe(&rollout, colour()) });
-        if watch { follow::verdict(&rollout) } else { Ok(()) }
     }
 }
 
@@ -279,15 +282,18 @@ impl BeginFlags {
     /// Shows or follows a roll-out that has begun, and then updates the files. `nothing` says why no roll-out was needed.
     async fn go_on(&self, client: &Client, begun: Option<v1::Rollout>, nothing: &str) -> Result<(), Failure> {
         let writes = !self.write.is_empty() && !self.dry_run;
+        let waiting = self.waiting.begin(&self.common.connection).or(writes.then_some(Waiting::WATCH));
         let shown = if let Some(rollout) = begun {
             // A repeated command may find its roll-out paused, or done with failures. A pipeline that does not watch must not take that for a
             // start.
             let has_failures = rollout.state() == State::Done && rollout.counts.unwrap_or_default().failed > 0;
-            let found = ((rollout.state() == State::Paused || has_failures) && !self.watch && !writes).then(|| follow::verdict(&rollout));
-            self.common.show(client, rollout, self.watch || writes).await.and(found.unwrap_or(Ok(())))
-        } else if self.common.is_json() {
+            let found = ((rollout.state() == State::Paused || has_failures) && waiting.is_none()).then(|| follow::verdict(&rollout));
+            self.common.show(client, rollout, waiting).await.and(found.unwrap_or(Ok(())))
+        } else if !self.common.output.format.is_for_people() {
             print_note!("nothing to do: {nothing}");
-            print_line!("null");
+            if self.common.output.format != Format::Name {
+                print_line!("null");
+            }
             Ok(())
         } else {
             print_line!("nothing to do: {nothing}");
@@ -299,28 +305,14 @@ impl BeginFlags {
     }
 }
 
-async fn list(common: &CommonFlags) -> Result<(), Failure> {
-    let client = common.connection.connect()?;
-    let rollouts = send!(client, "list the roll-outs", rollout, list_rollouts, v1::ListRolloutsRequest::default())?.rollouts;
-    if common.is_json() {
-        let items: Vec<RolloutDocument> = rollouts.iter().map(Into::into).collect();
-        out(&json(&serde_json::json!({ "apiVersion": API_VERSION, "kind": LIST_KIND, "items": items }))?);
-    } else if rollouts.is_empty() {
-        print_note!("none");
-    } else {
-        table(&rollouts).print();
-    }
-    Ok(())
-}
-
-async fn control(of: &ClassArgs, action: Action, watch: bool) -> Result<(), Failure> {
+async fn control(of: &ClassArgs, action: Action, waiting: Option<Waiting>) -> Result<(), Failure> {
     let client = of.common.connection.connect()?;
     let request = v1::ControlRolloutRequest { request_id: request_id(), class: of.class.clone(), action: action.into() };
     let rollout = send!(client, &format!("change rollout/{}", of.class), rollout, control_rollout, request)?.rollout.unwrap_or_default();
     // Failures during a pause stop the roll-out when it is resumed.
     let stopped = (action == Action::Resume && rollout.state() == State::Stopped).then(|| follow::verdict(&rollout));
-    if watch || of.common.is_json() || stopped.is_some() {
-        return of.common.show(&client, rollout, watch).await.and(stopped.unwrap_or(Ok(())));
+    if waiting.is_some() || !of.common.output.format.is_for_people() || stopped.is_some() {
+        return of.common.show(&client, rollout, waiting).await.and(stopped.unwrap_or(Ok(())));
     }
     print_line!("{}", headline(&rollout));
     Ok(())

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::input::{load, load_text};
-use crate::output::{json, out, print_line, print_note};
+use crate::output::{Format, out, print_line, print_note};
 use crate::whole_file;
 
 /// The maximum number of tenants in one call; the limit of the service.
@@ -43,10 +43,10 @@ impl Edit {
 }
 
 /// Updates the files, and prints the changes.
-pub(super) async fn write(client: &Client, paths: &[PathBuf], dry_run: bool, as_json: bool) -> Result<(), Failure> {
+pub(super) async fn write(client: &Client, paths: &[PathBuf], dry_run: bool, format: Format) -> Result<(), Failure> {
     let edits = update(client, paths, dry_run).await?;
-    if as_json {
-        out(&json(&edits)?);
+    if matches!(format, Format::Json | Format::Yaml) {
+        out(&format.render(&edits, String::new)?);
     } else if edits.is_empty() {
         print_line!("no document has a version that a roll-out has replaced");
     } else {

@@ -50,6 +50,12 @@ pub(crate) fn check_movable(state: &State, tenant: &Tenant) -> Result<Binding, R
         Phase::Moving(moving) if moving.deletion.is_none() && moving.stage == Stage::Soak => refused(
             "its last move is in the soak time; end that with `roadstead migration finish`, or return with `roadstead migration back`",
         ),
+        Phase::Moving(moving) if moving.deletion.is_none() && moving.stage == Stage::RollBack => {
+            refused("its last move is being rolled back; try again when `roadstead get migrations` no longer lists it")
+        }
+        Phase::Moving(moving) if moving.deletion.is_none() && moving.stage.is_switched() => {
+            refused("it moves already, and was switched; wait for that move with `roadstead wait migration`")
+        }
         Phase::Moving(moving) if moving.deletion.is_none() => {
             refused("it moves already; wait for that move, or end it with `roadstead migration abort`")
         }

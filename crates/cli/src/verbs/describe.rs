@@ -1,0 +1,126 @@
+//! `describe`: prints objects with related information and next steps.
+
+use clap::Args;
+use roadstead_api::v1;
+use roadstead_client::{Client, Services};
+use roadstead_documents::document::Kind;
+use roadstead_documents::object::Object;
+
+use super::get::Query;
+use super::kinds::{Readable, ReadableWord, Target, targets};
+use super::{moves, plans, rollout};
+use crate::connection::{Connection, Management};
+use crate::failure::{Exit, Failure};
+use crate::lookup;
+use crate::output::flags::Report;
+use crate::output::{Format, colour, dash_or, next_steps, objects, out, print_note, status, yaml};
+
+/// Arguments of `roadstead describe`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  roadstead describe tenant acme     # with its history
+  roadstead describe cluster/eu-1    # with its tenants by class
+  roadstead describe migration acme
+  roadstead describe rollout shop
+
+Every kind of `roadstead get` can be described. With -o json or -o yaml, both commands print the same.")]
+pub struct Describe {
+    /// Kind and names, or KIND/NAME.
+    #[arg(required = true, value_name = "KIND NAME", value_parser = ReadableWord, hide_possible_values = true)]
+    what: Vec<String>,
+    #[command(flatten)]
+    output: Report,
+    #[command(flatten)]
+    management: Management,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Describe {
+    /// # Errors
+    /// A kind is unknown, an object does not exist, or a call fails.
+    pub async fn run(self) -> Result<(), Failure> {
+        let targets = targets(&self.what)?;
+        for target in targets.iter().filter(|target| !matches!(target.kind, Readable::Headroom | Readable::Forecast | Readable::Spend)) {
+            target.required_name()?;
+        }
+        let query = Query::of(self.output.format, &self.management);
+        let groups = query.groups(&targets)?;
+        let client = self.connection.connect()?;
+        if !self.output.format.is_for_people() {
+            return query.print(&client, &groups).await;
+        }
+        for target in &targets {
+            self.one(&client, target).await?;
+        }
+        Ok(())
+    }
+
+    async fn one(&self, client: &Client, target: &Target) -> Result<(), Failure> {
+        let get = async |format| Query::of(format, &self.management).print(client, &[std::slice::from_ref(target)]).await;
+        out(&match target.kind {
+            Readable::Document(kind) => return describe_document(client, kind, target.required_name()?).await,
+            Readable::Migration => moves::read::described(client, target.required_name()?).await?,
+            Readable::Drain => moves::drains::described(client, target.required_name()?).await?,
+            Readable::Plan => plans::show(&client.plan(target.required_name()?).await?),
+            Readable::Rollout => rollout::read::described(client, target.required_name()?).await?,
+            Readable::Order | Readable::Route | Readable::Candidate => return get(Format::Yaml).await,
+            Readable::Secret | Readable::Headroom | Readable::Forecast | Readable::Spend => return get(Format::Wide).await,
+        });
+        Ok(())
+    }
+}
+
+/// If the certificate may read the object, but not the related information, this prints a note instead.
+async fn describe_document(client: &Client, kind: Kind, name: &str) -> Result<(), Failure> {
+    let object = lookup::object(client, kind, name, false).await?;
+    out(&yaml(&[objects::document(&object, true)])?);
+    out(&next_steps::after(&object));
+    let (what, more) = match &object {
+        Object::Tenant(tenant) => ("history", events_of(client, &tenant.name).await),
+        Object::Cluster(cluster) => ("tenants by class", tenants_of(client, &cluster.name).await),
+        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Class(_) => return Ok(()),
+    };
+    match more {
+        Ok(text) => out(&text),
+        Err(failure) if failure.exit == Exit::Permission => print_note!("note: no permission to read the {what}: {}", failure.message),
+        Err(failure) => return Err(failure),
+    }
+    Ok(())
+}
+
+/// A tenant's history as a table.
+///
+/// # Errors
+/// The call fails.
+pub async fn events_of(client: &Client, name: &str) -> Result<String, Failure> {
+    let request = v1::ListTenantEventsRequest { name: name.to_owned() };
+    let answer = client
+        .call(&format!("events of tenant/{name}"), |services: Services| {
+            let request = request.clone();
+            async move { services.placement().list_tenant_events(request).await }
+        })
+        .await?;
+    let mut table = crate::output::Table::new(&["TIME", "EVENT", "BY", "REVISION", "MESSAGE"]);
+    for event in answer.events {
+        let time = event.time.as_ref().map(roadstead_documents::tenant::timestamp_from_wire).unwrap_or_default();
+        let revision = status::revision(event.revision.as_ref());
+        table.row(vec![time, event.kind, dash_or(&event.principal).to_owned(), revision, dash_or(&event.message).to_owned()]);
+    }
+    let older = if answer.truncated { "older events are not kept\n" } else { "" };
+    Ok(format!("\n{}{older}", table.render(colour())))
+}
+
+/// Number of tenants of each class in a cluster.
+async fn tenants_of(client: &Client, cluster: &str) -> Result<String, Failure> {
+    let tenants = client.tenants(&format!("cluster = \"{cluster}\""), false, usize::MAX).await?;
+    let mut counts = std::collections::BTreeMap::<String, usize>::new();
+    for spec in tenants.iter().filter_map(|tenant| tenant.spec.as_ref()) {
+        *counts.entry(format!("{}@{}", spec.class, spec.version)).or_default() += 1;
+    }
+    let mut table = crate::output::Table::new(&["CLASS", "TENANTS"]);
+    for (class, count) in counts {
+        table.row(vec![class, count.to_string()]);
+    }
+    Ok(format!("\n{}", table.render(colour())))
+}

@@ -1,0 +1,214 @@
+//! `logs`: prints the logs of a tenant's containers.
+//!
+//! The service has no access to clusters, so this command uses the caller's kubeconfig. It contacts only contexts that are named after the
+//! tenant's cluster, because every context may run a program to sign in.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use futures::AsyncBufReadExt;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use kube::api::{ListParams, LogParams};
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Api, Config, ResourceExt};
+use roadstead_controllers::kube_api::failed;
+use roadstead_documents::document::Kind;
+
+use super::kinds::one_of_kind;
+use crate::connection::{Connection, parse_span};
+use crate::failure::{Exit, Failure, joined};
+use crate::output::{print_note, status, write_stdout};
+
+/// The most containers that `--follow` reads at once. Each needs a connection to the API server.
+const MAX_FOLLOWED: usize = 32;
+
+/// Arguments of `roadstead logs`.
+#[derive(Debug, Args)]
+#[command(override_usage = "roadstead logs [OPTIONS] [tenant] <NAME>")]
+#[command(after_help = "Examples:
+  roadstead logs acme --tail 20        # of every container
+  roadstead logs acme -c web -f
+  roadstead logs acme --previous       # of containers that have crashed
+  roadstead logs acme --kube-context production-3
+
+The logs come from the API server of the tenant's cluster, through your kubeconfig. A context matches if it, or its
+cluster, is named after the tenant's cluster, as in eu-1, admin@eu-1, kind-eu-1 or gke_project_zone_eu-1.
+The tenants of `roadstead dev` write their logs to files below DIR/clusters.")]
+pub struct Logs {
+    /// Tenant: NAME, tenant NAME or tenant/NAME.
+    #[arg(required = true, num_args = 1..=2, value_name = "NAME")]
+    name: Vec<String>,
+    /// Only containers with this name.
+    #[arg(short, long)]
+    container: Option<String>,
+    /// Only pods whose names begin with this text.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pod: String,
+    /// Print new lines until the containers end, or Ctrl-C.
+    #[arg(short, long)]
+    follow: bool,
+    /// Print the logs from before the last restart.
+    #[arg(short, long, conflicts_with = "follow")]
+    previous: bool,
+    /// Only the last lines of each container.
+    #[arg(long, value_name = "LINES")]
+    tail: Option<u32>,
+    /// Only lines that are newer than this, as in 10m.
+    #[arg(long, value_name = "TIME", value_parser = parse_span)]
+    since: Option<Duration>,
+    /// Begin each line with its time.
+    #[arg(long)]
+    timestamps: bool,
+    /// Kubeconfig file; the one that kubectl uses if omitted.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Context of the kubeconfig; the one that matches the tenant's cluster if omitted.
+    #[arg(long, value_name = "CONTEXT")]
+    kube_context: Option<String>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Logs {
+    /// # Errors
+    /// The tenant has no pods, no context leads to its cluster, or some logs cannot be read.
+    pub async fn run(self) -> Result<(), Failure> {
+        let (name, client) = (one_of_kind(Kind::Tenant, &self.name)?, self.connection.connect()?);
+        let tenant = client.tenant(&name, false).await?;
+        let state = format!("it is {}", status::phase_column(&tenant));
+        let Some((namespace, binding)) = status::namespace(&tenant).zip(tenant.status.and_then(|status| status.binding)) else {
+            let hint = format!("`roadstead explain {name}` shows why it waits");
+            return Err(Failure::failed(format!("tenant/{name} is in no cluster, so it has no logs; {state}")).hint(hint));
+        };
+        // A certificate of role `client` may not read clusters.
+        let uid = client.cluster(&binding.cluster, false).await.ok().and_then(|cluster| cluster.spec).unwrap_or_default().uid;
+        let by_hand = format!("the tenant's pods are in the namespace {namespace} of cluster {}", binding.cluster);
+        let pods: Api<Pod> = Api::namespaced(self.connect(&binding.cluster, &uid).await.map_err(|it| it.hint(by_hand))?, &namespace);
+        let listed = self.in_time(&format!("list the pods of {namespace}"), pods.list(&ListParams::default())).await?;
+        let containers: Vec<(String, String)> = listed.iter().flat_map(|pod| self.containers(pod)).collect();
+        if containers.is_empty() {
+            let what = if listed.items.is_empty() { "no pods" } else { "no such container with logs" };
+            return Err(Failure::new(Exit::NotFound, format!("tenant/{name} has {what} in {}; {state}", binding.cluster))
+                .hint(format!("`roadstead describe tenant {name}` shows details")));
+        }
+        if self.follow && containers.len() > MAX_FOLLOWED {
+            let message = format!("--follow reads at most {MAX_FOLLOWED} containers, and tenant/{name} has {}", containers.len());
+            return Err(Failure::usage(message).hint("select some with --container or --pod"));
+        }
+        let prints = containers.iter().map(|(pod, container)| self.print(&pods, pod, container, containers.len() > 1));
+        let mut results = Vec::new();
+        if self.follow {
+            results = futures::future::join_all(prints).await;
+        } else {
+            for print in prints {
+                results.push(print.await);
+            }
+        }
+        results.into_iter().filter_map(Result::err).reduce(joined).map_or(Ok(()), Err)
+    }
+
+    /// A client for the first matching context that does not lead to another cluster. `uid` is empty if it is unknown.
+    async fn connect(&self, cluster: &str, uid: &str) -> Result<kube::Client, Failure> {
+        let unusable = |error: &dyn std::fmt::Display| Failure::usage(format!("cannot use the kubeconfig: {error}"));
+        let kubeconfig = self.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from).map_err(|error| unusable(&error))?;
+        let mut failures = Vec::new();
+        for context in self.kube_context.clone().map_or_else(|| matching(&kubeconfig, cluster), |named| vec![named]) {
+            let attempt = async {
+                let options = KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
+                let mut config = Config::from_custom_kubeconfig(kubeconfig.clone(), &options).await.map_err(|error| unusable(&error))?;
+                // A log that is followed may be silent for any time.
+                config.read_timeout = None;
+                let kube = kube::Client::try_from(config).map_err(|error| unusable(&error))?;
+                let namespaces = Api::<Namespace>::all(kube.clone());
+                match self.in_time(&format!("read the identity of context {context}"), namespaces.get("kube-system")).await {
+                    Ok(found) if !uid.is_empty() && found.uid().as_deref() != Some(uid) => {
+                        Err(Failure::failed(format!("context {context} leads to another cluster than {cluster}")))
+                    }
+                    // A caller that may read only the tenant's namespace relies on the context's name.
+                    Err(failure) if failure.exit != Exit::Permission => Err(failure),
+                    Ok(_) | Err(_) => Ok(kube),
+                }
+            };
+            match attempt.await {
+                Ok(kube) => return Ok(kube),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        let none = || Failure::failed(format!("no context of the kubeconfig is named after cluster {cluster}"));
+        Err(failures.into_iter().reduce(joined).unwrap_or_else(none).hint("name the context with --kube-context"))
+    }
+
+    /// The selected containers of a pod that have logs, each with the pod's name. Init containers come first.
+    fn containers(&self, pod: &Pod) -> Vec<(String, String)> {
+        let (name, status) = (pod.name_any(), pod.status.clone().unwrap_or_default());
+        let all = status.init_container_statuses.into_iter().chain(status.container_statuses).flatten();
+        let selected = all.filter(|it| name.starts_with(&self.pod) && self.container.as_ref().is_none_or(|wanted| *wanted == it.name));
+        let with_logs = selected.filter(|it| {
+            let has_ended_before = it.last_state.as_ref().is_some_and(|state| state.terminated.is_some());
+            let waits = it.state.as_ref().and_then(|state| state.waiting.as_ref()).filter(|_| !has_ended_before);
+            if let Some(waits) = waits {
+                print_note!("note: {name}/{} has not started: {}", it.name, waits.reason.as_deref().unwrap_or("it waits"));
+            }
+            waits.is_none() && (has_ended_before || !self.previous)
+        });
+        with_logs.map(|it| (name.clone(), it.name)).collect()
+    }
+
+    async fn print(&self, pods: &Api<Pod>, pod: &str, container: &str, with_prefix: bool) -> Result<(), Failure> {
+        let params = LogParams {
+            container: Some(container.to_owned()),
+            follow: self.follow,
+            previous: self.previous,
+            tail_lines: self.tail.map(i64::from),
+            since_seconds: self.since.map(|since| i64::try_from(since.as_secs().max(1)).unwrap_or(i64::MAX)),
+            timestamps: self.timestamps,
+            ..LogParams::default()
+        };
+        let what = format!("read the log of {pod}/{container}");
+        let mut log = std::pin::pin!(self.in_time(&what, pods.log_stream(pod, &params)).await?);
+        let prefix = if with_prefix { format!("[{pod}/{container}] ") } else { String::new() };
+        let patience = if self.follow { Duration::MAX } else { self.connection.timeout };
+        loop {
+            let mut line = Vec::new();
+            let read = tokio::time::timeout(patience, log.read_until(b'\n', &mut line)).await.map_err(|_| late(&what))?;
+            let is_end = read.map_err(|error| Failure::new(Exit::Unavailable, format!("cannot {what}: {error}")))? == 0;
+            if is_end || !write_stdout(&format!("{prefix}{}\n", String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']))) {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn in_time<T>(&self, what: &str, request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
+        tokio::time::timeout(self.connection.timeout, request).await.map_err(|_| late(what))?.map_err(|error| failed(what, &error).into())
+    }
+}
+
+fn late(what: &str) -> Failure {
+    Failure::new(Exit::Unavailable, format!("cannot {what}: no answer in time"))
+}
+
+/// The contexts that are named after a cluster, or whose cluster is. A context with exactly that name comes first.
+fn matching(kubeconfig: &Kubeconfig, cluster: &str) -> Vec<String> {
+    let is_named = |name: &str| {
+        let last = name.rsplit(['@', '/', '_', ':']).next().unwrap_or(name);
+        ["", "kind-", "k3d-"].iter().any(|prefix| last.strip_prefix(prefix) == Some(cluster))
+    };
+    let found = kubeconfig.contexts.iter().filter(|it| is_named(&it.name) || it.context.as_ref().is_some_and(|it| is_named(&it.cluster)));
+    let mut names: Vec<String> = found.map(|context| context.name.clone()).collect();
+    names.sort_by_key(|name| name != cluster);
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_contexts_that_are_named_after_the_cluster_match() {
+        let names = ["admin@eu-1", "eu-10", "test-eu-1", "kind-eu-1", "arn:aws:eks:r:1:cluster/eu-1", "eu-1"];
+        let contexts = names.map(|name| serde_json::json!({ "name": name, "context": { "cluster": "other" } }));
+        let kubeconfig = serde_json::from_value(serde_json::json!({ "contexts": contexts })).unwrap();
+        assert_eq!(matching(&kubeconfig, "eu-1"), ["eu-1", "admin@eu-1", "kind-eu-1", "arn:aws:eks:r:1:cluster/eu-1"]);
+    }
+}
