@@ -21,12 +21,13 @@ pub(super) struct Program {
 
 /// Builds the static program with line numbers. Returns its path.
 pub(super) fn build() -> Result<PathBuf> {
-    let mut build = cargo(&["rustc", "--locked", "--profile", "dist", "--package", "roadstead-cli", "--bin", "roadstead", "--"]);
+    let mut build = cargo(&["rustc", "--locked", "--release", "--package", "roadstead-cli", "--bin", "roadstead", "--"]);
+    build.env("CARGO_PROFILE_RELEASE_DEBUG", std::env::var_os("CARGO_PROFILE_RELEASE_DEBUG").unwrap_or("line-tables-only".into()));
     // Pass these flags only to the final crate, which is the only one that is linked. Dependencies keep the flags of other builds.
     build.args(["-C", "target-feature=+crt-static", "-C"]);
     build.arg(format!("link-arg={}", root().join("xtask/src/dist/name_services.c").display()));
     ensure!(build.status().context("failed to start cargo")?.success(), "the build failed");
-    let program = target().join("dist/roadstead");
+    let program = target().join("release/roadstead");
     let libraries = libraries(&program)?;
     ensure!(libraries.is_empty(), "{} is not static: it needs {libraries:?}", program.display());
     Ok(program)
