@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use roadstead_class::{QuantityError, WrittenQuantity, suffix_factor};
 use roadstead_core::model::{MAX_QUANTITY, Millis, Name, Owner};
 use roadstead_wire::values::wire_duration;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -34,60 +35,31 @@ pub struct Label(pub String);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OwnerName(pub String);
 
-const BINARY: [(&str, u128); 6] = [("Ki", 1 << 10), ("Mi", 1 << 20), ("Gi", 1 << 30), ("Ti", 1 << 40), ("Pi", 1 << 50), ("Ei", 1 << 60)];
-const DECIMAL: [(&str, u128); 6] = [
-    ("k", 1_000),
-    ("M", 1_000_000),
-    ("G", 1_000_000_000),
-    ("T", 1_000_000_000_000),
-    ("P", 1_000_000_000_000_000),
-    ("E", 1_000_000_000_000_000_000),
-];
+/// The suffixes with which bytes are written, in the order of preference.
+const BYTE_SUFFIXES: [&str; 12] = ["Ei", "Pi", "Ti", "Gi", "Mi", "Ki", "E", "P", "T", "G", "M", "k"];
 const TIME: [(&str, u64); 6] = [("w", 604_800_000), ("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 /// Maximum number of digits. With this limit, products with the largest unit fit into 128 bits.
 const MAX_DIGITS: usize = 18;
+/// The largest exponent, which is that of the suffix `E`.
+const MAX_EXPONENT: u32 = 18;
 
-/// A decimal number with the value `digits / 10^decimals`, and the text after the number.
-struct Number<'a> {
-    digits: u128,
-    decimals: u32,
-    suffix: &'a str,
+fn split(text: &str) -> Result<WrittenQuantity<'_>, String> {
+    WrittenQuantity::parse(text, MAX_DIGITS).map_err(|error| match error {
+        QuantityError::NoNumber if text.starts_with('-') => format!("`{}` must not be negative", shortened(text)),
+        QuantityError::NoNumber => format!("`{}` does not begin with a number", shortened(text)),
+        QuantityError::TooManyDigits => format!("`{}` has more than {MAX_DIGITS} digits", shortened(text)),
+    })
 }
 
-fn split(text: &str) -> Result<Number<'_>, String> {
-    if text.starts_with('-') {
-        return Err(format!("`{}` must not be negative", shortened(text)));
-    }
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, suffix) = text.split_at(end);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = format!("{whole}{fraction}");
-    if digits.is_empty() || fraction.contains('.') {
-        return Err(format!("`{}` does not begin with a number", shortened(text)));
-    }
-    if digits.len() > MAX_DIGITS {
-        return Err(format!("`{}` has more than {MAX_DIGITS} digits", shortened(text)));
-    }
-    let digits = digits.parse().map_err(|_| format!("`{}` does not begin with a number", shortened(text)))?;
-    Ok(Number { digits, decimals: u32::try_from(fraction.len()).unwrap_or(u32::MAX), suffix })
-}
-
-/// Returns `number * factor`. The result must be an integer of at most [`MAX_QUANTITY`]. `finest` names the smallest unit in the message.
-fn exact(text: &str, number: &Number<'_>, factor: u128, finest: &str) -> Result<u64, String> {
+/// Returns `digits * times / over`. The result must be an integer of at most [`MAX_QUANTITY`]. `finest` names the smallest unit in the
+/// message.
+fn exact(text: &str, digits: u128, (times, over): (u128, u128), finest: &str) -> Result<u64, String> {
     let too_large = || format!("`{}` is larger than the largest quantity, {MAX_QUANTITY}", shortened(text));
-    let scaled = number.digits.checked_mul(factor).ok_or_else(too_large)?;
-    let divisor = 10u128.checked_pow(number.decimals).ok_or_else(too_large)?;
-    if scaled % divisor != 0 {
+    let scaled = digits.checked_mul(times).ok_or_else(too_large)?;
+    if scaled % over != 0 {
         return Err(format!("`{}` is more precise than {finest}", shortened(text)));
     }
-    u64::try_from(scaled / divisor).ok().filter(|value| *value <= MAX_QUANTITY).ok_or_else(too_large)
-}
-
-/// The factor of an exponent suffix, as in `1e3`.
-fn exponent(suffix: &str) -> Option<u128> {
-    let power = suffix.strip_prefix(['e', 'E'])?;
-    (power.len() == 1 || power.len() == 2).then_some(())?;
-    10u128.checked_pow(power.parse().ok().filter(|power| *power <= 18)?)
+    u64::try_from(scaled / over).ok().filter(|value| *value <= MAX_QUANTITY).ok_or_else(too_large)
 }
 
 impl Cpu {
@@ -97,12 +69,11 @@ impl Cpu {
     /// The text is not valid. The message describes the correct form.
     pub fn parse(text: &str) -> Result<Self, String> {
         let number = split(text)?;
-        let factor = match number.suffix {
-            "" => 1000,
-            "m" => 1,
-            _ => return Err(format!("`{}` has an invalid unit: write cores (`2`, `2.5`) or thousandths (`2500m`)", shortened(text))),
-        };
-        exact(text, &number, factor, "a thousandth of a CPU").map(Self)
+        let factor = number
+            .factor(MAX_EXPONENT)
+            .filter(|_| matches!(number.suffix, "" | "m"))
+            .ok_or_else(|| format!("`{}` has an invalid unit: write cores (`2`, `2.5`) or thousandths (`2500m`)", shortened(text)))?;
+        exact(text, number.digits * 1000, factor, "a thousandth of a CPU").map(Self)
     }
 }
 
@@ -119,22 +90,20 @@ impl Bytes {
     /// The text is not valid. The message describes the correct form.
     pub fn parse(text: &str) -> Result<Self, String> {
         let number = split(text)?;
-        let factor = match number.suffix {
-            "" => Some(1),
-            suffix => BINARY.iter().chain(&DECIMAL).find(|(name, _)| *name == suffix).map(|(_, f)| *f).or_else(|| exponent(suffix)),
-        };
-        let factor = factor.ok_or_else(|| {
+        // Units below a byte are refused, and so are exponents with more than two characters.
+        let is_allowed = !matches!(number.suffix, "n" | "u" | "m") && !number.suffix.contains('-') && number.suffix.len() <= "e18".len();
+        let factor = number.factor(MAX_EXPONENT).filter(|_| is_allowed).ok_or_else(|| {
             format!("`{}` has an invalid unit: write Ki, Mi, Gi, Ti (powers of 1024), k, M, G, T (powers of 1000) or none", shortened(text))
         })?;
-        exact(text, &number, factor, "a byte").map(Self)
+        exact(text, number.digits, factor, "a byte").map(Self)
     }
 }
 
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = u128::from(self.0);
-        let unit = BINARY.iter().rev().chain(DECIMAL.iter().rev()).find(|(_, factor)| value != 0 && value.is_multiple_of(*factor));
-        match unit {
+        let mut units = BYTE_SUFFIXES.into_iter().filter_map(|name| Some((name, suffix_factor(name)?.0)));
+        match units.find(|(_, factor)| value != 0 && value.is_multiple_of(*factor)) {
             Some((name, factor)) => write!(f, "{}{name}", value / factor),
             None => write!(f, "{value}"),
         }
