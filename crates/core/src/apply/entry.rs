@@ -119,9 +119,9 @@ impl<'a> Applier<'a> {
             Command::AllowRemovals { cluster, tenants } => self.allow_removals(cluster, tenants),
             Command::ReportDetails(found) => self.report_details(found),
             Command::ReportGrowth(found) => self.report_growth(found),
-            Command::MoveTenant { id, placement, options } => self.move_if_wanted(*id, placement, options, None),
+            Command::MoveTenant { id, placement, options } => self.move_if_wanted(*id, placement, options),
             Command::Storage(StorageCommand::MoveTenant { id, placement, options, way }) => {
-                self.move_if_wanted(*id, placement, options, Some(*way))
+                self.move_tenant(*id, placement, options, Some(*way))
             }
             Command::StepMigration { id, migration, step } => self.step_migration(*id, *migration, *step),
             Command::ControlMigration { name, control, accepts_loss } => self.control_migration(name, *control, *accepts_loss),

@@ -6,16 +6,15 @@ use super::Change;
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::OldCopy;
 use crate::model::{ClassVersion, Done, EgressPrice, Kind, Name, Policy, Pool, PutPolicy, PutPool, Revision, expect, in_use, not_found};
-use crate::rules::{check_class_version, check_cloud, check_no_orders, check_policy, check_pool, rollout};
+use crate::rules::{check_class_version, check_no_orders, check_policy, check_pool, rollout};
 
 impl Applier<'_> {
     pub(super) fn put_pool(&mut self, request: PutPool<'_>) -> CommandResult {
-        check_pool(self.state, request)?;
         let (PutPool { spec, expected, .. }, name) = (request, &request.spec.name);
         let known = (self.state.egress_price(name), self.state.cloud(name));
         let (egress, cloud) = (request.egress.unwrap_or(known.0), request.cloud.unwrap_or(known.1));
         // The pool's new spec must also suit cloud settings that are kept.
-        check_cloud(self.state, spec, cloud)?;
+        check_pool(self.state, PutPool { egress: (egress != known.0).then_some(egress), cloud: Some(cloud), ..request })?;
         let before = self.state.pool(name.as_str()).cloned();
         let changed = before.as_ref().map_or_else(Revision::default, |pool| pool.changed);
         expect(expected, changed, Kind::Pool, name.as_str())?;

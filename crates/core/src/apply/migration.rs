@@ -27,9 +27,9 @@ use crate::state::settled_place;
 
 impl Applier<'_> {
     /// Begins a move that a caller, the queue or a drain asks for.
-    pub(super) fn move_if_wanted(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions, way: Option<Way>) -> CommandResult {
+    pub(super) fn move_if_wanted(&mut self, id: TenantId, placement: &Placement, options: &MoveOptions) -> CommandResult {
         self.check_still_wanted([id].into_iter(), placement.cluster)?;
-        self.move_tenant(id, placement, options, way)
+        self.move_tenant(id, placement, options, None)
     }
 
     /// Begins a migration. `way` is the way that the request named for the volumes, if any.

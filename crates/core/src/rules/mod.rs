@@ -44,7 +44,7 @@ pub(crate) use cluster::{check_cluster_spec, check_delete, check_no_orphans, fin
 pub(crate) use fleet::{check_class_version, check_policy};
 pub(crate) use join::{check_exchange, check_token};
 pub(crate) use placement::broken_constraints;
-pub(crate) use pool::{check_cloud, check_no_orders, check_pool};
+pub(crate) use pool::{check_no_orders, check_pool};
 pub(crate) use quota::{check_quota, check_quota_with};
 pub(crate) use reports::{
     changes_short_volumes, check_details, check_entry, check_growth, check_notices, check_observation, check_volumes, facts_after,

@@ -7,7 +7,7 @@ use crate::model::{EgressPrice, FeatureLevel, Kind, MAX_QUANTITY, Name, PoolSpec
 use crate::state::State;
 
 /// Checks that a pool may have these cloud settings, or none.
-pub(crate) fn check_cloud(state: &State, spec: &PoolSpec, cloud: Option<&Cloud>) -> Result<(), Rejection> {
+fn check_cloud(state: &State, spec: &PoolSpec, cloud: Option<&Cloud>) -> Result<(), Rejection> {
     let Some(cloud) = cloud else { return check_no_orders(state, &spec.name) };
     cloud.check(spec)?;
     check_cluster_limits(&cloud.cluster)?;
@@ -44,8 +44,8 @@ pub(crate) fn check_pool(state: &State, PutPool { spec, egress, cloud, .. }: Put
     if spec.price_micros > MAX_QUANTITY {
         return Err(invalid("spec.price_micros", format!("must be at most {MAX_QUANTITY}")));
     }
-    egress.map_or(Ok(()), |egress| check_egress(state, egress))?;
-    cloud.map_or(Ok(()), |cloud| check_cloud(state, spec, cloud))
+    cloud.map_or(Ok(()), |cloud| check_cloud(state, spec, cloud))?;
+    egress.map_or(Ok(()), |egress| check_egress(state, egress))
 }
 
 /// Rejects a price for traffic if it is too high, or if the feature level does not support such prices yet.
