@@ -12,7 +12,7 @@ use crate::process::{Process, free_address, until};
 
 /// The part of etcd's protocol that benchmarks use.
 pub mod wire {
-    #![allow(missing_docs, clippy::all, clippy::pedantic)]
+    #![allow(clippy::all, clippy::pedantic)]
     tonic::include_proto!("etcdserverpb");
 }
 

@@ -37,11 +37,8 @@ const DIRECTION: [(&str, &[&str]); 17] = [
         &[
             "roadstead-api",
             "roadstead-class",
-            "roadstead-client",
             "roadstead-consensus",
-            "roadstead-controllers",
             "roadstead-core",
-            "roadstead-documents",
             "roadstead-forecast",
             "roadstead-seal",
             "roadstead-wire",

@@ -2,7 +2,7 @@
 
 /// The public API.
 pub mod v1 {
-    #![allow(missing_docs, clippy::all, clippy::pedantic)]
+    #![allow(clippy::all, clippy::pedantic)]
     tonic::include_proto!("roadstead.v1");
     /// Encoded descriptors of the public API, for gRPC reflection.
     pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/public.bin"));
@@ -10,6 +10,6 @@ pub mod v1 {
 
 /// The APIs between replicas, and between an agent and its movers.
 pub mod internal {
-    #![allow(missing_docs, clippy::all, clippy::pedantic)]
+    #![allow(clippy::all, clippy::pedantic)]
     tonic::include_proto!("roadstead.internal.v1");
 }

@@ -23,7 +23,6 @@ pub struct Monotonic(pub u64);
 
 /// An event that the driver reports to its replica.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // the names of the fields explain them
 pub enum Input {
     /// Time has passed. Send this input at least every [`crate::config::Config::tick_ms`] milliseconds.
     Tick,
@@ -64,7 +63,6 @@ pub enum Input {
 
 /// Work for the driver.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // the names of the fields explain them
 pub enum Output {
     /// Send these messages to a peer at once, in this order. If the peer cannot be reached, report [`Input::Unreachable`]; do not send the
     /// messages again.
@@ -186,7 +184,6 @@ impl PersistedState {
 
 /// The answer to a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // the names of the fields explain them
 pub enum Answer {
     /// The outcome of a request. The request was either committed and applied, or answered without a log entry (a retry or a refusal). The
     /// state at `revision` includes the outcome.

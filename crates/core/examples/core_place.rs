@@ -1,7 +1,7 @@
 //! Runs the benchmark `core-place` without building any other crate.
 //!
 //! `cargo run --release -p roadstead-core --example core_place -- [rounds] [fill in percent]...`; prints one line per fill level.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 #[path = "../../../tests/src/bin/bench/chance.rs"]
 mod chance;

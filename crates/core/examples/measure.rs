@@ -1,7 +1,7 @@
 //! Measures a large state: memory per tenant, the time to write and read a snapshot, and the time of each step of a placement.
 //!
 //! `cargo run --release -p roadstead-core --example measure -- [tenants] [clusters]`; prints one line per figure.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

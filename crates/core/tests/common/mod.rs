@@ -1,5 +1,5 @@
 //! A small fleet for tests: the leader's working copy and the state of one replica. Most functions apply one log entry.
-#![allow(dead_code, unused_imports, missing_docs, unreachable_pub)] // each test binary uses only a part of this file
+#![allow(dead_code, unused_imports, unreachable_pub)] // each test binary uses only a part of this file
 
 mod agents;
 
