@@ -36,7 +36,6 @@ struct TenantReport {
     observed: Option<ObservedPhase>,
 }
 
-/// An agent.
 #[derive(Clone, Debug)]
 pub struct Agent {
     /// Number of the agent's cluster.

@@ -31,15 +31,11 @@ pub const MAX_REGISTER_OPERATIONS: usize = 110;
 /// Something that a caller asks of the placement service.
 #[derive(Clone, Debug)]
 pub enum Task {
-    /// A request.
     Request(Ask),
     /// A linearizable read.
     Read(ReadTarget),
-    /// Add a member.
     AddMember(MemberId, MemberInfo),
-    /// Remove a member.
     RemoveMember(MemberId),
-    /// Transfer leadership.
     TransferLeadership,
     /// Restore a backup.
     Restore(Box<State>),
@@ -52,14 +48,12 @@ pub enum ReadTarget {
     Tenant(Name),
     /// A cluster's intent, for its agent.
     Intent {
-        /// The cluster.
         cluster: Name,
         /// Whether the replica answers at once from its applied state, which may be old.
         lagging: bool,
     },
 }
 
-/// The result of a read.
 #[derive(Clone, Debug)]
 pub enum ReadResult {
     /// The tenant's values, if it exists.
@@ -80,7 +74,6 @@ pub enum Reply {
 /// A task in progress.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// The task.
     pub task: Task,
     /// The request id, if the task is a request that can be retried.
     pub retry: Option<Retry>,
@@ -110,7 +103,6 @@ pub enum Kind {
 pub struct Caller {
     /// The caller's identity.
     pub principal: Principal,
-    /// The caller's kind.
     pub kind: Kind,
     /// The caller's own random numbers.
     pub rng: Rng,
@@ -229,7 +221,6 @@ fn draw_move(rng: &mut Rng, moving: &[(Name, Stage)]) -> Ask {
     Ask::ControlMigration { name, control }
 }
 
-/// The name of a register.
 #[must_use]
 pub fn register_name(number: u64) -> Name {
     fleet::name(&format!("register{number}"))

@@ -29,7 +29,6 @@ pub enum Pods {
 /// One volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// The volume's UID.
     pub uid: VolumeUid,
     /// The volume's size.
     pub bytes: u64,
@@ -81,9 +80,7 @@ pub struct Namespace {
 pub struct Call {
     /// The generation of the intent that caused the action.
     pub generation: Revision,
-    /// The intent of the tenant.
     pub tenant: TenantIntent,
-    /// The action.
     pub action: Action,
 }
 
@@ -99,7 +96,6 @@ pub enum ActionError {
 /// A model cluster.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The cluster's name.
     pub name: Name,
     /// The UID that the cluster's agents report.
     pub uid: String,
@@ -107,7 +103,6 @@ pub struct Cluster {
     pub generation: Revision,
     /// Tenants whose removal began recently, as recorded by agents, each with the time when the removal began.
     pub removals: BTreeMap<TenantId, Timestamp>,
-    /// Namespaces by tenant.
     pub namespaces: BTreeMap<TenantId, Namespace>,
     /// PersistentVolumes of disks that other clusters may name too.
     pub retained: RetainedDisks,

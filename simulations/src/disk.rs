@@ -13,7 +13,6 @@ use crate::rng::Rng;
 /// Number of snapshots that a disk keeps.
 const KEPT: usize = 2;
 
-/// A snapshot file.
 #[derive(Clone, Debug)]
 pub struct SnapshotFile {
     /// The group's members at the time of the snapshot.

@@ -38,7 +38,6 @@ pub fn name(text: &str) -> Name {
     Name::new(text).expect("simulated names are valid")
 }
 
-/// The name of a cluster.
 #[must_use]
 pub fn cluster_name(number: usize) -> Name {
     name(&format!("c{number}"))

@@ -10,7 +10,6 @@ use roadstead_core::codec;
 use roadstead_core::model::{Batch, Done, Incarnation, Outcome, Principal, Rejection, RequestId, Revision};
 use roadstead_core::state::State;
 
-/// An applied entry.
 #[derive(Clone, Debug)]
 struct AppliedEntry {
     term: u64,

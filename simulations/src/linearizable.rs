@@ -21,7 +21,6 @@ pub struct Operation {
     pub called: Micros,
     /// When the client got the answer. A write without an answer may have taken effect at any time after its call, or never.
     pub answered: Option<Micros>,
-    /// The operation's effect.
     pub effect: Effect,
 }
 

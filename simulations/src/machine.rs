@@ -47,15 +47,12 @@ impl Clock {
 
 /// One machine.
 pub struct Machine {
-    /// The machine's number.
     pub number: usize,
-    /// The machine's disk.
     pub disk: Disk,
     /// The replica; `None` while the machine does not run.
     pub replica: Option<Replica>,
     /// Number of starts and power losses so far. Events with a lower number are ignored.
     pub boot: u64,
-    /// The machine's clock.
     pub clock: Clock,
     /// Highest feature level that the machine's build supports.
     pub level: FeatureLevel,

@@ -6,7 +6,6 @@ use roadstead_core::sabotage::Fault;
 use crate::focus::Focus;
 use crate::profile::{Profile, Weights};
 
-/// A planted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlantedFault {
     /// The disk reports a write as synced before the write is on disk.

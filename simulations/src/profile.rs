@@ -94,7 +94,6 @@ pub struct Weights {
     pub clock_jump: u64,
     /// A disk becomes slow for a while.
     pub slow_disk: u64,
-    /// A disk is full.
     pub full_disk: u64,
     /// A machine loses its disk and comes back as a new member.
     pub lost_disk: u64,
@@ -111,7 +110,6 @@ pub struct Weights {
 }
 
 impl Profile {
-    /// Draws a profile.
     #[must_use]
     pub fn draw(rng: &mut Rng) -> Self {
         let mut maybe = |percent: u64, high: u64| if rng.percent(percent) { rng.between(1, high) } else { 0 };

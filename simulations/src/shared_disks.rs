@@ -25,7 +25,6 @@ pub struct DiskId(pub VolumeUid);
 /// A PersistentVolume with the reclaim policy `Retain`, or its description on the way to another cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retained {
-    /// The disk.
     pub disk: DiskId,
     /// Name of the tenant's volume.
     pub volume: Name,

@@ -10,7 +10,6 @@ use roadstead_core::state::State;
 /// An entry that a replica has applied.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// The entry's term.
     pub term: u64,
     /// The entry's commands; `None` for an empty entry or a change of members.
     pub batch: Option<&'a Batch>,

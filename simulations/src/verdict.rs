@@ -134,7 +134,6 @@ impl Stats {
 /// How a run ended.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// The seed.
     pub seed: u64,
     /// The violated rule and when it was violated; `None` if the run was sound.
     pub violation: Option<String>,

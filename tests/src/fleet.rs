@@ -42,9 +42,7 @@ pub struct Fleet {
 pub struct Declarations {
     /// The only pool.
     pub pool: v1::PutPoolRequest,
-    /// The classes.
     pub classes: Vec<v1::PutClassRequest>,
-    /// The policy.
     pub policy: v1::PutPolicyRequest,
     /// Each cluster and the first report of its agent.
     pub clusters: Vec<(v1::PutClusterRequest, v1::ReportCapacityRequest)>,
@@ -134,7 +132,6 @@ impl Declarations {
     }
 }
 
-/// The name of a cluster.
 #[must_use]
 pub fn cluster_name(number: u32) -> String {
     format!("c{number:04}")

@@ -30,7 +30,6 @@ const MOST_TICKS: u64 = 10_000;
 /// The contents of a folder.
 #[derive(Clone, Copy, Debug)]
 pub struct Contents {
-    /// The fleet.
     pub fleet: Fleet,
     /// Tenants in the snapshot.
     pub in_snapshot: u64,

@@ -48,7 +48,6 @@ impl Process {
         Ok(Self { name: name.to_owned(), child, log: log.to_owned(), ended: None })
     }
 
-    /// The process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()

@@ -12,7 +12,6 @@ const STEPS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The desired state of a tenant.
 #[derive(Clone, Debug)]
 pub struct DesiredTenant {
-    /// The tenant in the intent.
     pub intent: TenantIntent,
     /// The tenant's rendered objects, or why its class cannot be rendered. Without rendered objects, nothing is created, but the tenant can
     /// still be stopped or removed.

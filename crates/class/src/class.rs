@@ -18,9 +18,7 @@ use crate::volumes::{ReplicaVolumes, VolumeMode, VolumeSettings};
 /// One immutable version of a class.
 #[derive(Clone, Debug)]
 pub struct Class {
-    /// Name of the class.
     pub name: Name,
-    /// Version.
     pub version: String,
     /// Digest of the class's content; see [`class_digest`].
     pub digest: String,
@@ -99,7 +97,6 @@ impl Class {
         self.template.secrets.written.iter().filter_map(|secret| Some((secret.name.clone(), secret.given()?.clone()))).collect()
     }
 
-    /// The settings of a volume.
     pub(crate) fn volume_settings(&self, volume: &Name) -> VolumeSettings {
         self.template.volumes.volumes.get(volume.as_str()).copied().unwrap_or_default()
     }

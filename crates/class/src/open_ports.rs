@@ -11,7 +11,6 @@ use serde_json::Value;
 use crate::entries::{MAX_ENTRIES, read};
 use crate::finding::Findings;
 
-/// An open port.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct OpenPort {
     pub(crate) target: Target,

@@ -20,7 +20,6 @@ pub struct ObjectId {
     pub api_version: String,
     /// Kind, for example `Deployment`.
     pub kind: String,
-    /// Name of the object.
     pub name: String,
 }
 
@@ -149,16 +148,13 @@ pub struct LocalProcess {
 pub struct Rendered {
     /// Digest of all other fields except `class_digest`, as 32 hexadecimal digits. Equal digests mean equal objects.
     pub digest: String,
-    /// Digest of the class.
     pub class_digest: String,
-    /// The namespace.
     pub namespace: Manifest,
     /// Objects by part, in the order in which they are created, without secrets and volumes.
     pub parts: BTreeMap<Part, Vec<Manifest>>,
     /// For each object in which a value of the tenant is escaped: the body that earlier releases rendered. An agent keeps this body until
     /// the object's pods restart anyway. It follows from the object, so it is not part of the digest.
     pub unescaped: BTreeMap<ObjectId, Value>,
-    /// Secrets.
     pub secrets: Vec<SecretPlan>,
     /// Names of the Secrets with the certificates of the hostnames. Another controller writes these Secrets, unless they are in `secrets`.
     pub certificates: Vec<String>,

@@ -22,7 +22,6 @@ pub struct GeneratedValue {
     pub is_url_encoded: bool,
 }
 
-/// A part of a text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum TextPart {
     Fixed(String),

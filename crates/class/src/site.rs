@@ -30,7 +30,6 @@ pub enum TrafficEntry {
     },
     /// Each tenant with hostnames gets HTTPRoutes for this Gateway.
     Gateway {
-        /// Name.
         name: String,
         /// Namespace of the Gateway, from which the traffic comes.
         namespace: String,

@@ -56,7 +56,6 @@ impl Services {
     pub fn spill(&self) -> SpillServiceClient<Channel> {
         SpillServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
-    /// Service for plans.
     #[must_use]
     pub fn plan(&self) -> PlanServiceClient<Channel> {
         PlanServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)

@@ -111,9 +111,7 @@ pub struct LogWrite {
 /// One Raft entry as the log stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Index.
     pub index: u64,
-    /// Term.
     pub term: u64,
     /// The whole Raft entry, encoded by raft-rs. The storage does not read these bytes.
     pub bytes: Vec<u8>,
@@ -122,7 +120,6 @@ pub struct LogEntry {
 /// Raft's hard state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// Term.
     pub term: u64,
     /// The member that received this member's vote in this term; 0 if this member has not voted.
     pub vote: u64,
@@ -133,9 +130,7 @@ pub struct HardState {
 /// Everything that a replica reads from disk when it starts.
 #[derive(Clone, Debug)]
 pub struct PersistedState {
-    /// The group.
     pub group: GroupId,
-    /// This member.
     pub id: MemberId,
     /// Hard state; the default for a new member.
     pub hard_state: HardState,
@@ -203,7 +198,6 @@ pub enum Answer {
 /// A member's progress as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The member.
     pub id: MemberId,
     /// Last index of the log that is known to be on the member's disk.
     pub matched: u64,
@@ -220,7 +214,6 @@ pub struct RaftStatus {
     pub leading: bool,
     /// The leader, if known.
     pub leader: Option<MemberId>,
-    /// Term.
     pub term: u64,
     /// Members.
     pub membership: Membership,

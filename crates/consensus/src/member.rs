@@ -31,7 +31,6 @@ pub struct GroupId(pub u128);
 pub struct MemberInfo {
     /// Address for other replicas.
     pub peer_address: String,
-    /// Address for clients.
     pub client_address: String,
 }
 

@@ -84,7 +84,6 @@ impl BadInput {
 /// A document with its origin.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The document.
     pub document: Document,
     /// Name of the file.
     pub file: String,
@@ -112,11 +111,9 @@ impl Loaded {
 /// Objects that documents may refer to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known {
-    /// Pools.
     pub pools: BTreeSet<String>,
     /// Class versions, each with the JSON Schema of its tenants' values. The schema is empty if the tenants have no values.
     pub classes: BTreeMap<ClassRef, String>,
-    /// Clusters.
     pub clusters: BTreeSet<String>,
 }
 

@@ -7,22 +7,17 @@ use crate::document::{Kind, POLICY_NAME};
 /// An object of any kind, as the server returns it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Object {
-    /// The policy.
     Policy(v1::Policy),
-    /// A pool.
     Pool(v1::Pool),
     /// A class version.
     Class(Box<v1::Class>),
-    /// A cluster.
     Cluster(Box<v1::Cluster>),
     /// A maintenance window.
     Window(v1::MaintenanceWindow),
-    /// A tenant.
     Tenant(Box<v1::Tenant>),
 }
 
 impl Object {
-    /// The kind of the object.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self {

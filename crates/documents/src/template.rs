@@ -103,7 +103,6 @@ pub enum WorkerKind {
 }
 
 impl WorkerKind {
-    /// All kinds.
     pub const ALL: [Self; 2] = [Self::MachineDeployment, Self::MachinePool];
 
     /// The list of such groups in `workers` of a topology or of a ClusterClass.

@@ -26,9 +26,7 @@ pub const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 /// A position in a file. Lines and columns start at 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// Line.
     pub line: u64,
-    /// Column.
     pub column: u64,
 }
 
@@ -37,7 +35,6 @@ pub struct Place {
 pub struct Node {
     /// Position.
     pub place: Place,
-    /// Value.
     pub value: Value,
 }
 
@@ -48,7 +45,6 @@ pub enum Value {
     Null,
     /// A value that is neither a list nor a map.
     Scalar(Scalar),
-    /// A list.
     List(Vec<Node>),
     /// A map, in the order of the file.
     Map(Vec<Entry>),
@@ -66,7 +62,6 @@ pub struct Scalar {
 /// Type of a scalar.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ScalarKind {
-    /// Text.
     Text,
     /// A whole number.
     Integer(i128),
@@ -79,11 +74,9 @@ pub enum ScalarKind {
 /// A key of a map with its value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// Key.
     pub key: String,
     /// Position of the key.
     pub place: Place,
-    /// Value.
     pub value: Node,
 }
 

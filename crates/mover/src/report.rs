@@ -92,7 +92,6 @@ pub struct Progress {
     pub files_done: u64,
     /// Entries that are left. 0 while this is unknown.
     pub files_left: u64,
-    /// Bytes that are done.
     pub bytes_done: u64,
     /// Bytes that are left. 0 while this is unknown.
     pub bytes_left: u64,

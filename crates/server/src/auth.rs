@@ -157,7 +157,6 @@ impl Access {
         identity::caller(request).map(Self::of)
     }
 
-    /// The caller.
     #[must_use]
     pub fn caller(&self) -> &Caller {
         &self.caller

@@ -24,9 +24,7 @@ use crate::tls::Tls;
 
 /// The file with the replica's [`Identity`].
 const IDENTITY_FILE: &str = "identity.json";
-/// The folder of the log.
 const LOG_FOLDER: &str = "log";
-/// The folder of snapshots.
 const SNAPSHOTS_FOLDER: &str = "snapshots";
 /// The format of [`IDENTITY_FILE`].
 const FORMAT: u32 = 1;
@@ -42,7 +40,6 @@ pub struct Identity {
     pub member: String,
     /// The address for other replicas.
     pub peer_address: String,
-    /// The address for clients.
     pub client_address: String,
     /// The storage engine of the log.
     pub log_backend: Backend,

@@ -67,7 +67,6 @@ pub enum StartError {
     /// The server cannot listen on an address.
     #[error("failed to listen on {address}: {source}")]
     Listen {
-        /// The address.
         address: String,
         /// The cause.
         source: std::io::Error,
@@ -93,7 +92,6 @@ pub struct Server;
 /// A running replica.
 #[derive(Debug)]
 pub struct RunningServer {
-    /// The address for clients.
     pub client_address: SocketAddr,
     /// The address for other replicas.
     pub peer_address: SocketAddr,

@@ -113,7 +113,6 @@ impl Check {
         if text.is_empty() { Some(None) } else { self.name(at, text).map(Some) }
     }
 
-    /// An owner.
     pub fn owner(&mut self, at: At<'_>, text: &str) -> Option<Owner> {
         Owner::new(text).map_err(|error| self.refuse_name(at, text, &error)).ok()
     }
@@ -214,7 +213,6 @@ impl Check {
         }
     }
 
-    /// A revision.
     pub fn revision(&mut self, at: At<'_>, wire: &v1::Revision) -> Option<Revision> {
         match u16::try_from(wire.incarnation) {
             Ok(incarnation) => Some(Revision { incarnation: Incarnation(incarnation), index: wire.index }),
@@ -232,7 +230,6 @@ impl Check {
         self.optional_revision(At::Top("expected_revision"), wire)
     }
 
-    /// The uid of a tenant.
     pub fn tenant_uid(&mut self, at: At<'_>, text: &str) -> Option<TenantId> {
         let strict = text.len() == 16 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         match u64::from_str_radix(text, 16) {

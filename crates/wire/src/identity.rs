@@ -37,7 +37,6 @@ pub enum Role {
 }
 
 impl Role {
-    /// All roles.
     pub const ALL: [Self; 7] = [Self::Replica, Self::Admin, Self::Operator, Self::Viewer, Self::Client, Self::Agent, Self::Issuer];
 
     /// The role as written in certificates and principals.
@@ -111,7 +110,6 @@ pub enum IdentityError {
 /// A caller, as its certificate names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The role.
     pub role: Role,
     /// The name; for an agent, the name of its cluster.
     pub name: String,

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 /// How long the leader of a term has had no entry in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct IdleTime {
-    /// The term.
     pub(super) term: u64,
     /// The sum of the idle ticks in milliseconds.
     pub(super) ms: u64,

@@ -126,7 +126,6 @@ pub(super) enum FaultEvent {
     AttendMigrations,
     /// In a run with a focus, the operator decides about roll-outs or plans.
     Manage,
-    /// All faults end.
     EndAll,
 }
 

@@ -50,7 +50,6 @@ pub struct NodeShape {
     pub allocatable: BTreeMap<String, Quantity>,
     /// Labels besides `kubernetes.io/hostname`.
     pub labels: BTreeMap<String, String>,
-    /// Taints.
     pub taints: Vec<Taint>,
 }
 

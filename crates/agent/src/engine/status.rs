@@ -30,7 +30,6 @@ pub(super) struct TenantStatus<'a> {
     pub(super) class_digest: &'a str,
 }
 
-/// The status of a cluster.
 pub(super) struct ClusterStatus<'a> {
     /// The newest generation that any agent of the cluster has acted on. A complete report is only sent if this generation has the same
     /// incarnation as the placement service's request.

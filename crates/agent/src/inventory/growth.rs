@@ -31,7 +31,6 @@ pub struct Growth {
 /// One autoscaled group of nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Name of the group.
     pub name: Box<str>,
     /// How many nodes the group may still get; `None` if their number is not limited.
     pub nodes: Option<u32>,

@@ -30,7 +30,6 @@ pub struct Totals {
     pub facts: ClusterFacts,
     /// Numbers of nodes by zone, taint and pressure.
     pub census: Census,
-    /// Storage by StorageClass.
     pub storage: BTreeMap<Box<str>, ClassStorage>,
     /// What autoscaled groups may still add. Not part of the capacity.
     pub growth: Growth,

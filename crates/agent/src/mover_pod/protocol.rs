@@ -20,7 +20,6 @@ pub enum Order {
     Start(Box<Start>),
     /// Runs a round. A target waits for the next round of its source, and ignores both values.
     Round {
-        /// The round.
         round: Round,
         /// Generated secrets, if this call copies the secrets.
         secrets: SecretData,

@@ -63,7 +63,6 @@ pub(super) fn dialer(image: &str, listener: &str) -> Value {
     pod
 }
 
-/// The status of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum PodStatus {
     /// The pod does not run yet, for this reason.

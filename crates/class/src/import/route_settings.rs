@@ -22,7 +22,6 @@ pub(super) struct RouteSettings {
 }
 
 impl RouteSettings {
-    /// Adds the settings of a route.
     pub(super) fn add(&mut self, route: &Object, notes: &mut Notes) {
         let spec = &route.body["spec"];
         if list(spec, "tls").count() > 0 {

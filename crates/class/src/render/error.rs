@@ -34,7 +34,6 @@ pub enum RenderError {
     /// An expression of a local process cannot be evaluated.
     #[error("local.{process}: {expression}: {problem}")]
     Local {
-        /// The process.
         process: String,
         /// The expression with its braces.
         expression: String,
@@ -59,7 +58,6 @@ pub enum RenderError {
         file: String,
         /// Kind and name.
         object: String,
-        /// The problem.
         problem: String,
     },
     /// All objects together are too large.
@@ -85,11 +83,9 @@ pub enum RenderError {
         "volume {volume}: cluster {cluster} maps no StorageClass to storage `{kind}`: run `roadstead join {cluster} --apply --storage {kind}=STORAGECLASS`"
     )]
     Storage {
-        /// Volume.
         volume: Name,
         /// Kind of storage.
         kind: String,
-        /// Cluster.
         cluster: String,
     },
     /// The class allows traffic to addresses that the cluster denies to every tenant.
@@ -99,13 +95,11 @@ pub enum RenderError {
         cidr: String,
         /// The denied block of addresses.
         denied: String,
-        /// Cluster.
         cluster: String,
     },
     /// The cluster's settings contain a malformed address.
     #[error("cluster {cluster}: {which} address {address:?}: {problem}")]
     Site {
-        /// Cluster.
         cluster: String,
         /// The kind of address, for example `DNS`.
         which: &'static str,
@@ -116,12 +110,7 @@ pub enum RenderError {
     },
     /// The manifests lack the Service that the class exposes.
     #[error("network.expose: the manifests contain no Service {service} with port {port} and a selector: add it, or correct the name")]
-    Expose {
-        /// Service.
-        service: String,
-        /// Port.
-        port: u16,
-    },
+    Expose { service: String, port: u16 },
 }
 
 pub(super) fn too_much(exceeded: Exceeded, at: impl FnOnce() -> String) -> RenderError {

@@ -28,7 +28,6 @@ const CONTAINER_FIELDS: [&str; 6] = [
 /// The expressions of an object that have read the tenant's values, by the path of their field, as in `spec.args[0]`.
 pub(super) type Insertions = BTreeMap<String, Vec<Insertion>>;
 
-/// A tenant's values.
 pub(super) struct TenantValues<'a> {
     /// The values that the tenant has set, as JSON text.
     pub(super) own: &'a str,

@@ -24,7 +24,6 @@ const RESOURCES: [&str; 5] = ["cpu", "memory", "pods", "storage", "attachments"]
 /// A claim and the evidence against it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// The claim.
     pub claim: String,
     /// Contradictions; empty if the claim holds.
     pub contradictions: Vec<String>,

@@ -18,9 +18,7 @@ const TENANTS_PER_OWNER: usize = 4;
 /// A tenant to place.
 #[derive(Clone, Debug)]
 pub struct DemoTenant {
-    /// Name.
     pub name: String,
-    /// Spec.
     pub spec: TenantSpec,
 }
 

@@ -21,17 +21,13 @@ use crate::output::{Format, dash_or, json, yaml};
 #[derive(Serialize)]
 #[serde(untagged)]
 pub enum AnyDocument {
-    /// The policy.
     Policy(Envelope<PolicySpec>),
-    /// A pool.
     Pool(Envelope<PoolSpec>),
     /// A class version.
     Class(Box<Envelope<ClassSpec>>),
-    /// A cluster.
     Cluster(Box<Envelope<ClusterSpec>>),
     /// A maintenance window.
     Window(Envelope<WindowSpec>),
-    /// A tenant.
     Tenant(Box<Envelope<TenantSpec>>),
 }
 

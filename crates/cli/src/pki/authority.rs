@@ -23,7 +23,6 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// A certificate and its key, as PEM.
 pub struct Pair {
-    /// Certificate.
     pub certificate: String,
     /// Private key.
     pub key: String,

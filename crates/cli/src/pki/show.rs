@@ -10,9 +10,7 @@ use super::Error;
 /// The content of one certificate.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct CertificateInfo {
-    /// Subject.
     pub subject: String,
-    /// Issuer.
     pub issuer: String,
     /// Serial number in hexadecimal.
     pub serial: String,

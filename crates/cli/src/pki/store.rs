@@ -53,7 +53,6 @@ struct Index {
 /// The files that a program needs to use a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// Certificate.
     pub certificate: PathBuf,
     /// Private key.
     pub key: PathBuf,

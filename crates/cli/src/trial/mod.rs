@@ -78,11 +78,9 @@ impl ReplicaPlan {
 
 /// A folder with everything that the service needs.
 pub struct Trial {
-    /// The folder.
     pub folder: PathBuf,
     /// The certificate authority.
     pub pki: Store,
-    /// The replicas.
     pub plans: Vec<ReplicaPlan>,
 }
 

@@ -77,7 +77,6 @@ impl Process {
         Ok(Self { name: plan.name.clone(), child })
     }
 
-    /// Process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()

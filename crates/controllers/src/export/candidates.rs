@@ -17,7 +17,6 @@ pub struct Candidate {
     pub namespace: String,
     /// Manager of the cluster.
     pub manager: String,
-    /// Display name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub display_name: String,
     /// Version of Kubernetes; empty if unknown.

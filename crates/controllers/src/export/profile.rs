@@ -93,7 +93,6 @@ impl Serialize for ClusterProfile {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterProfileSpec {
-    /// Display name.
     #[serde(default)]
     pub display_name: String,
     /// Manager of the cluster; immutable.
@@ -101,24 +100,19 @@ pub struct ClusterProfileSpec {
     pub cluster_manager: ClusterManager,
 }
 
-/// The manager of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterManager {
-    /// Name of the manager.
     #[serde(default)]
     pub name: String,
 }
 
-/// Status of a profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterProfileStatus {
     /// Conditions: [`HEALTHY`], and conditions that other programs have written.
     #[serde(default)]
     pub conditions: Vec<Condition>,
-    /// Versions of the cluster.
     #[serde(default)]
     pub version: Version,
-    /// Properties of the cluster.
     #[serde(default)]
     pub properties: Vec<Property>,
 }
@@ -155,7 +149,6 @@ pub struct Version {
     pub kubernetes: String,
 }
 
-/// A property.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Property {
     /// Name, at most 253 characters.

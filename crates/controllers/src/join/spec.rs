@@ -12,7 +12,6 @@ use super::site::SiteSettings;
 /// A token with which the agent requests its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// The token.
     pub token: String,
     /// Trusted authorities, as PEM.
     pub authorities: String,
@@ -49,7 +48,6 @@ pub struct AgentSpec {
     pub site: SiteSettings,
     /// Capacity that the agent cannot detect itself.
     pub capacity: CapacitySettings,
-    /// Behaviour of the agent.
     pub behaviour: BehaviourSettings,
     /// Whether tenants move from and to the cluster.
     pub moves: CopySettings,

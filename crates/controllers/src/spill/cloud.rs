@@ -42,7 +42,6 @@ pub struct Sighting<H> {
 /// An order, with what is needed to carry it out.
 #[derive(Clone, Copy, Debug)]
 pub struct Job<'a> {
-    /// The order.
     pub order: &'a v1::Order,
     /// The template of the order's pool, as JSON.
     pub template: &'a str,

@@ -22,7 +22,6 @@ pub struct Applied {
 /// One change, with the records before and after.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// A tenant.
     Tenant {
         /// `None` if the object is new.
         before: Option<Arc<Tenant>>,
@@ -31,14 +30,12 @@ pub enum Change {
         /// What agents have reported about the tenant.
         facts: Option<Arc<TenantFacts>>,
     },
-    /// A cluster.
     Cluster {
         /// `None` if the object is new.
         before: Option<Arc<Cluster>>,
         /// `None` if the object was deleted.
         after: Option<Arc<Cluster>>,
     },
-    /// A pool.
     Pool {
         /// `None` if the object is new.
         before: Option<Arc<Pool>>,
@@ -56,13 +53,10 @@ pub enum Change {
         /// `None` if the object was deleted.
         after: Option<Arc<ClassVersion>>,
     },
-    /// The policy.
     Policy {
         /// The new policy.
         after: Arc<Policy>,
-        /// The policy for moves.
         moves: Arc<MovePolicy>,
-        /// The policy for plans.
         plans: Arc<PlanPolicy>,
     },
 }

@@ -25,7 +25,6 @@ const PAUSE_AFTER_ABORT: Millis = Millis::from_secs(15 * 60);
 /// A tenant that cannot leave its cluster at present.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
-    /// The tenant.
     pub tenant: Tenant,
     /// Why the tenant cannot move.
     pub why: Rejection,

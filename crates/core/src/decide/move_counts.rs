@@ -52,20 +52,13 @@ pub enum LimitReached {
     Fleet(u32),
     /// Moves out of and into one cluster.
     #[error("the limit for concurrent moves from or to cluster {cluster} is reached (moves.atOnce.cluster: {limit})")]
-    Cluster {
-        /// Name of the cluster.
-        cluster: Name,
-        /// The limit.
-        limit: u32,
-    },
+    Cluster { cluster: Name, limit: u32 },
     /// Moves out of one shard.
     #[error("the limit for concurrent moves out of shard {shard} of cluster {cluster} is reached (moves.atOnce.shard: {limit})")]
     Shard {
-        /// Name of the cluster.
         cluster: Name,
         /// Number of the shard.
         shard: u16,
-        /// The limit.
         limit: u32,
     },
     /// Moves between two regions.
@@ -75,7 +68,6 @@ pub enum LimitReached {
         from: String,
         /// The other region, with its provider.
         to: String,
-        /// The limit.
         limit: u32,
     },
 }

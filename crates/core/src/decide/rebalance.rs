@@ -14,9 +14,7 @@ pub const MAX_PLANNED: usize = 1000;
 /// One move of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMove {
-    /// The tenant.
     pub id: TenantId,
-    /// Name of the tenant.
     pub tenant: Name,
     /// The cluster that the tenant leaves.
     pub source: ClusterId,

@@ -20,7 +20,6 @@ pub(crate) struct Slot {
 /// The blocks of one pool.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
-    /// Pool.
     pub(crate) pool: PoolRank,
     /// Numbers of the blocks.
     pub(crate) blocks: Vec<usize>,

@@ -21,14 +21,12 @@ pub enum Refusal {
     },
     /// The requested shard is full, or its number is too high.
     Shard {
-        /// The shard.
         shard: ShardId,
         /// The maximum number of tenants in the shard.
         limit: u32,
     },
     /// Too little of a resource is free.
     Resource {
-        /// The resource.
         resource: Resource,
         /// What the tenant requests.
         wanted: u64,
@@ -39,7 +37,6 @@ pub enum Refusal {
     },
     /// The tenant's largest pod would not fit even on an empty node.
     LargestPod {
-        /// The pod.
         wanted: PodSize,
         /// The size of the node that comes closest.
         largest: PodSize,

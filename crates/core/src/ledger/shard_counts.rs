@@ -47,7 +47,6 @@ enum More {
 const COUNTED: &str = "a count is only removed from a shard to which it was added";
 
 impl ShardCounts {
-    /// A count of one, in one shard.
     pub(crate) fn one(cluster: ClusterId, shard: ShardId) -> Self {
         Self(Kind::One(key(cluster, shard), 1))
     }
@@ -111,7 +110,6 @@ impl ShardCounts {
         }
     }
 
-    /// The count of a shard.
     pub(crate) fn in_shard(&self, cluster: ClusterId, shard: ShardId) -> u32 {
         let key = key(cluster, shard);
         match &self.0 {

@@ -17,14 +17,12 @@ pub(crate) struct PoolRank {
     pub(crate) order: u32,
     /// Price of a tenant-hour.
     pub(crate) price_micros: u64,
-    /// Name.
     pub(crate) name: Name,
 }
 
 /// The facts of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Site {
-    /// Spec.
     pub(crate) spec: ClusterSpec,
     /// The entry that changed the spec last.
     pub(crate) changed: Revision,

@@ -25,14 +25,12 @@ pub struct VolumeSpec {
 /// One immutable version of a class.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassVersion {
-    /// Name of the class.
     pub name: Name,
     /// Version, for example `3.2.0`.
     pub version: String,
     /// Resource requests of one tenant, including extra pods during rolling updates. They do not include `volumes`:
     /// [`crate::rules::resolve()`] adds the sizes and the number of volumes.
     pub requests: Requests,
-    /// Volumes.
     pub volumes: Vec<VolumeSpec>,
     /// How long the volumes of a deleted tenant are kept.
     pub retain: Millis,

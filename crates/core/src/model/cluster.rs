@@ -31,11 +31,8 @@ pub struct ClusterSpec {
     /// Jurisdiction in which the volumes stay, for example `eu`. If empty, the jurisdiction is unknown, and no residency constraint is
     /// satisfied.
     pub residency: String,
-    /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// Taints.
     pub taints: Vec<Taint>,
-    /// The cluster's pool.
     pub pool: Name,
     /// Only tenants of these owners may be placed here. Empty means tenants of every owner.
     pub dedicated_to: Vec<Owner>,

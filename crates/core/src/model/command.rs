@@ -41,11 +41,9 @@ pub struct Envelope {
     pub principal: Principal,
     /// Identifies retries of the request; `None` if the request has no id.
     pub retry: Option<Retry>,
-    /// The command.
     pub command: Command,
 }
 
-/// A command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Create a tenant. The tenant is bound if `placement` has a place; otherwise it is pending.
@@ -57,14 +55,12 @@ pub enum Command {
     },
     /// Bind a waiting tenant.
     BindTenant {
-        /// The tenant.
         id: TenantId,
         /// The tenant's place.
         placement: Placement,
     },
     /// Store why a tenant still waits. Proposed only if the reason changed.
     UpdatePendingReason {
-        /// The tenant.
         id: TenantId,
         /// Encoded reason.
         reason: Vec<u8>,
@@ -94,14 +90,11 @@ pub enum Command {
     AdoptTenant {
         /// Spec, with resolved requests.
         spec: Box<TenantSpec>,
-        /// Cluster.
         cluster: ClusterId,
-        /// Shard.
         shard: ShardId,
     },
     /// Create a cluster, or replace its spec.
     PutCluster {
-        /// Spec.
         spec: Box<ClusterSpec>,
         /// Reject the command if the cluster changed since this revision.
         expected: Option<Revision>,
@@ -113,7 +106,6 @@ pub enum Command {
         /// Whether the cluster takes no new tenants.
         cordoned: bool,
     },
-    /// Delete a cluster.
     DeleteCluster {
         /// Name of the cluster.
         name: Name,
@@ -124,37 +116,27 @@ pub enum Command {
     /// Record a report of capacity and phases. Reported facts are accepted even if they exceed a limit.
     Report(Box<Report>),
     /// Mark a cluster as silent: the leader had no contact with its agent for the time in the policy.
-    MarkSilent {
-        /// Cluster.
-        cluster: ClusterId,
-    },
+    MarkSilent { cluster: ClusterId },
     /// Create or replace a pool.
     PutPool {
-        /// Spec.
         spec: PoolSpec,
         /// Reject the command if the pool changed since this revision.
         expected: Option<Revision>,
     },
-    /// Delete a pool.
     DeletePool {
         /// Name of the pool.
         name: Name,
     },
     /// Create a class version.
-    PutClass {
-        /// The version.
-        class: Box<ClassVersion>,
-    },
+    PutClass { class: Box<ClassVersion> },
     /// Delete a class version.
     DeleteClass {
         /// Name of the class.
         name: Name,
-        /// Version.
         version: String,
     },
     /// Replace the policy.
     PutPolicy {
-        /// Spec.
         spec: Box<PolicySpec>,
         /// Reject the command if the policy changed since this revision.
         expected: Option<Revision>,
@@ -184,7 +166,6 @@ pub enum Command {
     Observe(Box<Observation>),
     /// Give a cluster a join token, which replaces its previous token. Requires [`FeatureLevel::JOIN_TOKENS`].
     PutToken {
-        /// Name of the cluster.
         cluster: Name,
         /// The token. `used_by` is `None`.
         token: Box<JoinToken>,
@@ -193,7 +174,6 @@ pub enum Command {
     ExchangeToken(Box<TokenExchange>),
     /// Approve removals of tenants from a cluster. Requires [`FeatureLevel::REMOVAL_APPROVALS`].
     AllowRemovals {
-        /// Name of the cluster.
         cluster: Name,
         /// The tenants, each with the epoch of its binding when the request was decided.
         tenants: Vec<(TenantId, Epoch)>,
@@ -204,20 +184,16 @@ pub enum Command {
     ReportGrowth(Box<GrowthReport>),
     /// Begin to move a tenant to another cluster. This command and the following commands require [`FeatureLevel::MIGRATION`].
     MoveTenant {
-        /// The tenant.
         id: TenantId,
         /// The tenant's place in the target cluster.
         placement: Placement,
-        /// Options of the move.
         options: MoveOptions,
     },
     /// Take the next step of a migration.
     StepMigration {
-        /// The tenant.
         id: TenantId,
         /// Identifies the migration for which the step was decided: the present one, or one that has left an old copy.
         migration: Revision,
-        /// The step.
         step: Step,
     },
     /// Change a migration.
@@ -254,7 +230,6 @@ pub enum Command {
     },
     /// Create or replace a pool with its price for traffic.
     PutPricedPool {
-        /// Spec.
         spec: PoolSpec,
         /// Price of traffic that leaves the pool's regions.
         egress: EgressPrice,
@@ -263,7 +238,6 @@ pub enum Command {
     },
     /// Replace the policy, including the policy for moves.
     PutWholePolicy {
-        /// Spec.
         spec: Box<PolicySpec>,
         /// The policy's settings for moves.
         moves: Box<MovePolicy>,

@@ -57,11 +57,9 @@ pub enum TaintEffect {
 /// A taint of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Taint {
-    /// Key.
     pub key: String,
     /// Value; may be empty.
     pub value: String,
-    /// Effect.
     pub effect: TaintEffect,
 }
 
@@ -72,7 +70,6 @@ pub struct Toleration {
     pub key: Option<String>,
     /// Taint value.
     pub value: Option<String>,
-    /// Taint effect.
     pub effect: Option<TaintEffect>,
 }
 
@@ -185,13 +182,9 @@ pub struct Preference {
 /// The property that preferred clusters have.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PreferenceTerm {
-    /// Labels.
     Label(Requirement),
-    /// A region.
     Region(String),
-    /// A zone.
     Zone(String),
-    /// A provider.
     Provider(String),
     /// Affinity or anti-affinity to other tenants.
     Affinity(AffinityTerm),

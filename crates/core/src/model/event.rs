@@ -29,7 +29,6 @@ pub struct TenantEvent {
 pub enum EventKind {
     /// The tenant was placed.
     Placed {
-        /// Cluster.
         cluster: ClusterId,
         /// Shard of the cluster.
         shard: ShardId,
@@ -54,16 +53,12 @@ pub enum EventKind {
     Undeleted,
     /// The tenant already existed in this cluster. An operator added it to the fleet, or the cluster's agent reported it after a restore.
     Adopted {
-        /// Cluster.
         cluster: ClusterId,
         /// Shard of the cluster.
         shard: ShardId,
     },
     /// The tenant's cluster was removed with `forget`. Newer feature levels record [`Self::ClusterForgotten`] instead.
-    Forgotten {
-        /// Cluster.
-        cluster: ClusterId,
-    },
+    Forgotten { cluster: ClusterId },
     /// The tenant became misplaced, or its constraints hold again. Requires [`super::FeatureLevel::MISPLACED_EVENTS`].
     Misplaced {
         /// Whether the tenant is misplaced now.
@@ -112,7 +107,6 @@ pub enum EventKind {
     SpecChanged(Vec<SpecChange>),
     /// The agent reported a trouble, and the tenant had no trouble of this kind.
     TroubleBegan {
-        /// Kind.
         kind: TroubleKind,
         /// The first message about the trouble.
         why: String,
@@ -121,7 +115,6 @@ pub enum EventKind {
     TroubleEnded(Trouble),
     /// The tenant's cluster was removed with `forget`.
     ClusterForgotten {
-        /// Cluster.
         cluster: ClusterId,
         /// The name of the cluster, which the state no longer contains.
         name: Name,
@@ -132,14 +125,12 @@ pub enum EventKind {
     SecretDeleted(Name),
     /// The tenant's migration carries out a move of a plan. This variant and the next require [`super::FeatureLevel::PLANS`].
     MovePlanned {
-        /// Name of the plan.
         plan: Name,
         /// Why the plan moves the tenant.
         why: String,
     },
     /// The tenant's cluster will be upgraded while the tenant runs there.
     UpgradeAnnounced {
-        /// Cluster.
         cluster: ClusterId,
         /// The wanted version of Kubernetes.
         version: String,

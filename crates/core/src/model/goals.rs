@@ -24,7 +24,6 @@ impl Points {
     /// The number of units in one point.
     pub const UNITS: i64 = 10_000;
 
-    /// Whole points.
     #[must_use]
     pub const fn whole(points: u32) -> Self {
         Self(points as i64 * Self::UNITS)
@@ -233,11 +232,9 @@ pub struct Homecoming {
 /// What one cluster costs. Prices are in millionths of the fleet's currency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rent {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The hourly price that is saved only when the cluster is empty.
     pub cluster_micros_per_hour: u64,
-    /// The size of a node.
     pub node: PodSize,
     /// The hourly price of a node. A tenant saves the part of a node that it requests.
     pub node_micros_per_hour: u64,

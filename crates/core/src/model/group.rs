@@ -39,7 +39,6 @@ pub enum GroupCommand {
 pub enum GroupMove {
     /// Add the members to the queue of moves.
     Queue {
-        /// The members.
         members: Vec<TenantId>,
         /// The target. If `None`, the leader chooses the target when the moves begin.
         to: Option<ClusterId>,
@@ -59,7 +58,6 @@ pub enum GroupMove {
     },
     /// Begin the migrations, and record this in the plan that contains their moves.
     BeginPlanned {
-        /// Name of the plan.
         plan: Name,
         /// Each member with its place in the planned target.
         places: Vec<(TenantId, Placement)>,

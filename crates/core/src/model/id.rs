@@ -28,10 +28,8 @@ pub struct Owner(Text);
 /// Why a name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// The name is empty.
     #[error("must not be empty")]
     Empty,
-    /// The name is too long.
     #[error("has {len} characters, at most {max} are allowed")]
     TooLong {
         /// Number of characters.

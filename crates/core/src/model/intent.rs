@@ -25,7 +25,6 @@ pub struct VolumeIntent {
 /// The desired state of one tenant in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TenantIntent {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch of the tenant's binding. Agents ignore instructions with an older epoch.
     pub epoch: Epoch,
@@ -33,17 +32,14 @@ pub struct TenantIntent {
     pub shard: ShardId,
     /// What the cluster does for the tenant.
     pub role: Role,
-    /// Name.
     pub name: Name,
     /// The organisation that the tenant belongs to.
     pub owner: Owner,
-    /// Class.
     pub class: Name,
     /// Class version.
     pub version: String,
     /// Values of the class's template, as canonical JSON text.
     pub values: String,
-    /// Hostnames.
     pub hostnames: Vec<String>,
     /// Volumes, in the order of the class.
     pub volumes: Vec<VolumeIntent>,
@@ -127,7 +123,6 @@ pub struct CopyIntent {
     pub migration: Revision,
     /// Whether this cluster is the source or the target.
     pub side: Side,
-    /// The stage.
     pub stage: Stage,
     /// Fingerprint of the certificate of the other side's mover; `None` while the fingerprint is unknown.
     pub peer: Option<Digest>,

@@ -19,7 +19,6 @@ pub struct Digest(pub [u8; 32]);
 /// The join token of a cluster. Each cluster has at most one token: a new token replaces the previous token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// Digest of the token.
     pub digest: Digest,
     /// UID of the cluster that may exchange the token. Empty if this UID is not known yet: the first cluster that uses the token may then
     /// exchange it.
@@ -45,7 +44,6 @@ pub struct TokenUser {
 pub struct TokenExchange {
     /// The cluster that the certificate will name.
     pub cluster: Name,
-    /// Digest of the token.
     pub token: Digest,
     /// The cluster and key that exchange the token.
     pub by: TokenUser,

@@ -45,7 +45,6 @@ impl WeeklyTime {
 /// A maintenance window as an operator declares it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WindowSpec {
-    /// Name.
     pub name: Name,
     /// When the window is open.
     pub times: Vec<WeeklyTime>,

@@ -26,7 +26,6 @@ pub struct Notice {
     pub number: u64,
     /// The epoch that the agent acted on.
     pub epoch: Epoch,
-    /// Kind.
     pub kind: NoticeKind,
     /// Message for people. At most [`MAX_NOTICE_BYTES`].
     pub message: String,
@@ -39,7 +38,6 @@ pub struct ShortVolumes(pub Vec<(Name, Bytes)>);
 /// Notices and sizes of volumes from one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoticeReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different.
     pub uid: String,

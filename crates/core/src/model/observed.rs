@@ -55,7 +55,6 @@ pub enum TroubleKind {
 /// The reason why a tenant is not in its desired state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trouble {
-    /// Kind.
     pub kind: TroubleKind,
     /// The cause, as a message for people. At most [`MAX_TROUBLE_BYTES`].
     pub why: String,
@@ -139,7 +138,6 @@ pub struct NetworkPolicies {
 /// An autoscaled group of nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrowthGroup {
-    /// Name.
     pub name: String,
     /// How many nodes may still be added, if the group has such a limit.
     pub nodes: Option<u32>,
@@ -283,7 +281,6 @@ pub struct KnownDetails {
 /// Volumes and trouble of one tenant, as its cluster's agent observed them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedFacts {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the tenant's binding has another epoch.
     pub epoch: Epoch,
@@ -296,7 +293,6 @@ pub struct ObservedFacts {
 /// The phase of one tenant, as its cluster's agent observed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedTenant {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the tenant's binding has another epoch.
     pub epoch: Epoch,

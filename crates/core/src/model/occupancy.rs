@@ -19,7 +19,6 @@ pub const MAX_OLD_COPIES: usize = 3;
 /// Where a tenant is placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
-    /// Cluster.
     pub cluster: ClusterId,
     /// Shard of that cluster.
     pub shard: ShardId,
@@ -107,7 +106,6 @@ pub fn quota_place(places: &[Place]) -> Option<&Place> {
 /// The place that was chosen for a tenant, and the revisions that the decision was based on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// Cluster.
     pub cluster: ClusterId,
     /// Shard. The number after the last open shard opens a new shard.
     pub shard: ShardId,

@@ -26,7 +26,6 @@ pub enum Orphans {
 pub enum OrphansReport {
     /// The first version.
     V1 {
-        /// Name of the cluster.
         cluster: Name,
         /// UID of the cluster's `kube-system`.
         uid: String,

@@ -40,11 +40,8 @@ pub enum Done {
     Placed {
         /// Uid of the tenant.
         id: TenantId,
-        /// Cluster.
         cluster: ClusterId,
-        /// Shard.
         shard: ShardId,
-        /// Epoch.
         epoch: Epoch,
     },
     /// The tenant is pending.
@@ -71,7 +68,6 @@ pub enum Rejection {
     NotFound {
         /// Kind of object.
         kind: Kind,
-        /// Name.
         name: String,
     },
     /// An object with this name exists.
@@ -79,7 +75,6 @@ pub enum Rejection {
     AlreadyExists {
         /// Kind of object.
         kind: Kind,
-        /// Name.
         name: String,
     },
     /// The object is not at the expected revision.
@@ -87,7 +82,6 @@ pub enum Rejection {
     Conflict {
         /// Kind of object.
         kind: Kind,
-        /// Name.
         name: String,
         /// The revision that the caller expected.
         expected: Revision,
@@ -118,11 +112,9 @@ pub enum Rejection {
     /// The request would exceed the owner's quota.
     #[error("the quota of owner {owner:?} for {what} is {}; {} would be used", quota(.what, *.limit), quota(.what, round_up(.what, *.wanted)))]
     QuotaExceeded {
-        /// Owner.
         owner: String,
         /// `tenants`, or the name of a resource.
         what: String,
-        /// The limit.
         limit: u64,
         /// How much the owner would use after the request.
         wanted: u64,
@@ -140,7 +132,6 @@ pub enum Rejection {
     InUse {
         /// Kind of object.
         kind: Kind,
-        /// Name.
         name: String,
         /// The cause, and what to do.
         problem: String,
@@ -175,19 +166,14 @@ fn round_up(what: &str, value: u64) -> u64 {
 /// Kinds of objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// A tenant.
     Tenant,
-    /// A cluster.
     Cluster,
-    /// A pool.
     Pool,
     /// A class version.
     Class,
-    /// The policy.
     Policy,
     /// A secret that a caller has given to a tenant.
     Secret,
-    /// A plan.
     Plan,
     /// A maintenance window.
     Window,

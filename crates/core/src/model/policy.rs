@@ -29,7 +29,6 @@ impl Quota {
 pub struct PolicySpec {
     /// The quota of owners without an entry in `quotas`.
     pub default_quota: Quota,
-    /// Quotas by owner.
     pub quotas: BTreeMap<Owner, Quota>,
     /// The maximum number of pending tenants. When it is reached, new tenants for which no cluster has room are rejected.
     pub max_pending: u32,

@@ -26,7 +26,6 @@ pub enum PoolPolicy {
 /// A pool as an operator declares it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolSpec {
-    /// Name.
     pub name: Name,
     /// Owned or billed.
     pub kind: PoolKind,

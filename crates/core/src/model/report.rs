@@ -10,7 +10,6 @@ use super::{
 /// The nodes that autoscaled groups may still add to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrowthReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,
@@ -21,29 +20,24 @@ pub struct GrowthReport {
 /// Where traffic enters a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,
-    /// The entry.
     pub entry: ClusterEntry,
 }
 
 /// Details of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetailsReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,
-    /// The details.
     pub details: ClusterDetails,
 }
 
 /// Capacity of a cluster, and phases of its tenants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,

@@ -22,7 +22,6 @@ use super::{
     Observation, PolicySpec, PoolSpec, Principal, Report, RequestId, Revision, ShardId, TenantId, TenantSpec,
 };
 
-/// A request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// The caller.
@@ -75,16 +74,13 @@ pub enum Ask {
     },
     /// Add a tenant that already runs in a cluster. This may exceed the cluster's limits.
     AdoptTenant {
-        /// The tenant.
         spec: Box<TenantSpec>,
-        /// Name of the cluster.
         cluster: Name,
         /// The tenant's shard. If it is `None`, the leader chooses a shard.
         shard: Option<ShardId>,
     },
     /// Create a cluster, or replace its spec.
     PutCluster {
-        /// The spec.
         spec: Box<ClusterSpec>,
         /// Reject the request if the cluster changed since this revision.
         expected: Option<Revision>,
@@ -107,7 +103,6 @@ pub enum Ask {
     Report(Box<Report>),
     /// Create or replace a pool.
     PutPool {
-        /// The spec.
         spec: PoolSpec,
         /// Reject the request if the pool changed since this revision.
         expected: Option<Revision>,
@@ -119,20 +114,15 @@ pub enum Ask {
     },
     /// Create a class version. If the version exists with the same content, nothing changes. If it exists with other content, the request
     /// is rejected.
-    PutClass {
-        /// The version.
-        class: Box<ClassVersion>,
-    },
+    PutClass { class: Box<ClassVersion> },
     /// Delete a class version that no tenant uses.
     DeleteClass {
         /// Name of the class.
         name: Name,
-        /// Version.
         version: String,
     },
     /// Replace the policy.
     PutPolicy {
-        /// The spec.
         spec: Box<PolicySpec>,
         /// Reject the request if the policy changed since this revision.
         expected: Option<Revision>,
@@ -146,7 +136,6 @@ pub enum Ask {
     Observe(Box<Observation>),
     /// Give a cluster a join token. Repeating the request with the same token changes nothing.
     PutToken {
-        /// Name of the cluster.
         cluster: Name,
         /// Digest of the token.
         digest: Digest,
@@ -160,7 +149,6 @@ pub enum Ask {
     ExchangeToken(Box<TokenExchange>),
     /// Approve removals that exceed an agent's limit.
     AllowRemovals {
-        /// Name of the cluster.
         cluster: Name,
         /// The maximum number of removals to approve. They are approved in the order in which the agent removes tenants.
         count: u32,
@@ -175,7 +163,6 @@ pub enum Ask {
         name: Name,
         /// Name of the target cluster. If it is `None`, the leader chooses a cluster.
         to: Option<Name>,
-        /// Options of the move.
         options: MoveOptions,
     },
     /// Change a migration.
@@ -208,7 +195,6 @@ pub enum Ask {
     },
     /// Create or replace a pool with its price for traffic. [`Ask::PutPool`] leaves that price unchanged.
     PutPricedPool {
-        /// The spec.
         spec: PoolSpec,
         /// Price of traffic that leaves the pool's regions.
         egress: EgressPrice,
@@ -217,7 +203,6 @@ pub enum Ask {
     },
     /// Replace the policy, including its settings for moves. [`Ask::PutPolicy`] leaves these settings unchanged.
     PutWholePolicy {
-        /// The spec.
         spec: Box<PolicySpec>,
         /// The policy's settings for moves.
         moves: Box<MovePolicy>,
@@ -263,7 +248,6 @@ pub enum RolloutAsk {
     Start(Box<Start>),
     /// Pause, resume or abort the roll-out of a class.
     Control {
-        /// Name of the class.
         class: Name,
         /// What to change.
         control: RolloutControl,

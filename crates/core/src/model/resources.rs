@@ -27,7 +27,6 @@ pub enum Resource {
     Cpu = 0,
     /// Bytes.
     Memory = 1,
-    /// Pods.
     Pods = 2,
     /// Bytes of volumes.
     Storage = 3,
@@ -61,9 +60,7 @@ impl fmt::Display for Resource {
 /// An amount of every counted resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Resources {
-    /// CPU.
     pub cpu: Millicores,
-    /// Memory.
     pub memory: Bytes,
     /// Number of pods.
     pub pods: u64,
@@ -141,9 +138,7 @@ impl Resources {
 /// The CPU and memory of one pod or of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PodSize {
-    /// CPU.
     pub cpu: Millicores,
-    /// Memory.
     pub memory: Bytes,
 }
 

@@ -17,9 +17,7 @@ pub fn is_entry_address(text: &str) -> bool {
 /// The cluster that serves a tenant's hostnames.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The tenant.
     pub tenant: Name,
-    /// The cluster.
     pub cluster: ClusterId,
     /// Epoch of the tenant's binding. Of two routes for a hostname, the route with the greater epoch is newer.
     pub epoch: Epoch,

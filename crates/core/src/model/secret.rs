@@ -83,7 +83,6 @@ pub struct Sealed {
     pub bytes: Vec<u8>,
 }
 
-/// A secret as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSecret {
     /// The log entry that set the values.
@@ -107,7 +106,6 @@ impl StoredSecret {
 /// The secrets of one tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSecrets {
-    /// The secrets by name.
     pub given: BTreeMap<Name, StoredSecret>,
     /// Names of deleted secrets, oldest first. Agents delete only these secrets: a secret that the state does not mention may have been set
     /// after a backup that was restored.
@@ -119,20 +117,15 @@ pub struct TenantSecrets {
 pub enum SecretCommand {
     /// Create a secret, or replace all its values.
     Put {
-        /// The tenant.
         tenant: TenantId,
-        /// Name of the secret.
         name: Name,
         /// See [`StoredSecret::keys`].
         keys: Vec<String>,
         /// One copy for each of the [`crate::rules::secret::recipients`], in their order.
         copies: Vec<Sealed>,
     },
-    /// Delete a secret.
     Delete {
-        /// The tenant.
         tenant: TenantId,
-        /// Name of the secret.
         name: Name,
     },
     /// Record an agent's key, and the copies that it has made for other clusters.
@@ -152,7 +145,6 @@ impl SecretCommand {
 /// What an agent reports about secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretsReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,
@@ -165,13 +157,11 @@ pub struct SecretsReport {
 /// A copy that an agent has made for the other cluster of a moving tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// The tenant.
     pub tenant: TenantId,
     /// Name of the secret.
     pub name: Name,
     /// The version that was copied. The copy is ignored if the secret has changed since.
     pub version: Revision,
-    /// The copy.
     pub copy: Sealed,
 }
 
@@ -189,7 +179,6 @@ pub struct SecretsIntent {
 /// One secret in the intent of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretIntent {
-    /// Name of the secret.
     pub name: Name,
     /// See [`StoredSecret::version`].
     pub version: Revision,

@@ -28,11 +28,9 @@ pub struct StaticVolumes {
 /// An agent's report of its cluster's static volumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumesReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,
-    /// The volumes.
     pub volumes: StaticVolumes,
 }
 

@@ -98,7 +98,6 @@ pub struct Tenant {
     pub id: TenantId,
     /// Desired state.
     pub spec: TenantSpec,
-    /// Phase.
     pub phase: Phase,
     /// The encoded [`crate::schedule::Reason`] why the tenant has its place, or why it is pending. At most [`MAX_REASON_BYTES`].
     pub reason: Vec<u8>,

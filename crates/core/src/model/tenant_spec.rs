@@ -38,13 +38,11 @@ pub struct TenantSpec {
     pub name: Name,
     /// The organisation that the tenant belongs to.
     pub owner: Owner,
-    /// Class.
     pub class: Name,
     /// Class version.
     pub version: String,
     /// Values of the class's template, as canonical JSON text. They are not secret.
     pub values: String,
-    /// Hostnames.
     pub hostnames: Vec<String>,
     /// Sizes of volumes that differ from the class, by name of the volume.
     pub volumes: Vec<(Name, Bytes)>,

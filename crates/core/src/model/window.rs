@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Millis, Timestamp};
 
-/// Minutes of a day.
 pub const DAY_MINUTES: u16 = 24 * 60;
 /// The longest name of a time zone, in bytes.
 pub const MAX_ZONE_BYTES: usize = 64;

@@ -71,9 +71,7 @@ impl Proposal {
 /// One move of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The tenant.
     pub id: TenantId,
-    /// Name of the tenant.
     pub tenant: Name,
     /// The cluster that the tenant leaves.
     pub source: ClusterId,
@@ -161,7 +159,6 @@ impl fmt::Display for Reason {
 /// A cluster before and after a plan. Moves that were in progress or queued before the plan count as done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterChange {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The cluster's high-water mark.
     pub high_water: u32,
@@ -185,9 +182,7 @@ pub struct Fullness {
 /// A tenant that a plan leaves in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stay {
-    /// The tenant.
     pub id: TenantId,
-    /// Name of the tenant.
     pub tenant: Name,
     /// The tenant's cluster.
     pub cluster: ClusterId,
@@ -252,9 +247,7 @@ impl fmt::Display for Limit {
 /// What the loss of a cluster means for one of its tenants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Casualty {
-    /// The tenant.
     pub id: TenantId,
-    /// Name of the tenant.
     pub tenant: Name,
     /// Declared size of the tenant's volumes.
     pub bytes: u64,
@@ -289,7 +282,6 @@ pub enum Error {
     /// The cluster that the kind of plan names cannot take part.
     #[error("cluster {cluster} {problem}")]
     Cluster {
-        /// Name of the cluster.
         cluster: Name,
         /// The cause and the next step, as the rest of a sentence about the cluster.
         problem: String,

@@ -45,7 +45,6 @@ pub enum Kind {
     Evacuate(ClusterId, ShardId),
     /// Empties a cluster onto clusters of the wanted version: canaries first, then shard by shard.
     Upgrade {
-        /// The cluster.
         cluster: ClusterId,
         /// The Kubernetes version of the targets. `v1.35` also matches `v1.35.2`. If empty, every version that is not older than the
         /// cluster's own version matches.

@@ -12,7 +12,6 @@ use crate::model::{Epoch, Incarnation, Millis, Name, Revision, TenantId, VolumeU
 pub enum Part {
     /// Objects that limit the tenant: labels of its namespace, quota, limit ranges, network policies, service account.
     Bounds,
-    /// Secrets.
     Secrets,
     /// Objects that run pods, and the services that make the pods reachable within the cluster.
     Workloads,
@@ -67,14 +66,10 @@ pub enum VolumeSeen {
     Present {
         /// Size of the volume.
         bytes: u64,
-        /// UID of the volume.
         uid: VolumeUid,
     },
     /// The volume exists, but its deletion was accepted and cannot be undone. The cluster deletes the volume when no pod uses it any more.
-    Deleting {
-        /// UID of the volume.
-        uid: VolumeUid,
-    },
+    Deleting { uid: VolumeUid },
     /// The volume was created earlier, but no longer exists, or another volume has replaced it.
     Lost,
 }
@@ -82,7 +77,6 @@ pub enum VolumeSeen {
 /// The objects that exist for one tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantSeen {
-    /// The tenant's namespace.
     pub namespace: NamespaceSeen,
     /// The state of each part. A part without an entry is missing.
     pub parts: BTreeMap<Part, PartSeen>,

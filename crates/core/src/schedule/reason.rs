@@ -224,9 +224,7 @@ pub enum Reason {
 /// How much a cluster lacks of one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortfall {
-    /// Cluster.
     pub cluster: ClusterId,
-    /// Resource.
     pub resource: Resource,
     /// What the tenant requests.
     pub wanted: u64,

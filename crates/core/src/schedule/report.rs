@@ -12,7 +12,6 @@ pub const MAX_EXAMPLES: usize = 3;
 /// The clusters that were refused for one cause. A cluster with several causes is in several groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusalGroup {
-    /// Cause.
     pub cause: Cause,
     /// Number of clusters.
     pub count: u32,

@@ -7,7 +7,6 @@ use crate::model::capacity::{OrderReport, OrderStage, Progress};
 /// What the placement service wants for a cluster, and what it knows about the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// The stage of the order.
     pub stage: OrderStage,
     /// The number of nodes that the service wants.
     pub nodes: u32,
@@ -40,7 +39,6 @@ pub struct Rented {
     pub asked_nodes: u32,
     /// Machines that exist.
     pub nodes: u32,
-    /// Nodes that are ready.
     pub ready_nodes: u32,
     /// Whether an autoscaler chooses the number of nodes, up to `asked_nodes`.
     pub is_autoscaled: bool,

@@ -52,7 +52,6 @@ impl Packed {
         &self.0[LENGTH..]
     }
 
-    /// The tenant.
     pub(crate) fn tenant(&self) -> Tenant {
         codec::read_prefix(self.parts().0).expect(VALID).0
     }

@@ -13,7 +13,6 @@ impl Digested<Principal> for PrincipalNumber {
     }
 }
 
-/// The principals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Principals {
     numbers: DigestMap<Principal, PrincipalNumber>,

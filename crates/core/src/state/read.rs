@@ -450,7 +450,6 @@ impl State {
         self.classes.tenants(name, version)
     }
 
-    /// The policy.
     #[must_use]
     pub fn policy(&self) -> &Arc<Policy> {
         &self.policy

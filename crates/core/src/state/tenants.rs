@@ -149,7 +149,6 @@ fn index_names(named: Vec<Named>) -> Result<Tenants, String> {
     Ok(all)
 }
 
-/// The tenants.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tenants {
     by_id: Sorted<TenantId, Packed>,

@@ -56,7 +56,6 @@ pub enum ReadError {
 /// One applied entry.
 #[derive(Clone, Debug)]
 pub struct AppliedEntry {
-    /// The index of the entry.
     pub index: u64,
     /// The replicated time of the entry.
     pub time: Timestamp,
@@ -72,7 +71,6 @@ pub struct AppliedEntry {
 pub struct Subscription {
     /// The state before the first entry.
     pub state: Arc<State>,
-    /// The entries.
     pub entries: mpsc::Receiver<Arc<AppliedEntry>>,
 }
 

@@ -41,9 +41,7 @@ pub enum ToDriver {
     },
     /// A question for a cluster's agent that is connected to another replica.
     AskAgent {
-        /// The cluster.
         cluster: ClusterId,
-        /// The question.
         question: Box<v1::DiffQuestion>,
         /// Receives the answer.
         reply: oneshot::Sender<Result<v1::AnswerDiffRequest, QuestionError>>,
@@ -96,7 +94,6 @@ pub enum ToDriver {
         index: u64,
         /// The members at that index.
         membership: Membership,
-        /// The state.
         state: Box<State>,
     },
     /// Fetching a snapshot from a peer failed.
@@ -122,7 +119,6 @@ pub enum ToDriver {
 /// A request that waits for its answer.
 #[derive(Debug)]
 pub struct Submission {
-    /// The request.
     pub request: Request,
     /// The time at which the caller stops waiting.
     pub deadline: Instant,
@@ -188,7 +184,6 @@ pub enum GroupChange {
     },
     /// Removes a member.
     Remove {
-        /// The member.
         id: MemberId,
         /// Whether to remove the member even if no majority of the remaining voters answers.
         force: bool,

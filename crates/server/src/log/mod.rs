@@ -63,7 +63,6 @@ pub enum Backend {
     /// sled 0.34, with an additional data sync.
     #[default]
     Sled,
-    /// redb.
     Redb,
 }
 
@@ -117,7 +116,6 @@ pub enum LogError {
     Backend {
         /// The log's folder.
         path: String,
-        /// The backend of the log.
         recorded: Backend,
         /// The requested backend.
         wanted: Backend,

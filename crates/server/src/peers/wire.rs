@@ -19,7 +19,6 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 64 << 20;
 pub(crate) struct LocalMember {
     /// The group's id, formatted by [`crate::group_id::format`].
     pub(crate) group: String,
-    /// The member's id.
     pub(crate) id: MemberId,
     /// The peer address.
     pub(crate) address: String,

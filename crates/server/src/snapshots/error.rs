@@ -5,7 +5,6 @@ use std::path::Path;
 
 use roadstead_consensus::member::GroupId;
 
-/// The id of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId {
     /// The index of the last entry that the snapshot contains.
@@ -19,10 +18,7 @@ pub struct SnapshotId {
 pub enum SnapshotError {
     /// The file was deleted, because newer snapshots exist.
     #[error("the snapshot at index {} (term {}) no longer exists", id.index, id.term)]
-    Gone {
-        /// The snapshot.
-        id: SnapshotId,
-    },
+    Gone { id: SnapshotId },
     /// The disk is full; the incomplete file was deleted.
     #[error("no space left on the disk of {path}: free some space; earlier snapshots are not affected")]
     Full {

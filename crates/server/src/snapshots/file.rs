@@ -50,9 +50,7 @@ impl Header {
 /// A decoded snapshot.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The header.
     pub header: Header,
-    /// The state.
     pub state: State,
 }
 

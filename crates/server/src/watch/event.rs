@@ -29,7 +29,6 @@ const PARTIAL: u32 = 4;
 /// One applied entry.
 #[derive(Debug)]
 pub struct Entry {
-    /// The revision of the entry.
     pub revision: Revision,
     applied: Arc<Applied>,
     names: ClusterNames,

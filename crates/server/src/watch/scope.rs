@@ -21,15 +21,11 @@ pub enum EventKind {
 /// A set of kinds of objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kinds {
-    /// Tenants.
     pub tenants: bool,
-    /// Clusters.
     pub clusters: bool,
-    /// Pools.
     pub pools: bool,
     /// Class versions.
     pub classes: bool,
-    /// The policy.
     pub policy: bool,
 }
 

@@ -23,7 +23,6 @@ use crate::kube::record::{Record, VanishedPod, api_group};
 /// An index into [`ClusterState::kinds`]. Zero is Namespace.
 pub(crate) type KindId = usize;
 
-/// The Namespace object of a namespace.
 #[derive(Clone, Debug)]
 pub(crate) struct NamespaceObject {
     pub(crate) live: LiveObject,

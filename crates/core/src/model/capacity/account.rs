@@ -20,11 +20,8 @@ const BYTES_PER_GB: u128 = 1_000_000_000;
 /// Rent per hour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rent {
-    /// Of nodes.
     pub nodes: u64,
-    /// Of clusters.
     pub clusters: u64,
-    /// Of volumes.
     pub volumes: u64,
 }
 
@@ -39,7 +36,6 @@ impl Rent {
 /// The bill of one month.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bill {
-    /// The month.
     pub month: Month,
     /// Rent of nodes.
     pub nodes: u64,

@@ -40,7 +40,6 @@ pub struct SpendingLimit {
 /// The most capacity that a pool rents at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloudQuota {
-    /// Clusters.
     pub clusters: u32,
     /// Nodes of all clusters together.
     pub nodes: u32,
@@ -58,9 +57,7 @@ pub struct LeadTime {
 /// How a pool rents clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cloud {
-    /// Prices.
     pub prices: Prices,
-    /// Spending limits.
     pub limit: SpendingLimit,
     /// Limits on clusters and nodes.
     pub quota: CloudQuota,

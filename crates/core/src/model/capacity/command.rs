@@ -10,7 +10,6 @@ use crate::model::{EgressPrice, Incarnation, Name, PoolSpec, Revision};
 pub enum CapacityAsk {
     /// Create or replace a pool with all its settings.
     PutPool {
-        /// The spec.
         spec: PoolSpec,
         /// Price of traffic that leaves the pool's regions.
         egress: EgressPrice,
@@ -21,7 +20,6 @@ pub enum CapacityAsk {
     },
     /// Report what exists of a rented cluster.
     Report {
-        /// Name of the order.
         order: Name,
         /// The cluster's pool. It is needed if a restore has lost the order.
         pool: Name,
@@ -44,7 +42,6 @@ pub enum CapacityCommand {
     Request(CapacityAsk),
     /// Order a new cluster.
     Buy {
-        /// The pool.
         pool: Name,
         /// The number of earlier orders. A command with another number is stale, so one decision never buys twice.
         number: u64,
@@ -53,24 +50,16 @@ pub enum CapacityCommand {
     },
     /// Change the number of nodes of a cluster.
     Resize {
-        /// Name of the order.
         order: Name,
         /// The new number.
         nodes: u32,
     },
     /// Stop waiting for a cluster or for its new nodes, and pause the pool.
-    GiveUp {
-        /// Name of the order.
-        order: Name,
-    },
+    GiveUp { order: Name },
     /// Give back a cluster that holds no tenant and no volume.
-    Release {
-        /// Name of the order.
-        order: Name,
-    },
+    Release { order: Name },
     /// Record why a pool does not rent capacity that is needed.
     PutShortage {
-        /// The pool.
         pool: Name,
         /// The obstacle, and the nodes that the pool would rent otherwise; `None` if nothing is missing.
         missing: Option<(Obstacle, u32)>,

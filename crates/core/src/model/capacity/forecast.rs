@@ -70,7 +70,6 @@ impl ForecastError {
 /// The forecast for one segment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentForecast {
-    /// The segment.
     pub segment: Segment,
     /// What the model of arrivals contains.
     pub model: Model,

@@ -58,7 +58,6 @@ pub struct OrderReport {
     pub progress: Progress,
     /// Machines that exist, and are billed.
     pub nodes: u32,
-    /// Nodes that are ready.
     pub ready_nodes: u32,
     /// Details for people. At most [`MAX_ORDER_MESSAGE_BYTES`].
     pub message: String,
@@ -69,7 +68,6 @@ pub struct OrderReport {
 pub struct Order {
     /// Name of the order and of its cluster.
     pub name: Name,
-    /// The pool.
     pub pool: Name,
     /// What the service wants.
     pub stage: OrderStage,

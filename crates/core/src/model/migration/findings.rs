@@ -37,7 +37,6 @@ pub struct Findings {
 /// The findings of one tenant's mover in the reporting cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedFindings {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the place has another epoch.
     pub epoch: Epoch,
@@ -50,7 +49,6 @@ pub struct ObservedFindings {
 pub enum FindingsReport {
     /// The first version.
     V1 {
-        /// Name of the cluster.
         cluster: Name,
         /// UID of the cluster's `kube-system`. A report with a different UID comes from a copy of the cluster, and is rejected.
         uid: String,

@@ -22,18 +22,15 @@ pub struct CopyProgress {
 /// The progress of one tenant's copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedProgress {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the tenant's place has another epoch.
     pub epoch: Epoch,
-    /// The progress.
     pub progress: CopyProgress,
 }
 
 /// A report about the copies that a cluster sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster's `kube-system`. A report with a different UID comes from a copy of the cluster, and is rejected.
     pub uid: String,

@@ -11,7 +11,6 @@ pub const MAX_QUEUED_MOVES: usize = 100_000;
 /// A request to move a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestedMove {
-    /// The tenant.
     pub id: TenantId,
     /// The target. If `None`, the leader chooses the target when the move begins.
     pub to: Option<ClusterId>,

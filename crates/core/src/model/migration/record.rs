@@ -110,7 +110,6 @@ pub struct MoverSupport {
 /// A report about the movers in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster's `kube-system`. A report with a different UID comes from a copy of the cluster, and is rejected.
     pub uid: String,
@@ -123,11 +122,9 @@ pub struct CopyReport {
 /// The mover of one tenant in the reporting cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedMover {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the place has another epoch.
     pub epoch: Epoch,
-    /// The mover.
     pub state: MoverState,
 }
 
@@ -175,9 +172,7 @@ pub struct Migration {
     pub started: Timestamp,
     /// When the present stage began.
     pub stage_since: Timestamp,
-    /// The source's mover.
     pub source: MoverState,
-    /// The target's mover.
     pub target: MoverState,
     /// Whether an operator paused the migration.
     pub is_paused: bool,

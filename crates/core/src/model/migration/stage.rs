@@ -54,9 +54,7 @@ pub enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the step {step:?} does not follow the stage {stage:?}")]
 pub struct IllegalStep {
-    /// The stage.
     pub stage: Stage,
-    /// The step.
     pub step: Step,
 }
 
@@ -76,7 +74,6 @@ pub struct Moving {
     pub source: Binding,
     /// Where the tenant goes to.
     pub target: Binding,
-    /// The stage.
     pub stage: Stage,
     /// Whether the tenant returns to the cluster that an earlier migration moved it from.
     pub is_return: bool,
@@ -105,7 +102,6 @@ pub enum After {
     Deleted {
         /// Where the tenant is.
         binding: Binding,
-        /// The deletion.
         deletion: Deletion,
         /// What the agent there reported last.
         seen: Option<ObservedPhase>,

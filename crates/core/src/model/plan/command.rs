@@ -27,23 +27,19 @@ pub enum PlanControl {
 /// A request. It leaves nothing for the leader to decide, so it is written to the log as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlanRequest {
-    /// Store a plan.
     Store {
-        /// The plan.
         plan: Box<Plan>,
         /// Whether to apply the plan at once. Refused for a failover.
         apply: bool,
     },
     /// Apply, pause, resume or abort a plan.
     Control {
-        /// Name of the plan.
         name: Name,
         /// What to do.
         control: PlanControl,
     },
     /// Replace the policy, including its settings for plans. Other requests leave these settings unchanged.
     PutPolicy {
-        /// Spec.
         spec: Box<PolicySpec>,
         /// The settings for moves; `None` leaves them unchanged.
         moves: Option<Box<MovePolicy>>,
@@ -54,7 +50,6 @@ pub enum PlanRequest {
     },
     /// Create or replace a maintenance window.
     PutWindow {
-        /// Spec.
         spec: Box<WindowSpec>,
         /// Reject the request if the window changed since this revision.
         expected: Option<Revision>,
@@ -78,19 +73,14 @@ impl PlanRequest {
     }
 }
 
-/// A command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlanCommand {
     /// Carry out a request.
     Requested(PlanRequest),
     /// Start a queued plan.
-    Start {
-        /// Name of the plan.
-        name: Name,
-    },
+    Start { name: Name },
     /// Begin a move, and record this in the plan. One command does both, so a new leader neither repeats nor forgets the move.
     BeginMove {
-        /// Name of the plan.
         name: Name,
         /// Index of the move.
         index: u32,
@@ -101,16 +91,12 @@ pub enum PlanCommand {
     },
     /// Skip moves whose assumptions no longer hold.
     SkipMoves {
-        /// Name of the plan.
         name: Name,
         /// The index of each move, with a message about what has changed.
         moves: Vec<(u32, String)>,
     },
     /// End a running plan as [`super::Run::ending`] says.
-    End {
-        /// Name of the plan.
-        name: Name,
-    },
+    End { name: Name },
     /// Delete the plans that have expired by replicated time.
     Expire,
 }

@@ -20,25 +20,13 @@ pub enum Purpose {
     /// Move tenants as the goals of the policy demand.
     Rebalance,
     /// Cordon a cluster, and move all tenants out of it.
-    Drain {
-        /// Name of the cluster.
-        cluster: Name,
-    },
+    Drain { cluster: Name },
     /// Move tenants into a cluster.
-    Fill {
-        /// Name of the cluster.
-        cluster: Name,
-    },
+    Fill { cluster: Name },
     /// Move all tenants out of a shard.
-    Evacuate {
-        /// Name of the cluster.
-        cluster: Name,
-        /// The shard.
-        shard: ShardId,
-    },
+    Evacuate { cluster: Name, shard: ShardId },
     /// Cordon a cluster for its upgrade.
     Upgrade {
-        /// Name of the cluster.
         cluster: Name,
         /// The wanted version of Kubernetes, or its beginning.
         version: String,
@@ -46,10 +34,7 @@ pub enum Purpose {
         in_place: bool,
     },
     /// Start the tenants of a lost cluster in other clusters. No data is copied.
-    Failover {
-        /// Name of the cluster.
-        cluster: Name,
-    },
+    Failover { cluster: Name },
     /// Return tenants from rented clusters to owned clusters.
     Home(Homecoming),
 }
@@ -157,9 +142,7 @@ impl Limits {
 /// One move of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The tenant.
     pub id: TenantId,
-    /// Name of the tenant.
     pub tenant: Name,
     /// Owner of the tenant.
     pub owner: Owner,
@@ -192,7 +175,6 @@ pub struct Move {
 /// A cluster before and after a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outlook {
-    /// The cluster.
     pub id: ClusterId,
     /// Name of the cluster.
     pub name: Name,
@@ -211,9 +193,7 @@ pub struct Outlook {
 /// A tenant that a plan leaves where it is. A failover also lists every tenant that has data in the lost cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Staying {
-    /// The tenant.
     pub id: TenantId,
-    /// Name of the tenant.
     pub tenant: Name,
     /// Why the tenant stays, for people.
     pub why: String,
@@ -221,7 +201,6 @@ pub struct Staying {
     pub bytes: u64,
 }
 
-/// A plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// Name, as in `drain-3f9a1c`.
@@ -293,7 +272,6 @@ impl Plan {
 /// A plan with the circumstances of its creation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredPlan {
-    /// The plan.
     pub plan: Plan,
     /// The caller that requested the plan.
     pub author: Principal,

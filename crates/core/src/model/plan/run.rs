@@ -112,7 +112,6 @@ impl MoveState {
 /// The move of a plan that a migration carries out. The record exists while the move is [`MoveState::Moving`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedMove {
-    /// Name of the plan.
     pub plan: Name,
     /// Index of the move in the plan.
     pub index: u32,
@@ -164,7 +163,6 @@ pub enum Halt {
 /// The progress of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// State.
     pub state: RunState,
     /// The state of each move, in the order of the plan.
     pub moves: Vec<MoveState>,

@@ -12,7 +12,6 @@ pub enum RolloutCommand {
     Start(Box<Start>),
     /// Pause, resume or abort the roll-out of a class.
     Control {
-        /// Name of the class.
         class: Name,
         /// What to change.
         control: RolloutControl,
@@ -28,7 +27,6 @@ pub enum RolloutCommand {
     },
     /// Take steps that the leader has decided. A step that no longer holds is left out.
     Step {
-        /// Name of the class.
         class: Name,
         /// The id of the roll-out for which the steps were decided.
         rollout: Revision,
@@ -73,7 +71,6 @@ pub struct Start {
 /// A tenant that was chosen as a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chosen {
-    /// The tenant.
     pub id: TenantId,
     /// See [`super::Member::cohort`].
     pub cohort: u8,
@@ -98,18 +95,15 @@ pub enum RolloutControl {
 /// An agent's report of tenants that are ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadyReport {
-    /// Name of the cluster.
     pub cluster: Name,
     /// UID of the cluster. The report is rejected if the recorded UID is different, because the report then comes from another cluster.
     pub uid: String,
-    /// The tenants.
     pub tenants: Vec<ReadyTenant>,
 }
 
 /// A tenant whose objects are all ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadyTenant {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the tenant's binding has another epoch.
     pub epoch: Epoch,
@@ -122,7 +116,6 @@ pub struct ReadyTenant {
 pub enum RolloutStep {
     /// Give a waiting member its version.
     Change {
-        /// The tenant.
         id: TenantId,
         /// The tenant's revision when the step was decided.
         expected: Revision,

@@ -15,7 +15,6 @@ const MAX_REPLACED: usize = 16;
 pub struct Rollout {
     /// The log entry that began the roll-out. Together with the class, it identifies the roll-out.
     pub id: Revision,
-    /// The class.
     pub class: Name,
     /// The version that the members get. In an undo, the version that they leave.
     pub version: String,
@@ -25,7 +24,6 @@ pub struct Rollout {
     pub options: RolloutOptions,
     /// Position of the last cohort that has begun.
     pub cohort: u8,
-    /// State.
     pub state: RolloutState,
     /// When the state last changed.
     pub state_since: Timestamp,

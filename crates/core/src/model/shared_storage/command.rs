@@ -11,7 +11,6 @@ use crate::model::{ClusterId, ClusterSpec, Epoch, Name, Placement, Revision, Ten
 pub enum StorageAsk {
     /// Create a cluster, or replace its spec and its shared storage. [`crate::model::Ask::PutCluster`] leaves the storage unchanged.
     PutCluster {
-        /// The spec.
         spec: Box<ClusterSpec>,
         /// The storages that the cluster shares.
         storage: Vec<SharedStorage>,
@@ -24,34 +23,27 @@ pub enum StorageAsk {
         name: Name,
         /// Name of the target cluster. If it is `None`, the leader chooses a cluster.
         to: Option<Name>,
-        /// Options of the move.
         options: Box<MoveOptions>,
-        /// The way.
         way: Way,
     },
     /// Begin or continue the drain of a cluster, with a way for all moves out of the cluster that name no way of their own.
     DrainCluster {
         /// Name of the cluster.
         name: Name,
-        /// The way.
         way: Way,
     },
     /// Report the drivers whose disks an agent may reattach.
     ReportDrivers {
-        /// Name of the cluster.
         cluster: Name,
         /// UID of the cluster. A report with a different UID comes from a copy of the cluster, and is rejected.
         uid: String,
-        /// The drivers.
         drivers: Vec<String>,
     },
     /// Report the volumes of tenants that begin to move out of a cluster.
     ReportVolumes {
-        /// Name of the cluster.
         cluster: Name,
         /// UID of the cluster. A report with a different UID comes from a copy of the cluster, and is rejected.
         uid: String,
-        /// The tenants.
         tenants: Vec<ObservedVolumes>,
     },
 }
@@ -59,7 +51,6 @@ pub enum StorageAsk {
 /// The volumes of one tenant in the source of its move.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObservedVolumes {
-    /// The tenant.
     pub id: TenantId,
     /// The epoch that the agent acts on. The report is ignored if the tenant's place has another epoch.
     pub epoch: Epoch,
@@ -72,7 +63,6 @@ pub struct ObservedVolumes {
 pub enum StorageCommand {
     /// Create a cluster, or replace its spec and its shared storage.
     PutCluster {
-        /// Spec.
         spec: Box<ClusterSpec>,
         /// The storages that the cluster shares.
         storage: Vec<SharedStorage>,
@@ -81,36 +71,22 @@ pub enum StorageCommand {
     },
     /// Begin to move a tenant, with a way for its volumes.
     MoveTenant {
-        /// The tenant.
         id: TenantId,
         /// The tenant's place in the target cluster.
         placement: Placement,
-        /// Options of the move.
         options: Box<MoveOptions>,
-        /// The way.
         way: Way,
     },
     /// Add a tenant to the queue of moves, with a way for its volumes.
-    QueueMove {
-        /// The move.
-        requested: Box<RequestedMove>,
-        /// The way.
-        way: Way,
-    },
+    QueueMove { requested: Box<RequestedMove>, way: Way },
     /// Begin or continue the drain of a cluster, with a way for its moves.
     DrainCluster {
         /// Name of the cluster.
         name: Name,
-        /// The way.
         way: Way,
     },
     /// Record the drivers whose disks a cluster's agent may reattach.
-    PutDrivers {
-        /// The cluster.
-        cluster: ClusterId,
-        /// The drivers.
-        drivers: Vec<String>,
-    },
+    PutDrivers { cluster: ClusterId, drivers: Vec<String> },
     /// Record the ways of the volumes of migrations. Migrations that do not wait for this choice are skipped.
     Choose(Vec<Chosen>),
 }
@@ -118,7 +94,6 @@ pub enum StorageCommand {
 /// The leader's choice for one migration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chosen {
-    /// The tenant.
     pub id: TenantId,
     /// Identifies the migration.
     pub migration: Revision,

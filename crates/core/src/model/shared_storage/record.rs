@@ -27,7 +27,6 @@ pub enum VolumePlan {
     AllCopied,
     /// Some volumes are reattached, and others are copied.
     Mixed,
-    /// All volumes are reattached.
     AllReattached,
 }
 

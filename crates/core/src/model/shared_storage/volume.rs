@@ -62,7 +62,6 @@ pub enum DiskReach {
 /// The way of one volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
-    /// Name of the volume.
     pub volume: Name,
     /// Whether the volume is reattached. Otherwise it is copied.
     pub is_reattached: bool,

@@ -17,7 +17,6 @@ const LONGEST_MONTH: Millis = Millis::from_secs(31 * 24 * 3600);
 /// An amount of rented capacity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Clusters.
     pub clusters: u32,
     /// Nodes of all clusters together.
     pub nodes: u32,

@@ -46,7 +46,6 @@ pub struct Situation<'a> {
     pub troubles: &'a [MoveTrouble],
     /// Whether the volumes are copied or reattached.
     pub volumes: VolumePlan,
-    /// The policy for moves.
     pub policy: &'a MovePolicy,
 }
 

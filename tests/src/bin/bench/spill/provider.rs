@@ -23,7 +23,6 @@ pub(super) fn hourly_rent(clusters: u32, nodes: u32) -> f64 {
     (u64::from(clusters) * CLUSTER_HOUR + u64::from(nodes) * NODE_HOUR) as f64 / 1e6
 }
 
-/// The provider.
 pub(super) struct Provider {
     chance: Chance,
     /// For each cluster: when each of its nodes is ready. A node is billed from its order on.

@@ -58,7 +58,6 @@ impl Damage {
         }
     }
 
-    /// The damage in words.
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::Deleted("Deployment", _) => "Deployment deleted",
