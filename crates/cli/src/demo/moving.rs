@@ -17,7 +17,7 @@ use super::{POLL, local_fleet, seconds, step};
 use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;
-use crate::verbs::wait::until_running;
+use crate::verbs::settling::until_running;
 use crate::verbs::waiting::Waiting;
 
 /// Name of the tenant.

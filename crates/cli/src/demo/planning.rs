@@ -18,7 +18,7 @@ use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;
 use crate::verbs::plans::show;
-use crate::verbs::wait::until_running;
+use crate::verbs::settling::until_running;
 use crate::verbs::waiting::Waiting;
 
 /// Number of clusters.

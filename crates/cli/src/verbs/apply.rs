@@ -15,7 +15,7 @@ use roadstead_documents::object::Object;
 use roadstead_documents::tenant::ClassRef;
 use roadstead_documents::tree;
 
-use super::wait::{last_lines, until_settled_as_is};
+use super::settling::{last_lines, until_settled_as_is};
 use super::waiting::{WaitFlags, Waiting};
 use crate::apply::compare::compare;
 use crate::apply::put::place_of;

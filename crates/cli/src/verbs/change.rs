@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::kinds::{of_kind, one_of_kind};
 use super::plans::uncordon_warning;
-use super::wait::{last_lines, until_settled};
+use super::settling::{last_lines, until_settled};
 use super::waiting::WaitFlags;
 use crate::connection::Connection;
 use crate::failure::{BatchResult, Failure};

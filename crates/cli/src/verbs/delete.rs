@@ -12,7 +12,7 @@ use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 
 use super::kinds::{Word, connect_for_tenants, named};
-use super::wait::{last_lines, until_released, until_settled_as_is};
+use super::settling::{last_lines, until_released, until_settled_as_is};
 use super::waiting::{WaitFlags, Waiting};
 use crate::apply::put::place_of;
 use crate::connection::Connection;

@@ -8,7 +8,7 @@ use roadstead_client::{Client, request_id, send};
 use roadstead_documents::object::Object;
 
 use super::kinds::connect_for_tenants;
-use super::wait::{outlast_starts, until_settled};
+use super::settling::{outlast_starts, until_settled};
 use super::waiting::WaitFlags;
 use crate::apply::MAX_ATTEMPTS;
 use crate::apply::compare::check_not_deleted;

@@ -9,14 +9,14 @@ pub mod help;
 pub mod suggestions;
 pub mod get;
 pub mod describe;
-pub mod health;
+pub mod status;
 pub mod logs;
 pub mod routes;
 pub mod capacity;
 pub mod apply;
-pub mod wait;
+pub mod settling;
 mod warnings;
-pub mod conditions;
+pub mod wait;
 pub mod delete;
 pub mod change;
 pub mod hibernate;
@@ -75,11 +75,11 @@ enum Verb {
     /// Show an object with everything related to it.
     Describe(describe::Describe),
     /// Show the health of the fleet, and what to do next.
-    Status(health::Status),
+    Status(status::Status),
     /// Print the logs of a tenant's containers.
     Logs(logs::Logs),
     /// Wait until objects are ready, done or deleted.
-    Wait(conditions::Wait),
+    Wait(wait::Wait),
     /// Apply documents: create missing objects, change objects that differ.
     Apply(apply::Apply),
     /// Show what `apply` would change.

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::apply::versions_of;
 use super::kinds::one_of_kind;
-use super::wait::{last_lines, until_settled_as_is};
+use super::settling::{last_lines, until_settled_as_is};
 use super::waiting::WaitFlags;
 use crate::apply::compare::check_not_deleted;
 use crate::apply::put::place_of;

@@ -6,7 +6,7 @@ use roadstead_client::Client;
 
 use crate::failure::Failure;
 use crate::output::flags::Report;
-use crate::verbs::wait::{Unmet, check_state, last_lines, until};
+use crate::verbs::settling::{Unmet, check_state, last_lines, until};
 use crate::verbs::waiting::Waiting;
 
 /// Waits until the targets have deleted their copies, and the tenants have their desired state again.

@@ -14,7 +14,7 @@ use super::troubles::hold_up;
 use crate::failure::{Exit, Failure, joined};
 use crate::output::flags::Report;
 use crate::output::status;
-use crate::verbs::wait::{read_tenants, until_running};
+use crate::verbs::settling::{read_tenants, until_running};
 use crate::verbs::waiting::Waiting;
 
 /// How often moves are read.

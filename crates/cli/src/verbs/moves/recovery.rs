@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::output::print_note;
-use crate::verbs::wait::read_tenants;
+use crate::verbs::settling::read_tenants;
 
 /// How long a moved tenant may take to become ready again. The service counts it as down after 20 s.
 pub(super) const TIME_TO_RECOVER: Duration = Duration::from_secs(25);

@@ -14,7 +14,7 @@ use super::text::{kind_of, state_of, status_line, tenants};
 use crate::failure::Failure;
 use crate::output::{Format, bars, out, print_note};
 use crate::verbs::moves::recovery::check_moved_run;
-use crate::verbs::wait::{SETTLE_TIME, read_tenants};
+use crate::verbs::settling::{SETTLE_TIME, read_tenants};
 use crate::verbs::waiting::Waiting;
 
 /// How often the plan is read. The service checks all waiting moves each time.

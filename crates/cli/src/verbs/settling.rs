@@ -1,0 +1,468 @@
+//! Waits until tenants have reached their desired state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use futures::StreamExt;
+use roadstead_api::v1;
+use roadstead_client::{Client, send};
+use roadstead_controllers::join::needs::parsed;
+use roadstead_documents::tenant::ClassRef;
+use tokio::time::Instant;
+
+use super::waiting::Waiting;
+use super::warnings::Warnings;
+use crate::failure::{Exit, Failure};
+use crate::output::{print_note, status};
+
+/// Pause between reads of the tenants.
+const POLL: Duration = Duration::from_millis(250);
+/// Maximum number of tenants in the message of a time-out.
+const MAX_NAMED: usize = 5;
+/// To check more tenants than this, the client lists all tenants instead of reading each tenant.
+const MANY: usize = 20;
+/// Pause between two rounds of requests to agents. For each answer, an agent sends a few requests to the API server of its cluster.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Number of concurrent requests to agents. An agent answers at most this number of requests at a time.
+const ASKED_AT_A_TIME: usize = 4;
+/// A changed tenant counts as ready after it has run without trouble for this time. An agent reports after 5 s that a tenant is not ready,
+/// and the report arrives within 2 s.
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
+/// How long a change may be unknown to an agent whose cluster does not count as silent yet, with the default policy.
+const UNSEEN_FOR: Duration = Duration::from_secs(75);
+/// Why a tenant's status proves nothing after a restore.
+const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
+/// Describes the desired state in the message of a time-out.
+const DESIRED_STATE: &str = "in their desired state";
+
+/// Why a tenant does not have the awaited state. The text begins with the tenant's name.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Unmet {
+    Yet(String),
+    /// Only another command can change this.
+    Never(String),
+}
+
+impl Unmet {
+    /// The reason to go on waiting, or the failure that ends the wait.
+    fn into_reason(self, name: &str) -> Result<String, Failure> {
+        match self {
+            Self::Yet(reason) => Ok(reason),
+            Self::Never(reason) => {
+                Err(Failure::failed(format!("tenant/{reason}")).hint(format!("`roadstead describe tenant {name}` shows details")))
+            }
+        }
+    }
+}
+
+/// Waits until all tenants have their desired state: they run, or are stopped if they are hibernated or archived.
+///
+/// # Errors
+/// A tenant is deleted or has lost a volume, or the time limit is over. The message lists tenants without their desired state, with the reasons.
+pub async fn until_running(client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
+    until(client, names, waiting, DESIRED_STATE, check_state).await
+}
+
+/// Waits until all tenants have their desired state, and until the changes of the `changed` tenants among them are carried out. These
+/// tenants, and those that may be ready without working, must then run for [`SETTLE_TIME`].
+///
+/// # Errors
+/// As for [`until_running`]. Both waits share the time limit.
+pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
+    until_running(client, names, waiting).await?;
+    let others = read_tenants(client, &names.iter().filter(|name| !changed.contains(*name)).cloned().collect()).await?;
+    let others: Vec<v1::Tenant> = others.into_iter().filter_map(|(_, tenant)| tenant).collect();
+    let unproven = unproven(client, &others).await.into_iter().map(|name| (name, Some(Instant::now())));
+    let changed = changed.iter().cloned().chain(just_changed(client, others).await).map(|name| (name, None));
+    until_steady(client, unproven.chain(changed).collect(), waiting).await
+}
+
+/// Like [`until_settled`], for the specs that the tenants have now.
+///
+/// # Errors
+/// Also if another command has changed a tenant's version, values or desired state meanwhile.
+pub async fn until_settled_as_is(client: &Client, names: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
+    let specs = async || {
+        let found = read_tenants(client, &names.iter().cloned().collect()).await?.into_iter();
+        let essence = |spec: v1::TenantSpec| (spec.class, spec.version, spec.values_json, spec.desired);
+        Ok::<_, Failure>(found.map(|(name, tenant)| (name, tenant.and_then(|it| it.spec).map(essence))).collect::<Vec<_>>())
+    };
+    let before = specs().await?;
+    until_settled(client, names, changed, waiting).await?;
+    let Some(((name, _), _)) = before.into_iter().zip(specs().await?).find(|(before, after)| before != after) else { return Ok(()) };
+    Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(format!("`roadstead events {name}` shows how")))
+}
+
+/// Lets [`SETTLE_TIME`] pass if one of these tenants was told to stop just now, and may have been starting. Such a tenant has the phase of a
+/// stopped one, and only a trouble shows that its stop has not ended.
+pub(super) async fn outlast_starts(client: &Client, tenants: &[v1::Tenant], changed: &BTreeSet<String>, waiting: Waiting) {
+    let is_placed = |it: &&v1::Tenant| should_stop(it) && it.status.as_ref().is_some_and(|it| it.phase() == v1::Phase::Placed);
+    for v1::Tenant { name, .. } in tenants.iter().filter(is_placed) {
+        if changed.contains(name) || age_of_change(client, name).await.is_some_and(|age| age < SETTLE_TIME) {
+            return tokio::time::sleep(SETTLE_TIME.min(waiting.left())).await;
+        }
+    }
+}
+
+/// Whether a tenant's desired state is `Hibernated` or `Archived`.
+pub(super) fn should_stop(tenant: &v1::Tenant) -> bool {
+    tenant.spec.as_ref().is_some_and(|spec| matches!(spec.desired(), v1::Desired::Hibernated | v1::Desired::Archived))
+}
+
+/// The last lines of a successful wait: the state of each tenant, or one line for many tenants.
+pub(super) async fn last_lines(client: &Client, names: &[String]) -> String {
+    if names.len() > MANY {
+        return format!("{} tenants are {DESIRED_STATE}\n", names.len());
+    }
+    let mut lines = String::new();
+    for name in names {
+        // The wait has succeeded, so a failed read must not fail the command.
+        let state = client.tenant(name, false).await.map_or_else(|_| "in its desired state".to_owned(), |it| status::phase_column(&it));
+        lines += &format!("tenant/{name} is {state}\n");
+    }
+    lines
+}
+
+/// The running tenants that were changed too recently for their status to show a failure, for example by the same command before.
+async fn just_changed(client: &Client, mut tenants: Vec<v1::Tenant>) -> Vec<String> {
+    tenants.retain(|tenant| status::shown_phase(tenant) == status::RUNNING);
+    tenants.sort_by_key(|tenant| Reverse(tenant.revision.map(|revision| (revision.incarnation, revision.index))));
+    let is_changed = async |tenant: &v1::Tenant| {
+        let age = age_of_change(client, &tenant.name).await.filter(|age| *age < UNSEEN_FOR)?;
+        (age < 2 * SETTLE_TIME || check_carried_out(client, &tenant.name).await.is_err()).then(|| tenant.name.clone())
+    };
+    let mut found = Vec::new();
+    for newest in tenants.chunks(MANY) {
+        let known = found.len();
+        found.extend(futures::future::join_all(newest.iter().map(&is_changed)).await.into_iter().flatten());
+        if found.len() == known {
+            break;
+        }
+    }
+    found
+}
+
+/// The time since the last change of a tenant's spec or secrets; `None` if it is unknown.
+async fn age_of_change(client: &Client, name: &str) -> Option<Duration> {
+    let request = v1::ListTenantEventsRequest { name: name.to_owned() };
+    let events = send!(client, &format!("read the events of tenant/{name}"), placement, list_tenant_events, request).ok()?.events;
+    let change = events.iter().rfind(|event| ["updated", "undeleted", "secret-set", "secret-deleted"].contains(&event.kind.as_str()))?;
+    Some(SystemTime::try_from(change.time?).ok()?.elapsed().unwrap_or_default())
+}
+
+/// The tenants whose class has a Job or a container without a probe, or cannot be read with this certificate.
+async fn unproven(client: &Client, tenants: &[v1::Tenant]) -> Vec<String> {
+    let mut by_class = BTreeMap::<ClassRef, Vec<String>>::new();
+    for tenant in tenants {
+        let spec = tenant.spec.clone().unwrap_or_default();
+        by_class.entry(ClassRef { name: spec.class, version: spec.version }).or_default().push(tenant.name.clone());
+    }
+    let mut found = Vec::new();
+    for (class, names) in by_class {
+        let stored = client.class(&class.name, &class.version, false).await;
+        if !stored.is_ok_and(|class| parsed(&class).is_ok_and(|class| class.is_proved_by_readiness())) {
+            found.extend(names);
+        }
+    }
+    found
+}
+
+/// Checks that a tenant has its desired state.
+///
+/// # Errors
+/// The tenant has another state. The message contains this state and the reason.
+pub(super) fn check_state(name: &str, found: Option<&v1::Tenant>) -> Result<(), Unmet> {
+    let Some(tenant) = found else { return Err(Unmet::Never(format!("{name} does not exist any more"))) };
+    if status::has_desired_state(tenant) {
+        return Ok(());
+    }
+    if let Some(how) = status::deletion(tenant) {
+        return Err(Unmet::Never(format!("{name} {how}")));
+    }
+    let status = tenant.status.clone().unwrap_or_default();
+    let why = match (&status.trouble, &status.binding) {
+        _ if status.restoring => RESTORING,
+        _ if status.cluster_silent => "the agent of its cluster is silent, so its present state is unknown",
+        (Some(trouble), _) => &trouble.why,
+        (None, Some(_)) => "the agent of its cluster has not reported the desired state yet",
+        (None, None) => &status.reason,
+    };
+    let soaking = status.r#move.as_ref().filter(|it| it.stage() == v1::MigrationStage::Soak && status.trouble.is_some());
+    let way_back = soaking.map(|it| format!("; `roadstead describe migration {name}` shows whether it can return to {}", it.source));
+    let reason = format!("{name} is {}: {why}{}", status::phase_column(tenant), way_back.unwrap_or_default());
+    // A move may bring old volumes back, and a restored backup may not know that it has done so.
+    let has_lost_volume = status.trouble.as_ref().is_some_and(|trouble| trouble.kind() == v1::trouble::Kind::VolumeLost);
+    let is_final = has_lost_volume && !should_stop(tenant) && status.r#move.is_none() && !status.restoring;
+    Err(if is_final { Unmet::Never(reason) } else { Unmet::Yet(reason) })
+}
+
+/// Waits until changes of existing tenants are carried out. The phase does not show this: a tenant keeps running during a change, and its
+/// agent does not report a successful change. So this function asks the agent whether any object still differs from the desired state.
+/// `open` has the time since which each tenant's objects are up to date; `None` while that is unknown.
+///
+/// # Errors
+/// The time limit is over. The message lists tenants whose changes are not carried out, with the reasons.
+async fn until_steady(client: &Client, mut open: BTreeMap<String, Option<Instant>>, waiting: Waiting) -> Result<(), Failure> {
+    let (all, mut progress) = (open.len(), Progress::default());
+    // Tenants without a change that have shown no trouble. A short time limit ends their trial, and does not fail them.
+    let mut unsuspected: BTreeSet<String> = open.iter().filter(|(_, since)| since.is_some()).map(|(name, _)| name.clone()).collect();
+    // For each tenant that is not ready, the last known reason.
+    let mut why = BTreeMap::new();
+    while !open.is_empty() {
+        let unknown: Vec<String> = open.iter().filter(|(_, since)| since.is_none()).map(|(name, _)| name.clone()).collect();
+        let mut answers = futures::stream::iter(unknown.into_iter().map(|name| async move {
+            let answer = tokio::time::timeout(waiting.left(), check_carried_out(client, &name)).await;
+            (name, answer.ok())
+        }))
+        .buffer_unordered(ASKED_AT_A_TIME);
+        while let Some((name, answer)) = answers.next().await {
+            match answer {
+                Some(Ok(())) => {
+                    why.remove(&name);
+                    open.insert(name, Some(Instant::now()));
+                }
+                Some(Err(reason)) => drop(why.insert(name.clone(), format!("{name} is not changed yet: {reason}"))),
+                None => {
+                    why.entry(name)
+                        .or_insert_with_key(|name| format!("{name} is not changed yet: the agent of its cluster did not answer in time"));
+                }
+            }
+        }
+        let (settled, tenants) = settled_before(&open, read_tenants(client, &open.keys().cloned().collect())).await;
+        let is_late = waiting.is_over();
+        for (name, tenant) in tenants? {
+            let runs = tenant.as_ref().is_some_and(|tenant| status::shown_phase(tenant) == status::RUNNING);
+            match check_state(&name, tenant.as_ref()) {
+                Ok(()) if settled.contains(&name) || !runs || is_late && unsuspected.contains(&name) => {
+                    why.remove(&name);
+                    open.remove(&name);
+                }
+                Ok(()) => drop(why.entry(name).or_insert_with_key(|name| format!("{name} was started or changed just now"))),
+                Err(unmet) => {
+                    let reason = unmet.into_reason(&name)?;
+                    // The time without trouble begins again.
+                    open.entry(name.clone()).and_modify(|since| *since = since.map(|_| Instant::now()));
+                    unsuspected.remove(&name);
+                    why.insert(name, reason);
+                }
+            }
+        }
+        if !open.is_empty() && is_late {
+            return Err(timed_out(open.len(), all, DESIRED_STATE, why.into_values().collect()));
+        }
+        if !open.is_empty() {
+            progress.print(waiting, why.values());
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+    }
+    Ok(())
+}
+
+/// Runs `read`. Also returns the tenants whose objects had been up to date for [`SETTLE_TIME`] before the read began. The duration of the
+/// read does not count, because a slow read may return the state from when it began.
+async fn settled_before<T>(open: &BTreeMap<String, Option<Instant>>, read: impl Future<Output = T>) -> (BTreeSet<String>, T) {
+    let settled = open.iter().filter(|(_, since)| since.is_some_and(|since| since.elapsed() >= SETTLE_TIME));
+    let settled: BTreeSet<String> = settled.map(|(name, _)| name.clone()).collect();
+    (settled, read.await)
+}
+
+/// Checks that all objects of a tenant in its cluster are up to date. Returns `Ok` if the certificate may not ask the agent.
+///
+/// # Errors
+/// Some objects still differ, or the agent does not answer.
+async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
+    let request = v1::DiffTenantRequest { name: name.to_owned(), spec: None, class: None };
+    let answer = send!(client, &format!("diff tenant/{name} in its cluster"), placement, diff_tenant, request).map_err(Failure::from);
+    let answer = match answer {
+        Ok(answer) => answer,
+        Err(failure) if failure.exit == Exit::Permission => return Ok(()),
+        Err(failure) => return Err(failure.message),
+    };
+    match &answer.objects[..] {
+        [] => Ok(()),
+        [one] => Err(format!("{} still differs", one.object)),
+        [first, more @ ..] => Err(format!("{} and {} more objects still differ", first.object, more.len())),
+    }
+}
+
+/// Waits until all deleted tenants are stopped or removed.
+///
+/// # Errors
+/// A tenant is not deleted, or the time limit is over. The message lists tenants that are neither stopped nor removed.
+pub async fn until_released(client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
+    until(client, names, waiting, "stopped or removed", |name, found| {
+        let Some(tenant) = found else { return Ok(()) };
+        let status = tenant.status.clone().unwrap_or_default();
+        let phase = status::phase(status.phase());
+        match status.phase() {
+            _ if status.restoring => Err(Unmet::Yet(format!("{name} is {phase}: {RESTORING}"))),
+            v1::Phase::Retained => Ok(()),
+            v1::Phase::Pending | v1::Phase::Placed | v1::Phase::Running => Err(Unmet::Never(format!("{name} is {phase}, and not deleted"))),
+            v1::Phase::Unspecified | v1::Phase::Releasing | v1::Phase::Purging => {
+                let why = status.trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
+                Err(Unmet::Yet(format!("{name} is {phase}{why}")))
+            }
+        }
+    })
+    .await
+}
+
+/// Waits until each tenant has `reached` a state once. `aim` describes that state in the message of a time-out.
+pub(super) async fn until(
+    client: &Client,
+    names: &[String],
+    waiting: Waiting,
+    aim: &str,
+    reached: impl Fn(&str, Option<&v1::Tenant>) -> Result<(), Unmet>,
+) -> Result<(), Failure> {
+    let mut open: BTreeSet<String> = names.iter().cloned().collect();
+    let (mut warnings, mut progress) = (Warnings::default(), Progress::default());
+    let mut clusters = None;
+    while !open.is_empty() {
+        if clusters.as_deref().is_none_or(|clusters: &[v1::Cluster]| clusters.iter().any(is_unheard)) {
+            // A certificate that may not list clusters relies on the tenant's status.
+            clusters = Some(client.clusters(false).await.unwrap_or_default());
+        }
+        let mut why = Vec::new();
+        for (name, tenant) in read_tenants(client, &open).await? {
+            if let Some(tenant) = &tenant {
+                warnings.print_new(client, tenant).await;
+            }
+            let is_heard = || tenant.as_ref().map_or(Ok(()), |tenant| check_heard(tenant, clusters.as_deref().unwrap_or_default()));
+            match reached(&name, tenant.as_ref()).and_then(|()| is_heard().map_err(Unmet::Yet)) {
+                Ok(()) => drop(open.remove(&name)),
+                Err(unmet) => why.push(unmet.into_reason(&name)?),
+            }
+        }
+        if !open.is_empty() && waiting.is_over() {
+            return Err(timed_out(open.len(), names.len(), aim, why));
+        }
+        if !open.is_empty() {
+            progress.print(waiting, &why);
+            tokio::time::sleep(POLL).await;
+        }
+    }
+    Ok(())
+}
+
+/// The reasons that `--watch` has printed last, without their numbers.
+#[derive(Default)]
+struct Progress(Vec<String>);
+
+impl Progress {
+    /// Prints what the first tenants wait for, if that is new.
+    fn print<'a>(&mut self, waiting: Waiting, reasons: impl IntoIterator<Item = &'a String>) {
+        let printed = std::mem::take(&mut self.0);
+        for reason in reasons.into_iter().take(MAX_NAMED).filter(|_| waiting.is_watch()) {
+            let (name, rest) = reason.split_once(' ').unwrap_or_default();
+            let key = format!("{name} {}", rest.replace(char::is_numeric, ""));
+            if !printed.contains(&key) {
+                print_note!("tenant/{reason}");
+            }
+            self.0.push(key);
+        }
+    }
+}
+
+/// Whether the present leader has had no report from a cluster's agent. The cluster counts as silent only after the policy's `silentAfter`.
+fn is_unheard(cluster: &v1::Cluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| status.has_agent && !status.silent && status.last_contact.is_none())
+}
+
+/// Checks that the phase `Running` of a tenant is not older than the leader's term.
+fn check_heard(tenant: &v1::Tenant, clusters: &[v1::Cluster]) -> Result<(), String> {
+    let running = tenant.status.as_ref().filter(|status| status.phase() == v1::Phase::Running);
+    let Some(cluster) = running.and_then(|status| status.binding.as_ref()).map(|binding| &binding.cluster) else { return Ok(()) };
+    if clusters.iter().any(|known| known.name == *cluster && is_unheard(known)) {
+        return Err(format!("{} may not run: the agent of {cluster} has not reported to the present leader yet", tenant.name));
+    }
+    Ok(())
+}
+
+/// The failure of a time-out. Lists the reasons for the first tenants.
+fn timed_out(waiting: usize, all: usize, aim: &str, why: Vec<String>) -> Failure {
+    let shown = why.into_iter().take(MAX_NAMED).collect::<Vec<_>>().join("\n  ");
+    let message = format!("{waiting} of {all} tenants are not {aim} yet:\n  {shown}");
+    Failure::new(Exit::Unavailable, message).hint("`roadstead describe tenant NAME` shows details, and `roadstead explain NAME` why a tenant is Pending; to wait longer, add --timeout")
+}
+
+/// Reads tenants by name. A tenant that does not exist is `None`.
+pub(super) async fn read_tenants(client: &Client, names: &BTreeSet<String>) -> Result<Vec<(String, Option<v1::Tenant>)>, Failure> {
+    if names.len() > MANY {
+        let mut all: BTreeMap<String, v1::Tenant> =
+            client.tenants("", false, usize::MAX).await?.into_iter().map(|tenant| (tenant.name.clone(), tenant)).collect();
+        return Ok(names.iter().map(|name| (name.clone(), all.remove(name))).collect());
+    }
+    let mut found = Vec::new();
+    for name in names {
+        match client.tenant(name, false).await.map_err(Failure::from) {
+            Ok(tenant) => found.push((name.clone(), Some(tenant))),
+            Err(failure) if failure.exit == Exit::NotFound => found.push((name.clone(), None)),
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_that_its_move_is_stopping_is_not_hibernated_yet() {
+        let tenant = |stage: v1::MigrationStage| v1::Tenant {
+            spec: Some(v1::TenantSpec { desired: v1::Desired::Hibernated.into(), ..Default::default() }),
+            status: Some(v1::TenantStatus {
+                phase: v1::Phase::Placed.into(),
+                r#move: Some(v1::TenantMove { stage: stage.into(), ..Default::default() }),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        assert!(check_state("a", Some(&tenant(v1::MigrationStage::Quiesce))).is_err());
+        assert_eq!(check_state("a", Some(&tenant(v1::MigrationStage::FinalCopy))), Ok(()));
+    }
+
+    #[test]
+    fn the_status_in_a_restored_backup_ends_no_wait() {
+        let tenant = |restoring| v1::Tenant {
+            spec: Some(v1::TenantSpec::default()),
+            status: Some(v1::TenantStatus { phase: v1::Phase::Running.into(), restoring, ..Default::default() }),
+            ..Default::default()
+        };
+        assert_eq!(check_state("a", Some(&tenant(false))), Ok(()));
+        assert!(matches!(check_state("a", Some(&tenant(true))), Err(Unmet::Yet(why)) if why.contains("restored backup")));
+    }
+
+    #[test]
+    fn a_lost_volume_ends_the_wait_unless_a_move_may_bring_it_back() {
+        let check = |r#move| {
+            let trouble = Some(v1::Trouble { kind: v1::trouble::Kind::VolumeLost.into(), ..Default::default() });
+            let status = Some(v1::TenantStatus { phase: v1::Phase::Placed.into(), trouble, r#move, ..Default::default() });
+            check_state("a", Some(&v1::Tenant { status, ..Default::default() }))
+        };
+        assert!(matches!([check(None), check(Some(v1::TenantMove::default()))], [Err(Unmet::Never(_)), Err(Unmet::Yet(_))]));
+    }
+
+    #[test]
+    fn a_running_tenant_ends_no_wait_until_its_agent_has_reported_to_the_leader() {
+        let binding = Some(v1::Binding { cluster: "b".to_owned(), ..Default::default() });
+        let status = Some(v1::TenantStatus { phase: v1::Phase::Running.into(), binding, ..Default::default() });
+        let tenant = v1::Tenant { status, ..Default::default() };
+        let check = |name: &str, last_contact| {
+            let status = Some(v1::ClusterStatus { has_agent: true, last_contact, ..Default::default() });
+            check_heard(&tenant, &[v1::Cluster { name: name.to_owned(), status, ..Default::default() }]).is_ok()
+        };
+        assert_eq!([check("b", None), check("b", Some(v1::Contact::default())), check("a", None)], [false, true, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_read_does_not_count_as_time_without_trouble() {
+        let waiting = BTreeMap::from([("changed".to_owned(), Some(Instant::now())), ("differs".to_owned(), None)]);
+        let (settled, ()) = settled_before(&waiting, tokio::time::sleep(2 * SETTLE_TIME)).await;
+        assert!(settled.is_empty(), "{settled:?}");
+        let (settled, ()) = settled_before(&waiting, std::future::ready(())).await;
+        assert_eq!(settled, BTreeSet::from(["changed".to_owned()]));
+    }
+}
