@@ -17,6 +17,11 @@ const GROUPS: [&str; 2] = ["infrastructure.cluster.x-k8s.io", "controlplane.clus
 const KINDS: [&str; 4] = ["Cluster", "ControlPlane", "Machine", "MachinePool"];
 /// The label with which Cluster API marks all objects of a cluster.
 const CLUSTER_LABEL: &str = "cluster.x-k8s.io/cluster-name";
+/// Parts of the errors with which AWS, Google Cloud and Azure refuse machines, in lower case. Cluster API has no reason code for them.
+const EXHAUSTED: [&str; 6] =
+    ["quota", "limitexceeded", "insufficientinstancecapacity", "resource_pool_exhausted", "skunotavailable", "allocationfailed"];
+/// Parts of errors about the rate of requests. They pass by themselves, although they mention a quota or a limit.
+const THROTTLED: [&str; 3] = ["requestlimitexceeded", "ratelimitexceeded", "rate_limit_exceeded"];
 
 /// An error in a condition of a provider's object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +59,13 @@ pub(super) async fn read(management: &Client, namespace: &str, clusters: &[&str]
     }
     errors.sort_by(|a, b| a.object.cmp(&b.object));
     refused.filter(|_| errors.is_empty()).map_or(Ok(errors), Err)
+}
+
+/// Whether a message about a cluster means that the provider has no further machines for it.
+pub(super) fn is_exhausted(message: &str, cluster: &str) -> bool {
+    // Messages name objects after their cluster, whose name may contain one of the words.
+    let message = message.replace(cluster, "").to_ascii_lowercase();
+    EXHAUSTED.iter().any(|part| message.contains(part)) && !THROTTLED.iter().any(|part| message.contains(part))
 }
 
 /// The errors in the conditions of an object; none if the object is being deleted.

@@ -7,7 +7,7 @@ use roadstead_core::spill::{Contents, Rented, Seen, Trouble};
 use serde_json::Value;
 
 use super::manifest::{count, items, name, size};
-use super::provider_errors::ProviderError;
+use super::provider_errors::{ProviderError, is_exhausted};
 
 /// Conditions whose messages contain the errors of providers while the conditions are false.
 const HEALTH: [&str; 7] = [
@@ -19,11 +19,6 @@ const HEALTH: [&str; 7] = [
     "WorkerMachinesReady",
     "Available",
 ];
-/// Parts of the errors with which AWS, Google Cloud and Azure refuse machines, in lower case. Cluster API has no reason code for them.
-const EXHAUSTED: [&str; 6] =
-    ["quota", "limitexceeded", "insufficientinstancecapacity", "resource_pool_exhausted", "skunotavailable", "allocationfailed"];
-/// Parts of errors about the rate of requests. They pass by themselves, although they mention a quota or a limit.
-const THROTTLED: [&str; 3] = ["requestlimitexceeded", "ratelimitexceeded", "rate_limit_exceeded"];
 /// A topology that cannot be reconciled for this long counts as failed. Cluster API retries for ever, and short failures are normal.
 const FAILED_AFTER: SignedDuration = SignedDuration::from_mins(5);
 /// The longest message, in characters, so that it fits into the 512 bytes that the service keeps.
@@ -88,12 +83,6 @@ fn trouble(cluster: &Value, now: Timestamp) -> Option<(Trouble, &Value)> {
     let exhausted =
         unhealthy().find(|condition| is_exhausted(message(condition), name(cluster))).map(|condition| (Trouble::OutOfQuota, condition));
     exhausted.or_else(|| unhealthy().find(is_stuck).map(|condition| (Trouble::Failed, condition)))
-}
-
-fn is_exhausted(message: &str, cluster: &str) -> bool {
-    // Messages name objects after their cluster, whose name may contain one of the words.
-    let message = message.replace(cluster, "").to_ascii_lowercase();
-    EXHAUSTED.iter().any(|part| message.contains(part)) && !THROTTLED.iter().any(|part| message.contains(part))
 }
 
 fn condition<'a>(cluster: &'a Value, kind: &str) -> Option<&'a Value> {

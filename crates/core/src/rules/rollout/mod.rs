@@ -6,7 +6,7 @@
 //!
 //! Requires [`crate::model::FeatureLevel::ROLLOUTS`]. Modules in reading order: `health` (what a tenant can show), `versions`, `failed`
 //! (versions that have failed), `restored` (tenants whose version a restore has lost), `candidates` and `select` (the choice of members),
-//! `start`, `reports`, `progress` (counts), `evidence` (when a cohort releases the next), `next` (the leader's next steps).
+//! `start`, `reports`, `progress` (counts), `evidence` (what proves a version), `next` (the leader's next steps, such as the next cohort).
 
 mod health;
 mod versions;
