@@ -67,8 +67,11 @@ impl Delete {
         let (mut released, mut all) = (Released::default(), BatchResult::default());
         for (kind, name) in named {
             // A class or a cluster can be deleted only when its tenants are gone.
-            if let Some(waiting) = waiting.filter(|_| kind != Kind::Tenant) {
-                released.wait(&client, waiting).await?;
+            if let Some(waiting) = waiting.filter(|_| kind != Kind::Tenant && !self.files.is_empty())
+                && let Err(failure) = released.wait(&client, waiting).await
+            {
+                all.add(Err(failure.hint(format!("{}/{name} and the objects after it were not deleted", kind.lower()))))?;
+                return all.finish();
             }
             // Read the tenant before the deletion, because a deleted pending tenant no longer exists.
             let before = if kind == Kind::Tenant { client.tenant(&name, false).await.ok() } else { None };

@@ -75,11 +75,6 @@ impl Readable {
         self.words().0
     }
 
-    #[must_use]
-    pub fn singular(self) -> &'static str {
-        self.words().1
-    }
-
     fn words(self) -> (&'static str, &'static str) {
         let (_, plural, singular, _) = KINDS.into_iter().find(|(kind, ..)| *kind == self).expect("the table has every kind");
         (plural, singular)

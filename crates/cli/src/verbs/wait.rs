@@ -33,7 +33,7 @@ const READ_EVERY: Duration = Duration::from_millis(500);
   roadstead wait migration/acme rollout/shop --watch
 
 Exit codes: 0 if the condition holds, 1 as soon as it cannot hold without another command, 3 if an
-object does not exist, 5 after --timeout. The command changes nothing.")]
+object does not exist (except with --for deleted), 5 after --timeout. The command changes nothing.")]
 pub struct Wait {
     /// Kind (tenant, cluster, migration, drain, plan, rollout, order) and names, or KIND/NAME.
     #[arg(required = true, value_name = "KIND NAME", value_parser = ReadableWord, hide_possible_values = true)]
@@ -195,7 +195,7 @@ async fn order_state(client: &Client, name: &str) -> Result<(bool, String), Fail
     let mut found = orders::read(client, &[name.to_owned()], false).await?;
     let order = found.missing.pop().map_or_else(|| Ok(found.items.pop().unwrap_or_default()), Err)?;
     match order.stage() {
-        v1::OrderStage::Released | v1::OrderStage::Lost => Err(Failure::failed(orders::sentence(&order))),
+        v1::OrderStage::Released | v1::OrderStage::Lost | v1::OrderStage::Found => Err(Failure::failed(orders::sentence(&order))),
         stage => Ok((stage == v1::OrderStage::Ready, orders::sentence(&order))),
     }
 }

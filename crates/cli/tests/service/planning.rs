@@ -119,7 +119,8 @@ async fn exit_codes_tell_an_empty_cluster_from_one_with_tenants_and_a_repeated_d
 
     service.line("move app").await.exits(1).says("`roadstead move app db` moves them all");
     service.line("move app db --dry-run").await.exits(0);
-    service.line("move app db --hold --wait").await.exits(0).says("tenant/db is ready for `roadstead migration switch db`");
+    service.line("move app db --hold").await.exits(0);
+    service.line("wait migration app db --for ready").await.exits(0).says("tenant/db is ready for `roadstead migration switch db`");
     assert_eq!(service.json("migration status migration/app").await["spec"]["hold"], true);
     service.line("migration abort app db --wait").await.exits(0).says("tenant/app is Running\ntenant/db is Running\n");
     service.line("move app db --watch").await.exits(0).says("tenant/db moves from old to new");

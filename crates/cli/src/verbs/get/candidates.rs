@@ -7,7 +7,7 @@ use roadstead_controllers::export::profile::REGION;
 use super::Query;
 use crate::failure::Failure;
 use crate::output::listing::{Found, Listing, Row};
-use crate::output::{Cells, dash_or};
+use crate::output::{Cells, Format, dash_or, yaml};
 
 impl Row for Candidate {
     const HEADINGS: &'static [&'static str] = &["NAME", "MANAGER", "NAMESPACE", "VERSION", "HEALTHY"];
@@ -35,7 +35,10 @@ impl Query {
                  next: `roadstead join {name} --from-service --apply --kube-context {name}`"
             )
         });
-        let mut listing = found.listing(self.style, |candidates| self.style.rows(candidates, &candidates))?;
+        let mut listing = found.listing(self.style, |candidates| match self.style.format {
+            Format::Yaml => yaml(candidates),
+            _ => self.style.rows(candidates, &candidates),
+        })?;
         listing.notes.extend(next);
         Ok(listing)
     }

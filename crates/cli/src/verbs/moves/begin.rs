@@ -36,7 +36,8 @@ changes, and starts in the other cluster after both clusters have proven that th
 Volumes in a storage that both clusters share are not copied, but handed over.
 The policy limits how many tenants move at once. Further moves wait in a queue.
 Tenants that must stay together move together, if one command names them all.
---wait returns when the tenants run in their new clusters; with --hold, when they are ready for the switch.")]
+--wait returns when the tenants run in their new clusters. With --hold, that needs a `migration switch`;
+`roadstead wait migration acme --for ready` returns when the switch is possible.")]
 pub struct Move {
     /// Tenants: NAME..., tenant NAME... or tenant/NAME...
     #[arg(required = true, value_name = "NAME")]
@@ -98,8 +99,7 @@ impl Move {
         }
         let mut done = all.finish();
         if let Some(waiting) = waiting {
-            let goal = if self.hold { Goal::Ready } else { Goal::Moved };
-            let (latest, moved) = until_moved(&client, moving, goal, &mut display, waiting).await;
+            let (latest, moved) = until_moved(&client, moving, Goal::Moved, &mut display, waiting).await;
             (moving, done) = (latest, done.and(moved));
         }
         self.output.document(&if self.dry_run { forecasts } else { moving.iter().map(MigrationDocument::from).collect() })?;

@@ -68,7 +68,7 @@ pub enum MigrationVerb {
     /// End migrations before the switch, or take them out of the queue. The tenants stay where they are.
     #[command(after_help = "Examples:
   roadstead migration abort acme globex
-  roadstead migration abort acme --wait   # until it can move again")]
+  roadstead migration abort acme --wait   # until it is undone, and acme runs")]
     Abort {
         /// Abort even if this deletes the only copy of a volume that the source has lost.
         #[arg(long)]
@@ -220,9 +220,8 @@ impl Tenants {
             (Some(waiting), Action::Abort) => until_rolled_back(&client, &accepted, self.output, waiting).await,
             (Some(waiting), Action::Finish) => until_finished(&client, &accepted, self.output, waiting).await,
             (Some(waiting), _) => {
-                let goal = if action == Action::Resume { Goal::Ready } else { Goal::Moved };
                 let moved;
-                (moving, moved) = until_moved(&client, moving, goal, &mut display, waiting).await;
+                (moving, moved) = until_moved(&client, moving, Goal::Moved, &mut display, waiting).await;
                 moved
             }
         };

@@ -10,7 +10,7 @@ use roadstead_documents::quantity::{Span, duration_to_wire};
 use roadstead_wire::cluster::orphan_warning;
 
 use super::display::Display;
-use super::drains::{DrainDocument, MAX_LISTED, outlook, read, renting, stuck, summary, window_wait};
+use super::drains::{DrainDocument, MAX_LISTED, awaited, outlook, read, renting, stuck, summary, window_wait};
 use super::ways;
 use super::ways::Way;
 use crate::connection::Connection;
@@ -153,7 +153,7 @@ async fn follow(client: &Client, name: &str, shown: &mut v1::Drain, report: Repo
             display.print(&renting(&drain));
         }
         shown.clone_from(&drain);
-        let awaited = drain.movable + drain.moving + drain.stopping + u32::from(drain.restoring);
+        let awaited = awaited(&drain);
         if awaited == 0 || drain.stopped || drain.start_time.is_none() {
             display.finish();
             report.text(&summary(&drain));

@@ -52,8 +52,13 @@ pub(in crate::verbs) async fn described(client: &Client, name: &str) -> Result<S
     Ok(format!("drain/{name} is {}\n{}{next}", state(&drain), outlook(&drain, None)))
 }
 
+/// How many things a drain still waits for.
+pub(super) fn awaited(drain: &v1::Drain) -> u32 {
+    drain.movable + drain.moving + drain.stopping + u32::from(drain.restoring)
+}
+
 fn state(drain: &v1::Drain) -> &'static str {
-    match (drain.movable + drain.moving + drain.stopping + u32::from(drain.restoring), drain.stuck + drain.orphans) {
+    match (awaited(drain), drain.stuck + drain.orphans) {
         _ if drain.start_time.is_none() => "NotBegun",
         _ if drain.stopped => "Stopped",
         (0, 0) => "Empty",

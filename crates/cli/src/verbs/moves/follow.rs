@@ -13,7 +13,8 @@ use super::recovery::TIME_TO_RECOVER;
 use super::troubles::hold_up;
 use crate::failure::{Exit, Failure, joined};
 use crate::output::flags::Report;
-use crate::output::status;
+use crate::output::listing::Style;
+use crate::output::{out, status};
 use crate::verbs::settling::{read_tenants, until_running};
 use crate::verbs::waiting::Waiting;
 
@@ -44,9 +45,8 @@ pub(in crate::verbs) async fn follow_named(
         begun.push(read(client, name).await?);
     }
     let (latest, moved) = until_moved(client, begun, goal, &mut Display::new(Some(waiting), report), waiting).await;
-    match &Vec::from_iter(latest.iter().map(MigrationDocument::from))[..] {
-        [one] => report.document(one)?,
-        several => report.document(&several)?,
+    if !report.format.is_for_people() {
+        out(&Style { format: report.format, headings: true }.documents(&latest, |it| MigrationDocument::from(it), true)?);
     }
     moved
 }
@@ -105,6 +105,12 @@ pub(super) async fn until_moved(
                 }
                 // The migration has ended, perhaps between two reads.
                 None if is_in(client, &name, &known.source).await => failures.push(stayed(client, &known).await),
+                // As after `forget`. One of several tenants may be deleted while the others move.
+                None if !known.target.is_empty() && is_elsewhere(client, &name, &known.target, latest.len() == 1).await => {
+                    let failure =
+                        Failure::failed(format!("the migration of tenant/{name} has ended, but the tenant is not in {}", known.target));
+                    failures.push(failure.hint(format!("see why: roadstead events {name}")));
+                }
                 None if known.differences.is_empty() => {
                     if let Some(message) = event_message(client, &known, "copy-differs").await {
                         display.print(&format!("tenant/{name}: {message}\n"));
@@ -184,6 +190,14 @@ async fn event_message(client: &Client, migration: &v1::Migration, kind: &str) -
 async fn is_in(client: &Client, name: &str, cluster: &str) -> bool {
     let tenant = client.tenant(name, false).await.ok();
     tenant.and_then(|tenant| tenant.status?.binding).is_some_and(|binding| binding.cluster == cluster)
+}
+
+/// Whether a tenant is known not to be in a cluster. `if_removed` is the answer for a tenant that no longer exists.
+async fn is_elsewhere(client: &Client, name: &str, cluster: &str, if_removed: bool) -> bool {
+    match client.tenant(name, false).await.map_err(Failure::from) {
+        Ok(tenant) => tenant.status.and_then(|status| status.binding).is_none_or(|binding| binding.cluster != cluster),
+        Err(failure) => failure.exit == Exit::NotFound && if_removed,
+    }
 }
 
 /// The migrations of these tenants; `None` for a tenant that does not move.

@@ -26,15 +26,6 @@ const MAX_LINES: usize = 10;
 /// A move that has waited for the same thing for this time gets a line.
 const DETAIL_IS_NEWS_AFTER: Duration = Duration::from_secs(30);
 
-/// Prints the progress of a plan until it has ended. Returns the plan.
-///
-/// # Errors
-/// A call fails, the plan is aborted, or a move is skipped or fails.
-pub async fn until_ended(client: &Client, name: &str) -> Result<v1::Plan, Failure> {
-    let plan = follow(client, name, false, Waiting::WATCH).await?;
-    verdict(&plan).map(|()| plan)
-}
-
 /// Follows a plan that was applied until it has ended, and checks that its purpose holds.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ use roadstead_api::v1::control_plan_request::Action;
 
 use crate::failure::Failure;
 pub use document::PlanDocument;
-pub use follow::{until_done, until_ended};
+pub use follow::until_done;
 pub use read::list;
 pub use text::show;
 pub(super) use text::{state_name, state_of, uncordon_warning};
