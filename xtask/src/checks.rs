@@ -126,9 +126,10 @@ struct Built(Mutex<Option<Arc<[Suite]>>>);
 
 /// Arguments that select all packages except the simulator, whose build contains deliberate faults. All other steps use the same selection,
 /// so that cargo does not build dependencies again with other features.
-const SHIPPED: [&str; 6] = ["--workspace", "--exclude", SIMULATIONS, "--lib", "--bins", "--tests"];
-/// Arguments that select the simulator's tests, with an optimised `core`.
-const SIMULATOR: [&str; 6] = ["--package", SIMULATIONS, "--profile", "simulator", "--test", "simulations"];
+const SHIPPED: [&str; 4] = ["--workspace", "--exclude", SIMULATIONS, "--tests"];
+/// Arguments that select the simulator's tests. They name the whole workspace, so that dependencies have the same features as with
+/// [`SHIPPED`] and are not built again.
+const SIMULATOR: [&str; 3] = ["--workspace", "--test", "simulations"];
 const SIMULATIONS: &str = "roadstead-simulations";
 
 impl Built {
@@ -295,7 +296,7 @@ fn build_simulator(step: &Step) -> Result<Vec<Suite>> {
 /// `cargo xtask simulate`: runs these seeds, such as `0..4000`.
 pub(crate) fn simulate(seeds: &str) -> Result<bool> {
     build_simulator(&Step::open("simulate", false)?)?;
-    let mut simulator = with(target().join("simulator/roadstead-sim"), &["--seeds", seeds]);
+    let mut simulator = with(target().join("debug/roadstead-sim"), &["--seeds", seeds]);
     Ok(simulator.status().context("failed to run the simulator")?.success())
 }
 
