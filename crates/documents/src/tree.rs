@@ -351,7 +351,11 @@ mod tests {
 
     #[test]
     fn limits_of_the_parser_are_stated_in_plain_words() {
-        let message = |source: &str| parse(source).expect_err("beyond a limit").1;
+        // Documents are read on a program's main thread. Unoptimised, the deepest ones need more than the 2 MiB of a test's thread.
+        let message = |source: &str| {
+            let (thread, source) = (std::thread::Builder::new().stack_size(8 << 20), source.to_owned());
+            thread.spawn(move || parse(&source).expect_err("beyond a limit").1).expect("a thread").join().expect("no panic")
+        };
         assert!(message(&format!("{}{}", "[".repeat(70), "]".repeat(70))).contains("more than 64 levels"));
         assert!(message(&"[".repeat(10_000)).contains("more than 64 levels"));
         assert!(message(&format!("a: &a x\nb: [{}]", "*a, ".repeat(200))).contains("aliases (`*name`)"));
