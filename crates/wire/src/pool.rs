@@ -53,7 +53,7 @@ pub fn wire(pool: &Pool, egress: EgressPrice, cloud: Option<&Cloud>) -> v1::Pool
             price_micros: spec.price_micros,
             policy: policy.into(),
             egress_price_micros: Some(egress.0),
-            cloud: cloud.map(|cloud| crate::cloud::wire(cloud)),
+            cloud: cloud.map(crate::cloud::wire),
         }),
         revision: Some(wire_revision(pool.changed)),
     }
