@@ -118,7 +118,7 @@ impl Place {
         if self.cluster.is_none() && self.pool.is_none() {
             return Ok(());
         }
-        let Some(known) = lookup::known_if_allowed(&client).await? else { return Ok(()) };
+        let Some(known) = lookup::known_if_allowed(client).await? else { return Ok(()) };
         for (kind, given, there) in [(Kind::Cluster, &self.cluster, &known.clusters), (Kind::Pool, &self.pool, &known.pools)] {
             let Some(name) = given.as_ref().filter(|name| !there.contains(*name)) else { continue };
             let message = format!("--{0}: {0} `{name}` does not exist", kind.lower());

@@ -37,6 +37,8 @@ const EQUIP_EVERY_WITHOUT_AGENT: Duration = Duration::from_secs(30);
 /// A cluster that cannot be cleared for this long is deleted nevertheless, because it costs more than what it leaves behind.
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+pub type Connect = Box<dyn Fn(&Context) -> Result<Client, roadstead_client::Error>>;
+
 /// How `roadstead spill` reaches the management cluster and the rented clusters.
 pub struct Settings {
     /// Client of the management cluster.
@@ -48,7 +50,7 @@ pub struct Settings {
     /// Addresses and certificates of the placement service.
     pub context: Context,
     /// Creates a client for `context`. It is called for each cluster, because the certificate's files may have been renewed.
-    pub connect: Box<dyn Fn(&Context) -> Result<Client, roadstead_client::Error>>,
+    pub connect: Connect,
     /// Receives notes and warnings for people, each of them once.
     pub notify: fn(&str),
 }
