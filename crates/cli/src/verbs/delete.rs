@@ -1,12 +1,12 @@
 //! `delete` and `undelete`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
-use roadstead_documents::document::Kind;
+use roadstead_documents::document::{Kind, Spec};
 use roadstead_documents::quantity::{Span, duration_from_wire};
 use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
@@ -61,7 +61,8 @@ impl Delete {
     /// # Errors
     /// Some objects cannot be deleted. The message lists the reasons.
     pub async fn run(self) -> Result<(), Failure> {
-        let named = if self.files.is_empty() { named(&self.what)? } else { self.in_files()? };
+        let mut owners = BTreeMap::new();
+        let named = if self.files.is_empty() { named(&self.what)? } else { self.in_files(&mut owners)? };
         let client = self.connection.connect()?;
         let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
         let (mut released, mut all) = (Released::default(), BatchResult::default());
@@ -75,6 +76,14 @@ impl Delete {
             }
             // Read the tenant before the deletion, because a deleted pending tenant no longer exists.
             let before = if kind == Kind::Tenant { client.tenant(&name, false).await.ok() } else { None };
+            // The name may have gone to another customer since the file was written.
+            if let Some((written, spec)) = owners.get(&name).zip(before.as_ref().and_then(|tenant| tenant.spec.as_ref()))
+                && *written != spec.owner
+            {
+                let failure = Failure::failed(format!("tenant/{name} belongs to {}, but its document names {written}", spec.owner));
+                all.add(Err(failure.hint(format!("to delete it anyway: roadstead delete tenant {name}"))))?;
+                continue;
+            }
             let is_protected = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).is_some_and(|spec| spec.deletion_protection);
             let mut deleted = self.one(&client, kind, &name).await;
             // The service deletes a limited client's tenant only in the revision whose owner it has checked.
@@ -111,9 +120,14 @@ impl Delete {
         released.wait(&client, waiting).await
     }
 
-    /// The objects of the documents, each before the objects that it uses.
-    fn in_files(&self) -> Result<Vec<(Kind, String)>, Failure> {
+    /// The objects of the documents, each before the objects that it uses. Adds the owner of each tenant to `owners`.
+    fn in_files(&self, owners: &mut BTreeMap<String, String>) -> Result<Vec<(Kind, String)>, Failure> {
         let mut loaded = load(&self.files)?;
+        for item in &loaded {
+            if let Spec::Tenant(spec) = &item.document.spec {
+                owners.insert(item.document.name.clone(), spec.owner.0.clone());
+            }
+        }
         loaded.sort_by_key(|item| std::cmp::Reverse(item.document.spec.kind()));
         if loaded.len() > 1 && loaded.pop_if(|item| item.document.spec.kind() == Kind::Policy).is_some() {
             print_note!("note: the policy cannot be deleted, and stays as it is");

@@ -205,6 +205,10 @@ fn findings(fleet: &Fleet) -> Vec<Finding> {
     let due = service.certificates.iter().filter(|it| it.renewal_due).map(|it| it.certificate.clone());
     add("CertificateExpires", "certificates that expire soon", "admin status", due.collect());
     add("ClusterSilent", "clusters whose agents are silent", "describe cluster NAME", clusters_where(|it| it.silent));
+    let unheard = clusters_where(|it| it.has_agent && !it.silent && it.last_contact.is_none());
+    add("ClusterUnreported", "clusters whose agents have not reported to the present leader", "describe cluster NAME", unheard);
+    let orphans = clusters_where(|it| it.info.as_ref().is_some_and(|info| info.orphans > 0));
+    add("ClusterHasOrphans", "clusters with tenants that the service does not know", "describe cluster NAME", orphans);
     add("TenantInTrouble", "tenants in trouble", "get tenants --in-trouble -o wide", names(in_trouble));
     let held_up = migrations.iter().filter(|it| it.in_trouble).map(|it| it.tenant.clone());
     add("MigrationInTrouble", "migrations in trouble", "describe migration NAME", held_up.collect());

@@ -17,7 +17,7 @@ use super::settling::{last_lines, outlast_starts, should_stop, until_settled_as_
 use super::waiting::Waiting;
 use super::{plans, rollout};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::flags::Report;
 use crate::output::{Format, out, print_note, status};
 
@@ -122,6 +122,11 @@ impl Wait {
 
     async fn tenants(&self, client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
         if self.condition == Some(Condition::Deleted) {
+            // A restored backup lacks later tenants, which may still run. Not every role may read the status.
+            if client.status().await.is_ok_and(|it| !it.fenced_clusters.is_empty() || it.awaits_rented_clusters) {
+                return Err(Failure::new(Exit::Unavailable, "after a restore, no deletion is certain until all clusters have reported")
+                    .hint("`roadstead admin status` lists the missing reports"));
+            }
             return Released::of(names).wait(client, waiting).await;
         }
         let mut tenants = Vec::new();
@@ -154,7 +159,7 @@ async fn one(client: &Client, kind: Readable, name: &str, waiting: Waiting) -> R
     match kind {
         Readable::Drain => drain::until_empty(client, drains::read_begun(client, name).await?, Report::default(), waiting).await,
         Readable::Plan => plans::until_done(client, name, Format::Table, waiting, false).await,
-        Readable::Rollout => rollout::follow::until_done(client, rollout::read::read(client, name).await?, Format::Table, waiting).await,
+        Readable::Rollout => rollout::follow::until_holds(client, rollout::read::read(client, name).await?, Format::Table, waiting).await,
         Readable::Order => poll(waiting, &format!("order {name}"), async || order_state(client, name).await).await,
         _ => poll(waiting, &format!("cluster {name}"), async || Ok(cluster_state(&client.cluster(name, false).await?))).await,
     }

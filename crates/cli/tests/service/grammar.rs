@@ -49,6 +49,8 @@ pub(super) async fn status_and_wait_show_what_does_not_come_true(service: &Servi
     service.line("wait tenant homeless --for stopped").await.exits(1).says("is set to run");
     service.line("wait tenant homeless --for delete").await.exits(1).says("not deleted");
     service.line("wait tenant homeless --for done").await.exits(2).says("ready, stopped, deleted");
+    let stale = "{apiVersion: roadstead.dev/v1, kind: Tenant, metadata: {name: homeless}, spec: {owner: other, class: shop-small@1.0.0}}";
+    service.with_input("delete", stale).await.exits(1).says("belongs to me, but its document names other");
     service.line("delete tenant homeless").await.exits(0);
     service.line("wait tenant homeless --for deleted").await.exits(0).says("tenant/homeless is deleted");
     service.line("wait tenant homeless").await.exits(3);

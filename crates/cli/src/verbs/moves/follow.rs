@@ -111,6 +111,11 @@ pub(super) async fn until_moved(
                         Failure::failed(format!("the migration of tenant/{name} has ended, but the tenant is not in {}", known.target));
                     failures.push(failure.hint(format!("see why: roadstead events {name}")));
                 }
+                None if !is_done(&known) && event_message(client, &known, "forgotten").await.is_some() => {
+                    let failure =
+                        Failure::failed(format!("a cluster of tenant/{name} was forgotten during its move, so data may be missing"));
+                    failures.push(failure.hint(format!("see which volumes it has: roadstead events {name}")));
+                }
                 None if known.differences.is_empty() => {
                     if let Some(message) = event_message(client, &known, "copy-differs").await {
                         display.print(&format!("tenant/{name}: {message}\n"));

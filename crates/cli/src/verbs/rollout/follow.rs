@@ -25,6 +25,22 @@ pub async fn until_done(client: &Client, rollout: v1::Rollout, format: Format, w
     verdict(&rollout)
 }
 
+/// Like [`until_done`], for a roll-out that another command has begun. If it has ended already, its tenants may have broken since.
+///
+/// # Errors
+/// As for [`until_done`], or a tenant with the roll-out's version is in trouble now.
+pub async fn until_holds(client: &Client, rollout: v1::Rollout, format: Format, waiting: Waiting) -> Result<(), Failure> {
+    until_done(client, rollout.clone(), format, waiting).await?;
+    if rollout.state() != State::Done {
+        return Ok(());
+    }
+    let in_trouble = client.tenants("trouble = true", false, usize::MAX).await?;
+    let is_member = |spec: &v1::TenantSpec| spec.class == rollout.class && (rollout.undo || spec.version == rollout.version);
+    let Some(tenant) = in_trouble.iter().find(|tenant| tenant.spec.as_ref().is_some_and(is_member)) else { return Ok(()) };
+    Err(Failure::failed(format!("rollout/{} has ended, but tenant/{} is in trouble now", rollout.class, tenant.name))
+        .hint(format!("`roadstead get tenants --in-trouble --class {} -o wide` lists all such tenants", rollout.class)))
+}
+
 /// Prints a line for each change of a roll-out while it runs or is paused, and returns its last state. If `to_stderr`, stdout is left for
 /// a document.
 async fn until_halted(client: &Client, mut rollout: v1::Rollout, to_stderr: bool, waiting: Waiting) -> Result<v1::Rollout, Failure> {

@@ -240,7 +240,11 @@ impl RolloutVerb {
         match self {
             Self::Status(StatusArgs { waiting, of }) => {
                 let (client, waiting) = (of.common.connection.connect()?, waiting.begin(&of.common.connection));
-                of.common.show(&client, read::read(&client, &of.class).await?, waiting).await
+                let rollout = read::read(&client, &of.class).await?;
+                match waiting {
+                    Some(waiting) => follow::until_holds(&client, rollout, of.common.output.format, waiting).await,
+                    None => read::print(&rollout, of.common.output.format),
+                }
             }
             Self::List(common) => read::list(&common.connection.connect()?, &[], false, common.output.style()).await?.print(),
             Self::History(of) => history::print(&of.common.connection.connect()?, &of.class, of.common.output.style()).await,
