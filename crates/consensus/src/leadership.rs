@@ -11,6 +11,7 @@ use crate::interface::{Monotonic, Ticket};
 use crate::member::{MemberChange, MemberId};
 
 /// The data of a leader. It is dropped when the replica loses leadership.
+#[derive(Default)]
 pub(crate) struct Leadership {
     pub(crate) term: u64,
     /// The working copy of the ledger: the applied state plus proposals in flight. `None` until the leader may decide requests.
@@ -30,16 +31,7 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) fn new(term: u64) -> Self {
-        Self {
-            term,
-            working: None,
-            working_is_stale: false,
-            contacts: Contacts::default(),
-            queued_changes: VecDeque::new(),
-            proposed_change: None,
-            restore: None,
-            removals: Removals::default(),
-        }
+        Self { term, ..Self::default() }
     }
 
     /// Whether the leader has applied the first entry of its term, and therefore decides requests.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
+use roadstead_core::model::Principal;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of removed members that are stored, so that they can be notified of their removal. A forgotten member cannot disturb the
@@ -15,6 +16,13 @@ pub const MAX_REMOVED: usize = 64;
 /// A replica that has lost its storage creates a new id with its new storage, so it is a new member and never votes under its old id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberId(pub u64);
+
+impl MemberId {
+    /// The principal of commands that this member issues without a request.
+    pub(crate) fn principal(self) -> Principal {
+        Principal::new(&format!("replica:{self}")).expect("hexadecimal digits are legal in a principal")
+    }
+}
 
 impl fmt::Display for MemberId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,7 +2,7 @@
 //!
 //! An operator starts this offline step. The new group has its own id, so members of the old group that come back cannot disturb it.
 
-use roadstead_core::model::{Batch, Command, Envelope, FeatureLevel, Incarnation, Principal};
+use roadstead_core::model::{Batch, Command, Envelope, FeatureLevel, Incarnation};
 
 use crate::interface::{HardState, PersistedState};
 use crate::member::{GroupId, MemberInfo, Membership};
@@ -53,9 +53,8 @@ pub fn force_new_group(
     }
     let (index, term) = (last.0 + 1, term + 1);
     let incarnation = Incarnation(machine.state.incarnation().0.saturating_add(1));
-    let principal = Principal::new(&format!("replica:{id}")).expect("hexadecimal digits are legal in a principal");
     let command = Command::Incarnate { incarnation };
-    let batch = Batch { commands: vec![Envelope { principal, retry: None, command }], ..machine.empty_batch() };
+    let batch = Batch { commands: vec![Envelope { principal: id.principal(), retry: None, command }], ..machine.empty_batch() };
     machine.apply_batch(index, &batch);
     let mut removed = machine.membership.removed.clone();
     removed.extend(machine.membership.ids());

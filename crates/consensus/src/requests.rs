@@ -131,8 +131,7 @@ impl Requests {
 
     /// Removes and returns the proposal that became this entry, if this leader proposed the entry.
     pub(crate) fn take_proposal(&mut self, index: u64, term: u64) -> Option<Proposal> {
-        let own = self.in_flight.front().is_some_and(|front| front.index == index && front.term == term);
-        if own { self.in_flight.pop_front() } else { None }
+        self.in_flight.pop_front_if(|front| front.index == index && front.term == term)
     }
 
     /// Closes a request. Returns all tickets that await its answer: the request's own ticket, and the tickets of its retries.

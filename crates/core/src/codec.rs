@@ -147,12 +147,7 @@ pub(crate) fn write<T: Serialize + ?Sized>(thing: &T, bytes: &mut Vec<u8>) {
 }
 
 /// Reads a postcard value at the beginning of the bytes. Returns the value and the remaining bytes.
-pub(crate) fn read_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), CodecError> {
-    postcard::take_from_bytes(bytes).map_err(|error| malformed(error.to_string()))
-}
-
-/// Like [`read_prefix`], for values that borrow from the bytes.
-pub(crate) fn read_prefix_borrowed<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), CodecError> {
+pub(crate) fn read_prefix<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), CodecError> {
     postcard::take_from_bytes(bytes).map_err(|error| malformed(error.to_string()))
 }
 

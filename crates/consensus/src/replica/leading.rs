@@ -7,7 +7,7 @@
 use raft::StateRole;
 use roadstead_core::codec;
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
-use roadstead_core::model::{Batch, ClusterId, Command, Envelope, FeatureLevel, Outcome, Principal, Rejection, Revision, Timestamp};
+use roadstead_core::model::{Batch, ClusterId, Command, Envelope, FeatureLevel, Outcome, Rejection, Revision, Timestamp};
 
 use super::{MAX_UNCOMMITTED_BYTES, Replica};
 use crate::interface::Answer;
@@ -16,11 +16,6 @@ use crate::reads::Waiter;
 use crate::requests::{MAX_DECISIONS, MAX_ENTRIES_IN_FLIGHT, PendingRequest, Proposal, RETRY_AFTER_MS};
 
 impl Replica {
-    /// The principal of commands that the leader proposes without a request.
-    pub(super) fn principal(&self) -> Principal {
-        Principal::new(&format!("replica:{}", self.id)).expect("hexadecimal digits are legal in a principal")
-    }
-
     /// Begins to lead if raft-rs has just made this replica the leader.
     pub(super) fn start_leading_if_elected(&mut self) {
         let (leads, term) = (self.raw.raft.state == StateRole::Leader, self.raw.raft.term);
@@ -212,7 +207,7 @@ impl Replica {
         }
         let time = self.clock.at(self.now);
         let raise = self.level_to_raise();
-        let principal = self.principal();
+        let principal = self.id.principal();
         let Some(leadership) = &mut self.leadership else { return };
         let Some(working) = leadership.working.as_mut() else { return };
         let mut commands = working.advance(&self.machine.state, &leadership.contacts, time);

@@ -22,16 +22,14 @@ impl Replica {
     pub(super) fn add_member(&mut self, ticket: Ticket, id: MemberId, info: MemberInfo) {
         if self.machine.membership.info(id) == Some(&info) && self.leadership.is_some() {
             // The member was already added, so this request is a retry. The first answer may have been lost.
-            let revision = self.state().revision();
-            return self.answer(ticket, Answer::Completed { revision });
+            return self.answer_result(ticket, Ok(self.state().revision()));
         }
         self.queue_change(ticket, MemberChange::AddLearner { id, info });
     }
 
     pub(super) fn remove_member(&mut self, ticket: Ticket, id: MemberId) {
         if self.leadership.is_some() && self.machine.membership.removed.contains(&id) {
-            let revision = self.state().revision();
-            return self.answer(ticket, Answer::Completed { revision });
+            return self.answer_result(ticket, Ok(self.state().revision()));
         }
         let others = self.machine.membership.voters.len() > 1;
         if id == self.id && self.leadership.is_some() && others {
@@ -74,11 +72,7 @@ impl Replica {
         let Some(leadership) = &mut self.leadership else { return };
         let Some(proposed) = leadership.proposed_change.take_if(|proposed| proposed.index == index) else { return };
         let Some(ticket) = proposed.ticket else { return };
-        let answer = match result {
-            Ok(revision) => Answer::Completed { revision },
-            Err(why) => Answer::Refused { why },
-        };
-        self.answer(ticket, answer);
+        self.answer_result(ticket, result);
     }
 
     /// Queues the promotion of a learner that has almost caught up, unless another change is in progress.

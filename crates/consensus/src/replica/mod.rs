@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::HardState as RaftHardState;
 use raft::{RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
-use roadstead_core::model::FeatureLevel;
+use roadstead_core::model::{FeatureLevel, Revision};
 use roadstead_core::state::State;
 
 use crate::clock::Clock;
@@ -331,6 +331,11 @@ impl Replica {
 
     fn answer(&mut self, ticket: Ticket, answer: Answer) {
         self.outputs.push(Output::Answer { ticket, answer });
+    }
+
+    /// Answers a request for a change of members, a leadership transfer or a restore.
+    fn answer_result(&mut self, ticket: Ticket, result: Result<Revision, String>) {
+        self.answer(ticket, result.map_or_else(|why| Answer::Refused { why }, |revision| Answer::Completed { revision }));
     }
 
     fn answer_not_leader(&mut self, ticket: Ticket) {

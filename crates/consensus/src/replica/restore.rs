@@ -76,7 +76,7 @@ impl Replica {
         if self.config.sabotage == Some(crate::config::Sabotage::ForgetFence) {
             commands.push(Command::WaiveFence { cluster: None });
         }
-        let commands = commands.into_iter().map(|command| Envelope { principal: self.principal(), retry: None, command }).collect();
+        let commands = commands.into_iter().map(|command| Envelope { principal: self.id.principal(), retry: None, command }).collect();
         let batch = codec::encode_batch(&Batch { level: self.machine.state.level(), time, commands });
         if self.raw.propose(vec![Mark::Switch as u8], batch).is_ok()
             && let Some(restore) = self.leadership.as_mut().and_then(|leadership| leadership.restore.as_mut())
@@ -93,10 +93,6 @@ impl Replica {
             leadership.start_deciding(state);
         }
         let Some(restore) = leadership.restore.take_if(|restore| restore.switch == Some(index)) else { return };
-        let answer = match result {
-            Ok(revision) => Answer::Completed { revision },
-            Err(why) => Answer::Refused { why },
-        };
-        self.answer(restore.ticket, answer);
+        self.answer_result(restore.ticket, result);
     }
 }

@@ -16,26 +16,20 @@ impl Replica {
         if self.leadership.is_none() {
             return self.answer_not_leader(ticket);
         }
-        let target = to.or_else(|| self.best_voter());
-        let refusal = match target {
-            _ if self.transfer.is_some() => Some("a leadership transfer is already in progress; try again when it is done".to_owned()),
-            None => Some("no other voter is active; start one, or add a member".to_owned()),
-            Some(to) if to == self.id => {
-                let revision = self.state().revision();
-                return self.answer(ticket, Answer::Completed { revision });
-            }
+        let result = match to.or_else(|| self.best_voter()) {
+            _ if self.transfer.is_some() => Err("a leadership transfer is already in progress; try again when it is done".to_owned()),
+            None => Err("no other voter is active; start one, or add a member".to_owned()),
+            Some(to) if to == self.id => Ok(self.state().revision()),
             Some(to) if !self.machine.membership.voters.contains_key(&to) => {
-                Some(format!("member {to} is not a voter; only a voter can become the leader"))
+                Err(format!("member {to} is not a voter; only a voter can become the leader"))
             }
-            Some(_) => None,
-        };
-        match (refusal, target) {
-            (None, Some(to)) => {
+            Some(to) => {
                 self.raw.transfer_leader(to.0);
                 self.transfer = Some(Transfer { ticket, to, since: self.now, reason });
+                return;
             }
-            (refusal, _) => self.answer(ticket, Answer::Refused { why: refusal.unwrap_or_default() }),
-        }
+        };
+        self.answer_result(ticket, result);
     }
 
     /// The other voter with the longest log. Only voters that were recently active are considered.

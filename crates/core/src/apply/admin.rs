@@ -48,12 +48,9 @@ impl Applier<'_> {
         self.dissolve_groups();
         self.halt_moves_after_restore();
         // Also fence clusters without tenants: they may have received tenants since the backup.
-        let all: Vec<ClusterId> = self.state.clusters().map(|cluster| cluster.id).collect();
-        for id in all {
-            let Some(cluster) = self.state.cluster_by_id(id) else { continue };
-            let after = Cluster { fenced: true, ..Cluster::clone(cluster) };
-            self.state.touch_generation(id);
-            self.keep_cluster(after);
+        for cluster in self.state.clusters().cloned().collect::<Vec<_>>() {
+            self.state.touch_generation(cluster.id);
+            self.keep_cluster(Cluster { fenced: true, ..Cluster::clone(&cluster) });
         }
         Ok(self.done())
     }

@@ -62,6 +62,18 @@ impl<'a> Applier<'a> {
         self.changes.push(Change::Tenant { before, after: None, facts: None });
     }
 
+    /// Reports a tenant as changed, although its record stays the same.
+    pub(super) fn announce_tenant(&mut self, tenant: Tenant) {
+        let (facts, tenant) = (self.state.records.tenant_facts.shared(&tenant.id), Some(Arc::new(tenant)));
+        self.changes.push(Change::Tenant { before: tenant.clone(), after: tenant, facts });
+    }
+
+    /// Begins the retention of a deleted tenant that has stopped.
+    pub(super) fn retain_tenant(&mut self, tenant: Tenant, binding: Binding) {
+        let until = self.time().after(self.state.retention(&tenant));
+        self.keep_tenant(Tenant { phase: Phase::Retained { binding, until }, ..tenant }, Some(EventKind::Retained { until }));
+    }
+
     /// Purges a deleted tenant. The tenant counts against limits until its agent reports that all its objects are gone. In a cluster
     /// without an agent, the tenant is dropped at once.
     pub(super) fn purge_tenant(&mut self, tenant: Tenant, binding: Binding) {

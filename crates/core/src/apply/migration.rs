@@ -1,8 +1,5 @@
 //! Commands about migrations. Every step checks its evidence again.
 
-use std::sync::Arc;
-
-use super::Change;
 use super::applier::{Applier, CommandResult};
 use crate::model::migration::{
     AbortCause, After, CopyReport, Deletion, Migration, MoveOptions, Moving, ProgressReport, QueuedMove, RequestedMove, Side, Stage, Step,
@@ -100,40 +97,20 @@ impl Applier<'_> {
         if record.id != migration || check(&moving, &record, tenant.spec.desired, self.time(), step).is_err() {
             return Err(Rejection::Stale);
         }
-        if step == Step::Quiesce && record.is_paused && self.state.level() >= FeatureLevel::OVERTAKEN_MOVES {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::Quiesce && !record.is_loss_accepted && loses_volume_if_stopped(self.state, &tenant) {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::Quiesce && self.lasting_cause(id, &moving).is_some() {
-            return Err(Rejection::Stale);
-        }
         let forbidden = why_target_is_forbidden(self.state, &tenant, &moving).map(|what| AbortCause::Obstacle { side: Side::Target, what });
-        if matches!(step, Step::Quiesce | Step::Activate) && forbidden.is_some() {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::Copy && !are_readable_in(self.state, id, moving.target.cluster) {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::Copy && volume_plan(self.state, id) == VolumePlan::Undecided {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::Quiesce && !record.is_switch_requested && self.state.paused_plan_of(id).is_some() {
-            return Err(Rejection::Stale);
-        }
-        // Two stops may have been proposed at once.
-        let is_awaited = || matches!(proof_before_stop(self.state, id, self.time()), Some(Proof::Awaited(_)));
-        if step == Step::Quiesce && (is_awaited() || doubt_about_target(self.state, &tenant, self.time()).is_some()) {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::RollBack && abort_loses_data(self.state, &tenant) {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::CleanUp && (needs_old_volumes(self.state, id, &moving) || source_waits_for_old_copy(&tenant)) {
-            return Err(Rejection::Stale);
-        }
-        if step == Step::CleanUp && source_awaits_start(self.state, &tenant, self.time()) {
+        let is_held_back = match step {
+            Step::Copy => !are_readable_in(self.state, id, moving.target.cluster) || volume_plan(self.state, id) == VolumePlan::Undecided,
+            Step::Quiesce => forbidden.is_some() || self.is_stop_held_back(&tenant, &moving, &record),
+            Step::Activate => forbidden.is_some(),
+            Step::RollBack => abort_loses_data(self.state, &tenant),
+            Step::CleanUp => {
+                needs_old_volumes(self.state, id, &moving)
+                    || source_waits_for_old_copy(&tenant)
+                    || source_awaits_start(self.state, &tenant, self.time())
+            }
+            Step::CopyFinally | Step::Soak | Step::Return | Step::Finish => false,
+        };
+        if is_held_back {
             return Err(Rejection::Stale);
         }
         if step == Step::Quiesce {
@@ -166,6 +143,17 @@ impl Applier<'_> {
         self.take_step(tenant, moving, record, step, cause)
     }
 
+    /// Whether a tenant must keep running although its migration has the evidence for [`Step::Quiesce`].
+    fn is_stop_held_back(&self, tenant: &Tenant, moving: &Moving, record: &Migration) -> bool {
+        (record.is_paused && self.state.level() >= FeatureLevel::OVERTAKEN_MOVES)
+            || (!record.is_loss_accepted && loses_volume_if_stopped(self.state, tenant))
+            || self.lasting_cause(tenant.id, moving).is_some()
+            || (!record.is_switch_requested && self.state.paused_plan_of(tenant.id).is_some())
+            // Two stops may have been proposed at once.
+            || matches!(proof_before_stop(self.state, tenant.id, self.time()), Some(Proof::Awaited(_)))
+            || doubt_about_target(self.state, tenant, self.time()).is_some()
+    }
+
     /// Aborts a migration before the switch, as a consequence of another change. If the abort would lose data, the migration goes on; or
     /// it is paused, if its silent source may still come back.
     pub(super) fn abort_if_safe(&mut self, tenant: Tenant, moving: Moving, record: Migration, cause: AbortCause) {
@@ -192,13 +180,10 @@ impl Applier<'_> {
         }
         if step == Step::Soak && moving.is_running() {
             self.record_start(&tenant, &moving, &record);
-        }
-        if step == Step::Soak
-            && moving.is_running()
-            && let Some(restart) = record.measured_restart(self.time())
-        {
-            let known = self.state.records.restarts.shared(&tenant.spec.class).unwrap_or_default();
-            self.state.records.restarts.insert(tenant.spec.class.clone(), known.with(restart));
+            if let Some(restart) = record.measured_restart(self.time()) {
+                let known = self.state.records.restarts.shared(&tenant.spec.class).unwrap_or_default();
+                self.state.records.restarts.insert(tenant.spec.class.clone(), known.with(restart));
+            }
         }
         match after {
             After::Moving(after) => {
@@ -278,23 +263,13 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Undeletes a tenant whose migration has not ended.
-    pub(super) fn undelete_moving(&mut self, tenant: Tenant, moving: Moving) -> Tenant {
-        let after = Tenant { phase: Phase::Moving(moving.undeleted(self.revision())), ..tenant };
-        self.keep_tenant(after.clone(), Some(EventKind::Undeleted));
-        after
-    }
-
     /// Continues the deletion of a tenant that is in one cluster again. `seen` is the phase that this cluster's agent has reported since
     /// the deletion.
     fn continue_deletion(&mut self, tenant: Tenant, binding: Binding, deletion: Deletion, seen: Option<ObservedPhase>) {
         let Deletion { since, purge } = deletion;
         match (purge, seen) {
             (true, Some(ObservedPhase::Absent)) => self.drop_tenant(tenant.id),
-            (false, Some(ObservedPhase::Stopped)) => {
-                let until = self.time().after(self.state.retention(&tenant));
-                self.keep_tenant(Tenant { phase: Phase::Retained { binding, until }, ..tenant }, Some(EventKind::Retained { until }));
-            }
+            (false, Some(ObservedPhase::Stopped)) => self.retain_tenant(tenant, binding),
             _ => self.keep_tenant(Tenant { phase: Phase::Releasing { binding, since, purge }, ..tenant }, None),
         }
     }
@@ -419,12 +394,11 @@ impl Applier<'_> {
 
     /// Reports the tenant and the intents of its clusters as changed, although the tenant's record stays the same.
     pub(super) fn touch_places(&mut self, id: TenantId) {
-        let Some(tenant) = self.state.tenant_by_id(id).map(Arc::new) else { return };
+        let Some(tenant) = self.state.tenant_by_id(id) else { return };
         for place in places(&tenant) {
             self.state.touch_generation(place.binding.cluster);
         }
-        let facts = self.state.records.tenant_facts.shared(&id);
-        self.changes.push(Change::Tenant { before: Some(tenant.clone()), after: Some(tenant), facts });
+        self.announce_tenant(tenant);
     }
 
     /// The phase of a moving tenant after one of its clusters is gone for good; `None` if the tenant must wait for a new place.

@@ -1,8 +1,6 @@
 //! Reports of agents about the volumes and troubles of tenants, and about details of clusters. Facts about a tenant are ignored if their
 //! epoch differs from the tenant's epoch.
 
-use std::sync::Arc;
-
 use super::Change;
 use super::applier::{Applier, CommandResult};
 use crate::model::orphans::OrphansReport;
@@ -30,9 +28,7 @@ impl Applier<'_> {
             self.doubt_readiness(cluster.id, &tenant, facts.trouble.as_ref());
             self.state.put_facts(cluster.id, &tenant, facts);
             self.record_failed_start(&tenant);
-            let tenant = Some(Arc::new(tenant));
-            let facts = self.state.records.tenant_facts.shared(&seen.id);
-            self.changes.push(Change::Tenant { before: tenant.clone(), after: tenant, facts });
+            self.announce_tenant(tenant);
         }
         if let Some(info) = &observation.info
             && self.state.info_of(cluster.id) != Some(info)
@@ -58,8 +54,6 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
-    /// Records where traffic enters a cluster. The routes of the cluster's tenants change as a result, so these tenants are reported as
-    /// changed, too.
     pub(super) fn report_orphans(&mut self, report: &OrphansReport) -> CommandResult {
         let OrphansReport::V1 { cluster, uid, .. } = report;
         let cluster = reporting_cluster(self.state, cluster, uid)?.clone();
@@ -68,6 +62,8 @@ impl Applier<'_> {
         Ok(self.done())
     }
 
+    /// Records where traffic enters a cluster. The routes of the cluster's tenants change as a result, so these tenants are reported as
+    /// changed, too.
     pub(super) fn report_entry(&mut self, found: &EntryReport) -> CommandResult {
         check_entry(&found.entry)?;
         let cluster = reporting_cluster(self.state, &found.cluster, &found.uid)?.clone();
@@ -83,8 +79,7 @@ impl Applier<'_> {
             for place in places(&tenant).iter().filter(|place| place.binding.cluster != cluster.id) {
                 self.state.touch_generation(place.binding.cluster);
             }
-            let (facts, tenant) = (self.state.records.tenant_facts.shared(&tenant.id), Some(Arc::new(tenant)));
-            self.changes.push(Change::Tenant { before: tenant.clone(), after: tenant, facts });
+            self.announce_tenant(tenant);
         }
         Ok(self.done())
     }

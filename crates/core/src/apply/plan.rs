@@ -10,7 +10,8 @@ use crate::model::plan::{
     StoredPlan,
 };
 use crate::model::{
-    EventKind, FeatureLevel, Kind, Name, Phase, Principal, PutPolicy, Rejection, TenantId, in_use, invalid, leader_principal, not_found,
+    EventKind, FeatureLevel, Kind, Name, Phase, Principal, PutPolicy, Rejection, Tenant, TenantId, in_use, invalid, leader_principal,
+    not_found,
 };
 use crate::rules::check_fence;
 use crate::rules::migration::migration_of;
@@ -151,11 +152,8 @@ impl Applier<'_> {
                 self.cordon_cluster(&cluster.spec.name, true)?;
             }
             if let Some(version) = plan.purpose.version_in_place() {
-                let placed = self
-                    .state
-                    .tenants_of_cluster(cluster.id)
-                    .filter(|tenant| matches!(tenant.phase, Phase::Bound { .. } | Phase::Moving(_)));
-                for tenant in placed.collect::<Vec<_>>() {
+                let is_placed = |tenant: &Tenant| matches!(tenant.phase, Phase::Bound { .. } | Phase::Moving(_));
+                for tenant in self.state.tenants_of_cluster(cluster.id).filter(is_placed).collect::<Vec<_>>() {
                     self.keep_tenant(tenant, Some(EventKind::UpgradeAnnounced { cluster: cluster.id, version: version.to_owned() }));
                 }
             }
@@ -262,7 +260,7 @@ impl Applier<'_> {
         self.state.records.plan_runs.insert(plan.name.clone(), run);
     }
 
-    fn caller(&self) -> Principal {
+    pub(super) fn caller(&self) -> Principal {
         self.principal.expect("set before a command is applied").clone()
     }
 }

@@ -16,11 +16,7 @@ impl Applier<'_> {
         let (plan, position) = (&stored.plan, index as usize);
         let planned =
             plan.moves.get(position).filter(|planned| (planned.id, planned.target) == (id, placement.cluster)).ok_or(Rejection::Stale)?;
-        let tenant = self
-            .state
-            .tenant_by_id(planned.id)
-            .filter(|tenant| is_due(self.state, &run, position, planned, tenant))
-            .ok_or(Rejection::Stale)?;
+        let tenant = due_tenant(self.state, &run, position, planned)?;
         if plan.purpose.is_failover() {
             let may_lose_data = || run.accepts_loss() && plan.staying.iter().any(|listed| listed.id == tenant.id);
             if has_data(self.state, &tenant, planned.source) && !may_lose_data() && !sabotage::has(Fault::LoseDataUnasked) {
@@ -49,11 +45,7 @@ impl Applier<'_> {
         for (id, placement) in places {
             let found = (0..).zip(&plan.moves).find(|(_, planned)| (planned.id, planned.target) == (*id, placement.cluster));
             let (index, planned): (u32, _) = found.ok_or(Rejection::Stale)?;
-            let tenant = self
-                .state
-                .tenant_by_id(*id)
-                .filter(|tenant| is_due(self.state, &run, index as usize, planned, tenant))
-                .ok_or(Rejection::Stale)?;
+            let tenant = due_tenant(self.state, &run, index as usize, planned)?;
             check_planned_egress(self.state, &tenant, (planned.source, planned.target), &unbilled, self.time())
                 .map_err(|_| Rejection::Stale)?;
             unbilled.add(self.state, &tenant, planned.source, planned.target);
@@ -120,11 +112,12 @@ impl Applier<'_> {
     }
 }
 
-/// Whether a move waits, its tenant is in the planned source, and all moves that it depends on are done.
-fn is_due(state: &State, run: &Run, position: usize, planned: &Move, tenant: &Tenant) -> bool {
-    run.moves.get(position) == Some(&MoveState::Waiting)
-        && settled_place(state, tenant).is_some_and(|binding| binding.cluster == planned.source)
-        && planned.after.iter().all(|earlier| run.moves.get(*earlier as usize) == Some(&MoveState::Done))
+/// The tenant of a move, if the move waits, the tenant is in the planned source, and all moves that the move depends on are done.
+fn due_tenant(state: &State, run: &Run, position: usize, planned: &Move) -> Result<Tenant, Rejection> {
+    let is_due = run.moves.get(position) == Some(&MoveState::Waiting)
+        && planned.after.iter().all(|earlier| run.moves.get(*earlier as usize) == Some(&MoveState::Done));
+    let is_in_source = |tenant: &Tenant| settled_place(state, tenant).is_some_and(|binding| binding.cluster == planned.source);
+    state.tenant_by_id(planned.id).filter(|tenant| is_due && is_in_source(tenant)).ok_or(Rejection::Stale)
 }
 
 /// The final state of a move that has begun; `None` while its migration may still succeed or fail.

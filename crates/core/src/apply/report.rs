@@ -81,28 +81,22 @@ impl Applier<'_> {
         if binding.epoch != seen.epoch {
             return;
         }
-        let (phase, event) = match (tenant.phase, seen.phase) {
-            (Phase::Bound { running: false, .. }, ObservedPhase::Running) => {
-                (Some(Phase::Bound { binding, running: true }), Some(EventKind::Running))
+        match (tenant.phase, seen.phase) {
+            (Phase::Bound { running: was_running, .. }, observed) => {
+                let running = observed == ObservedPhase::Running;
+                if running != was_running {
+                    self.keep_tenant(Tenant { phase: Phase::Bound { binding, running }, ..tenant }, running.then_some(EventKind::Running));
+                }
             }
-            (
-                Phase::Bound { running: true, .. },
-                ObservedPhase::Stopped | ObservedPhase::Absent | ObservedPhase::Receiving | ObservedPhase::HandedOver,
-            ) => (Some(Phase::Bound { binding, running: false }), None),
-            (Phase::Releasing { purge: false, .. }, ObservedPhase::Stopped) => {
-                let until = self.time().after(self.state.retention(&tenant));
-                (Some(Phase::Retained { binding, until }), Some(EventKind::Retained { until }))
+            (Phase::Releasing { purge: false, .. }, ObservedPhase::Stopped) => self.retain_tenant(tenant, binding),
+            (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, ObservedPhase::Absent) => {
+                self.drop_tenant(tenant.id)
             }
-            (Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. }, ObservedPhase::Absent) => (None, None),
-            (Phase::Bound { .. } | Phase::Pending { .. } | Phase::Moving(_), _) => return,
+            (Phase::Pending { .. } | Phase::Moving(_), _) => {}
             (
                 Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. },
                 ObservedPhase::Running | ObservedPhase::Stopped | ObservedPhase::Receiving | ObservedPhase::HandedOver,
-            ) => return,
-        };
-        match phase {
-            Some(phase) => self.keep_tenant(Tenant { phase, ..tenant }, event),
-            None => self.drop_tenant(tenant.id),
+            ) => {}
         }
     }
 

@@ -49,7 +49,7 @@ impl Applier<'_> {
             state: RolloutState::Running,
             state_since: self.time(),
             started_at: self.time(),
-            started_by: self.principal.expect("set before a command is applied").clone(),
+            started_by: self.caller(),
         });
         Ok(self.done())
     }

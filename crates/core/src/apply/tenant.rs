@@ -31,39 +31,25 @@ impl Applier<'_> {
             }
         };
         let tenant = self.new_tenant(spec, phase, bounded(reason));
-        let done = answer_for(&tenant);
-        self.keep_tenant(tenant, Some(event));
-        Ok(done)
+        Ok(self.keep_and_answer(tenant, event))
     }
 
     pub(super) fn bind_tenant(&mut self, id: TenantId, placement: &Placement) -> CommandResult {
-        let tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
-        let Phase::Pending { .. } = tenant.phase else {
-            return Err(Rejection::Stale);
-        };
+        let tenant = self.pending_tenant(id)?;
         check_quota(self.state, &tenant.spec.owner, Some(&tenant), Some(tenant.spec.requests.total))?;
         self.check_placement(self.state.ledger(), &tenant.spec, placement)?;
         self.open_shard(placement.cluster, placement.shard)?;
         let binding = self.bind(placement);
-        let mut after = Tenant::clone(&tenant);
-        after.phase = Phase::Bound { binding, running: false };
-        after.reason = bounded(&placement.reason);
-        let done = answer_for(&after);
-        self.keep_tenant(after, Some(EventKind::Placed { cluster: binding.cluster, shard: binding.shard }));
-        Ok(done)
+        let after = Tenant { phase: Phase::Bound { binding, running: false }, reason: bounded(&placement.reason), ..tenant };
+        Ok(self.keep_and_answer(after, EventKind::Placed { cluster: binding.cluster, shard: binding.shard }))
     }
 
     pub(super) fn update_pending_reason(&mut self, id: TenantId, reason: &[u8]) -> CommandResult {
-        let tenant = self.state.tenant_by_id(id).ok_or(Rejection::Stale)?;
-        let Phase::Pending { .. } = tenant.phase else {
-            return Err(Rejection::Stale);
-        };
+        let tenant = self.pending_tenant(id)?;
         if tenant.reason == reason {
             return Ok(Done::Changed { revision: tenant.changed });
         }
-        let mut after = tenant;
-        after.reason = bounded(reason);
-        self.keep_tenant(after, None);
+        self.keep_tenant(Tenant { reason: bounded(reason), ..tenant }, None);
         Ok(self.done())
     }
 
@@ -97,29 +83,20 @@ impl Applier<'_> {
     pub(super) fn release_tenant(&mut self, name: &Name, purge: bool, expected: Option<Revision>) -> CommandResult {
         let tenant = find_tenant(self.state, name)?;
         expect(expected, tenant.changed, Kind::Tenant, name.as_str())?;
-        let unchanged = Ok(Done::Changed { revision: tenant.changed });
-        let phase = match tenant.phase {
-            Phase::Pending { .. } => None,
-            Phase::Bound { binding, .. } => Some(Phase::Releasing { binding, since: self.time(), purge }),
-            Phase::Releasing { purge: already, .. } if already || !purge => return unchanged,
-            Phase::Releasing { binding, since, .. } => Some(Phase::Releasing { binding, since, purge }),
-            Phase::Retained { .. } if !purge => return unchanged,
-            Phase::Purging { .. } => return unchanged,
-            Phase::Retained { .. } => None,
-            Phase::Moving(moving) if moving.deletion.is_some_and(|deletion| deletion.purge || !purge) => return unchanged,
-            Phase::Moving(_) => None,
-        };
+        if tenant.phase.is_purged() || (tenant.phase.is_deleted() && !purge) {
+            return Ok(Done::Changed { revision: tenant.changed });
+        }
         if tenant.spec.deletion_protection {
             return Err(in_use(Kind::Tenant, name.as_str(), "deletion protection is on; switch it off first"));
         }
-        match (phase, tenant.phase) {
-            (None, Phase::Moving(_)) => return self.release_moving(tenant, purge),
-            (None, Phase::Retained { binding, .. }) => self.purge_tenant(tenant, binding),
-            (None, _) => self.drop_tenant(tenant.id),
-            (Some(phase), _) => {
-                let after = Tenant { phase, ..Tenant::clone(&tenant) };
-                self.keep_tenant(after, Some(EventKind::Released { purge }));
-            }
+        let (now, event) = (self.time(), Some(EventKind::Released { purge }));
+        let releasing = |binding, since| Tenant { phase: Phase::Releasing { binding, since, purge }, ..tenant.clone() };
+        match tenant.phase {
+            Phase::Pending { .. } => self.drop_tenant(tenant.id),
+            Phase::Bound { binding, .. } => self.keep_tenant(releasing(binding, now), event),
+            Phase::Releasing { binding, since, .. } => self.keep_tenant(releasing(binding, since), event),
+            Phase::Retained { binding, .. } | Phase::Purging { binding, .. } => self.purge_tenant(tenant, binding),
+            Phase::Moving(_) => return self.release_moving(tenant, purge),
         }
         Ok(self.done())
     }
@@ -130,8 +107,8 @@ impl Applier<'_> {
         if let Phase::Moving(moving) = tenant.phase
             && moving.deletion.is_some()
         {
-            let tenant = self.drop_duplicate_hostnames(tenant);
-            return Ok(answer_for(&self.undelete_moving(tenant, moving)));
+            let after = Tenant { phase: Phase::Moving(moving.undeleted(self.revision())), ..self.drop_duplicate_hostnames(tenant) };
+            return Ok(self.keep_and_answer(after, EventKind::Undeleted));
         }
         let Some(binding) = binding else {
             return Ok(Done::Changed { revision: tenant.changed });
@@ -139,9 +116,7 @@ impl Applier<'_> {
         self.open_shard(binding.cluster, binding.shard)?;
         let mut after = self.drop_duplicate_hostnames(tenant);
         after.phase = Phase::Bound { binding: Binding { epoch: self.revision(), ..binding }, running: false };
-        let done = answer_for(&after);
-        self.keep_tenant(after, Some(EventKind::Undeleted));
-        Ok(done)
+        Ok(self.keep_and_answer(after, EventKind::Undeleted))
     }
 
     pub(super) fn adopt_tenant(&mut self, spec: &TenantSpec, cluster: ClusterId, shard: ShardId) -> CommandResult {
@@ -154,9 +129,18 @@ impl Applier<'_> {
         let binding = Binding { cluster, shard, epoch: self.revision() };
         let mut tenant = self.new_tenant(spec, Phase::Bound { binding, running: false }, Vec::new());
         tenant.misplaced = self.misplaced(None, &tenant);
-        let done = answer_for(&tenant);
-        self.keep_tenant(tenant, Some(EventKind::Adopted { cluster, shard }));
-        Ok(done)
+        Ok(self.keep_and_answer(tenant, EventKind::Adopted { cluster, shard }))
+    }
+
+    fn pending_tenant(&self, id: TenantId) -> Result<Tenant, Rejection> {
+        self.state.tenant_by_id(id).filter(|tenant| matches!(tenant.phase, Phase::Pending { .. })).ok_or(Rejection::Stale)
+    }
+
+    /// Stores a tenant. Returns the answer to the caller: where the tenant is placed, or that the tenant is pending.
+    fn keep_and_answer(&mut self, tenant: Tenant, event: EventKind) -> Done {
+        let (id, binding) = (tenant.id, tenant.phase.binding());
+        self.keep_tenant(tenant, Some(event));
+        binding.map_or(Done::Pending { id }, |Binding { cluster, shard, epoch }| Done::Placed { id, cluster, shard, epoch })
     }
 
     /// Repeats the leader's check, which does not include proposals in flight.
@@ -225,14 +209,6 @@ impl Applier<'_> {
             changed: self.revision(),
             old_copies: Vec::new(),
         }
-    }
-}
-
-/// The answer to the caller: where the tenant is placed, or that the tenant is pending.
-fn answer_for(tenant: &Tenant) -> Done {
-    match tenant.phase.binding() {
-        None => Done::Pending { id: tenant.id },
-        Some(Binding { cluster, shard, epoch }) => Done::Placed { id: tenant.id, cluster, shard, epoch },
     }
 }
 

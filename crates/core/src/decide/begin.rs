@@ -43,8 +43,8 @@ impl WorkingCopy {
             return Ok(Decision::Propose(with_way(self.begin_move(&tenant, target, options.clone()), way)));
         }
         let requested = RequestedMove { id: tenant.id, to, options: options.clone() };
-        let Some(way) = way else { return self.queue_moves(&tenant, vec![requested]) };
         self.check_queue_room(&tenant, 1)?;
+        let Some(way) = way else { return Ok(Decision::Propose(Command::QueueMoves { moves: vec![requested] })) };
         Ok(Decision::Propose(Command::Storage(StorageCommand::QueueMove { requested: Box::new(requested), way })))
     }
 
@@ -57,12 +57,6 @@ impl WorkingCopy {
         let is_parked = |id| waits_of(state, id, now).is_some_and(|waits| waits.is_chosen());
         let active = self.moves.counted_against(state, MovedBy::Operator, now).filter(|(id, _)| !is_parked(*id));
         MoveCounts::new(state, active.map(|(_, route)| route)).check(route).is_ok()
-    }
-
-    /// Adds tenants to the queue.
-    fn queue_moves(&self, first: &Tenant, moves: Vec<RequestedMove>) -> Decided {
-        self.check_queue_room(first, moves.len())?;
-        Ok(Decision::Propose(Command::QueueMoves { moves }))
     }
 
     /// Checks that the queue has room for `count` more moves. `first` is the tenant that the rejection names.
@@ -78,8 +72,9 @@ impl WorkingCopy {
         let unchanged = Decision::unchanged(state.revision());
         let Some(first) = moves.first().and_then(|(id, _)| state.tenant_by_id(*id)) else { return Ok(unchanged) };
         check_movable(state, &first)?;
+        self.check_queue_room(&first, moves.len())?;
         let request = |(id, to): &(TenantId, ClusterId)| RequestedMove { id: *id, to: Some(*to), options: MoveOptions::default() };
-        self.queue_moves(&first, moves.iter().map(request).collect())
+        Ok(Decision::Propose(Command::QueueMoves { moves: moves.iter().map(request).collect() }))
     }
 
     /// Begins moves that wait, and divides the bandwidth among all moves in progress.

@@ -142,10 +142,9 @@ impl WorkingCopy {
         };
         let (mut sources, mut unusable) = (Vec::new(), BTreeSet::new());
         for member in group {
-            let (source, own) = self.prepare_search(state, member, to, way, closed).map_err(|why| {
-                let problem = if let Rejection::InUse { problem, .. } = why { problem } else { why.to_string() };
-                fails(false, format!("{} cannot move: {problem}", member.spec.name))
-            })?;
+            let (source, own) = self
+                .prepare_search(state, member, to, way, closed)
+                .map_err(|why| fails(false, format!("{} cannot move: {}", member.spec.name, why.problem())))?;
             unusable.extend(own.sites().filter(|(_, site)| site.spec.cordoned).map(|(cluster, _)| cluster));
             sources.push(source);
         }
@@ -203,15 +202,6 @@ impl WorkingCopy {
             (member.id, placement)
         };
         members.into_iter().map(reserve).collect()
-    }
-
-    /// Ends the reservations of a command that was applied or rejected.
-    pub(super) fn group_command_applied(&mut self, state: &State, GroupCommand::V1(command): &GroupCommand) {
-        let (GroupMove::Begin { places, .. } | GroupMove::BeginPlanned { places, .. }) = command else { return };
-        for (id, _) in places {
-            self.release_hold(*id);
-            self.moves.follow(state, *id, state.tenant_by_id(*id).as_ref());
-        }
     }
 }
 

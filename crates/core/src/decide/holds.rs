@@ -5,6 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use super::WorkingCopy;
 use super::working_copy::{Counted, Hold};
 use crate::apply::{Applied, Change};
+use crate::model::group::{GroupCommand, GroupMove};
+use crate::model::plan::PlanCommand;
 use crate::model::rollout::RolloutCommand;
 use crate::model::shared_storage::StorageCommand;
 use crate::model::{Batch, ClusterId, Command, Done, Outcome, Placement, ShardId, Share, Tenant, TenantId, TenantSpec, places};
@@ -62,12 +64,12 @@ impl WorkingCopy {
                     self.release_hold(*id);
                     self.waiting.bind_applied(state, *id);
                 }
-                Command::MoveTenant { id, .. } | Command::Storage(StorageCommand::MoveTenant { id, .. }) => {
-                    self.release_hold(*id);
-                    self.moves.follow(state, *id, state.tenant_by_id(*id).as_ref());
+                Command::MoveTenant { id, .. }
+                | Command::Storage(StorageCommand::MoveTenant { id, .. })
+                | Command::Plan(PlanCommand::BeginMove { id, .. }) => self.release_target(state, *id),
+                Command::Group(GroupCommand::V1(GroupMove::Begin { places, .. } | GroupMove::BeginPlanned { places, .. })) => {
+                    places.iter().for_each(|(id, _)| self.release_target(state, *id));
                 }
-                Command::Plan(command) => self.plan_command_applied(state, command),
-                Command::Group(command) => self.group_command_applied(state, command),
                 Command::StepMigration { id, .. } => {
                     self.stepping.remove(id);
                 }
@@ -82,6 +84,8 @@ impl WorkingCopy {
                 }
                 Command::ReleaseTenant { .. }
                 | Command::Rollout(_)
+                | Command::Plan(_)
+                | Command::Group(GroupCommand::V1(GroupMove::Queue { .. }))
                 | Command::UpdatePendingReason { .. }
                 | Command::PutCluster { .. }
                 | Command::CordonCluster { .. }
@@ -156,7 +160,13 @@ impl WorkingCopy {
         self.holds.insert(tenant.id, kept);
     }
 
-    pub(super) fn release_hold(&mut self, id: TenantId) {
+    /// Ends the reservation of a move whose first command was applied or rejected.
+    fn release_target(&mut self, state: &State, id: TenantId) {
+        self.release_hold(id);
+        self.moves.follow(state, id, state.tenant_by_id(id).as_ref());
+    }
+
+    fn release_hold(&mut self, id: TenantId) {
         let Some(holds) = self.holds.get_mut(&id) else { return };
         let hold = holds.pop_front();
         if holds.is_empty() {

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::migration::Moving;
 use crate::model::{ClusterId, MovesAtOnce, Name, Phase, ShardId};
 use crate::rules::migration::{Link, link};
 use crate::state::State;
@@ -25,17 +26,8 @@ pub(super) struct Route {
 impl Route {
     /// The route of a moving tenant; `None` unless the migration counts against the limits.
     pub(crate) fn of(phase: &Phase) -> Option<Self> {
-        match phase {
-            Phase::Moving(moving) if moving.stage.is_counted() => {
-                Some(Self { source: moving.source.cluster, shard: moving.source.shard, target: moving.target.cluster })
-            }
-            Phase::Moving(_)
-            | Phase::Pending { .. }
-            | Phase::Bound { .. }
-            | Phase::Releasing { .. }
-            | Phase::Retained { .. }
-            | Phase::Purging { .. } => None,
-        }
+        let Phase::Moving(Moving { stage, source, target, .. }) = *phase else { return None };
+        stage.is_counted().then_some(Self { source: source.cluster, shard: source.shard, target: target.cluster })
     }
 
     /// Whether the agents of both clusters report.

@@ -52,37 +52,22 @@ pub fn forecast_move(state: &State, name: &Name, with: &[Name], to: Option<&Name
     let source = check_movable(state, &tenant)?;
     let working = WorkingCopy::new(state);
     let bytes = volume_bytes(state, &tenant);
-    let loses_volume = loses_volume_if_stopped(state, &tenant);
-    let forecast = MoveForecast {
-        source: source.cluster,
-        target: to,
-        bytes,
-        price_micros: 0,
-        lacks: Vec::new(),
-        loses_volume,
-        limit: None,
-        companions: Vec::new(),
-    };
     // Whether windows apply depends on the move's options, so the caller checks them.
     let timely = working.find_timely_target(state, &tenant, to, way, state.time()).map(|target| vec![(tenant.clone(), target)]);
     let prefer_timely = |best: Vec<_>| working.make_timely(state, &tenant, best.clone(), to, way, state.time()).unwrap_or(best);
-    let members = match timely.or_else(|_| working.find_targets(state, &tenant, with, to, way).map(prefer_timely)) {
-        Ok(members) => members,
-        Err(rejection) => {
-            let lacks = missing(state, &working, &tenant, source, to, &rejection);
-            return Ok(MoveForecast { lacks, price_micros: to.map_or(0, |to| price(state, source.cluster, to, bytes)), ..forecast });
+    let found = timely.or_else(|_| working.find_targets(state, &tenant, with, to, way).map(prefer_timely));
+    let (target, lacks, limit, companions) = match found {
+        Ok(members) => {
+            let routes = group::routes(&members);
+            let limit = working.moves.counts(state, MovedBy::Operator, state.time()).check_all(&routes).err();
+            let companions = members.into_iter().map(|(member, _)| member.spec.name).filter(|other| other != name).collect();
+            (Some(routes[0].target), Vec::new(), limit, companions)
         }
+        Err(rejection) => (to, missing(state, &working, &tenant, source, to, &rejection), None, Vec::new()),
     };
-    let routes = group::routes(&members);
-    let companions = members.into_iter().map(|(member, _)| member.spec.name).filter(|other| other != name).collect();
-    let (route, limit) = (routes[0], working.moves.counts(state, MovedBy::Operator, state.time()).check_all(&routes).err());
-    Ok(MoveForecast {
-        target: Some(route.target),
-        price_micros: price(state, source.cluster, route.target, bytes),
-        limit,
-        companions,
-        ..forecast
-    })
+    let price_micros = target.map_or(0, |target| price(state, source.cluster, target, bytes));
+    let loses_volume = loses_volume_if_stopped(state, &tenant);
+    Ok(MoveForecast { source: source.cluster, target, bytes, price_micros, lacks, loses_volume, limit, companions })
 }
 
 /// Everything that prevents a move.
@@ -94,11 +79,7 @@ pub(super) fn missing(
     to: Option<ClusterId>,
     why: &Rejection,
 ) -> Vec<String> {
-    let reason = match why {
-        Rejection::Unplaceable { reason } => reason,
-        Rejection::InUse { problem, .. } => return vec![problem.clone()],
-        _ => return vec![why.to_string()],
-    };
+    let Rejection::Unplaceable { reason } = why else { return vec![why.problem()] };
     let name = |id| state.cluster_name(id).to_owned();
     let Some(to) = to else { return vec![describe_reason(reason, &name)] };
     let ledger = working.ledger_without(state, tenant, source.cluster, Some(to));

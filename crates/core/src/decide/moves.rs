@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::move_counts::{MoveCounts, Route};
-use crate::model::migration::{Moving, Stage, Turn};
+use crate::model::migration::{Stage, Turn};
 use crate::model::plan::Run;
 use crate::model::{ClusterId, Millis, Phase, ShardId, Tenant, TenantId, Timestamp};
 use crate::rules::migration::{Waits, may_return_from_soak, next_step, old_copies_due};
@@ -108,18 +108,14 @@ impl Moves {
             }
             None => self.is_pass_early |= self.counted.remove(&id).is_some(),
         }
-        let moving = after.and_then(|after| match &after.phase {
-            Phase::Moving(moving) => Some(moving),
-            Phase::Pending { .. } | Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
-        });
+        let stage = after.and_then(|after| if let Phase::Moving(moving) = &after.phase { Some(moving.stage) } else { None });
         // The old volumes of a purged tenant are not kept.
-        let is_purged = |moving: &Moving| moving.deletion.is_some_and(|deletion| deletion.purge);
-        let soaks =
-            moving.is_some_and(|moving| moving.stage == Stage::Soak && !is_purged(moving)) && !sabotage::has(Fault::DeleteSourceEarly);
+        let is_purged = after.is_some_and(|after| after.phase.is_purged());
+        let soaks = stage == Some(Stage::Soak) && !is_purged && !sabotage::has(Fault::DeleteSourceEarly);
         let record = if soaks { state.migration_of(id) } else { None };
         let soak_end = record.map(|record| record.stage_since.after(record.soak()));
         self.soaking.set(id, soak_end.into_iter().chain(after.and_then(|after| old_copies_due(state, after))).min());
-        if (moving.is_some() && !soaks) || after.is_some_and(|after| may_return_from_soak(state, after)) {
+        if (stage.is_some() && !soaks) || after.is_some_and(|after| may_return_from_soak(state, after)) {
             self.active.insert(id);
         } else {
             self.active.remove(&id);

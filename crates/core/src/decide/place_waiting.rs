@@ -9,7 +9,7 @@ use super::admission::{self, has_room};
 use super::waiting::{ChangedClusters, Pass, Waiting};
 use super::working_copy::Counted;
 use super::{WorkingCopy, headroom_to_keep};
-use crate::model::{ClusterId, Command, FeatureLevel, Phase, Share, Tenant, TenantId, Timestamp};
+use crate::model::{ClusterId, Command, FeatureLevel, Share, Tenant, TenantId, Timestamp};
 use crate::rules::quota_reason;
 use crate::schedule::{Cause, Reason};
 use crate::state::{PendingKey, State, pending_key};
@@ -59,12 +59,7 @@ impl WorkingCopy {
     }
 
     fn turn(&self, tenant: &Tenant) -> Turn {
-        let since = match tenant.phase {
-            Phase::Pending { since } => since,
-            Phase::Bound { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } | Phase::Moving(_) => {
-                Timestamp::default()
-            }
-        };
+        let since = pending_key(tenant).map_or_else(Timestamp::default, |(_, since, _)| since);
         (Reverse(tenant.spec.priority), self.ledger.owner_use(&tenant.spec.owner).0, since, tenant.id)
     }
 

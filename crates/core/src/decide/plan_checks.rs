@@ -149,7 +149,7 @@ impl<'a> Progress<'a> {
         self.check_siblings(planned, &tenant)?;
         self.check_cost(planned, &tenant)?;
         self.check_windows(planned, &tenant)?;
-        self.check_egress(planned, &tenant)?;
+        self.check_egress(&tenant, (planned.source, planned.target), &self.unbilled)?;
         Ok(tenant)
     }
 
@@ -178,12 +178,8 @@ impl<'a> Progress<'a> {
         trying.map_or(Ok(()), |sibling| Err(Turn::Later(Wait::Sibling(sibling.clone()))))
     }
 
-    fn check_egress(&self, planned: &Move, tenant: &Tenant) -> Result<(), Turn> {
-        check_planned_egress(self.state, tenant, (planned.source, planned.target), &self.unbilled, self.now)
-            .or_else(|overdraft| self.overdrawn(overdraft))
-    }
-
-    fn overdrawn(&self, overdraft: Overdraft) -> Result<(), Turn> {
+    fn check_egress(&self, tenant: &Tenant, clusters: (ClusterId, ClusterId), unbilled: &Egress) -> Result<(), Turn> {
+        let Err(overdraft) = check_planned_egress(self.state, tenant, clusters, unbilled, self.now) else { return Ok(()) };
         if self.is_automatic { never(overdraft.to_string()) } else { Err(Turn::MuchLater(Wait::Egress(overdraft))) }
     }
 
@@ -334,9 +330,8 @@ impl<'a> Progress<'a> {
             Err(turn) if !self.plan.purpose.moves_groups() || !may_have_companions(self.state, &tenant.spec) => return Err(turn),
             Err(turn) => turn,
         };
-        let waiting =
-            self.plan.moves.iter().zip(&self.run.moves).filter(|(_, state)| **state == MoveState::Waiting).map(|(other, _)| other);
-        let parallel = waiting.filter(|other| (other.source, other.target, other.wave) == (planned.source, planned.target, planned.wave));
+        let parallel =
+            self.waiting().filter(|other| (other.source, other.target, other.wave) == (planned.source, planned.target, planned.wave));
         let moves: BTreeMap<_, _> = parallel.map(|other| (other.id, other)).collect();
         let candidates: Vec<Tenant> = moves.keys().filter_map(|id| self.state.tenant_by_id(*id)).collect();
         let groups = groups_of(tenant, candidates.iter());
@@ -355,7 +350,7 @@ impl<'a> Progress<'a> {
                 let target = self.state.cluster_by_id(planned.target);
                 Err(target.map_or(alone, |target| Turn::MuchLater(Wait::Room(target.spec.name.clone()))))
             }
-            Some(Err(none)) => never(if let Rejection::InUse { problem, .. } = none.why { problem } else { none.why.to_string() }),
+            Some(Err(none)) => never(none.why.problem()),
         }
     }
 
@@ -365,8 +360,7 @@ impl<'a> Progress<'a> {
         counts.check_all(&routes(&members)).map_err(|limit| Turn::Later(Wait::Limit(limit)))?;
         let mut unbilled = self.unbilled.clone();
         for (member, (_, route)) in &members {
-            check_planned_egress(self.state, member, (route.source, route.target), &unbilled, self.now)
-                .or_else(|overdraft| self.overdrawn(overdraft))?;
+            self.check_egress(member, (route.source, route.target), &unbilled)?;
             unbilled.add(self.state, member, route.source, route.target);
         }
         Ok(members)
@@ -398,8 +392,7 @@ impl<'a> Progress<'a> {
                 let lacks = missing(self.state, working, tenant, source, Some(planned.target), &why);
                 never(format!("{name} no longer takes the tenant: {}", lacks.join("; ")))
             }
-            Err(Rejection::InUse { problem, .. }) => never(problem),
-            Err(why) => never(why.to_string()),
+            Err(why) => never(why.problem()),
         }
     }
 
@@ -408,7 +401,7 @@ impl<'a> Progress<'a> {
         let Some((cluster, outlook)) = self.state.cluster_by_id(target).zip(self.plan.cluster(target)) else { return Ok(()) };
         let allowed = cluster.spec.high_water.max(outlook.tenants_after);
         let tenants = working.ledger.tenants(target);
-        let staying = || tenants.saturating_sub(self.leaving(target) + self.waiting(|planned| planned.source == target));
+        let staying = || tenants.saturating_sub(self.leaving(target) + self.waiting().filter(|it| it.source == target).count() as u32);
         if self.plan.purpose.is_optional() && tenants + more > allowed && staying() + more > allowed {
             return never(format!("{} has more tenants than the plan expects, and would exceed its high-water mark", cluster.spec.name));
         }
@@ -419,7 +412,7 @@ impl<'a> Progress<'a> {
     fn is_relieved(&self, working: &WorkingCopy, source: ClusterId) -> bool {
         let Some(cluster) = self.state.cluster_by_id(source) else { return false };
         let left = self.leaving(source) + self.sources.iter().filter(|other| **other == source).count() as u32;
-        let tenants = working.ledger.tenants(source) + self.waiting(|planned| planned.target == source);
+        let tenants = working.ledger.tenants(source) + self.waiting().filter(|planned| planned.target == source).count() as u32;
         tenants.saturating_sub(left) <= cluster.spec.high_water
     }
 
@@ -452,10 +445,9 @@ impl<'a> Progress<'a> {
             .any(|tenant| matches(&tenant) && (!self.plan.purpose.is_failover() || place_in(&tenant, planned.source).is_none()))
     }
 
-    /// The number of the plan's waiting moves that match.
-    fn waiting(&self, matches: impl Fn(&Move) -> bool) -> u32 {
-        self.plan.moves.iter().zip(&self.run.moves).filter(|(planned, state)| **state == MoveState::Waiting && matches(planned)).count()
-            as u32
+    /// The plan's waiting moves.
+    fn waiting(&self) -> impl Iterator<Item = &'a Move> {
+        self.plan.moves.iter().zip(&self.run.moves).filter(|(_, state)| **state == MoveState::Waiting).map(|(planned, _)| planned)
     }
 }
 

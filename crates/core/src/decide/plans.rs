@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use super::WorkingCopy;
-use super::move_counts::MoveCounts;
 use super::moves::MovedBy;
 use super::pass::Pass;
 use super::plan_checks::{Progress, Turn};
@@ -79,14 +78,6 @@ impl WorkingCopy {
         }
     }
 
-    /// Ends the reservation of a planned move whose command was applied or rejected.
-    pub(super) fn plan_command_applied(&mut self, state: &State, command: &PlanCommand) {
-        if let PlanCommand::BeginMove { id, .. } = *command {
-            self.release_hold(id);
-            self.moves.follow(state, id, state.tenant_by_id(id).as_ref());
-        }
-    }
-
     /// For each owner, the number of moves in progress that count against the moves of a plan.
     fn moves_by_owner(&self, state: &State, run: &Run, now: Timestamp) -> BTreeMap<Owner, u32> {
         let (counted, mut counts) = (self.moves.counted_against(state, MovedBy::of(run), now), BTreeMap::new());
@@ -116,7 +107,7 @@ pub fn explain_moves(state: &State, name: &Name, now: Timestamp) -> BTreeMap<usi
     let running = state.plan(name.as_str()).zip(state.plan_run(name.as_str())).filter(|(_, run)| run.state == RunState::Running);
     let Some((StoredPlan { plan, .. }, run)) = running else { return BTreeMap::new() };
     let working = WorkingCopy::new(state);
-    let counts: MoveCounts<'_> = working.moves.counts(state, MovedBy::of(run), now);
+    let counts = working.moves.counts(state, MovedBy::of(run), now);
     let progress = Progress::new(state, plan, run, working.moves_by_owner(state, run, now), now);
     let mut searches = 0;
     let explain = |(index, planned)| {

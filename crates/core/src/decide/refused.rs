@@ -5,11 +5,10 @@
 //! with tenants, because those are only for people and may be outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::Peekable;
 use std::ops::Bound;
 
 use crate::model::TenantId;
-use crate::schedule::{Cause, Reason};
+use crate::schedule::Cause;
 use crate::state::PendingKey;
 
 /// What changed in a cluster, and therefore which refusals may be outdated. Each variant includes all variants before it.
@@ -75,10 +74,7 @@ impl Refused {
     /// cluster refused it.
     pub(super) fn insert(&mut self, key: PendingKey, reason: &[u8]) {
         self.remove(key);
-        let causes: Vec<Cause> = match Reason::decode(reason) {
-            Some(Reason::Unplaceable { causes, .. }) => causes.into_iter().map(|(cause, _)| cause).collect(),
-            Some(Reason::Placed { .. } | Reason::Quota { .. } | Reason::Yields { .. }) | None => Vec::new(),
-        };
+        let causes = Cause::all_in(reason);
         if causes.is_empty() {
             self.not_by_clusters.insert(key);
         }
@@ -119,25 +115,15 @@ impl Refused {
     pub(super) fn helped_by(&self, changed: Changed, from: Bound<PendingKey>) -> impl Iterator<Item = PendingKey> {
         let helped = self.by_cause.iter().filter(move |(cause, _)| Changed::needed_for(**cause) <= changed).map(|(_, keys)| keys);
         let range = (from, Bound::Unbounded);
-        let lists: Vec<_> = helped.chain([&self.not_by_clusters]).map(|keys| keys.range(range).copied().peekable()).collect();
-        Merged { lists }
-    }
-}
-
-/// Merges ascending lists, without duplicates.
-struct Merged<I: Iterator<Item = PendingKey>> {
-    lists: Vec<Peekable<I>>,
-}
-
-impl<I: Iterator<Item = PendingKey>> Iterator for Merged<I> {
-    type Item = PendingKey;
-
-    fn next(&mut self) -> Option<PendingKey> {
-        let first = self.lists.iter_mut().filter_map(|list| list.peek().copied()).min()?;
-        for list in &mut self.lists {
-            list.next_if_eq(&first);
-        }
-        Some(first)
+        let mut lists: Vec<_> = helped.chain([&self.not_by_clusters]).map(|keys| keys.range(range).copied().peekable()).collect();
+        // Merge the ascending lists.
+        std::iter::from_fn(move || {
+            let first = lists.iter_mut().filter_map(|list| list.peek().copied()).min()?;
+            for list in &mut lists {
+                list.next_if_eq(&first);
+            }
+            Some(first)
+        })
     }
 }
 
@@ -147,6 +133,7 @@ mod tests {
 
     use super::*;
     use crate::model::Timestamp;
+    use crate::schedule::Reason;
 
     fn key(priority: i32, id: u64) -> PendingKey {
         (Reverse(priority), Timestamp(id), TenantId(id))

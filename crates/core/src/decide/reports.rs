@@ -16,10 +16,7 @@ use crate::state::State;
 
 pub(super) fn report(state: &State, report: &Report) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    if changes_state(state, cluster, report) {
-        return Ok(Decision::Propose(Command::Report(Box::new(report.clone()))));
-    }
-    Ok(Decision::unchanged(cluster.changed))
+    Ok(propose_if(changes_state(state, cluster, report), cluster, || Command::Report(Box::new(report.clone()))))
 }
 
 /// Decides an observation. If its facts, troubles and versions change nothing, only its report of capacity and phases is decided. The same
@@ -48,33 +45,26 @@ pub(super) fn report_details(state: &State, report: &DetailsReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_details(&report.details)?;
     let is_known = state.details_of(cluster.id).is_some_and(|known| known.details == report.details);
-    if is_known || state.level() < FeatureLevel::CLUSTER_DETAILS {
-        return Ok(Decision::unchanged(cluster.changed));
-    }
-    Ok(Decision::Propose(Command::ReportDetails(Box::new(report.clone()))))
+    let is_news = !is_known && state.level() >= FeatureLevel::CLUSTER_DETAILS;
+    Ok(propose_if(is_news, cluster, || Command::ReportDetails(Box::new(report.clone()))))
 }
 
 /// While the feature level does not support growth, the report is dropped. The agent repeats it later.
 pub(super) fn report_growth(state: &State, report: &GrowthReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_growth(&report.room)?;
-    if cluster.growth == report.room || state.level() < FeatureLevel::NODE_GROWTH {
-        return Ok(Decision::unchanged(cluster.changed));
-    }
-    Ok(Decision::Propose(Command::ReportGrowth(Box::new(report.clone()))))
+    let is_news = cluster.growth != report.room && state.level() >= FeatureLevel::NODE_GROWTH;
+    Ok(propose_if(is_news, cluster, || Command::ReportGrowth(Box::new(report.clone()))))
 }
 
 /// Proposes a report of movers only if it changes something, and if every replica understands it.
 pub(super) fn report_copies(state: &State, report: &CopyReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     check_copies(report)?;
-    let is_news = report.support.as_ref().is_some_and(|support| state.mover_support(cluster.id) != Some(support));
-    if state.level() >= FeatureLevel::MIGRATION
-        && (is_news || report.movers.iter().any(|seen| record_after(state, cluster, seen).is_some()))
-    {
-        return Ok(Decision::Propose(Command::ReportCopies(Box::new(report.clone()))));
-    }
-    Ok(Decision::unchanged(cluster.changed))
+    let has_other_support = report.support.as_ref().is_some_and(|support| state.mover_support(cluster.id) != Some(support));
+    let is_news = state.level() >= FeatureLevel::MIGRATION
+        && (has_other_support || report.movers.iter().any(|seen| record_after(state, cluster, seen).is_some()));
+    Ok(propose_if(is_news, cluster, || Command::ReportCopies(Box::new(report.clone()))))
 }
 
 /// Proposes a report of findings only if it changes something, and if every replica understands it.
@@ -82,10 +72,9 @@ pub(super) fn report_findings(state: &State, report: &FindingsReport) -> Decided
     let FindingsReport::V1 { cluster, uid, movers } = report;
     let cluster = reporting_cluster(state, cluster, uid)?;
     check_findings(movers)?;
-    if state.level() >= FeatureLevel::MOVER_FINDINGS && movers.iter().any(|seen| side_with_news(state, cluster.id, seen).is_some()) {
-        return Ok(Decision::Propose(Command::ReportFindings(Box::new(report.clone()))));
-    }
-    Ok(Decision::unchanged(cluster.changed))
+    let is_news =
+        state.level() >= FeatureLevel::MOVER_FINDINGS && movers.iter().any(|seen| side_with_news(state, cluster.id, seen).is_some());
+    Ok(propose_if(is_news, cluster, || Command::ReportFindings(Box::new(report.clone()))))
 }
 
 /// Proposes a report of orphans only if it changes something, and if every replica understands it.
@@ -93,20 +82,16 @@ pub(super) fn report_orphans(state: &State, report: &OrphansReport) -> Decided {
     let OrphansReport::V1 { cluster, uid, .. } = report;
     let cluster = reporting_cluster(state, cluster, uid)?;
     let is_known = state.records.orphans.get(&cluster.id) == report.lost_by_restore(state).as_ref();
-    if is_known || state.level() < FeatureLevel::NAMED_ORPHANS {
-        return Ok(Decision::unchanged(cluster.changed));
-    }
-    Ok(Decision::Propose(Command::ReportOrphans(Box::new(report.clone()))))
+    let is_news = !is_known && state.level() >= FeatureLevel::NAMED_ORPHANS;
+    Ok(propose_if(is_news, cluster, || Command::ReportOrphans(Box::new(report.clone()))))
 }
 
 /// While the feature level does not support cluster entries, the report is dropped. The agent repeats the report later.
 pub(super) fn report_entry(state: &State, report: &EntryReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_entry(&report.entry)?;
-    if cluster.entry == report.entry || state.level() < FeatureLevel::MIGRATION {
-        return Ok(Decision::unchanged(cluster.changed));
-    }
-    Ok(Decision::Propose(Command::ReportEntry(Box::new(report.clone()))))
+    let is_news = cluster.entry != report.entry && state.level() >= FeatureLevel::MIGRATION;
+    Ok(propose_if(is_news, cluster, || Command::ReportEntry(Box::new(report.clone()))))
 }
 
 /// While the feature level does not support static volumes, the report is dropped. The agent repeats the report later.
@@ -114,20 +99,15 @@ pub(super) fn report_volumes(state: &State, report: &VolumesReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_volumes(&report.volumes)?;
     let wanted = Some(&report.volumes).filter(|volumes| !volumes.free.is_empty());
-    if state.static_volumes(cluster.id) == wanted || state.level() < FeatureLevel::MIGRATION {
-        return Ok(Decision::unchanged(cluster.changed));
-    }
-    Ok(Decision::Propose(Command::ReportVolumes(Box::new(report.clone()))))
+    let is_news = state.static_volumes(cluster.id) != wanted && state.level() >= FeatureLevel::MIGRATION;
+    Ok(propose_if(is_news, cluster, || Command::ReportVolumes(Box::new(report.clone()))))
 }
 
 /// Proposes a report of the progress of copies only if it changes something, and if every replica understands it.
 pub(super) fn report_progress(state: &State, report: &ProgressReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
-    let is_news = report.copies.iter().any(|seen| is_new_progress(state, cluster.id, seen));
-    if state.level() >= FeatureLevel::MIGRATION && is_news {
-        return Ok(Decision::Propose(Command::ReportProgress(Box::new(report.clone()))));
-    }
-    Ok(Decision::unchanged(cluster.changed))
+    let is_news = state.level() >= FeatureLevel::MIGRATION && report.copies.iter().any(|seen| is_new_progress(state, cluster.id, seen));
+    Ok(propose_if(is_news, cluster, || Command::ReportProgress(Box::new(report.clone()))))
 }
 
 /// Proposes a report of notices only if it may change something, and if every replica understands it.
@@ -135,10 +115,13 @@ pub(super) fn report_notices(state: &State, report: &NoticeReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_notices(report)?;
     let has_sizes = report.short_volumes.iter().any(|entry| rules::changes_short_volumes(state, cluster.id, entry));
-    if state.level() >= FeatureLevel::MIGRATION && (has_sizes || !report.notices.is_empty()) {
-        return Ok(Decision::Propose(Command::ReportNotices(Box::new(report.clone()))));
-    }
-    Ok(Decision::unchanged(cluster.changed))
+    let is_news = state.level() >= FeatureLevel::MIGRATION && (has_sizes || !report.notices.is_empty());
+    Ok(propose_if(is_news, cluster, || Command::ReportNotices(Box::new(report.clone()))))
+}
+
+/// Proposes the command for a report with news. Answers any other report without a log entry.
+fn propose_if(is_news: bool, cluster: &Cluster, command: impl FnOnce() -> Command) -> Decision {
+    if is_news { Decision::Propose(command()) } else { Decision::unchanged(cluster.changed) }
 }
 
 /// Whether a report changes the replicated state. Other reports only show that the agent is alive.

@@ -12,7 +12,7 @@ use crate::model::shared_storage::StorageAsk;
 use crate::model::{
     Ask, ClusterId, Command, Desired, DrainRequest, FeatureLevel, Incarnation, Kind, Millis, MoveRequest, Name, Phase, Placement, PodSize,
     PutPolicy, PutPool, Rejection, Request, Requests, Resources, Revision, ShardId, Share, Tenant, TenantSpec, Timestamp, approval, expect,
-    place_in,
+    in_use, invalid, place_in,
 };
 use crate::rules::migration::{
     check_abort, check_control, check_drain, check_queue_control, check_room_beside_copies, check_stop, drain_request,
@@ -283,7 +283,7 @@ impl WorkingCopy {
 /// Rejects a deadline that would drop a waiting tenant at once.
 fn check_deadline(spec: &TenantSpec, now: Timestamp) -> Result<(), Rejection> {
     if spec.deadline.is_some_and(|deadline| deadline <= now) {
-        return Err(Rejection::Invalid { field: "spec.deadline".to_owned(), problem: "has passed already".to_owned() });
+        return Err(invalid("spec.deadline", "has passed already"));
     }
     Ok(())
 }
@@ -291,7 +291,7 @@ fn check_deadline(spec: &TenantSpec, now: Timestamp) -> Result<(), Rejection> {
 fn waive_fence_in(state: &State, cluster: Option<Name>, incarnation: Incarnation) -> Result<Command, Rejection> {
     if incarnation != state.incarnation() {
         let problem = "another backup has been restored since then; check `roadstead admin status` before you waive a report again";
-        return Err(Rejection::Invalid { field: "seen_at".to_owned(), problem: problem.to_owned() });
+        return Err(invalid("seen_at", problem));
     }
     Ok(Command::WaiveFence { cluster })
 }
@@ -350,7 +350,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
 /// to wait later.
 fn allow_removals(state: &State, cluster: &Name, count: u32) -> Result<Command, Rejection> {
     let id = find_cluster(state, cluster)?;
-    let refused = |problem: &str| Rejection::InUse { kind: Kind::Cluster, name: cluster.to_string(), problem: problem.to_owned() };
+    let refused = |problem: &str| in_use(Kind::Cluster, cluster.as_str(), problem);
     if state.level() < FeatureLevel::REMOVAL_APPROVALS {
         return Err(refused("not every replica supports approvals of removals yet; upgrade all replicas first"));
     }
@@ -376,15 +376,13 @@ fn check_join_tokens_supported(state: &State) -> Result<(), Rejection> {
     if level >= needed {
         return Ok(());
     }
-    let problem = format!("needs feature level {}, and the replicas are at {}: upgrade all of them first", needed.0, level.0);
-    Err(Rejection::Invalid { field: "token".to_owned(), problem })
+    Err(invalid("token", format!("needs feature level {}, and the replicas are at {}: upgrade all of them first", needed.0, level.0)))
 }
 
 fn put_token(state: &State, cluster: &Name, digest: Digest, uid: &str, life: Millis, now: Timestamp) -> Decided {
     check_join_tokens_supported(state)?;
     if life == Millis(0) || life > MAX_TOKEN_LIFE {
-        let problem = format!("must be more than 0 and at most {} s", MAX_TOKEN_LIFE.0 / 1000);
-        return Err(Rejection::Invalid { field: "life".to_owned(), problem });
+        return Err(invalid("life", format!("must be more than 0 and at most {} s", MAX_TOKEN_LIFE.0 / 1000)));
     }
     let token = Box::new(JoinToken { digest, uid: uid.to_owned(), until: now.after(life), used_by: None });
     rules::check_token(state, cluster, &token)?;

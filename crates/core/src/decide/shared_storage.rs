@@ -3,7 +3,7 @@
 use super::working_copy::Decided;
 use super::{Decision, WorkingCopy};
 use crate::model::shared_storage::{Chosen, ObservedVolumes, StorageAsk, StorageCommand, Way};
-use crate::model::{ClusterId, Command, DrainRequest, FeatureLevel, MoveRequest, Rejection, Timestamp};
+use crate::model::{ClusterId, Command, DrainRequest, FeatureLevel, MoveRequest, Rejection, Timestamp, invalid};
 use crate::rules;
 use crate::rules::migration::{awaits_choice, check_drain};
 use crate::rules::reporting_cluster;
@@ -71,6 +71,5 @@ fn check_level(state: &State) -> Result<(), Rejection> {
     if state.level() >= FeatureLevel::HAND_OVER {
         return Ok(());
     }
-    let problem = "not every replica can hand over volumes yet; upgrade all replicas first".to_owned();
-    Err(Rejection::Invalid { field: "volumes".to_owned(), problem })
+    Err(invalid("volumes", "not every replica can hand over volumes yet; upgrade all replicas first"))
 }

@@ -146,7 +146,7 @@ fn name_avoided(state: &State, ledger: &Ledger, spec: &TenantSpec, reason: Vec<u
     let Some((_, cordoned)) = causes.iter_mut().find(|(cause, _)| *cause == Cause::Cordoned) else { return reason };
     let is_open = |id| state.cluster_by_id(id).is_some_and(|cluster| !cluster.spec.cordoned && !cluster.fenced);
     let closed = ledger.sites().filter(|(id, site)| site.spec.cordoned && is_open(*id));
-    let avoided = closed.filter(|(_, site)| site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod)).count();
+    let avoided = closed.filter(|(_, site)| site.accepts(spec)).count();
     let avoided = (avoided as u32).min(*cordoned);
     *cordoned -= avoided;
     causes.push((Cause::Avoided, avoided));

@@ -183,11 +183,10 @@ impl Waiting {
         }
         let Some((after, key)) = is else { return };
         let is_up_to_date = self.newcomers.remove(&after.spec.name).flatten() == Some(self.changes);
-        match before {
-            None if is_up_to_date => self.refused.insert(key, &after.reason),
-            Some(_) | None => {
-                self.untried.insert(key);
-            }
+        if before.is_none() && is_up_to_date {
+            self.refused.insert(key, &after.reason);
+        } else {
+            self.untried.insert(key);
         }
     }
 

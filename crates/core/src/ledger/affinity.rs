@@ -262,8 +262,7 @@ impl<'a> Neighbours<'a> {
 
     /// Whether no condition and no limit refuses the whole cluster.
     pub(crate) fn admits_cluster(&self, site: &Site, cluster: ClusterId) -> bool {
-        self.conditions.iter().all(|condition| condition.is_of_shard() || condition.holds(site, cluster, ShardId(0)))
-            && self.limits.iter().all(|limit| limit.scope != OwnerLimitScope::Cluster || self.owner_in_cluster(cluster) < limit.max)
+        self.first_cluster_refusal(site, cluster).is_none()
     }
 
     /// Whether no condition and no limit refuses this shard. Does not repeat the checks of [`Self::admits_cluster`].

@@ -3,7 +3,7 @@
 //! It is used for maps that are never iterated, and for the ledger's digest. No decision depends on it, and it does not resist an attacker
 //! who searches for collisions.
 
-use std::hash::{BuildHasher, Hasher};
+use std::hash::{BuildHasherDefault, Hasher};
 
 use crate::model::{Name, Owner};
 
@@ -83,13 +83,4 @@ impl Hasher for FoldHasher {
 }
 
 /// Makes [`FoldHasher`]s.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BuildFold;
-
-impl BuildHasher for BuildFold {
-    type Hasher = FoldHasher;
-
-    fn build_hasher(&self) -> FoldHasher {
-        FoldHasher::default()
-    }
-}
+pub(crate) type BuildFold = BuildHasherDefault<FoldHasher>;

@@ -33,7 +33,7 @@ pub use tables::Ledger;
 pub(crate) use affinity::{Neighbours, resident_detail};
 pub(crate) use columns::{BLOCK, Block, COLUMN_COUNT, Closed, SHARE_STEP_PPM, is_vague, steps_of_key, wanted_steps};
 pub(crate) use counting::Claim;
-pub(crate) use hash::{BuildFold, FoldHasher, mix};
+pub(crate) use hash::{BuildFold, mix};
 pub(crate) use layout::Layout;
 pub(crate) use load::{DIMENSIONS, Load, TENANTS};
 pub(crate) use site::{PoolRank, Site, taint_text};

@@ -80,6 +80,11 @@ impl Site {
         }
     }
 
+    /// Whether the constraints of a tenant and the size of its pods allow the cluster.
+    pub(crate) fn accepts(&self, spec: &TenantSpec) -> bool {
+        self.first_refusal(spec).is_none() && self.takes_pod(spec.requests.largest_pod)
+    }
+
     /// Whether a pod of this size would fit on an empty node of the cluster. True if the nodes are unknown.
     pub(crate) fn takes_pod(&self, pod: PodSize) -> bool {
         self.nodes.is_empty() || self.all_nodes().any(|node| pod.fits(node.allocatable))
@@ -107,11 +112,6 @@ impl Site {
     /// Adds to `refusals` every refusal that does not depend on other tenants, in a fixed order.
     pub(crate) fn refusals(&self, spec: &TenantSpec, refusals: &mut Vec<Refusal>) {
         self.each_refusal(spec, &mut |which, detail| refusals.push(Refusal::Constraint { which, detail: detail() }));
-        self.pod_refusal(spec, refusals);
-    }
-
-    /// Refuses a tenant whose largest pod fits on no node.
-    pub(crate) fn pod_refusal(&self, spec: &TenantSpec, refusals: &mut Vec<Refusal>) {
         let pod = spec.requests.largest_pod;
         if !self.takes_pod(pod) {
             refusals.push(Refusal::LargestPod { wanted: pod, largest: self.largest_node(pod) });

@@ -66,16 +66,6 @@ impl Name {
         }
         Ok(Self(Text::from(text)))
     }
-
-    /// The name as text.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        self.0.as_str()
-    }
-
-    pub(crate) fn as_bytes(&self) -> &[u8] {
-        self.0.as_bytes()
-    }
 }
 
 impl Owner {
@@ -92,16 +82,6 @@ impl Owner {
         }
         Ok(Self(Text::from(text)))
     }
-
-    /// The owner as text.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        self.0.as_str()
-    }
-
-    pub(crate) fn as_bytes(&self) -> &[u8] {
-        self.0.as_bytes()
-    }
 }
 
 fn check_length(text: &str, max: usize) -> Result<(), NameError> {
@@ -114,6 +94,17 @@ fn check_length(text: &str, max: usize) -> Result<(), NameError> {
 
 macro_rules! text_like {
     ($type:ty) => {
+        impl $type {
+            /// The value as text.
+            #[must_use]
+            pub fn as_str(&self) -> &str {
+                self.0.as_str()
+            }
+
+            pub(crate) fn as_bytes(&self) -> &[u8] {
+                self.0.as_bytes()
+            }
+        }
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(self.as_str())

@@ -86,7 +86,7 @@ pub use window::{DAY_MINUTES, MAX_OFFSETS, MAX_ZONE_BYTES, Window};
 
 pub(crate) use newest::{DrainAction, DrainRequest, MoveRequest, PutPolicy, PutPool};
 pub(crate) use observed::NOT_READY_WITHIN;
-pub(crate) use outcome::{expect, in_use, invalid, not_found};
+pub(crate) use outcome::{check_bytes, expect, in_use, invalid, not_found};
 pub(crate) use resources::amount;
 pub(crate) use restore::{AwaitedOrders, ClaimedVolumes, DataClaim, Sighting};
 pub(crate) use tenant::{Extras, places_in_phase, with_old_copies};

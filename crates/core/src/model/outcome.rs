@@ -1,5 +1,7 @@
 //! The answers to requests and commands. Rejections are stored for retries, so their texts never change.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, Epoch, Resource, Revision, ShardId, TenantId, amount};
@@ -18,6 +20,11 @@ pub(crate) fn not_found(kind: Kind, name: &str) -> Rejection {
 
 pub(crate) fn invalid(field: &str, problem: impl Into<String>) -> Rejection {
     Rejection::Invalid { field: field.to_owned(), problem: problem.into() }
+}
+
+/// Rejects a field of `len` bytes if it is longer than `max` bytes.
+pub(crate) fn check_bytes(field: impl fmt::Display, len: usize, max: usize) -> Result<(), Rejection> {
+    if len > max { Err(invalid(&field.to_string(), format!("is longer than {max} bytes"))) } else { Ok(()) }
 }
 
 pub(crate) fn in_use(kind: Kind, name: &str, problem: impl Into<String>) -> Rejection {
@@ -150,6 +157,13 @@ pub enum Rejection {
     },
 }
 
+impl Rejection {
+    /// The text for a message that already names the object: only the problem of [`Self::InUse`], and the whole text of other rejections.
+    pub(crate) fn problem(&self) -> String {
+        if let Self::InUse { problem, .. } = self { problem.clone() } else { self.to_string() }
+    }
+}
+
 /// A value of a quota in the notation of Kubernetes: `64Gi` of memory, `1500m` of cpu, 3 tenants.
 fn quota(what: &str, value: u64) -> String {
     let resource = Resource::ALL.into_iter().find(|resource| resource.name() == what);
@@ -179,8 +193,8 @@ pub enum Kind {
     Window,
 }
 
-impl std::fmt::Display for Kind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Tenant => "tenant",
             Self::Cluster => "cluster",

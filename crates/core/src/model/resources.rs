@@ -162,8 +162,7 @@ pub struct Requests {
 impl Requests {
     /// Whether any request in `after` is greater than in these requests.
     pub(crate) fn grow_to(&self, after: &Self) -> bool {
-        let sums = self.total.to_array().into_iter().zip(after.total.to_array()).any(|(before, after)| after > before);
-        sums || !after.largest_pod.fits(self.largest_pod)
+        after.total.exceeds(self.total) || !after.largest_pod.fits(self.largest_pod)
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::StayReason;
 use super::task::{Examined, Task};
 use crate::model::migration::{Moving, Side, Stage};
-use crate::model::{Binding, ClusterId, EventKind, Millis, Phase, Rejection, Tenant, Timestamp};
+use crate::model::{Binding, ClusterId, EventKind, Millis, Phase, Tenant, Timestamp};
 use crate::rules::migration::{
     blocked_targets, check_movable, held_by_trouble, loses_volume_if_stopped, predicted_restart, recent_obstacles, volume_bytes,
 };
@@ -47,8 +47,7 @@ fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examin
 /// `reported` is an obstacle that the agent of the tenant's cluster found at a recent attempt to move the tenant.
 fn why_it_stays(task: &Task<'_>, tenant: &Tenant, at: Binding, last_move: Option<Timestamp>, reported: Option<&str>) -> Option<StayReason> {
     if let Err(rejection) = check_movable(task.state, tenant) {
-        let what = if let Rejection::InUse { problem, .. } = rejection { problem } else { rejection.to_string() };
-        return Some(StayReason::Obstacle(what));
+        return Some(StayReason::Obstacle(rejection.problem()));
     }
     if tenant.spec.constraints.cluster.is_some() {
         return Some(StayReason::Pinned);

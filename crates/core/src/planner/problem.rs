@@ -277,7 +277,7 @@ fn liking(
     let shard = if neighbours.has_affinity_preferences() { choose_shard(ledger, neighbours, cluster, site) } else { None };
     let preferred = site.preference_weight(spec) + shard.map_or(0, |(_, weight)| weight);
     let taints = site.untolerated(spec, TaintEffect::PreferNoSchedule).count() as i32;
-    let is_allowed = site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod) && wait.is_some();
+    let is_allowed = site.accepts(spec) && wait.is_some();
     let wait_minutes = u16::try_from(wait.unwrap_or_default().0 / 60_000).unwrap_or(u16::MAX);
     Liking { is_allowed, wait_minutes, dislike: taints * TAINT_POINTS - preferred.cast_signed() }
 }

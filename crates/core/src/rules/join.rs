@@ -2,15 +2,13 @@
 
 use super::named_cluster;
 use crate::model::join::{JoinToken, MAX_UID_BYTES, TokenExchange};
-use crate::model::{Cluster, Name, Rejection, Timestamp, invalid};
+use crate::model::{Cluster, Name, Rejection, Timestamp, check_bytes, invalid};
 use crate::state::State;
 
 /// Checks that a join token may be created. The cluster must exist. If the token names a UID, that UID must be valid for this cluster.
 pub(crate) fn check_token<'a>(state: &'a State, name: &Name, token: &JoinToken) -> Result<&'a Cluster, Rejection> {
     let cluster = named_cluster(state, name)?;
-    if token.uid.len() > MAX_UID_BYTES {
-        return Err(invalid("uid", format!("is longer than {MAX_UID_BYTES} bytes")));
-    }
+    check_bytes("uid", token.uid.len(), MAX_UID_BYTES)?;
     if !token.uid.is_empty() {
         check_identity(state, cluster, &token.uid)?;
     }

@@ -35,10 +35,13 @@ pub mod intent;
 mod orphans;
 mod static_volumes;
 
+pub use orphans::orphan_named;
 pub use quota::quota_reason;
 pub use refusing_rules::name_refusing_rules;
 pub use reports::short_volumes;
 pub use resolve::resolve;
+
+use resolve::find_class;
 
 pub(crate) use cluster::{check_cluster_spec, check_delete, check_no_orphans, find_cluster, named_cluster, reporting_cluster};
 pub(crate) use fleet::{check_class_version, check_policy};

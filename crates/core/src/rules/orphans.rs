@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::ledger::Refusal;
 use crate::model::orphans::{MAX_ORPHANS, NAME_IN_NAMESPACE, Orphans, OrphansReport};
-use crate::model::{TenantId, TenantSpec};
+use crate::model::{Name, TenantId, TenantSpec};
 use crate::state::State;
 
 impl OrphansReport {
@@ -21,17 +21,22 @@ impl OrphansReport {
     }
 }
 
+/// The namespace and the cluster of the orphan that has a tenant's name.
+#[must_use]
+pub fn orphan_named<'a>(state: &'a State, name: &str) -> Option<(String, &'a Name)> {
+    let head = name.get(..NAME_IN_NAMESPACE).unwrap_or(name);
+    state.records.orphans.iter().find_map(|(cluster, orphans)| {
+        let Orphans::V1(by_name) = orphans;
+        Some((format!("{head}-{}", by_name.get(head)?), &state.cluster_by_id(*cluster)?.spec.name))
+    })
+}
+
 /// Refuses every cluster to a tenant without a place while an orphan has its name.
 pub(super) fn orphan_refusal(state: &State, spec: &TenantSpec) -> Option<Refusal> {
-    let name = spec.name.as_str();
-    let head = name.get(..NAME_IN_NAMESPACE).unwrap_or(name);
-    let (cluster, id) = state.records.orphans.iter().find_map(|(cluster, orphans)| {
-        let Orphans::V1(by_name) = orphans;
-        Some((&state.cluster_by_id(*cluster)?.spec.name, by_name.get(head)?))
-    })?;
-    let is_placed = state.tenant(name).is_some_and(|tenant| tenant.phase.binding().is_some());
+    let (namespace, cluster) = orphan_named(state, spec.name.as_str())?;
+    let is_placed = state.tenant(spec.name.as_str()).is_some_and(|tenant| tenant.phase.binding().is_some());
     let detail = format!(
-        "the tenant was created after the restored backup, and is the orphan {head}-{id} in {cluster}; save its data and delete that \
+        "the tenant was created after the restored backup, and is the orphan {namespace} in {cluster}; save its data and delete that \
          namespace, and the tenant starts with empty volumes"
     );
     (!is_placed).then_some(Refusal::Constraint { which: "orphan", detail })

@@ -6,7 +6,7 @@ use crate::model::static_volumes::StaticVolumes;
 use crate::model::{
     Bytes, ClusterDetails, ClusterEntry, ClusterId, Epoch, FeatureLevel, GrowthRoom, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_NODE_SIZES,
     MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Name, Observation, ObservedFacts, Phase, Rejection, Tenant,
-    TenantFacts, TenantId, Trouble, VolumeUid, invalid, place_in,
+    TenantFacts, TenantId, Trouble, VolumeUid, check_bytes, invalid, place_in,
 };
 use crate::state::State;
 
@@ -80,20 +80,14 @@ pub(crate) fn facts_after(state: &State, cluster: ClusterId, seen: &ObservedFact
 /// Rejects an observation with too many volumes or with texts that are too long.
 pub(crate) fn check_observation(state: &State, observation: &Observation) -> Result<(), Rejection> {
     let max_why = if state.level() >= FeatureLevel::LONG_TROUBLES { MAX_TROUBLE_BYTES } else { MAX_WHY_BYTES };
-    let long = |text: &str, most| text.len() > most;
     for (index, seen) in observation.tenants.iter().enumerate() {
         if seen.volumes.len() > MAX_VOLUMES {
             return Err(invalid(&format!("tenants[{index}].volumes"), format!("names {}, at most {MAX_VOLUMES}", seen.volumes.len())));
         }
-        if seen.trouble.as_ref().is_some_and(|(_, why)| long(why, max_why)) {
-            return Err(invalid(&format!("tenants[{index}].trouble.why"), format!("is longer than {max_why} bytes")));
-        }
+        check_bytes(format_args!("tenants[{index}].trouble.why"), seen.trouble.as_ref().map_or(0, |(_, why)| why.len()), max_why)?;
     }
-    let versions = observation.info.iter().flat_map(|info| [("info.version", &info.version), ("info.agent", &info.agent)]);
-    match versions.into_iter().find(|(_, text)| long(text, MAX_VERSION_BYTES)) {
-        Some((field, _)) => Err(invalid(field, format!("is longer than {MAX_VERSION_BYTES} bytes"))),
-        None => Ok(()),
-    }
+    let mut versions = observation.info.iter().flat_map(|info| [("info.version", &info.version), ("info.agent", &info.agent)]);
+    versions.try_for_each(|(field, text)| check_bytes(field, text.len(), MAX_VERSION_BYTES))
 }
 
 /// Rejects a report with too many sizes of nodes.
@@ -107,9 +101,7 @@ pub(crate) fn check_growth(room: &GrowthRoom) -> Result<(), Rejection> {
 /// Rejects details with lists or texts that are too long.
 pub(crate) fn check_details(details: &ClusterDetails) -> Result<(), Rejection> {
     let ClusterDetails { policies, growth, open_nodes: _, zones, taints, pressure: _ } = details;
-    if policies.why.len() > MAX_WHY_BYTES {
-        return Err(invalid("details.network_policies.why", format!("is longer than {MAX_WHY_BYTES} bytes")));
-    }
+    check_bytes("details.network_policies.why", policies.why.len(), MAX_WHY_BYTES)?;
     let groups = growth.groups.iter().map(|group| &group.name);
     let lists: [(&str, Vec<&String>); 3] = [
         ("details.growth.groups", groups.collect()),

@@ -1,8 +1,8 @@
 //! Computes a tenant's resource requests from its class, and checks the tenant's spec as far as this is possible without other tenants.
 
 use crate::model::{
-    ClassVersion, Constraints, Kind, MAX_HOSTNAMES, MAX_QUANTITY, MAX_VALUES_BYTES, Operator, Preference, PreferenceTerm, Rejection,
-    Requests, Requirement, TenantSpec, invalid, limits,
+    ClassVersion, Constraints, Kind, MAX_HOSTNAMES, MAX_QUANTITY, MAX_VALUES_BYTES, Name, Operator, Preference, PreferenceTerm, Rejection,
+    Requests, Requirement, TenantSpec, invalid, limits, not_found,
 };
 use crate::state::State;
 
@@ -16,9 +16,7 @@ const MAX_HOSTNAME_LEN: usize = 253;
 /// # Errors
 /// `NotFound` if the class does not exist, `Invalid` with the invalid field.
 pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
-    let Some(class) = state.class(spec.class.as_str(), &spec.version) else {
-        return Err(Rejection::NotFound { kind: Kind::Class, name: format!("{}@{}", spec.class, spec.version) });
-    };
+    let class = find_class(state, &spec.class, &spec.version)?;
     if spec.values.len() > MAX_VALUES_BYTES {
         return Err(invalid("spec.values", format!("has {} bytes, at most {MAX_VALUES_BYTES} are allowed", spec.values.len())));
     }
@@ -34,6 +32,10 @@ pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
     check_constraints(&spec.constraints)?;
     spec.requests = requests_of(class, spec)?;
     Ok(())
+}
+
+pub(super) fn find_class<'a>(state: &'a State, name: &Name, version: &str) -> Result<&'a ClassVersion, Rejection> {
+    state.class(name.as_str(), version).map(|class| &**class).ok_or_else(|| not_found(Kind::Class, &format!("{name}@{version}")))
 }
 
 fn requests_of(class: &ClassVersion, spec: &TenantSpec) -> Result<Requests, Rejection> {

@@ -8,11 +8,7 @@ use crate::state::State;
 /// The route of a tenant's hostnames; `None` if the tenant has no hostnames, no place, or was deleted. A hibernated tenant keeps its route.
 #[must_use]
 pub fn route_of(tenant: &Tenant) -> Option<Route> {
-    let binding = match tenant.phase {
-        Phase::Bound { binding, .. } => binding,
-        Phase::Moving(moving) if moving.deletion.is_none() => moving.serving(),
-        Phase::Moving(_) | Phase::Pending { .. } | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => return None,
-    };
+    let binding = tenant.phase.binding().filter(|_| !tenant.phase.is_deleted())?;
     let route = Route { tenant: tenant.spec.name.clone(), cluster: binding.cluster, epoch: binding.epoch };
     (!tenant.spec.hostnames.is_empty()).then_some(route)
 }

@@ -5,7 +5,9 @@ use crate::model::secret::{
     MAX_KEYS, MAX_SEALED_BYTES, MAX_SECRETS, PublicKey, Resealed, Sealed, SecretCommand, SecretIntent, SecretsIntent, SecretsReport,
     StoredSecret, TenantSecrets, is_key,
 };
-use crate::model::{ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, Tenant, TenantId, in_use, invalid, not_found, place_in};
+use crate::model::{
+    ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, Tenant, TenantId, check_bytes, in_use, invalid, not_found, place_in,
+};
 use crate::state::{State, clusters_of};
 
 /// Checks a command against the state.
@@ -20,7 +22,7 @@ pub(crate) fn check_secret(state: &State, command: &SecretCommand) -> Result<(),
         }
         SecretCommand::Report(report) => {
             reporting_cluster(state, &report.cluster, &report.uid)?;
-            report.resealed.iter().try_for_each(|resealed| check_size("secrets.resealed", &resealed.copy))
+            report.resealed.iter().try_for_each(|resealed| check_bytes("secrets.resealed", resealed.copy.bytes.len(), MAX_SEALED_BYTES))
         }
     }
 }
@@ -38,7 +40,7 @@ fn check_put(state: &State, tenant: &Tenant, name: &Name, keys: &[String], copie
     if !(1..=MAX_KEYS).contains(&keys.len()) || !keys.iter().all(|key| is_key(key)) {
         return Err(invalid("values", format!("must have 1 to {MAX_KEYS} valid keys")));
     }
-    copies.iter().try_for_each(|copy| check_size("values", copy))?;
+    copies.iter().try_for_each(|copy| check_bytes("values", copy.bytes.len(), MAX_SEALED_BYTES))?;
     if !copies.iter().map(|copy| copy.key).eq(recipients(state, tenant)?) {
         return refused("its clusters or their keys have changed since the secret was encrypted: set the secret again".to_owned());
     }
@@ -47,10 +49,6 @@ fn check_put(state: &State, tenant: &Tenant, name: &Name, keys: &[String], copie
         return refused(format!("it has {MAX_SECRETS} secrets, which is the limit: delete one first"));
     }
     Ok(())
-}
-
-fn check_size(field: &str, copy: &Sealed) -> Result<(), Rejection> {
-    if copy.bytes.len() > MAX_SEALED_BYTES { Err(invalid(field, format!("is longer than {MAX_SEALED_BYTES} bytes"))) } else { Ok(()) }
 }
 
 fn find(state: &State, id: TenantId) -> Result<Tenant, Rejection> {
@@ -93,15 +91,11 @@ pub fn check_supported(state: &State) -> Result<(), Rejection> {
 pub fn recipients(state: &State, tenant: &Tenant) -> Result<Vec<PublicKey>, Rejection> {
     check_supported(state)?;
     let refused = |problem: String| Rejection::InUse { kind: Kind::Tenant, name: tenant.spec.name.to_string(), problem };
-    match tenant.phase {
-        Phase::Pending { .. } => {
-            return Err(refused("it has no cluster yet, and a secret is encrypted for a cluster: try again when it is placed".to_owned()));
-        }
-        Phase::Bound { .. } => {}
-        Phase::Moving(moving) if moving.deletion.is_none() => {}
-        Phase::Moving(_) | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
-            return Err(refused("it is deleted: undelete it first".to_owned()));
-        }
+    if matches!(tenant.phase, Phase::Pending { .. }) {
+        return Err(refused("it has no cluster yet, and a secret is encrypted for a cluster: try again when it is placed".to_owned()));
+    }
+    if tenant.phase.is_deleted() {
+        return Err(refused("it is deleted: undelete it first".to_owned()));
     }
     let key_of = |cluster: ClusterId| {
         state.secret_key(cluster).ok_or_else(|| {

@@ -3,14 +3,14 @@
 use std::cmp::Ordering;
 
 use super::migration::{changes_shape, mounts_lost_volume, update_wait};
-use super::{check_quota_with, short_volumes};
+use super::{check_quota_with, find_class, short_volumes};
 use crate::ledger::{Ledger, Refusal};
 use crate::model::migration::{Deletion, Moving};
 use crate::model::{
     Binding, Cluster, ClusterId, FeatureLevel, Kind, Name, Phase, Rejection, ShardId, Tenant, TenantSpec, in_use, invalid, not_found,
     places,
 };
-use crate::schedule::{Cause, Reason, Shortfall};
+use crate::schedule::Tally;
 use crate::state::State;
 
 /// Whether a tenant that already runs in a cluster can be added to the fleet.
@@ -28,18 +28,11 @@ pub(crate) fn check_new(state: &State, spec: &TenantSpec) -> Result<(), Rejectio
     if state.has_tenant(spec.name.as_str()) {
         return Err(Rejection::AlreadyExists { kind: Kind::Tenant, name: spec.name.to_string() });
     }
-    check_class(state, spec)
+    find_class(state, &spec.class, &spec.version).map(|_| ())
 }
 
 pub(crate) fn find_tenant(state: &State, name: &Name) -> Result<Tenant, Rejection> {
     state.tenant(name.as_str()).ok_or_else(|| not_found(Kind::Tenant, name.as_str()))
-}
-
-fn check_class(state: &State, spec: &TenantSpec) -> Result<(), Rejection> {
-    match state.class(spec.class.as_str(), &spec.version) {
-        Some(_) => Ok(()),
-        None => Err(not_found(Kind::Class, &format!("{}@{}", spec.class, spec.version))),
-    }
 }
 
 /// Whether a new spec may replace a tenant's spec while the tenant stays in its place.
@@ -47,14 +40,11 @@ pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec
     if tenant.spec.owner != spec.owner {
         return Err(invalid("spec.owner", format!("is {:?} and cannot be changed", tenant.spec.owner.as_str())));
     }
-    check_class(state, spec)?;
+    find_class(state, &spec.class, &spec.version)?;
     match tenant.phase {
         Phase::Pending { .. } => Ok(()),
         Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
-        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
-            Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
-        }
-        Phase::Moving(moving) if moving.deletion.is_some() => {
+        Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } | Phase::Moving(Moving { deletion: Some(_), .. }) => {
             Err(in_use(Kind::Tenant, spec.name.as_str(), "it has been deleted; undelete it first"))
         }
         Phase::Moving(_) if !changes_shape(&tenant.spec, spec) => Ok(()),
@@ -145,21 +135,13 @@ fn check_own_place(ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec, binding:
     without.remove_places(&tenant.spec, &places(tenant));
     match without.check_limits(spec, binding.cluster, binding.shard) {
         Ok(()) => Ok(()),
-        Err(refusal) => Err(Rejection::Unplaceable { reason: refusal_reason(binding.cluster, &refusal) }),
+        Err(refusal) => Err(Rejection::Unplaceable { reason: refusal_reason(binding.cluster, refusal) }),
     }
 }
 
 /// The refusal of one cluster, as an encoded reason.
-fn refusal_reason(cluster: ClusterId, refusal: &Refusal) -> Vec<u8> {
-    let closest = match *refusal {
-        Refusal::Resource { resource, wanted, free, limit } => Some(Shortfall { cluster, resource, wanted, free, limit }),
-        Refusal::State(_)
-        | Refusal::Fenced
-        | Refusal::TenantCap { .. }
-        | Refusal::Shards { .. }
-        | Refusal::Shard { .. }
-        | Refusal::LargestPod { .. }
-        | Refusal::Constraint { .. } => None,
-    };
-    Reason::Unplaceable { clusters: 1, causes: vec![(Cause::of(refusal), 1)], closest }.encode()
+fn refusal_reason(cluster: ClusterId, refusal: Refusal) -> Vec<u8> {
+    let mut tally = Tally::default();
+    tally.add_cluster(cluster, &[refusal]);
+    tally.into_reason().encode()
 }

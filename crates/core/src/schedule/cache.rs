@@ -5,7 +5,7 @@
 //! [`Site`]. Sites are compared by pointer: a changed cluster has a new pointer, so its ranks are computed again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, Hash, Hasher};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use hashbrown::{HashMap, HashTable};
@@ -14,7 +14,7 @@ use super::Cause;
 use super::reason::Tally;
 use super::scan::{Found, NONE, Ranks};
 use super::score::{MAX_NODE_TERM, constraint_terms, node_term};
-use crate::ledger::{BLOCK, BuildFold, FoldHasher, Layout, Ledger, PoolRank, Site};
+use crate::ledger::{BLOCK, BuildFold, Layout, Ledger, PoolRank, Site};
 use crate::model::{Constraints, Owner, PodSize, Preference, PreferenceTerm, Requirement, TenantSpec, Toleration};
 
 /// The maximum number of cached rankings. With 1,000 clusters, a ranking needs 2 KiB, and a full cache 16 MiB. A full cache is cleared.
@@ -185,10 +185,7 @@ impl PlacementCache {
             self.forget_aliases();
         }
         let facts = OwnFacts::of(&spec.constraints);
-        let mut hasher: FoldHasher = BuildFold.build_hasher();
-        facts.hash(&mut hasher);
-        owner.hash(&mut hasher);
-        let hash = hasher.finish();
+        let hash = BuildFold::default().hash_one((&facts, &owner));
         let rankings = &self.rankings;
         let same = |index: &u32| {
             let other = &rankings[*index as usize];
@@ -300,7 +297,7 @@ impl Ranking {
     /// Counts the refused clusters by cause.
     pub(crate) fn tally(&self) -> Tally {
         let mut tally = Tally::default();
-        for (cause, clusters) in self.refused.iter().filter(|(_, clusters)| **clusters > 0) {
+        for (cause, clusters) in &self.refused {
             tally.add(*cause, *clusters);
         }
         tally
@@ -363,10 +360,6 @@ impl Ranking {
         if let Some(slot) = facts.layout.slot(row) {
             self.ranks[slot.block][slot.lane] = rank;
         }
-        self.put_cause(row, cause);
-    }
-
-    fn put_cause(&mut self, row: usize, cause: Option<Cause>) {
         if let Some(old) = std::mem::replace(&mut self.causes[row], cause) {
             *self.refused.entry(old).or_default() -= 1;
         }

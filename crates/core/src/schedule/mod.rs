@@ -21,4 +21,5 @@ pub use place::{explain, place};
 pub use reason::{Cause, Reason, Shortfall, describe_reason};
 pub use report::{MAX_EXAMPLES, RefusalGroup, describe_refusal, group};
 
+pub(crate) use reason::Tally;
 pub(crate) use score::{choose_shard, shard_refusals};

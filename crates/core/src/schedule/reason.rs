@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::score::{Candidate, Score, TERM_COUNT};
 use crate::ledger::Refusal;
-use crate::model::{ClusterId, ClusterState, Resource, amount};
+use crate::model::{ClusterId, ClusterState, RESOURCE_COUNT, Resource, amount};
 
 /// The version of the format.
 const VERSION: u8 = 1;
@@ -83,6 +83,9 @@ pub enum Cause {
     Orphan,
 }
 
+/// The cause for the lack of each resource, in the order of [`Resource::ALL`].
+pub(super) const RESOURCE_CAUSES: [Cause; RESOURCE_COUNT] = [Cause::Cpu, Cause::Memory, Cause::Pods, Cause::Storage, Cause::Attachments];
+
 impl Cause {
     /// The cause of a refusal.
     #[must_use]
@@ -95,13 +98,7 @@ impl Cause {
             Refusal::Fenced => Self::Fenced,
             Refusal::TenantCap { .. } => Self::TenantCap,
             Refusal::Shards { .. } | Refusal::Shard { .. } => Self::Shards,
-            Refusal::Resource { resource, .. } => match resource {
-                Resource::Cpu => Self::Cpu,
-                Resource::Memory => Self::Memory,
-                Resource::Pods => Self::Pods,
-                Resource::Storage => Self::Storage,
-                Resource::Attachments => Self::Attachments,
-            },
+            Refusal::Resource { resource, .. } => RESOURCE_CAUSES[*resource as usize],
             Refusal::LargestPod { .. } => Self::LargestPod,
             Refusal::Constraint { which, .. } => Self::of_constraint(which),
         }

@@ -6,7 +6,7 @@
 //! resource.
 
 use super::cache::Ranking;
-use super::reason::Tally;
+use super::reason::{RESOURCE_CAUSES, Tally};
 use super::scan::{NONE, Ranks};
 use super::{Cause, Shortfall, Unplaceable, choose_shard, shard_refusals};
 use crate::ledger::{BLOCK, Block, COLUMN_COUNT, Closed, Ledger, Neighbours, Site, is_vague, wanted_steps};
@@ -34,7 +34,9 @@ pub(super) fn why_not(ledger: &Ledger, neighbours: &Neighbours<'_>, spec: &Tenan
             }
         }
     } else {
-        let mut counts = Counts { steps, vague: std::array::from_fn(|resource| is_vague(resource, wanted[resource])), ..Counts::default() };
+        let vague = std::array::from_fn(|resource| is_vague(resource, wanted[resource]));
+        let mut counts =
+            Counts { steps, vague, short_first: [[0; BLOCK]; RESOURCE_COUNT], closest: [0; RESOURCE_COUNT], special: [0; BLOCK] };
         for (_, number) in ranking.live() {
             let (ranks, nodes) = (&ranking.ranks()[*number], &nodes[*number]);
             if counts.count(&ledger.blocks()[*number], ranks, nodes) {
@@ -48,8 +50,6 @@ pub(super) fn why_not(ledger: &Ledger, neighbours: &Neighbours<'_>, spec: &Tenan
     Unplaceable { reason: checks.tally.into_reason().encode() }
 }
 
-const RESOURCE_CAUSES: [Cause; RESOURCE_COUNT] = [Cause::Cpu, Cause::Memory, Cause::Pods, Cause::Storage, Cause::Attachments];
-
 /// Counts of clusters. Each lane has separate counts, so that the compiler can use vector instructions.
 struct Counts {
     steps: [u16; COLUMN_COUNT],
@@ -61,18 +61,6 @@ struct Counts {
     closest: [u16; RESOURCE_COUNT],
     /// The flags of each lane in the block that was counted last.
     special: [u16; BLOCK],
-}
-
-impl Default for Counts {
-    fn default() -> Self {
-        Self {
-            steps: [0; COLUMN_COUNT],
-            vague: [false; RESOURCE_COUNT],
-            short_first: [[0; BLOCK]; RESOURCE_COUNT],
-            closest: [0; RESOURCE_COUNT],
-            special: [0; BLOCK],
-        }
-    }
 }
 
 impl Counts {

@@ -10,14 +10,14 @@ use super::{Job, Packed, State};
 use crate::codec::CodecError;
 use crate::ledger::Claim;
 use crate::model::{
-    AffinityTerm, ClassVersion, Cluster, ClusterEntry, ClusterId, FeatureLevel, GrowthRoom, Name, Place, Places, Policy, Pool, Principal,
-    Resources, Revision, Timestamp, places_in_phase, with_old_copies,
+    AffinityTerm, Cluster, ClusterEntry, ClusterId, FeatureLevel, GrowthRoom, Name, Place, Places, Policy, Resources, Revision, Timestamp,
+    places_in_phase, with_old_copies,
 };
 
 /// An unfinished state. Clusters, classes and other objects must be added before the tenants that refer to them.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
-    state: State,
+    pub(super) state: State,
     tenants: Collected,
     requests: LoadedRequests,
 }
@@ -77,23 +77,6 @@ impl Builder {
         state.policy = Arc::new(scalars.policy);
     }
 
-    pub(crate) fn principal(&mut self, principal: &Principal) {
-        self.state.principals.enter(principal);
-    }
-
-    pub(crate) fn pool(&mut self, pool: Pool) {
-        self.state.put_pool(Arc::new(pool));
-    }
-
-    pub(crate) fn cluster(&mut self, cluster: Cluster, generation: Revision) {
-        self.state.set_generation(cluster.id, generation);
-        self.state.put_cluster(Arc::new(cluster));
-    }
-
-    pub(crate) fn class(&mut self, class: ClassVersion) {
-        self.state.put_class(Arc::new(class));
-    }
-
     /// Adds tenants, in the order of their names.
     ///
     /// # Errors
@@ -117,14 +100,6 @@ impl Builder {
             self.tenants.push(indexed);
         }
         Ok(())
-    }
-
-    /// Reads the first entry in a section's bytes and adds it to [`super::Records`]. Returns the remaining bytes.
-    ///
-    /// # Errors
-    /// If the bytes do not begin with an entry of this section.
-    pub(crate) fn record<'a>(&mut self, section: u8, bytes: &'a [u8]) -> Result<&'a [u8], CodecError> {
-        self.state.records.read(section, bytes)
     }
 
     /// Sets how much a cluster can still grow.

@@ -158,7 +158,7 @@ mod tests {
         let mut bytes = Vec::new();
         codec::write(&tenant, &mut bytes);
         bytes.push(42);
-        let (facts, rest) = codec::read_prefix_borrowed::<Facts<'_>>(&bytes).expect("what was written is read");
+        let (facts, rest) = codec::read_prefix::<Facts<'_>>(&bytes).expect("what was written is read");
         assert_eq!(rest, [42]);
         assert_eq!((facts.id, facts.phase, facts.reason), (tenant.id, tenant.phase, &tenant.reason[..]));
         assert_eq!(

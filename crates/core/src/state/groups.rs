@@ -9,10 +9,7 @@ impl State {
     /// The other members of a tenant's group whose moves are still queued, or have not reached the switch.
     pub fn companions_of(&self, id: TenantId) -> impl Iterator<Item = Tenant> {
         let group = self.records.move_groups.get(&id);
-        let members = group.into_iter().flat_map(|group| {
-            let MoveGroup::V1 { members } = group;
-            members.iter().copied()
-        });
+        let members = group.into_iter().flat_map(|MoveGroup::V1 { members }| members.iter().copied());
         members
             .filter(move |other| *other != id && self.records.move_groups.get(other) == group)
             .filter_map(|other| self.tenant_by_id(other))

@@ -37,8 +37,8 @@ impl Packed {
     /// # Errors
     /// If the bytes do not begin with a packed tenant.
     pub(super) fn read_prefix(bytes: &[u8]) -> Result<(Self, Facts<'_>, &[u8]), CodecError> {
-        let (facts, after) = codec::read_prefix_borrowed::<Facts<'_>>(bytes)?;
-        let (history, rest) = codec::read_prefix_borrowed::<&[u8]>(after)?;
+        let (facts, after) = codec::read_prefix::<Facts<'_>>(bytes)?;
+        let (history, rest) = codec::read_prefix::<&[u8]>(after)?;
         if !History::is_valid(history) {
             return Err(codec::malformed("a tenant's history"));
         }
@@ -71,7 +71,7 @@ impl Packed {
     fn parts(&self) -> (&[u8], &[u8]) {
         let (length, bytes) = self.0.split_first_chunk::<LENGTH>().expect(VALID);
         let (tenant, rest) = bytes.split_at(u32::from_le_bytes(*length) as usize);
-        (tenant, codec::read_prefix_borrowed(rest).expect(VALID).0)
+        (tenant, codec::read_prefix(rest).expect(VALID).0)
     }
 }
 

@@ -422,11 +422,6 @@ impl State {
         Box::new(pools.into_iter())
     }
 
-    /// All pools, sorted by name.
-    pub(crate) fn pools_by_name(&self) -> impl Iterator<Item = &Arc<Pool>> {
-        self.pools.values()
-    }
-
     /// A class version.
     #[must_use]
     pub fn class(&self, name: &str, version: &str) -> Option<&Arc<ClassVersion>> {
@@ -436,12 +431,7 @@ impl State {
     /// All class versions, sorted by name, then by version.
     #[must_use]
     pub fn classes<'a>(&'a self) -> Box<dyn Iterator<Item = &'a Arc<ClassVersion>> + 'a> {
-        Box::new(self.classes_by_name())
-    }
-
-    /// Like [`Self::classes`], but without an allocation.
-    pub(crate) fn classes_by_name(&self) -> impl Iterator<Item = &Arc<ClassVersion>> {
-        self.classes.iter()
+        Box::new(self.classes.iter())
     }
 
     /// The number of tenants that use a class version, including deleted tenants.

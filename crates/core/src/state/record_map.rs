@@ -20,7 +20,7 @@ pub(crate) trait Record<K>: Digested<K> + Any + Debug + Send + Sync {
 }
 
 /// Iterators are sorted by key. A clone shares all entries.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RecordMap<K: Ord, V> {
     entries: DigestMap<K, Arc<dyn Record<K>>>,
     value: PhantomData<V>,
@@ -29,12 +29,6 @@ pub(crate) struct RecordMap<K: Ord, V> {
 impl<K: Ord, V> Default for RecordMap<K, V> {
     fn default() -> Self {
         Self { entries: DigestMap::default(), value: PhantomData }
-    }
-}
-
-impl<K: Ord + Clone, V> Clone for RecordMap<K, V> {
-    fn clone(&self) -> Self {
-        Self { entries: self.entries.clone(), value: PhantomData }
     }
 }
 

@@ -4,6 +4,10 @@
 //! than a chunk continues in the next chunks (`continues` is 1). The last chunk holds the number of items and the state's digest. Tenants
 //! are sorted by name. All objects that tenants refer to come before the tenants.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::build::{Builder, LoadedTenants, Scalars};
@@ -141,14 +145,14 @@ pub fn snapshot(state: &State) -> Box<dyn Iterator<Item = Vec<u8>> + Send + '_> 
     };
     let items = std::iter::once(Item::Scalars(Box::new(scalars)))
         .chain(state.principals.iter().map(Item::Principal))
-        .chain(state.pools_by_name().map(|pool| Item::Pool(pool)))
+        .chain(state.pools.values().map(|pool| Item::Pool(pool)))
         .chain(state.clusters_with_generations().map(|(cluster, generation)| Item::Cluster(cluster, generation)))
-        .chain(state.classes_by_name().map(|class| Item::Class(class)))
+        .chain(state.classes.iter().map(|class| Item::Class(class)))
         .chain(state.tenants.names_after(None).map(Item::Tenant))
         .chain(state.requests.iter().map(|(key, kept)| Item::Request(key, kept)))
         .chain(state.records.encoded().map(|(section, entry)| Item::Record(section, entry)))
         .chain(state.growing_clusters().map(|cluster| Item::ClusterGrowth(cluster.id, &cluster.growth)));
-    Box::new(Chunks { state, items: Box::new(items), body: Body::default(), ready: Vec::new(), number: 0, count: 0, ended: false })
+    Box::new(Chunks { state, items: Box::new(items), body: Body::default(), ready: VecDeque::new(), number: 0, count: 0, ended: false })
 }
 
 /// Encoded items of one section that are not in a chunk yet.
@@ -162,15 +166,15 @@ struct Chunks<'a> {
     state: &'a State,
     items: Box<dyn Iterator<Item = Item<'a>> + Send + 'a>,
     body: Body,
-    /// Finished chunks in reverse order.
-    ready: Vec<Vec<u8>>,
+    /// Finished chunks that the caller has not taken yet.
+    ready: VecDeque<Vec<u8>>,
     number: u32,
     count: u64,
     ended: bool,
 }
 
 impl Chunks<'_> {
-    fn emit(&mut self, section: Section, items: &[u8], continues: bool) -> Vec<u8> {
+    fn emit(&mut self, section: Section, items: &[u8], continues: bool) {
         let mut chunk = Vec::with_capacity(HEADER + CHUNK_HEADER + items.len());
         chunk.extend_from_slice(&[0; HEADER]);
         chunk.extend_from_slice(&[section.number(), u8::from(continues)]);
@@ -178,19 +182,17 @@ impl Chunks<'_> {
         chunk.extend_from_slice(items);
         seal(&mut chunk);
         self.number += 1;
-        chunk
+        self.ready.push_back(chunk);
     }
 
     /// Turns the items in `body` into chunks. All chunks except the last are full.
     fn flush(&mut self) {
         let Body { section, bytes } = std::mem::take(&mut self.body);
         let Some(section) = section else { return };
-        let mut chunks = Vec::new();
         let pieces = bytes.chunks(ROOM).count();
         for (piece, items) in bytes.chunks(ROOM).enumerate() {
-            chunks.push(self.emit(section, items, piece + 1 < pieces));
+            self.emit(section, items, piece + 1 < pieces);
         }
-        self.ready.extend(chunks.into_iter().rev());
     }
 
     /// Adds an item to `body`. If the item does not fit into one chunk with the items already there, those items are flushed first.
@@ -211,14 +213,6 @@ impl Chunks<'_> {
             item.write(&mut self.body.bytes);
         }
     }
-
-    /// Flushes the last chunk. The iterator returns the chunks in `earlier` and all finished chunks first.
-    fn flush_after(&mut self, earlier: Vec<Vec<u8>>) {
-        let before = std::mem::take(&mut self.ready);
-        self.flush();
-        self.ready.extend(before);
-        self.ready.extend(earlier);
-    }
 }
 
 impl Iterator for Chunks<'_> {
@@ -232,15 +226,13 @@ impl Iterator for Chunks<'_> {
                     self.add(&item);
                 }
                 None => {
-                    let end = Item::End(End { items: self.count, digest: self.state.digest() });
-                    let rest = std::mem::take(&mut self.ready);
-                    self.add(&end);
-                    self.flush_after(rest);
+                    self.add(&Item::End(End { items: self.count, digest: self.state.digest() }));
+                    self.flush();
                     self.ended = true;
                 }
             }
         }
-        self.ready.pop()
+        self.ready.pop_front()
     }
 }
 
@@ -297,12 +289,17 @@ impl DecodedChunk {
     }
 }
 
+/// Reads the first item, and removes it from `bytes`.
+fn next_item<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, CodecError> {
+    let (item, rest) = read_prefix(bytes)?;
+    *bytes = rest;
+    Ok(item)
+}
+
 fn read_requests(mut bytes: &[u8]) -> Result<LoadedRequests, CodecError> {
     let mut entries = Vec::new();
     while !bytes.is_empty() {
-        let (entry, rest) = read_prefix::<(RequestKey, KeptRequest)>(bytes)?;
-        entries.push(entry);
-        bytes = rest;
+        entries.push(next_item(&mut bytes)?);
     }
     Ok(LoadedRequests::new(entries))
 }
@@ -381,7 +378,7 @@ impl SnapshotReader {
 
     fn read_items(&mut self, section: Section, mut bytes: &[u8]) -> Result<(), CodecError> {
         while !bytes.is_empty() {
-            bytes = self.read_item(section, bytes)?;
+            self.read_item(section, &mut bytes)?;
             // `take_tenants` and `take_requests` count their own items.
             if !matches!(section, Section::End | Section::Tenants | Section::Requests) {
                 self.items += 1;
@@ -400,54 +397,29 @@ impl SnapshotReader {
         self.builder.requests(requests);
     }
 
-    fn read_item<'a>(&mut self, section: Section, bytes: &'a [u8]) -> Result<&'a [u8], CodecError> {
+    fn read_item(&mut self, section: Section, bytes: &mut &[u8]) -> Result<(), CodecError> {
+        let state = &mut self.builder.state;
         match section {
-            Section::Scalars => {
-                let (scalars, rest) = read_prefix::<Scalars>(bytes)?;
-                self.builder.scalars(scalars);
-                Ok(rest)
-            }
-            Section::Principals => {
-                let (principal, rest) = read_prefix::<Principal>(bytes)?;
-                self.builder.principal(&principal);
-                Ok(rest)
-            }
-            Section::Pools => {
-                let (pool, rest) = read_prefix::<Pool>(bytes)?;
-                self.builder.pool(pool);
-                Ok(rest)
-            }
+            Section::Scalars => self.builder.scalars(next_item(bytes)?),
+            Section::Principals => _ = state.principals.enter(&next_item::<Principal>(bytes)?),
+            Section::Pools => state.put_pool(Arc::new(next_item(bytes)?)),
             Section::Clusters => {
-                let ((cluster, generation), rest) = read_prefix::<(Cluster, Revision)>(bytes)?;
+                let (cluster, generation): (Cluster, Revision) = next_item(bytes)?;
                 check_cluster_id(cluster.id)?;
-                self.builder.cluster(cluster, generation);
-                Ok(rest)
+                state.set_generation(cluster.id, generation);
+                state.put_cluster(Arc::new(cluster));
             }
-            Section::Classes => {
-                let (class, rest) = read_prefix::<ClassVersion>(bytes)?;
-                self.builder.class(class);
-                Ok(rest)
-            }
-            Section::Tenants => {
-                self.take_tenants(LoadedTenants::read(bytes)?)?;
-                Ok(&[])
-            }
-            Section::Requests => {
-                self.take_requests(read_requests(bytes)?);
-                Ok(&[])
-            }
-            Section::Record(number) => self.builder.record(number, bytes),
+            Section::Classes => state.put_class(Arc::new(next_item(bytes)?)),
+            Section::Tenants => self.take_tenants(LoadedTenants::read(std::mem::take::<&[u8]>(bytes))?)?,
+            Section::Requests => self.take_requests(read_requests(std::mem::take::<&[u8]>(bytes))?),
+            Section::Record(number) => *bytes = state.records.read(number, bytes)?,
             Section::ClusterGrowth => {
-                let ((id, room), rest) = read_prefix::<(ClusterId, GrowthRoom)>(bytes)?;
+                let (id, room) = next_item(bytes)?;
                 self.builder.cluster_growth(id, room).map_err(malformed)?;
-                Ok(rest)
             }
-            Section::End => {
-                let (end, rest) = read_prefix::<End>(bytes)?;
-                self.end = Some(end);
-                Ok(rest)
-            }
+            Section::End => self.end = Some(next_item(bytes)?),
         }
+        Ok(())
     }
 
     /// Builds all indexes, and compares the state's digest with the digest in the snapshot.

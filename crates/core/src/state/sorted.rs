@@ -19,6 +19,7 @@ const BUILT: usize = WIDTH * 7 / 8;
 const NARROW: usize = WIDTH / 4;
 
 /// A sorted map.
+#[derive(Clone)]
 pub(super) struct Sorted<K, V> {
     root: Option<Arc<Node<K, V>>>,
     len: usize,
@@ -309,12 +310,6 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
 impl<K, V> Default for Sorted<K, V> {
     fn default() -> Self {
         Self { root: None, len: 0 }
-    }
-}
-
-impl<K, V> Clone for Sorted<K, V> {
-    fn clone(&self) -> Self {
-        Self { root: self.root.clone(), len: self.len }
     }
 }
 

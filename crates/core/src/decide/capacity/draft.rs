@@ -93,14 +93,9 @@ pub(super) fn pattern(pool: &Name, cloud: &Cloud) -> Site {
     Site::new(&Rented::new(pool, cloud, ClusterId(0)).with_nodes(cloud.max_nodes), None)
 }
 
-/// Whether the constraints of a tenant and the size of its pods allow a cluster.
-pub(super) fn accepts(site: &Site, spec: &TenantSpec) -> bool {
-    site.first_refusal(spec).is_none() && site.takes_pod(spec.requests.largest_pod)
-}
-
 /// Whether one of these [patterns](pattern) could take a tenant if the cluster were empty.
 pub(super) fn could_take(patterns: &[Site], spec: &TenantSpec) -> bool {
-    patterns.iter().any(|site| accepts(site, spec) && !spec.requests.total.exceeds(Resources::from_array(site.limit)))
+    patterns.iter().any(|site| site.accepts(spec) && !spec.requests.total.exceeds(Resources::from_array(site.limit)))
 }
 
 /// Whether quotas, spending limits and pauses restrict what a draft rents.

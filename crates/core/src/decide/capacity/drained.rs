@@ -138,15 +138,9 @@ fn needs_only_room(state: &State, tenant: &Tenant, way: Option<Way>) -> bool {
     let has_target = state.queued_move(tenant.id).is_some_and(|queued| queued.to.is_some());
     // Without this check, a tenant that can never move would cause a purchase for each attempt.
     let is_obstructed = || {
-        let last_end = state
-            .events_of(tenant.id)
-            .0
-            .into_iter()
-            .rfind(|event| matches!(event.kind, EventKind::RolledBack { .. } | EventKind::Switched { .. }));
-        matches!(
-            last_end.map(|event| event.kind),
-            Some(EventKind::RolledBack { cause: AbortCause::Obstacle { side: Side::Source, .. }, .. })
-        )
+        let mut kinds = state.events_of(tenant.id).0.into_iter().map(|event| event.kind);
+        let last_end = kinds.rfind(|kind| matches!(kind, EventKind::RolledBack { .. } | EventKind::Switched { .. }));
+        matches!(last_end, Some(EventKind::RolledBack { cause: AbortCause::Obstacle { side: Side::Source, .. }, .. }))
     };
     takes_part
         && !has_target

@@ -5,7 +5,7 @@
 use std::iter::repeat_n;
 use std::sync::Arc;
 
-use super::draft::{accepts, pattern};
+use super::draft::pattern;
 use crate::ledger::Ledger;
 use crate::model::capacity::{Cloud, Forecast, LeadTime, OrderStage};
 use crate::model::{Cluster, ClusterState, Constraints, Desired, Name, Owner, PodSize, Requests, Resources, TenantSpec, Timestamp};
@@ -63,8 +63,9 @@ impl Group {
 pub(super) struct Expected {
     /// One group for each required region, and then one for the whole fleet.
     groups: Vec<Group>,
-    /// Whether rented room may be needed before a new cluster could be ready.
-    needs_cluster: bool,
+    /// Whether rented room may be needed before a new cluster could be ready. One rented cluster then stays even if it is empty, because it
+    /// would be ordered again at once.
+    pub(super) needs_cluster: bool,
     /// The growth of the whole fleet within a lead time that is as often exceeded as not.
     pub(super) median_rise: Resources,
 }
@@ -82,7 +83,7 @@ impl Expected {
             let counted = counted.fold(Resources::default(), Resources::saturating_add);
             let not_rented = state.clusters().filter(|cluster| cluster.rented.is_none());
             let accepting: Vec<_> =
-                not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| accepts(site, &average))).collect();
+                not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| site.accepts(&average))).collect();
             let group = |rise: Resources| Group::new(ledger, &accepting, &average, rise.saturating_sub(counted));
             let mut rises = Vec::new();
             for (pool, cloud) in likely_pools(state, &average, now) {
@@ -107,11 +108,6 @@ impl Expected {
     pub(super) fn without_room(&self) -> Vec<&TenantSpec> {
         let tenants = self.groups.iter().flat_map(|group| repeat_n(&group.spec, group.count.min(MAX_EXPECTED as u64) as usize));
         tenants.take(MAX_EXPECTED).collect()
-    }
-
-    /// Whether one rented cluster should stay even if it is empty, because it would be ordered again at once.
-    pub(super) fn needs_cluster(&self) -> bool {
-        self.needs_cluster
     }
 }
 
@@ -147,7 +143,7 @@ pub(super) fn tenants_in(amount: Resources, size: Resources) -> u64 {
 /// The pools whose lead times and probabilities apply to a tenant: in the order of the price of their processors, up to the first one that
 /// may buy more. Pools that only forecast count only if no other pool would take the tenant.
 fn likely_pools<'a>(state: &'a State, spec: &TenantSpec, now: Timestamp) -> Vec<(&'a Name, &'a Cloud)> {
-    let mut pools: Vec<_> = state.clouds().filter(|(pool, cloud)| accepts(&pattern(pool, cloud), spec)).collect();
+    let mut pools: Vec<_> = state.clouds().filter(|(pool, cloud)| pattern(pool, cloud).accepts(spec)).collect();
     let any_buys = pools.iter().any(|(_, cloud)| !cloud.is_forecast_only);
     pools.retain(|(_, cloud)| !(any_buys && cloud.is_forecast_only));
     pools.sort_by_key(|(_, cloud)| (u128::from(cloud.prices.node_hour) << 32) / u128::from(cloud.node.cpu.0.max(1)));

@@ -34,10 +34,7 @@ impl State {
     /// The soak time of the moves that a drain of a cluster begins.
     #[must_use]
     pub fn drain_soak(&self, cluster: ClusterId) -> Millis {
-        let named = self.records.drain_settings.get(&cluster).map(|settings| {
-            let DrainSettings::V1 { soak } = *settings;
-            soak
-        });
+        let named = self.records.drain_settings.get(&cluster).map(|DrainSettings::V1 { soak }| *soak);
         named.or_else(|| self.home_soak(cluster)).unwrap_or(MoveOptions::default().soak)
     }
 

@@ -1,7 +1,7 @@
 //! Checks and reads the findings of movers.
 
 use crate::model::migration::{KnownFindings, MAX_DIFFERENCES, ObservedFindings, Side, Stage, StoredFindings};
-use crate::model::{ClusterId, MAX_TROUBLE_BYTES, MAX_WHY_BYTES, Phase, Rejection, TenantId, invalid};
+use crate::model::{ClusterId, MAX_TROUBLE_BYTES, MAX_WHY_BYTES, Phase, Rejection, TenantId, check_bytes, invalid};
 use crate::state::State;
 
 /// The side of the reporting cluster in a tenant's migration; `None` if the reported findings are outdated or known.
@@ -15,9 +15,7 @@ pub(crate) fn side_with_news(state: &State, cluster: ClusterId, seen: &ObservedF
 /// Rejects findings with lists or texts that are too long.
 pub(crate) fn check_findings(movers: &[ObservedFindings]) -> Result<(), Rejection> {
     for (index, ObservedFindings { findings, .. }) in movers.iter().enumerate() {
-        if findings.trouble.as_ref().is_some_and(|(why, _)| why.len() > MAX_TROUBLE_BYTES) {
-            return Err(invalid(&format!("movers[{index}].trouble"), format!("is longer than {MAX_TROUBLE_BYTES} bytes")));
-        }
+        check_bytes(format_args!("movers[{index}].trouble"), findings.trouble.as_ref().map_or(0, |(why, _)| why.len()), MAX_TROUBLE_BYTES)?;
         if findings.differences.len() > MAX_DIFFERENCES || findings.differences.iter().any(|text| text.len() > MAX_WHY_BYTES) {
             let problem = format!("may contain {MAX_DIFFERENCES} texts of {MAX_WHY_BYTES} bytes");
             return Err(invalid(&format!("movers[{index}].differences"), problem));

@@ -4,7 +4,7 @@ use crate::model::migration::{
     CopyReport, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoverState, Moving, ObservedMover, ObservedProgress, Side, Stage,
 };
 use crate::model::shared_storage::{VolumePlan, Way};
-use crate::model::{Cluster, ClusterId, MAX_WHY_BYTES, Phase, Rejection, Tenant, TenantId, invalid};
+use crate::model::{Cluster, ClusterId, MAX_WHY_BYTES, Phase, Rejection, Tenant, TenantId, check_bytes, invalid};
 use crate::rules::shared_storage::{volume_plan, way_of_migration};
 use crate::state::State;
 
@@ -33,22 +33,17 @@ pub(crate) fn is_new_progress(state: &State, cluster: ClusterId, seen: &Observed
 
 /// Checks the sizes of a report of movers.
 pub(crate) fn check_copies(report: &CopyReport) -> Result<(), Rejection> {
-    if report.support.as_ref().is_some_and(|support| support.problem.len() > MAX_WHY_BYTES) {
-        return Err(invalid("support.problem", format!("is longer than {MAX_WHY_BYTES} bytes")));
-    }
-    if report.support.as_ref().is_some_and(|support| support.relay.len() > MAX_ADDRESS_BYTES) {
-        return Err(invalid("support.relay", format!("is longer than {MAX_ADDRESS_BYTES} bytes")));
+    if let Some(support) = &report.support {
+        check_bytes("support.problem", support.problem.len(), MAX_WHY_BYTES)?;
+        check_bytes("support.relay", support.relay.len(), MAX_ADDRESS_BYTES)?;
     }
     for (index, MoverState { address, trouble, check, .. }) in report.movers.iter().map(|seen| &seen.state).enumerate() {
         if check.obstacles.len() > MAX_OBSTACLES || check.obstacles.iter().any(|obstacle| obstacle.len() > MAX_WHY_BYTES) {
             let problem = format!("may contain {MAX_OBSTACLES} texts of {MAX_WHY_BYTES} bytes");
             return Err(invalid(&format!("movers[{index}].check.obstacles"), problem));
         }
-        for (field, text, most) in [("address", address, MAX_ADDRESS_BYTES), ("trouble", trouble, MAX_WHY_BYTES)] {
-            if text.len() > most {
-                return Err(invalid(&format!("movers[{index}].{field}"), format!("is longer than {most} bytes")));
-            }
-        }
+        check_bytes(format_args!("movers[{index}].address"), address.len(), MAX_ADDRESS_BYTES)?;
+        check_bytes(format_args!("movers[{index}].trouble"), trouble.len(), MAX_WHY_BYTES)?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::model::{
     EventKind, FeatureLevel, Kind, MAX_WHY_BYTES, Name, Rejection, SpecChange, Tenant, TenantId, TenantSpec, leader_principal, one_line,
 };
 use crate::rules::migration::update_wait;
-use crate::rules::{check_update, resolve};
+use crate::rules::{check_update, find_class, resolve};
 use crate::state::State;
 
 /// The maximum number of members of a roll-out. They are written to the log in one entry of about 2 MB.
@@ -49,9 +49,7 @@ pub fn select_with_retry(
     refusal: impl FnMut(&TenantSpec) -> Option<String>,
 ) -> Result<Start, Rejection> {
     options.check()?;
-    if state.class(class.as_str(), version).is_none() {
-        return Err(Rejection::NotFound { kind: Kind::Class, name: format!("{class}@{version}") });
-    }
+    find_class(state, class, version)?;
     check_named_cohorts(state, class, &options.cohorts)?;
     let Candidates { lacking: mut left, having: mut reached, canaries } = Candidates::of(state, class, version, options.shard_by_shard);
     let all = left.len() + reached;

@@ -2,7 +2,8 @@
 
 use super::{MAX_MEMBERS, has_failed, troubled_canary};
 use crate::model::rollout::{Rollout, RolloutControl, RolloutState, Start};
-use crate::model::{FeatureLevel, Kind, Name, Rejection, Tenant, TenantSpec, in_use, invalid, not_found};
+use crate::model::{FeatureLevel, Kind, Name, Rejection, Tenant, TenantSpec, in_use, invalid};
+use crate::rules::find_class;
 use crate::sabotage::{self, Fault};
 use crate::state::State;
 
@@ -96,9 +97,7 @@ pub(crate) fn check_rollout_start(state: &State, start: &Start) -> Result<(), Re
     if start.members.len() > MAX_MEMBERS || start.members.iter().any(|chosen| usize::from(chosen.cohort) >= start.options.cohorts.len()) {
         return Err(invalid("members", format!("must be at most {MAX_MEMBERS}, each in one of the cohorts")));
     }
-    if state.class(class, &start.version).is_none() {
-        return Err(not_found(Kind::Class, &format!("{class}@{}", start.version)));
-    }
+    find_class(state, &start.class, &start.version)?;
     match state.rollout_of(class) {
         Some(known) if !known.state.may_be_replaced() => Err(rollout_in_progress(class)),
         Some(_) | None => Ok(()),
