@@ -329,7 +329,7 @@ fn wrong_text(text: &str, problem: impl Into<String>) -> ExpressionError {
 }
 
 fn value_of(engine: &Engine, expression: &str, context: &minijinja::Value) -> Result<Value, Failure> {
-    let uncharged = outside_of_quotes(expression).filter(|c| UNCHARGED_OPERATORS.contains(c)).count();
+    let uncharged = outside_of_quotes(expression).filter(|(_, c)| UNCHARGED_OPERATORS.contains(c)).count();
     engine.budget.begin_expression(expression.len(), uncharged)?;
     let found = compile(engine, expression)?.eval(context.clone());
     let value = found.map(|found| {
@@ -370,16 +370,16 @@ fn compile<'e>(engine: &'e Engine, expression: &'e str) -> Result<minijinja::Exp
     if expression.starts_with(['-', '+']) || expression.ends_with(['-', '+']) {
         return Err(wrong(expression, "white-space control (`{{-`) is not supported: write `{{`"));
     }
-    if outside_of_quotes(expression).any(|c| c == '*') {
+    if outside_of_quotes(expression).any(|(_, c)| c == '*') {
         return Err(wrong(expression, "`*` could create a text of any length: use the filter `times`, as in `values.web | times(2)`"));
     }
     engine.environment.compile_expression(expression).map_err(|error| wrong(expression, error_text(&error)))
 }
 
-/// The characters outside of quotes.
-fn outside_of_quotes(text: &str) -> impl Iterator<Item = char> + '_ {
+/// The characters outside of quotes, with their byte offsets.
+fn outside_of_quotes(text: &str) -> impl Iterator<Item = (usize, char)> + '_ {
     let (mut quote, mut escaped) = (None, false);
-    text.chars().filter(move |c| {
+    text.char_indices().filter(move |(_, c)| {
         let within = quote.is_some();
         match quote {
             Some(_) if escaped => escaped = false,
@@ -442,18 +442,13 @@ pub(crate) fn pieces(text: &str) -> Result<Vec<Piece<'_>>, ExpressionError> {
 }
 
 fn end_of(inner: &str) -> Option<usize> {
-    let (mut quote, mut escaped, mut depth) = (None, false, 0usize);
-    for (at, c) in inner.char_indices() {
-        match (quote, c) {
-            (Some(_), _) if escaped => escaped = false,
-            (Some(_), '\\') => escaped = true,
-            (Some(open), _) if c == open => quote = None,
-            (Some(_), _) => {}
-            (None, '"' | '\'') => quote = Some(c),
-            (None, '{') => depth += 1,
-            (None, '}') if depth > 0 => depth -= 1,
-            (None, '}') if inner[at..].starts_with("}}") => return Some(at),
-            (None, _) => {}
+    let mut depth = 0usize;
+    for (at, c) in outside_of_quotes(inner) {
+        match c {
+            '{' => depth += 1,
+            '}' if depth > 0 => depth -= 1,
+            '}' if inner[at..].starts_with("}}") => return Some(at),
+            _ => {}
         }
     }
     None

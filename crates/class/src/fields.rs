@@ -1,4 +1,4 @@
-//! Reads and adds fields of Kubernetes objects. A field that is missing or has another type is read as empty.
+//! Reads and adds fields of Kubernetes objects, and builds their paths. A field that is missing or has another type is read as empty.
 
 use serde_json::{Map, Value, json};
 
@@ -29,4 +29,19 @@ pub(crate) fn entry<'m>(map: &'m mut Map<String, Value>, key: &str) -> &'m mut M
         *value = json!({});
     }
     value.as_object_mut().expect("the value was just replaced by a map if it was none")
+}
+
+/// Calls `visit` with `step` appended to the path, and restores the path afterwards.
+pub(crate) fn inside<T>(path: &mut String, step: &str, visit: impl FnOnce(&mut String) -> T) -> T {
+    let length = path.len();
+    path.push_str(step);
+    let result = visit(path);
+    path.truncate(length);
+    result
+}
+
+/// Like [`inside`], for a field of a map. A dot separates the field's name from earlier steps.
+pub(crate) fn in_field<T>(path: &mut String, name: &str, visit: impl FnOnce(&mut String) -> T) -> T {
+    let dot = if path.is_empty() { "" } else { "." };
+    inside(path, dot, |path| inside(path, name, visit))
 }

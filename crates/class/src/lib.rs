@@ -91,6 +91,7 @@ pub use secret_text::{GeneratedValue, SecretText};
 pub use secrets::SECRET_CHARS;
 pub use site::{LISTENER_SET, METADATA_ADDRESSES, Site, TrafficEntry};
 pub use template::PodSecurity;
+pub use units::duration as parse_duration;
 pub use volume_use::uses_claim;
 pub use volumes::{AccessMode, MAX_REPLICA_VOLUMES, VolumeMode, replica_volume};
 pub use yaml_problems::{YamlLimits, exceeded_yaml_limit, plain_yaml_problem};

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::expression;
-use crate::fields::at;
+use crate::fields::{at, in_field, inside, list};
 use crate::finding::Findings;
 use crate::kinds::{self, RULES, Verdict};
 use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, is_helm_template};
@@ -137,23 +137,17 @@ fn count(value: &Value, depth: usize, nodes: &mut usize) -> bool {
 
 /// Calls `visit` with the path and text of every string.
 pub(crate) fn scalars(value: &Value, path: &mut String, visit: &mut impl FnMut(&str, &str)) {
-    let length = path.len();
     match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
         Value::String(text) => visit(path, text),
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                path.push_str(&format!("[{index}]"));
-                scalars(item, path, visit);
-                path.truncate(length);
+                inside(path, &format!("[{index}]"), |path| scalars(item, path, visit));
             }
         }
         Value::Object(fields) => {
             for (name, field) in fields {
-                path.push_str(if length == 0 { "" } else { "." });
-                path.push_str(name);
-                scalars(field, path, visit);
-                path.truncate(length);
+                in_field(path, name, |path| scalars(field, path, visit));
             }
         }
     }
@@ -277,16 +271,14 @@ pub(crate) fn problems(kind: &str, body: &Value) -> Vec<String> {
 
 fn role(body: &Value, found: &mut Vec<String>) {
     // Remove duplicates: three long lists would give a very large number of combinations.
-    let list = |rule: &Value, field: &str| -> BTreeSet<String> {
-        let items = rule.get(field).and_then(Value::as_array).into_iter().flatten();
-        items.map(|item| item.as_str().unwrap_or("?").to_owned()).collect()
-    };
-    for (index, rule) in body.get("rules").and_then(Value::as_array).into_iter().flatten().enumerate() {
+    let texts =
+        |rule: &Value, field: &str| -> BTreeSet<String> { list(rule, field).map(|item| item.as_str().unwrap_or("?").to_owned()).collect() };
+    for (index, rule) in list(body, "rules").enumerate() {
         let known = |field: &String| ["apiGroups", "resources", "verbs", "resourceNames"].contains(&field.as_str());
         if let Some(other) = rule.as_object().and_then(|rule| rule.keys().find(|field| !known(field))) {
             found.push(format!("rules[{index}].{other} is not allowed for tenants"));
         }
-        let (groups, resources, verbs) = (list(rule, "apiGroups"), list(rule, "resources"), list(rule, "verbs"));
+        let (groups, resources, verbs) = (texts(rule, "apiGroups"), texts(rule, "resources"), texts(rule, "verbs"));
         // A rule without verbs grants nothing.
         if verbs.is_empty() {
             continue;
@@ -313,7 +305,7 @@ fn binding(body: &Value, found: &mut Vec<String>) {
     if role != Some("Role") {
         found.push(format!("roleRef: {} is not a Role: a class may bind only Roles of its own manifests", role.unwrap_or("nothing")));
     }
-    for (index, subject) in body.get("subjects").and_then(Value::as_array).into_iter().flatten().enumerate() {
+    for (index, subject) in list(body, "subjects").enumerate() {
         if subject.get("kind").and_then(Value::as_str) != Some("ServiceAccount") || subject.get("namespace").is_some() {
             found.push(format!(
                 "subjects[{index}] must be a ServiceAccount without a namespace: a class may bind only accounts of the tenant"

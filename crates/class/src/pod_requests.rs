@@ -6,7 +6,7 @@
 use roadstead_core::model::{Bytes, Millicores, PodSize, Requests};
 use serde_json::Value;
 
-use crate::fields::at;
+use crate::fields::{at, containers, list};
 use crate::kinds;
 use crate::rendered::{ObjectId, Rendered};
 use crate::units::{bytes, millicores};
@@ -69,10 +69,7 @@ pub(crate) fn most_pods(id: &ObjectId, body: &Value, objects: &[(&ObjectId, &Val
 
 /// A whole number. An expression may return it as a float: `{{ 6 / 2 }}` is 3.0, which the API server accepts as 3.
 pub(crate) fn whole(value: &Value) -> Option<u64> {
-    value.as_u64().or_else(|| match value {
-        Value::Number(number) => number.to_string().strip_suffix(".0")?.parse().ok(),
-        Value::Null | Value::Bool(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => None,
-    })
+    value.as_u64().or_else(|| value.as_number()?.to_string().strip_suffix(".0")?.parse().ok())
 }
 
 /// The whole number at a path, if there is a value. Reports any other value.
@@ -127,9 +124,8 @@ fn parallel(body: &Value, job: &str, report: &mut impl FnMut(String)) -> u64 {
 /// The resource requests of a pod as the scheduler counts them: the sum over its containers, or the requests of its largest initialisation
 /// step if they are greater, plus the overhead of the pod.
 pub fn pod_size(pod: &Value, report: &mut impl FnMut(String)) -> PodSize {
-    let list = |field: &str| pod.get(field).and_then(Value::as_array).into_iter().flatten();
     let (mut sidecars, mut most) = (PodSize::default(), PodSize::default());
-    for container in list("initContainers") {
+    for container in list(pod, "initContainers") {
         let own = container_size(container, pod, report);
         if container.get("restartPolicy").and_then(Value::as_str) == Some("Always") {
             // A sidecar continues to run beside all later containers.
@@ -139,7 +135,7 @@ pub fn pod_size(pod: &Value, report: &mut impl FnMut(String)) -> PodSize {
             most = greater(most, plus(sidecars, own));
         }
     }
-    let together = list("containers").fold(sidecars, |sum, container| plus(sum, container_size(container, pod, report)));
+    let together = list(pod, "containers").fold(sidecars, |sum, container| plus(sum, container_size(container, pod, report)));
     let mut size = greater(most, together);
     if let Some(cpu) = whole_pod(pod, "cpu", millicores, report) {
         size.cpu = Millicores(cpu);
@@ -156,8 +152,7 @@ pub fn pod_size(pod: &Value, report: &mut impl FnMut(String)) -> PodSize {
 /// has a request or limit for this resource. The API server has the same rule (`defaultPodRequests` in `pkg/apis/core/v1/defaults.go`).
 fn whole_pod(pod: &Value, field: &str, read: fn(&Value) -> Option<u64>, report: &mut impl FnMut(String)) -> Option<u64> {
     let states = |owner: &Value, list: &str| owner.pointer(&format!("/resources/{list}/{field}")).is_some();
-    let containers = ["initContainers", "containers"].into_iter().filter_map(|list| pod.get(list)?.as_array()).flatten();
-    let of_containers = || containers.into_iter().any(|container| LISTS.into_iter().any(|list| states(container, list)));
+    let of_containers = || containers(pod).any(|(_, container)| LISTS.into_iter().any(|list| states(container, list)));
     if states(pod, "requests") || !of_containers() { quantity(pod, field, read, report) } else { None }
 }
 

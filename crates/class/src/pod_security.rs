@@ -7,6 +7,7 @@
 
 use serde_json::Value;
 
+use crate::fields::{self, list};
 use crate::template::PodSecurity;
 
 /// Kinds of volumes that the restricted level allows.
@@ -46,19 +47,14 @@ pub(crate) fn refusals(level: PodSecurity, pod: &Value) -> Vec<String> {
 }
 
 fn containers(pod: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    let all = ["initContainers", "containers"].into_iter().filter_map(|field| pod.get(field)?.as_array()).flatten();
-    all.map(|container| (container.get("name").and_then(Value::as_str).unwrap_or("?"), container))
-}
-
-fn volumes(pod: &Value) -> impl Iterator<Item = &Value> {
-    pod.get("volumes").and_then(Value::as_array).into_iter().flatten()
+    fields::containers(pod).map(|(_, container)| (container.get("name").and_then(Value::as_str).unwrap_or("?"), container))
 }
 
 fn is(value: &Value, pointer: &str, expected: bool) -> bool {
     value.pointer(pointer) == Some(&Value::Bool(expected))
 }
 
-fn list<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v str> {
+fn texts<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v str> {
     value.pointer(pointer).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
@@ -68,7 +64,7 @@ fn baseline(pod: &Value, found: &mut Vec<String>) {
             found.push(format!("{field} is not allowed"));
         }
     }
-    if volumes(pod).any(|volume| volume.get("hostPath").is_some()) {
+    if list(pod, "volumes").any(|volume| volume.get("hostPath").is_some()) {
         found.push("hostPath volumes are not allowed".to_owned());
     }
     found.extend(unconfined(pod));
@@ -82,11 +78,10 @@ fn baseline(pod: &Value, found: &mut Vec<String>) {
         if is(container, "/securityContext/privileged", true) {
             found.push(format!("container {name}: privileged is not allowed"));
         }
-        for capability in list(container, "/securityContext/capabilities/add").filter(|capability| !CAPABILITIES.contains(capability)) {
+        for capability in texts(container, "/securityContext/capabilities/add").filter(|capability| !CAPABILITIES.contains(capability)) {
             found.push(format!("container {name}: capability {capability} is not allowed"));
         }
-        let ports = container.get("ports").and_then(Value::as_array).into_iter().flatten();
-        if ports.into_iter().any(|port| port.get("hostPort").and_then(Value::as_u64).unwrap_or(0) > 0) {
+        if list(container, "ports").any(|port| port.get("hostPort").and_then(Value::as_u64).unwrap_or(0) > 0) {
             found.push(format!("container {name}: hostPort is not allowed"));
         }
     }
@@ -105,7 +100,7 @@ fn restricted(pod: &Value, found: &mut Vec<String>) {
     let known = |volume: &Value| {
         volume.as_object().is_none_or(|fields| fields.keys().all(|field| field == "name" || VOLUMES.contains(&field.as_str())))
     };
-    if volumes(pod).any(|volume| !known(volume)) {
+    if list(pod, "volumes").any(|volume| !known(volume)) {
         found.push(format!("only volumes of the kinds {} are allowed", VOLUMES.join(", ")));
     }
     if pod.pointer("/securityContext/runAsUser").and_then(Value::as_u64) == Some(0) {
@@ -127,8 +122,8 @@ fn restricted(pod: &Value, found: &mut Vec<String>) {
             "seccompProfile.type must be RuntimeDefault or Localhost, for the container or the pod",
         );
         must(is(container, "/securityContext/allowPrivilegeEscalation", false), "allowPrivilegeEscalation must be false");
-        must(list(container, "/securityContext/capabilities/drop").any(|dropped| dropped == "ALL"), "capabilities.drop must contain ALL");
-        let only_ports = list(container, "/securityContext/capabilities/add").all(|added| added == "NET_BIND_SERVICE");
+        must(texts(container, "/securityContext/capabilities/drop").any(|dropped| dropped == "ALL"), "capabilities.drop must contain ALL");
+        let only_ports = texts(container, "/securityContext/capabilities/add").all(|added| added == "NET_BIND_SERVICE");
         must(only_ports, "capabilities.add may contain only NET_BIND_SERVICE");
     }
 }

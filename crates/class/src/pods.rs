@@ -29,7 +29,7 @@ pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings)
     let volumes: BTreeSet<&str> = rendered.volumes.keys().map(Name::as_str).collect();
     let written = rendered.secrets.iter().map(|secret| &secret.manifest.id.name);
     let secrets: BTreeSet<&str> = written.chain(class.template.secrets.created_by.keys()).map(String::as_str).collect();
-    for manifest in rendered.parts.get(&Part::Workloads).into_iter().flatten() {
+    for manifest in rendered.part(Part::Workloads) {
         let Some(template) = kinds::pod_template(&manifest.id.kind).and_then(|path| at(&manifest.body, path)) else { continue };
         let Some(pod) = template.get("spec") else { continue };
         let mut report = |problem: String| findings.add("spec.manifests", format!("{}: {problem}", manifest.id));
@@ -79,7 +79,6 @@ fn controller(manifest: &Manifest, template: &Value, report: &mut impl FnMut(Str
 /// Whether a selector matches these labels.
 pub(crate) fn selects(selector: &Value, labels: &Value) -> bool {
     let named = selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let expressions = selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten();
     let holds = |expression: &Value| {
         let label = expression.get("key").and_then(Value::as_str).and_then(|key| labels.get(key));
         let among = || label.is_some_and(|label| list(expression, "values").any(|value| value == label));
@@ -92,7 +91,7 @@ pub(crate) fn selects(selector: &Value, labels: &Value) -> bool {
             Some(_) | None => true,
         }
     };
-    named.into_iter().all(|(key, value)| labels.get(key) == Some(value)) && expressions.into_iter().all(holds)
+    named.into_iter().all(|(key, value)| labels.get(key) == Some(value)) && list(selector, "matchExpressions").all(holds)
 }
 
 /// Checks that the scheduler decides where pods run, and that the pods cannot evict pods of other tenants.
@@ -113,7 +112,7 @@ fn placement(pod: &Value, report: &mut impl FnMut(String)) {
 
 /// Warns of settings that have no effect, although the pod runs.
 pub(crate) fn warnings(rendered: &Rendered, findings: &mut Findings) {
-    for manifest in rendered.parts.get(&Part::Workloads).into_iter().flatten() {
+    for manifest in rendered.part(Part::Workloads) {
         let Some(pod) = kinds::pod_template(&manifest.id.kind).and_then(|path| at(&manifest.body, path)?.get("spec")) else { continue };
         let mut report = |problem: String| findings.add("spec.manifests", format!("{}: {problem}", manifest.id));
         account(pod, &mut report);

@@ -13,6 +13,7 @@ use crate::cidr::Cidr;
 use crate::entries::{MAX_ENTRIES, each, is_object, read};
 use crate::expose::{self, Expose, ExposeDoc};
 use crate::finding::Findings;
+use crate::kinds::scales;
 use crate::manifests::File;
 use crate::open_ports::{self, OpenPort, Protocol};
 use crate::operator_volumes::{self, OperatorVolume};
@@ -270,7 +271,6 @@ fn step(field: &str, value: Value, findings: &mut Findings) -> Option<StopStep> 
             &exec.target
         }
     };
-    let scales = |kind: &str| matches!(kind, "Deployment" | "StatefulSet");
     if !target.split_once('/').is_some_and(|(kind, name)| scales(kind) && !name.is_empty()) {
         findings.add(field, format!("{target:?} is neither a Deployment nor a StatefulSet: write it as in StatefulSet/db"));
     }

@@ -34,7 +34,8 @@ fn scaled(value: &Value, scale: u128) -> Option<u64> {
 }
 
 /// Parses a duration such as `20s`, `5m` or `1h30m`. Returns `None` if the duration is malformed.
-pub(crate) fn duration(text: &str) -> Option<Millis> {
+#[must_use]
+pub fn duration(text: &str) -> Option<Millis> {
     let (mut rest, mut total) = (text, 0u64);
     while !rest.is_empty() {
         let end = rest.find(|c: char| !c.is_ascii_digit())?;

@@ -8,7 +8,8 @@ use roadstead_wire::values::wire_duration;
 
 use crate::class::ClassSpec;
 use crate::cluster::ClusterSpec;
-use crate::document::{Document, Kind, Spec};
+use crate::document::{Document, Spec};
+use crate::is_default;
 use crate::object::Object;
 use crate::policy::PolicySpec;
 use crate::pool::PoolSpec;
@@ -64,7 +65,7 @@ impl Change {
         let desired = match (&document.spec, &current) {
             (Spec::Policy(spec), current) => {
                 let mut wire = whole_policy(spec);
-                if spec.moves.is_empty() && current.as_ref().is_some_and(lacks_moves) {
+                if is_default(&spec.moves) && current.as_ref().is_some_and(lacks_moves) {
                     wire.moves = None;
                 }
                 Object::Policy(v1::Policy { spec: Some(wire), revision: None })
@@ -93,7 +94,7 @@ impl Change {
             None => Difference::Created,
             Some(current) if same(current, &self.desired) && self.report.is_none() => Difference::Unchanged,
             // The server returns a default policy even if none was ever applied.
-            Some(current) if current.kind() == Kind::Policy && never_set(current) => Difference::Created,
+            Some(Object::Policy(policy)) if never_set(policy) => Difference::Created,
             Some(_) => Difference::Configured,
         }
     }
@@ -107,11 +108,8 @@ fn lacks_moves(object: &Object) -> bool {
     }
 }
 
-fn never_set(object: &Object) -> bool {
-    match object {
-        Object::Policy(policy) => policy.revision.is_none_or(|revision| revision.index == 0),
-        Object::Pool(_) | Object::Window(_) | Object::Class(_) | Object::Cluster(_) | Object::Tenant(_) => false,
-    }
+fn never_set(policy: &v1::Policy) -> bool {
+    policy.revision.is_none_or(|revision| revision.index == 0)
 }
 
 /// Whether two objects have the same spec. They are compared as documents, so that defaults and the order of maps do not matter.

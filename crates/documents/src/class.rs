@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::findings::Findings;
+use crate::is_default;
 use crate::quantity::{Bytes, Label, Span, duration_from_wire, duration_to_wire};
 use crate::resources::Requests;
 
@@ -151,10 +152,6 @@ pub enum VolumeMode {
     Filesystem,
     /// A block device.
     Block,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// A pattern of manifest files, or the content of one file.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::{ClusterSpec, Overcommit, SharedStorage};
 use crate::constraint::Taint;
 use crate::findings::Findings;
+use crate::is_default;
 use crate::quantity::{Bytes, Cpu, Label, OwnerName, Price, Span, duration_from_wire, duration_to_wire};
 use crate::resources::Capacity;
 use crate::template::{CheckJoin, Template};
@@ -21,10 +22,6 @@ const DEFAULT_ATTACHMENTS: u64 = 16;
 const SMALLEST_NODE_BYTES: u64 = 1 << 20;
 /// No node has this many cores, so a larger number was meant as thousandths.
 const MOST_NODE_MILLICORES: u64 = 1_000_000;
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
 
 /// How a pool rents clusters. Money is in the fleet's currency, with at most 6 decimals.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -206,7 +203,7 @@ struct RentedCluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_shards: Option<u32>,
     /// Limit on the sum of all tenants' requests, in percent of the capacity.
-    #[serde(default, skip_serializing_if = "Overcommit::is_empty")]
+    #[serde(default, skip_serializing_if = "is_default")]
     overcommit_percent: Overcommit,
     #[serde(skip)]
     uid: Option<String>,

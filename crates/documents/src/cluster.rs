@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::constraint::Taint;
 use crate::findings::Findings;
+use crate::is_default;
 use crate::quantity::{Label, OwnerName};
 use crate::resources::Capacity;
 
@@ -56,7 +57,7 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_shards: Option<u32>,
     /// Limit on the sum of all tenants' requests, in percent of the capacity.
-    #[serde(default, skip_serializing_if = "Overcommit::is_empty")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub overcommit_percent: Overcommit,
     /// Whether the cluster accepts no new tenants; unchanged if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -105,10 +106,6 @@ pub struct Overcommit {
 }
 
 impl Overcommit {
-    pub(super) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
     fn entries(&self) -> [(&'static str, Option<u32>); 5] {
         [("cpu", self.cpu), ("memory", self.memory), ("pods", self.pods), ("storage", self.storage), ("attachments", self.attachments)]
     }

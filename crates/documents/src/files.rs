@@ -168,6 +168,12 @@ struct Source {
     bytes: Vec<u8>,
 }
 
+impl Source {
+    fn problem(&self, place: Option<Place>, field: impl Into<String>, message: impl Into<String>) -> Problem {
+        Problem { file: self.file.clone(), place, field: field.into(), message: message.into() }
+    }
+}
+
 fn sources(input: &Path) -> Result<Vec<Source>, Problem> {
     let problem = |path: &Path, message: String| Problem { file: path.display().to_string(), place: None, field: String::new(), message };
     if input == Path::new("-") {
@@ -209,16 +215,15 @@ fn folder_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 fn read_source(source: &Source, check_join: CheckJoin, loaded: &mut Vec<Loaded>, problems: &mut Vec<Problem>) {
-    let problem = |place: Option<Place>, field: String, message: String| Problem { file: source.file.clone(), place, field, message };
     if source.bytes.len() as u64 > MAX_FILE_BYTES {
-        problems.push(problem(None, String::new(), format!("is larger than {MAX_FILE_BYTES} bytes")));
+        problems.push(source.problem(None, "", format!("is larger than {MAX_FILE_BYTES} bytes")));
         return;
     }
     let text = match std::str::from_utf8(&source.bytes) {
         Ok(text) => text,
         Err(error) => {
             let (place, field) = locate(&source.bytes, error.valid_up_to());
-            problems.push(problem(Some(place), field, "is not UTF-8: save the file in this encoding".to_owned()));
+            problems.push(source.problem(Some(place), field, "is not UTF-8: save the file in this encoding"));
             return;
         }
     };
@@ -228,7 +233,7 @@ fn read_source(source: &Source, check_join: CheckJoin, loaded: &mut Vec<Loaded>,
         Err((place, message)) => {
             let field = key_on_line(text.lines().nth(usize::try_from(place.line.saturating_sub(1)).unwrap_or(0)).unwrap_or(""));
             let hint = roadstead_class::unquoted_expression_hint(text).map(|hint| format!("; {hint}")).unwrap_or_default();
-            problems.push(problem((place.line > 0).then_some(place), field, message + &hint));
+            problems.push(source.problem((place.line > 0).then_some(place), field, message + &hint));
         }
         Ok(nodes) => {
             for node in nodes {
@@ -254,10 +259,7 @@ fn unpacked(source: &Source, node: Node) -> Result<Vec<Node>, Problem> {
     let Value::Map(entries) = node.value else { return Ok(Vec::new()) };
     match entries.into_iter().find(|entry| entry.key == "items").map(|entry| entry.value.value) {
         Some(Value::List(items)) => Ok(items),
-        Some(_) | None => {
-            let message = "must be a list of documents".to_owned();
-            Err(Problem { file: source.file.clone(), place, field: "items".to_owned(), message })
-        }
+        Some(_) | None => Err(source.problem(place, "items", "must be a list of documents")),
     }
 }
 
@@ -311,9 +313,7 @@ fn read_document(source: &Source, node: Node, check_join: CheckJoin) -> Result<L
 
 /// Checks `apiVersion`, and reads `kind`, which decides the type of the spec.
 fn kind_of(source: &Source, node: &Node) -> Result<Kind, Vec<Problem>> {
-    let problem = |field: &str, message: String| {
-        vec![Problem { file: source.file.clone(), place: Some(node.place_of(field)), field: field.to_owned(), message }]
-    };
+    let problem = |field: &str, message: String| vec![source.problem(Some(node.place_of(field)), field, message)];
     if !matches!(node.value, Value::Map(_)) {
         return Err(problem("", "a document must be a map with apiVersion, kind, metadata and spec".to_owned()));
     }
@@ -339,12 +339,8 @@ fn kind_of(source: &Source, node: &Node) -> Result<Kind, Vec<Problem>> {
 }
 
 fn read_kind<'de, S: Deserialize<'de>>(source: &Source, node: &'de Node) -> Result<(String, S), Problem> {
-    let envelope: Envelope<S> = from_node(node).map_err(|error| Problem {
-        file: source.file.clone(),
-        place: error.place.or(Some(node.place)),
-        field: error.field(),
-        message: error.message,
-    })?;
+    let envelope: Envelope<S> =
+        from_node(node).map_err(|error| source.problem(error.place.or(Some(node.place)), error.field(), error.message))?;
     Ok((envelope.metadata.name.0, envelope.spec))
 }
 
@@ -393,11 +389,10 @@ pub fn check_references(loaded: &[Loaded], known: &Known) -> Result<(), BadInput
     let pool = |name: &str| here.pools.contains(name) || known.pools.contains(name);
     let mut problems = Vec::new();
     for item in loaded {
+        let missing = |field: &str, what: String| item.problem(field, format!("{what}: it is neither in this input nor on the server"));
         match &item.document.spec {
             Spec::Cluster(cluster) if !pool(&cluster.pool.0) => {
-                problems.push(
-                    item.problem("spec.pool", format!("{NO_POOL} `{}`: it is neither in this input nor on the server", cluster.pool)),
-                );
+                problems.push(missing("spec.pool", format!("{NO_POOL} `{}`", cluster.pool)));
             }
             Spec::Tenant(tenant) => {
                 let class = tenant.class.parse::<ClassRef>().ok();
@@ -406,19 +401,14 @@ pub fn check_references(loaded: &[Loaded], known: &Known) -> Result<(), BadInput
                     problems.extend(refusals.into_iter().map(|Finding { field, problem }| item.problem(&field, problem)));
                 }
                 if let Some(class) = class.filter(|class| !here.classes.contains_key(class) && !known.classes.contains_key(class)) {
-                    problems.push(
-                        item.problem("spec.class", format!("unknown class `{class}`: it is neither in this input nor on the server")),
-                    );
+                    problems.push(missing("spec.class", format!("unknown class `{class}`")));
                 }
                 if let Some(name) = tenant.constraints.pool.as_ref().filter(|name| !pool(&name.0)) {
-                    problems.push(
-                        item.problem("spec.constraints.pool", format!("{NO_POOL} `{name}`: it is neither in this input nor on the server")),
-                    );
+                    problems.push(missing("spec.constraints.pool", format!("{NO_POOL} `{name}`")));
                 }
                 let cluster = |name: &str| here.clusters.contains(name) || known.clusters.contains(name);
                 if let Some(name) = tenant.constraints.cluster.as_ref().filter(|name| !cluster(&name.0)) {
-                    let message = format!("unknown cluster `{name}`: it is neither in this input nor on the server");
-                    problems.push(item.problem("spec.constraints.cluster", message));
+                    problems.push(missing("spec.constraints.cluster", format!("unknown cluster `{name}`")));
                 }
             }
             Spec::Cluster(_) | Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) => {}

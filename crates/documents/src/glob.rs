@@ -14,10 +14,7 @@ pub fn read(folder: &Path, pattern: &str) -> Result<Vec<(String, String)>, Strin
     if path.components().any(|part| !matches!(part, Component::Normal(_) | Component::CurDir)) {
         return Err(format!("`{pattern}` must be a path below the document's folder"));
     }
-    let (parent, last) = match pattern.rsplit_once('/') {
-        Some((parent, last)) => (parent, last),
-        None => ("", pattern),
-    };
+    let (parent, last) = pattern.rsplit_once('/').unwrap_or(("", pattern));
     if parent.contains('*') {
         return Err(format!("`{pattern}`: `*` is allowed in the file name only"));
     }

@@ -33,3 +33,8 @@ pub mod api_fields;
 
 pub mod object;
 pub mod change;
+
+/// Whether a value equals its default, so that a written document can omit it.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

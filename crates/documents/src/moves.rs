@@ -6,6 +6,7 @@ use roadstead_core::model::MovePolicy as CorePolicy;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::is_default;
 use crate::quantity::{Bytes, Span, duration_from_wire, duration_to_wire};
 
 /// How tenants move between clusters. Omitted settings have their defaults.
@@ -13,10 +14,10 @@ use crate::quantity::{Bytes, Span, duration_from_wire, duration_to_wire};
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct MovePolicy {
     /// How many tenants may move at once. Further moves wait in a queue.
-    #[serde(skip_serializing_if = "MovesAtOnce::is_empty")]
+    #[serde(skip_serializing_if = "is_default")]
     pub at_once: MovesAtOnce,
     /// How fast volumes may be copied, over all moves together.
-    #[serde(skip_serializing_if = "MoveBandwidth::is_empty")]
+    #[serde(skip_serializing_if = "is_default")]
     pub bandwidth: MoveBandwidth,
     /// Longest time that a tenant may be stopped for the last copy, unless `roadstead move --max-stop` says otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,12 +57,6 @@ pub struct MoveBandwidth {
     pub link: Option<Bytes>,
 }
 
-impl MoveBandwidth {
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
 /// Maximum numbers of tenants that move at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -80,19 +75,7 @@ pub struct MovesAtOnce {
     pub link: Option<u32>,
 }
 
-impl MovesAtOnce {
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
 impl MovePolicy {
-    /// Whether every setting is omitted.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// The API's message, with the defaults of omitted settings.
     #[must_use]
     pub fn whole(&self) -> v1::MovePolicy {

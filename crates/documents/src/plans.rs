@@ -9,12 +9,8 @@ use roadstead_core::model::plan::PlanPolicy as CorePolicy;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::is_default;
 use crate::quantity::{Bytes, Label, OwnerName, Price, Span, duration_from_wire, duration_to_wire};
-
-/// Whether a section has only its defaults.
-pub(super) fn is_default<T: Default + PartialEq>(section: &T) -> bool {
-    *section == T::default()
-}
 
 /// What plans try to achieve, and what they may spend. Omitted settings have their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

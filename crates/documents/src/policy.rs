@@ -6,8 +6,9 @@ use roadstead_api::v1;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::is_default;
 use crate::moves::MovePolicy;
-use crate::plans::{PlanPolicy, is_default};
+use crate::plans::PlanPolicy;
 use crate::quantity::{Bytes, Cpu, OwnerName, Span, duration_from_wire, duration_to_wire};
 
 /// Settings of the whole fleet. Omitted settings have their defaults.
@@ -15,7 +16,7 @@ use crate::quantity::{Bytes, Cpu, OwnerName, Span, duration_from_wire, duration_
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PolicySpec {
     /// Quota of owners without an entry in `quotas`.
-    #[serde(skip_serializing_if = "Quota::is_empty")]
+    #[serde(skip_serializing_if = "is_default")]
     pub default_quota: Quota,
     /// Quotas by owner.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -36,7 +37,7 @@ pub struct PolicySpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_requests: Option<u32>,
     /// How tenants move between clusters.
-    #[serde(skip_serializing_if = "MovePolicy::is_empty")]
+    #[serde(skip_serializing_if = "is_default")]
     pub moves: Box<MovePolicy>,
     /// What plans try to achieve, and what they may spend.
     #[serde(skip_serializing_if = "is_default")]
@@ -65,12 +66,6 @@ pub struct Quota {
     /// Attached volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attachments: Option<u64>,
-}
-
-impl Quota {
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 impl From<&Quota> for v1::Quota {

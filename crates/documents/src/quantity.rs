@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use roadstead_class::{QuantityError, WrittenQuantity, suffix_factor};
+use roadstead_class::{QuantityError, WrittenQuantity, parse_duration, suffix_factor};
 use roadstead_core::model::{MAX_QUANTITY, Millis, Name, Owner};
 use roadstead_wire::values::wire_duration;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -37,7 +37,7 @@ pub struct OwnerName(pub String);
 
 /// The suffixes with which bytes are written, in the order of preference.
 const BYTE_SUFFIXES: [&str; 12] = ["Ei", "Pi", "Ti", "Gi", "Mi", "Ki", "E", "P", "T", "G", "M", "k"];
-const TIME: [(&str, u64); 6] = [("w", 604_800_000), ("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+const TIME: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 /// Maximum number of digits. With this limit, products with the largest unit fit into 128 bits.
 const MAX_DIGITS: usize = 18;
 /// The largest exponent, which is that of the suffix `E`.
@@ -120,17 +120,7 @@ impl Span {
         if text.starts_with('-') {
             return Err(format!("`{}` must not be negative", shortened(text)));
         }
-        let (mut rest, mut total_ms) = (text, 0u64);
-        while !rest.is_empty() {
-            let end = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
-            let amount: u64 = rest[..end].parse().map_err(|_| wrong())?;
-            let unit_end = rest[end..].find(|c: char| c.is_ascii_digit()).map_or(rest.len(), |at| end + at);
-            let factor = TIME.iter().find(|(name, _)| *name == &rest[end..unit_end]).map(|(_, ms)| *ms).ok_or_else(wrong)?;
-            let part = amount.checked_mul(factor).ok_or_else(wrong)?;
-            total_ms = total_ms.checked_add(part).filter(|ms| *ms <= MAX_QUANTITY).ok_or_else(wrong)?;
-            rest = &rest[unit_end..];
-        }
-        if text.is_empty() { Err(wrong()) } else { Ok(Self(total_ms)) }
+        parse_duration(text).map(|length| Self(length.0)).filter(|span| span.0 <= MAX_QUANTITY).ok_or_else(wrong)
     }
 }
 
@@ -140,7 +130,7 @@ impl fmt::Display for Span {
             return f.write_str("0s");
         }
         let mut rest = self.0;
-        for (name, factor) in TIME.iter().filter(|(name, _)| *name != "w") {
+        for (name, factor) in TIME {
             if rest / factor > 0 {
                 write!(f, "{}{name}", rest / factor)?;
                 rest %= factor;
@@ -151,7 +141,7 @@ impl fmt::Display for Span {
 }
 
 impl Label {
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         Name::new(text).map(|name| Self(name.as_str().to_owned())).map_err(|error| format!("the name `{}`: {error}", shortened(text)))
     }
 }

@@ -14,7 +14,8 @@ use crate::tree::{Entry, Node, Place, Scalar, ScalarKind, Value};
 const MAX_SHOWN_CHARS: usize = 40;
 
 /// A problem with the field's path and its position in the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct ReadError {
     /// Path segments, beginning with the innermost segment.
     path: Vec<String>,
@@ -44,14 +45,6 @@ impl ReadError {
         self
     }
 }
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for ReadError {}
 
 impl de::Error for ReadError {
     fn custom<T: fmt::Display>(message: T) -> Self {
@@ -151,7 +144,7 @@ impl<'de> de::Deserializer<'de> for Reader<'de> {
                     _ => Err(de::Error::custom(format!("{number} is too large"))),
                 },
             },
-            Value::List(items) => visitor.visit_seq(Items { items: items.iter(), index: 0 }),
+            Value::List(items) => visitor.visit_seq(Items(items.iter().enumerate())),
             Value::Map(entries) => visitor.visit_map(Entries { entries: entries.iter(), current: None }),
         }
     }
@@ -190,7 +183,7 @@ impl<'de> de::Deserializer<'de> for Reader<'de> {
     }
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         match &self.node.value {
-            Value::List(items) => visitor.visit_seq(Items { items: items.iter(), index: 0 }),
+            Value::List(items) => visitor.visit_seq(Items(items.iter().enumerate())),
             other => Err(de::Error::custom(format!("found {}, expected a list", described(other)))),
         }
     }
@@ -223,18 +216,13 @@ impl<'de> de::Deserializer<'de> for Reader<'de> {
     }
 }
 
-struct Items<'de> {
-    items: std::slice::Iter<'de, Node>,
-    index: usize,
-}
+struct Items<'de>(std::iter::Enumerate<std::slice::Iter<'de, Node>>);
 
 impl<'de> de::SeqAccess<'de> for Items<'de> {
     type Error = ReadError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, ReadError> {
-        let Some(node) = self.items.next() else { return Ok(None) };
-        let index = self.index;
-        self.index += 1;
+        let Some((index, node)) = self.0.next() else { return Ok(None) };
         seed.deserialize(Reader { node }).map(Some).map_err(|error| error.inside(format!("[{index}]"), node.place))
     }
 }

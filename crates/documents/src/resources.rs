@@ -4,14 +4,8 @@ use roadstead_api::v1;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::is_default;
 use crate::quantity::{Bytes, Cpu};
-
-fn is_zero(count: &u64) -> bool {
-    *count == 0
-}
-fn no_bytes(bytes: &Bytes) -> bool {
-    bytes.0 == 0
-}
 
 /// Amounts of all counted resources; 0 if omitted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -22,13 +16,13 @@ pub struct Resources {
     /// Memory.
     pub memory: Bytes,
     /// Number of pods.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub pods: u64,
     /// Bytes of volumes.
-    #[serde(skip_serializing_if = "no_bytes")]
+    #[serde(skip_serializing_if = "is_default")]
     pub storage: Bytes,
     /// Attached volumes.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub attachments: u64,
 }
 
@@ -53,10 +47,10 @@ pub struct Requests {
     /// Number of pods.
     pub pods: u64,
     /// Bytes of further volumes, which `volumes` does not list.
-    #[serde(default, skip_serializing_if = "no_bytes")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub storage: Bytes,
     /// Number of further attached volumes, which `volumes` does not list.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub attachments: u64,
     /// Size of the largest pod.
     pub largest_pod: PodSize,
@@ -69,15 +63,11 @@ pub struct Capacity {
     /// Capacity of all ready nodes and of the storage.
     pub allocatable: Resources,
     /// What workloads other than tenants use.
-    #[serde(default, skip_serializing_if = "unused")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub used_by_others: Resources,
     /// Number of nodes of each size. Empty if unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<NodeSize>,
-}
-
-fn unused(resources: &Resources) -> bool {
-    *resources == Resources::default()
 }
 
 /// Nodes of the same size.

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::constraint::Constraints;
 use crate::findings::Findings;
+use crate::is_default;
 use crate::quantity::{Bytes, Label, OwnerName};
 use crate::read::shortened;
 
@@ -36,7 +37,7 @@ pub struct TenantSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, Bytes>,
     /// Priority among pending tenants. Tenants with greater numbers are placed first.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub priority: i32,
     /// Whether the service refuses to delete the tenant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -45,15 +46,8 @@ pub struct TenantSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
     /// Rules for the placement.
-    #[serde(default, skip_serializing_if = "unconstrained")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub constraints: Constraints,
-}
-
-fn is_zero(priority: &i32) -> bool {
-    *priority == 0
-}
-fn unconstrained(constraints: &Constraints) -> bool {
-    *constraints == Constraints::default()
 }
 
 /// Desired state of a tenant.
@@ -184,7 +178,5 @@ impl From<&v1::TenantSpec> for TenantSpec {
 /// # Errors
 /// The name is not valid. The message says why.
 pub fn checked_name(text: &str) -> Result<Label, String> {
-    roadstead_core::model::Name::new(text)
-        .map(|name| Label(name.as_str().to_owned()))
-        .map_err(|error| format!("the name `{}`: {error}", shortened(text)))
+    Label::parse(text)
 }

@@ -144,7 +144,7 @@ fn parse_within(source: &str, max_nodes: usize) -> Result<Vec<Node>, (Place, Str
         let place = error.location().map(place).unwrap_or_default();
         (place, plain_message(&error))
     })?;
-    Ok(documents.into_iter().map(|raw| raw.into_node(source)).collect())
+    Ok(documents.into_iter().map(|raw| into_node(raw, source)).collect())
 }
 
 /// The parser's message without the position, which [`parse`] returns separately.
@@ -212,34 +212,27 @@ impl Size {
     }
 }
 
-trait IntoNode {
-    fn into_node(self, source: &str) -> Node;
-}
-
-impl IntoNode for Spanned<Raw> {
-    fn into_node(self, source: &str) -> Node {
-        let location = self.referenced;
-        let written = || as_written(source, self.defined);
-        let value = match self.value {
-            Raw::Null => Value::Null,
-            Raw::Bool(flag) => Value::Scalar(Scalar { text: flag.to_string(), kind: ScalarKind::Bool(flag) }),
-            Raw::Integer(number) => {
-                Value::Scalar(Scalar { text: written().unwrap_or_else(|| number.to_string()), kind: ScalarKind::Integer(number) })
-            }
-            Raw::Decimal(number) => {
-                Value::Scalar(Scalar { text: written().unwrap_or_else(|| number.to_string()), kind: ScalarKind::Decimal(number) })
-            }
-            Raw::Text(text) => Value::Scalar(Scalar { text, kind: ScalarKind::Text }),
-            Raw::List(items, _) => Value::List(items.into_iter().map(|item| item.into_node(source)).collect()),
-            Raw::Map(entries, _) => Value::Map(
-                entries
-                    .into_iter()
-                    .map(|(key, value)| Entry { place: place(key.referenced), key: key.value, value: value.into_node(source) })
-                    .collect(),
-            ),
-        };
-        Node { place: place(location), value }
-    }
+fn into_node(raw: Spanned<Raw>, source: &str) -> Node {
+    let written = || as_written(source, raw.defined);
+    let value = match raw.value {
+        Raw::Null => Value::Null,
+        Raw::Bool(flag) => Value::Scalar(Scalar { text: flag.to_string(), kind: ScalarKind::Bool(flag) }),
+        Raw::Integer(number) => {
+            Value::Scalar(Scalar { text: written().unwrap_or_else(|| number.to_string()), kind: ScalarKind::Integer(number) })
+        }
+        Raw::Decimal(number) => {
+            Value::Scalar(Scalar { text: written().unwrap_or_else(|| number.to_string()), kind: ScalarKind::Decimal(number) })
+        }
+        Raw::Text(text) => Value::Scalar(Scalar { text, kind: ScalarKind::Text }),
+        Raw::List(items, _) => Value::List(items.into_iter().map(|item| into_node(item, source)).collect()),
+        Raw::Map(entries, _) => Value::Map(
+            entries
+                .into_iter()
+                .map(|(key, value)| Entry { place: place(key.referenced), key: key.value, value: into_node(value, source) })
+                .collect(),
+        ),
+    };
+    Node { place: place(raw.referenced), value }
 }
 
 /// The original text of an unquoted number in the file.

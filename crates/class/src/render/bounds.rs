@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::certificates::SOLVER_REQUEST;
 use super::error::RenderError;
-use super::peers::namespace;
+use super::peers::{block_except, namespace};
 use super::renderer::{RenderedObject, Renderer};
 use crate::manifests::ACCOUNT;
 use crate::operator_volumes;
@@ -109,17 +109,12 @@ impl Renderer<'_> {
 
     fn egress(&self) -> Result<Vec<Value>, RenderError> {
         let cluster = || self.site.cluster.clone();
-        let denied = self.site.denied.iter().map(|denied| self.address("denied", denied)).collect::<Result<Vec<_>, _>>()?;
+        let denied = self.denied()?;
         let rule = |egress: &crate::template::Egress| {
             if let Some(denied) = denied.iter().find(|denied| denied.contains(egress.cidr)) {
                 return Err(RenderError::Denied { cidr: egress.cidr.to_string(), denied: denied.to_string(), cluster: cluster() });
             }
-            let except: Vec<String> = denied.iter().filter(|denied| egress.cidr.contains(**denied)).map(ToString::to_string).collect();
-            let mut block = json!({"cidr": egress.cidr.to_string()});
-            if !except.is_empty() {
-                block["except"] = json!(except);
-            }
-            let mut rule = json!({"to": [{"ipBlock": block}]});
+            let mut rule = json!({"to": [block_except(egress.cidr, &denied)]});
             if !egress.ports.is_empty() {
                 let port = |port: &u16| json!({"protocol": egress.protocol.name(), "port": port});
                 rule["ports"] = egress.ports.iter().map(port).collect();

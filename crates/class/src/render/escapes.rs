@@ -10,7 +10,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use crate::expression::Insertion;
-use crate::fields::entry;
+use crate::fields::{entry, in_field, inside};
 
 /// The annotation of an object in which a value was escaped. Objects that earlier releases have created lack it.
 pub const ESCAPED_ANNOTATION: &str = "roadstead.dev/escaped";
@@ -66,7 +66,7 @@ struct Walk<'a> {
 impl<'a> Walk<'a> {
     /// `source` is the expression that has returned a list or map around `value`.
     fn visit(&self, value: &mut Value, path: &mut String, source: Option<&'a str>) {
-        let (length, own) = (path.len(), self.insertions.get(path.as_str()).map_or(&[][..], Vec::as_slice));
+        let own = self.insertions.get(path.as_str()).map_or(&[][..], Vec::as_slice);
         let inner = source.or(own.first().map(|insertion| insertion.expression.as_str()));
         match value {
             Value::String(text) if inner.is_some() && is_expanded(path) => {
@@ -75,17 +75,12 @@ impl<'a> Walk<'a> {
             }
             Value::Array(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
-                    path.push_str(&format!("[{index}]"));
-                    self.visit(item, path, inner);
-                    path.truncate(length);
+                    inside(path, &format!("[{index}]"), |path| self.visit(item, path, inner));
                 }
             }
             Value::Object(fields) => {
                 for (name, field) in fields {
-                    path.push_str(if length == 0 { "" } else { "." });
-                    path.push_str(name);
-                    self.visit(field, path, inner);
-                    path.truncate(length);
+                    in_field(path, name, |path| self.visit(field, path, inner));
                 }
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}

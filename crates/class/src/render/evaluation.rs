@@ -5,7 +5,8 @@ use serde_json::{Map, Value};
 use super::error::{RenderError, too_much};
 use super::escapes::Insertions;
 use crate::expression::{self, Engine, ExpressionError, Failure};
-use crate::manifests::Object;
+use crate::fields::{in_field, inside};
+use crate::manifests::{Object, named};
 
 /// Evaluates the expressions of one object.
 pub(super) struct Evaluation<'a> {
@@ -17,7 +18,6 @@ pub(super) struct Evaluation<'a> {
 impl Evaluation<'_> {
     /// Evaluates all expressions in a value. Keys of maps are never expressions.
     pub(super) fn values(&self, value: &Value, path: &mut String, insertions: &mut Insertions) -> Result<Value, RenderError> {
-        let length = path.len();
         let room = |text: usize| self.engine.grow(text).map_err(|exceeded| self.failed(path, Failure::Exceeded(exceeded)));
         match value {
             Value::Null | Value::Bool(_) | Value::Number(_) => room(0).map(|()| value.clone()),
@@ -35,9 +35,7 @@ impl Evaluation<'_> {
                 room(0)?;
                 let mut made = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
-                    path.push_str(&format!("[{index}]"));
-                    made.push(self.values(item, path, insertions)?);
-                    path.truncate(length);
+                    made.push(inside(path, &format!("[{index}]"), |path| self.values(item, path, insertions))?);
                 }
                 Ok(Value::Array(made))
             }
@@ -45,10 +43,7 @@ impl Evaluation<'_> {
                 room(fields.keys().map(String::len).sum())?;
                 let mut made = Map::new();
                 for (name, field) in fields {
-                    path.push_str(if length == 0 { "" } else { "." });
-                    path.push_str(name);
-                    made.insert(name.clone(), self.values(field, path, insertions)?);
-                    path.truncate(length);
+                    made.insert(name.clone(), in_field(path, name, |path| self.values(field, path, insertions))?);
                 }
                 Ok(Value::Object(made))
             }
@@ -56,8 +51,7 @@ impl Evaluation<'_> {
     }
 
     fn failed(&self, path: &str, failure: Failure) -> RenderError {
-        let name = self.object.body.pointer("/metadata/name").and_then(Value::as_str).unwrap_or("?");
-        let (file, object) = (self.object.file.clone(), format!("{}/{name}", self.object.kind));
+        let (file, object) = (self.object.file.clone(), named(self.object));
         match failure {
             Failure::Expression(ExpressionError { expression, problem }) => {
                 RenderError::Expression { file, object, path: path.to_owned(), expression, problem }

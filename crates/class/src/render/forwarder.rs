@@ -7,6 +7,7 @@ use roadstead_core::model::routes::is_entry_address;
 use serde_json::{Value, json};
 
 use super::error::RenderError;
+use super::peers::block_except;
 use super::renderer::Renderer;
 use crate::cidr::Cidr;
 use crate::manifests::ACCOUNT;
@@ -35,7 +36,7 @@ impl Renderer<'_> {
     pub(super) fn forwarder(&self, addresses: &[String]) -> Result<Vec<Manifest>, RenderError> {
         let ports = json!([{"name": "http", "protocol": "TCP", "port": FORWARDER_PORT, "targetPort": FORWARDER_PORT}]);
         let mut objects = vec![self.own("v1", "Service", FORWARDER, json!({"spec": {"selector": {LABEL: "true"}, "ports": ports}}))];
-        let denied = self.site.denied.iter().map(|denied| self.address("denied", denied)).collect::<Result<Vec<_>, _>>()?;
+        let denied = self.denied()?;
         let is_denied = |address: &str| block_of(address).is_some_and(|block| denied.iter().any(|denied| denied.contains(block)));
         let usable: Vec<&str> =
             addresses.iter().map(String::as_str).filter(|address| is_entry_address(address) && !is_denied(address)).collect();
@@ -50,14 +51,8 @@ impl Renderer<'_> {
         let anywhere = || Cidr::ALL.to_vec();
         let mut blocks = addresses.iter().map(|address| block_of(address)).collect::<Option<Vec<_>>>().unwrap_or_else(anywhere);
         blocks.retain(|block| !denied.contains(block));
-        let rule = |block: &Cidr| {
-            let mut peer = json!({"cidr": block.to_string()});
-            let except: Vec<String> = denied.iter().filter(|denied| block.contains(**denied)).map(ToString::to_string).collect();
-            if !except.is_empty() {
-                peer["except"] = json!(except);
-            }
-            json!({"to": [{"ipBlock": peer}], "ports": [{"protocol": "TCP", "port": 80}, {"protocol": "TCP", "port": 443}]})
-        };
+        let ports = json!([{"protocol": "TCP", "port": 80}, {"protocol": "TCP", "port": 443}]);
+        let rule = |block: &Cidr| json!({"to": [block_except(*block, denied)], "ports": ports});
         let spec = json!({
             "podSelector": {"matchLabels": {LABEL: "true"}},
             "policyTypes": ["Ingress", "Egress"],

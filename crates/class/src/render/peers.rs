@@ -27,9 +27,24 @@ impl Renderer<'_> {
     pub(super) fn address(&self, which: &'static str, text: &str) -> Result<Cidr, RenderError> {
         text.parse().map_err(|problem| RenderError::Site { cluster: self.site.cluster.clone(), which, address: text.to_owned(), problem })
     }
+
+    /// The blocks of addresses that the cluster denies to every tenant.
+    pub(super) fn denied(&self) -> Result<Vec<Cidr>, RenderError> {
+        self.site.denied.iter().map(|denied| self.address("denied", denied)).collect()
+    }
 }
 
 /// A network policy peer: all pods of a namespace.
 pub(super) fn namespace(name: &str) -> Value {
     json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}}})
+}
+
+/// The peer for a block of addresses, without the denied blocks that it contains.
+pub(super) fn block_except(block: Cidr, denied: &[Cidr]) -> Value {
+    let mut peer = json!({"ipBlock": {"cidr": block.to_string()}});
+    let except: Vec<String> = denied.iter().filter(|denied| block.contains(**denied)).map(ToString::to_string).collect();
+    if !except.is_empty() {
+        peer["ipBlock"]["except"] = json!(except);
+    }
+    peer
 }

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 pub use filling::{MAX_VALUES, MAX_VALUES_TEXT};
 use serde_json::{Map, Number, Value};
 
+use crate::fields::inside;
 use crate::finding::Finding;
 use crate::nearest::closest_name;
 
@@ -91,20 +92,14 @@ impl Type {
     }
 
     fn holds(self, value: &Value) -> bool {
-        match (self, value) {
-            (Self::Null, Value::Null)
-            | (Self::Boolean, Value::Bool(_))
-            | (Self::Number, Value::Number(_))
-            | (Self::String, Value::String(_))
-            | (Self::Array, Value::Array(_))
-            | (Self::Object, Value::Object(_)) => true,
-            (Self::Integer, Value::Number(number)) => {
-                number.is_i64() || number.is_u64() || number.as_f64().is_some_and(|float| float.fract() == 0.0)
-            }
-            (
-                Self::Null | Self::Boolean | Self::Integer | Self::Number | Self::String | Self::Array | Self::Object,
-                Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) | Value::Object(_),
-            ) => false,
+        match self {
+            Self::Null => value.is_null(),
+            Self::Boolean => value.is_boolean(),
+            Self::Integer => value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|float| float.fract() == 0.0),
+            Self::Number => value.is_number(),
+            Self::String => value.is_string(),
+            Self::Array => value.is_array(),
+            Self::Object => value.is_object(),
         }
     }
 }
@@ -211,10 +206,7 @@ fn properties(value: &Value, at: &str, depth: usize) -> Result<BTreeMap<String, 
 }
 
 fn list<'v>(value: &'v Value, at: &str) -> Result<&'v Vec<Value>, String> {
-    match value {
-        Value::Array(list) if list.len() <= MAX_MEMBERS => Ok(list),
-        _ => Err(format!("{at} must be a list of at most {MAX_MEMBERS}")),
-    }
+    value.as_array().filter(|list| list.len() <= MAX_MEMBERS).ok_or_else(|| format!("{at} must be a list of at most {MAX_MEMBERS}"))
 }
 
 fn strings(value: &Value, at: &str) -> Result<Vec<String>, String> {
@@ -227,10 +219,7 @@ fn count(value: &Value, at: &str) -> Result<u64, String> {
 }
 
 fn number(value: &Value, at: &str) -> Result<Number, String> {
-    match value {
-        Value::Number(number) => Ok(number.clone()),
-        _ => Err(format!("{at} must be a number")),
-    }
+    value.as_number().cloned().ok_or_else(|| format!("{at} must be a number"))
 }
 
 fn check(node: &Node, value: &Value, path: &mut String, found: &mut Vec<Finding>) {
@@ -249,14 +238,6 @@ fn report(found: &mut Vec<Finding>, path: &str, problem: String) {
     if found.len() < MAX_REPORTED {
         found.push(Finding { field: path.to_owned(), problem });
     }
-}
-
-/// Runs a check with `step` appended to the path.
-fn inside(path: &mut String, step: &str, check: impl FnOnce(&mut String)) {
-    let length = path.len();
-    path.push_str(step);
-    check(path);
-    path.truncate(length);
 }
 
 impl Rules {

@@ -1,10 +1,7 @@
 //! The type ClusterProfile with the fields that Roadstead uses, and the conversion of a fleet's cluster to a profile.
 
-use std::borrow::Cow;
-
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Resource;
+use k8s_openapi::{Metadata, NamespaceResourceScope, Resource};
 use roadstead_api::v1;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -20,11 +17,6 @@ pub const UID: &str = "cluster.clusterset.k8s.io";
 /// Property with the region.
 pub const REGION: &str = "topology.kubernetes.io/region";
 
-/// The API group that serves profiles.
-const API_GROUP: &str = "multicluster.x-k8s.io";
-/// The version of [`API_GROUP`].
-const API_VERSION: &str = "v1alpha1";
-
 /// A ClusterProfile object. [`Resource`] is implemented by hand, because the derive macro needs a JSON schema of every Kubernetes type, and
 /// these schemas double the compile time of the types.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -38,30 +30,23 @@ pub struct ClusterProfile {
 }
 
 impl Resource for ClusterProfile {
-    type DynamicType = ();
+    const API_VERSION: &'static str = "multicluster.x-k8s.io/v1alpha1";
+    /// The API group that serves profiles.
+    const GROUP: &'static str = "multicluster.x-k8s.io";
+    const VERSION: &'static str = "v1alpha1";
+    const KIND: &'static str = "ClusterProfile";
+    const URL_PATH_SEGMENT: &'static str = "clusterprofiles";
     type Scope = NamespaceResourceScope;
+}
 
-    fn kind((): &()) -> Cow<'_, str> {
-        "ClusterProfile".into()
-    }
+impl Metadata for ClusterProfile {
+    type Ty = ObjectMeta;
 
-    fn group((): &()) -> Cow<'_, str> {
-        API_GROUP.into()
-    }
-
-    fn version((): &()) -> Cow<'_, str> {
-        API_VERSION.into()
-    }
-
-    fn plural((): &()) -> Cow<'_, str> {
-        "clusterprofiles".into()
-    }
-
-    fn meta(&self) -> &ObjectMeta {
+    fn metadata(&self) -> &ObjectMeta {
         &self.metadata
     }
 
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
         &mut self.metadata
     }
 }
@@ -71,16 +56,16 @@ impl Serialize for ClusterProfile {
         #[derive(Serialize)]
         #[serde(rename_all = "camelCase")]
         struct Manifest<'a> {
-            api_version: Cow<'a, str>,
-            kind: Cow<'a, str>,
+            api_version: &'a str,
+            kind: &'a str,
             metadata: &'a ObjectMeta,
             spec: &'a ClusterProfileSpec,
             #[serde(skip_serializing_if = "Option::is_none")]
             status: Option<&'a ClusterProfileStatus>,
         }
         let manifest = Manifest {
-            api_version: Self::api_version(&()),
-            kind: Self::kind(&()),
+            api_version: Self::API_VERSION,
+            kind: Self::KIND,
             metadata: &self.metadata,
             spec: &self.spec,
             status: self.status.as_ref(),

@@ -10,13 +10,13 @@ use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::discovery::{Scope, pinned_kind};
 use roadstead_agent::identity::{CredentialStore, Validity, unix_now_s};
+use roadstead_class::is_custom_resource;
 use roadstead_client::ErrorKind;
 use roadstead_documents::change::Difference;
 use serde_json::Value;
 
 use super::names::{IDENTITY_SECRET, Kind, NAMESPACE};
 use super::references::Reference;
-use super::rights::is_foreign;
 use crate::error::Error;
 use crate::kube_api;
 
@@ -77,7 +77,7 @@ impl KubeCluster {
     /// # Errors
     /// Errors of the API server.
     pub async fn find_plurals(&self, kinds: &mut BTreeMap<Kind, Option<String>>) -> Result<(), Error> {
-        for ((api_version, kind), plural) in kinds.iter_mut().filter(|((api_version, _), _)| is_foreign(api_version)) {
+        for ((api_version, kind), plural) in kinds.iter_mut().filter(|((api_version, _), _)| is_custom_resource(api_version)) {
             *plural = self.find(api_version, kind).await?.map(|(resource, _)| resource.plural);
         }
         Ok(())

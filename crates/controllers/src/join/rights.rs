@@ -207,10 +207,7 @@ fn group_of(api_version: &str) -> &str {
 fn others(kinds: &BTreeMap<Kind, Option<String>>) -> Vec<Rule> {
     let mut groups = BTreeMap::<&str, Rule>::new();
     for ((api_version, kind), plural) in kinds {
-        let Some((group, version)) = api_version.split_once('/') else { continue };
-        if !is_foreign(api_version) {
-            continue;
-        }
+        let Some((group, version)) = api_version.split_once('/').filter(|(group, _)| is_foreign_group(group)) else { continue };
         let guessed = || ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)).plural;
         let plural = plural.clone().unwrap_or_else(guessed);
         let known = groups.entry(group).or_insert_with(|| rule(group, &[], &KEEP, BROUGHT));
@@ -219,12 +216,6 @@ fn others(kinds: &BTreeMap<Kind, Option<String>>) -> Vec<Rule> {
         }
     }
     groups.into_values().collect()
-}
-
-/// Whether the API group is not part of Kubernetes. The plural names of its kinds must be looked up in the cluster.
-#[must_use]
-pub fn is_foreign(api_version: &str) -> bool {
-    is_foreign_group(group_of(api_version))
 }
 
 fn is_foreign_group(group: &str) -> bool {

@@ -178,46 +178,22 @@ impl SiteSettings {
     #[must_use]
     pub fn flags(&self) -> Vec<String> {
         let mut flags = Vec::new();
-        let mut flag = |name: &str, value: &str| flags.push(format!("--{name}={value}"));
-        if let Some(region) = self.region.as_ref().filter(|region| !region.is_empty()) {
-            flag("region", region);
-        }
-        for (kind, class) in &self.storage {
-            flag("storage", &format!("{kind}={class}"));
-        }
-        if let Some(class) = &self.other_storage {
-            flag("other-storage", class);
-        }
-        if let Some((class, namespace)) = &self.ingress {
-            flag("ingress", &format!("{class}={namespace}"));
-        }
-        if let Some((namespace, name)) = &self.gateway {
-            flag("gateway", &format!("{namespace}/{name}"));
-        }
-        if let Some(controller) = &self.ingress_controller {
-            flag("ingress-controller", controller);
-        }
-        if let Some(issuer) = &self.cluster_issuer {
-            flag("cluster-issuer", issuer);
-        }
-        for address in &self.entry_addresses {
-            flag("entry-address", address);
-        }
-        for from in &self.entry_from {
-            flag("entry-from", from);
-        }
-        if let Some(namespace) = self.dns_namespace.as_ref().filter(|namespace| **namespace != Site::default().dns_namespace) {
-            flag("dns-namespace", namespace);
-        }
-        for cidr in &self.dns_addresses {
-            flag("dns-address", cidr);
-        }
-        for cidr in &self.denied {
-            flag("deny", cidr);
-        }
-        if let Some(namespace) = self.template_namespace.as_ref().filter(|namespace| *namespace != TEMPLATE_NAMESPACE) {
-            flag("template-namespace", namespace);
-        }
+        let mut flag = |name: &str, values: &[String]| flags.extend(values.iter().map(|value| format!("--{name}={value}")));
+        let joined = |pairs: &[(String, String)], by: char| pairs.iter().map(|(a, b)| format!("{a}{by}{b}")).collect::<Vec<_>>();
+        let unless = |value: &Option<String>, default: &str| value.clone().filter(|value| value != default);
+        flag("region", unless(&self.region, "").as_slice());
+        flag("storage", &joined(&self.storage, '='));
+        flag("other-storage", self.other_storage.as_slice());
+        flag("ingress", &joined(self.ingress.as_slice(), '='));
+        flag("gateway", &joined(self.gateway.as_slice(), '/'));
+        flag("ingress-controller", self.ingress_controller.as_slice());
+        flag("cluster-issuer", self.cluster_issuer.as_slice());
+        flag("entry-address", &self.entry_addresses);
+        flag("entry-from", &self.entry_from);
+        flag("dns-namespace", unless(&self.dns_namespace, &Site::default().dns_namespace).as_slice());
+        flag("dns-address", &self.dns_addresses);
+        flag("deny", &self.denied);
+        flag("template-namespace", unless(&self.template_namespace, TEMPLATE_NAMESPACE).as_slice());
         flags.extend(self.adjusts_resources.then(|| "--adjusts-resources".to_owned()));
         flags
     }

@@ -22,23 +22,19 @@ fn selector() -> Value {
 /// The agent's namespace.
 #[must_use]
 pub fn namespace() -> Value {
-    let labels = json!({
-        "app.kubernetes.io/name": AGENT,
-        "app.kubernetes.io/part-of": "roadstead",
-        "pod-security.kubernetes.io/enforce": "restricted",
-    });
-    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}})
+    enforcing_namespace(NAMESPACE, "restricted")
 }
 
 /// The namespace of the pods that copy tenants' volumes. These pods mount folders of their node, which only the level `privileged` allows.
 #[must_use]
 pub fn mover_namespace() -> Value {
-    let labels = json!({
-        "app.kubernetes.io/name": AGENT,
-        "app.kubernetes.io/part-of": "roadstead",
-        "pod-security.kubernetes.io/enforce": "privileged",
-    });
-    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": MOVER_NAMESPACE, "labels": labels}})
+    enforcing_namespace(MOVER_NAMESPACE, "privileged")
+}
+
+fn enforcing_namespace(name: &str, pod_security: &str) -> Value {
+    let mut labels = labels();
+    labels["pod-security.kubernetes.io/enforce"] = json!(pod_security);
+    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
 }
 
 /// The agent's service account.
