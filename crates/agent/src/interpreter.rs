@@ -132,8 +132,7 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     fn diff(&self, tenant: &DesiredTenant) -> impl Future<Output = Result<Vec<ObjectDiff>, Failed>> + Send;
 
     /// Returns messages for operators about problems that the tenant would have. These problems are not visible in the diff of its objects.
-    fn diff_notes(&self, tenant: &DesiredTenant) -> impl Future<Output = Vec<String>> + Send {
-        let _ = tenant;
+    fn diff_notes(&self, _tenant: &DesiredTenant) -> impl Future<Output = Vec<String>> + Send {
         std::future::ready(Vec::new())
     }
 
@@ -187,9 +186,7 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
 
     /// Called after every change of the intent with the tenants whose volumes are being copied, and their migrations. The interpreter may
     /// remove everything that it has created for other copies.
-    fn set_copies(&self, copies: BTreeMap<TenantId, Revision>) {
-        let _ = copies;
-    }
+    fn set_copies(&self, _copies: BTreeMap<TenantId, Revision>) {}
 
     /// Waits until something has changed in the cluster.
     fn next_changes(&self) -> impl Future<Output = Changes> + Send;
@@ -200,20 +197,14 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     }
 
     /// Receives all tenants that exist in the cluster but not in the intent. See [`Uncounted::Tenants`].
-    fn set_orphans(&self, orphans: &[TenantId]) {
-        let _ = orphans;
-    }
+    fn set_orphans(&self, _orphans: &[TenantId]) {}
 
     /// Receives all volumes that their tenants' intent no longer contains. See [`Uncounted::Volumes`]. Called in each round, because a
     /// claim may have been bound to a PersistentVolume since the last round.
-    fn set_detached_volumes(&self, volumes: &BTreeSet<(TenantId, Name)>) {
-        let _ = volumes;
-    }
+    fn set_detached_volumes(&self, _volumes: &BTreeSet<(TenantId, Name)>) {}
 
     /// Receives, in each round, all volumes that are larger than their size in the intent. See [`Uncounted::Oversized`].
-    fn set_oversized_volumes(&self, volumes: &[(TenantId, &VolumeIntent)]) {
-        let _ = volumes;
-    }
+    fn set_oversized_volumes(&self, _volumes: &[(TenantId, &VolumeIntent)]) {}
 
     /// Returns the current facts about the cluster.
     ///

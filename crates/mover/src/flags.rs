@@ -34,7 +34,7 @@ pub(crate) fn clear_after(error: Error, volumes: &[Volume]) -> Error {
         let walked = volume.walk(&mut |found| {
             let has_flags = matches!(FileType::from_raw_mode(found.stat.st_mode), FileType::RegularFile | FileType::Directory);
             let Some(entry) = has_flags.then(|| found.open().ok()).flatten() else { return Ok(()) };
-            let refused = |why| Error::Volume { volume: volume.name.clone(), problem: format!("{:?} {why}", shown(found.path)) };
+            let refused = |why| volume.refused(format!("{:?} {why}", shown(found.path)));
             if clear_protection(entry).map_err(refused)? {
                 cleared = Some(Error::WasProtected { volume: volume.name.clone(), path: shown(found.path) });
             }

@@ -52,7 +52,7 @@ impl Volume {
             }
             let problem =
                 format!("the volume at {} was replaced after the copy started; put the original volume back", path.path.display());
-            Err(Error::Volume { volume: volume.name, problem })
+            Err(volume.refused(problem))
         };
         paths.iter().zip(markers).map(open).collect()
     }
@@ -80,10 +80,14 @@ impl Volume {
     pub(crate) fn failed(&self, action: &'static str, path: &[u8], cause: impl Into<io::Error>) -> Error {
         let cause = cause.into();
         if action == "open" && Errno::from_io_error(&cause) == Some(Errno::XDEV) {
-            let problem = format!("another file system is mounted at {:?}, and would not be copied; unmount it", shown(path));
-            return Error::Volume { volume: self.name.clone(), problem };
+            return self.refused(format!("another file system is mounted at {:?}, and would not be copied; unmount it", shown(path)));
         }
         Error::File { volume: self.name.clone(), path: shown(path), action, cause }
+    }
+
+    /// An error about the volume as a whole, which needs an operator.
+    pub(crate) fn refused(&self, problem: String) -> Error {
+        Error::Volume { volume: self.name.clone(), problem }
     }
 
     pub(crate) fn changed(&self, path: &[u8]) -> Error {
@@ -137,8 +141,7 @@ impl Volume {
                 continue;
             }
             if path.len() > MAX_PATH_BYTES {
-                let problem = format!("the path {:?} is longer than {MAX_PATH_BYTES} bytes; shorten it", shown(path));
-                return Err(Error::Volume { volume: self.name.clone(), problem });
+                return Err(self.refused(format!("the path {:?} is longer than {MAX_PATH_BYTES} bytes; shorten it", shown(path))));
             }
             let stat = match self.stat(folder, name) {
                 Ok(stat) => stat,

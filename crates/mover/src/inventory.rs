@@ -34,8 +34,7 @@ pub(crate) fn send(connection: &mut Connection, manifest: &Manifest, volumes: &[
             records.advance().map_err(broken)?;
         }
     }
-    connection.send(&Message::InventoryEnd, &[])?;
-    connection.flush()
+    connection.send_now(&Message::InventoryEnd)
 }
 
 fn send_hashes(connection: &mut Connection, store: &BlockStore, known: Known, volume: &Volume) -> Result<(), Error> {
@@ -55,8 +54,7 @@ fn send_hashes(connection: &mut Connection, store: &BlockStore, known: Known, vo
 /// Replaces the source's manifest with the target's manifest. `root` is the root that the target has reported, and the new manifest must
 /// have the same root. Returns the first difference between the two manifests.
 pub(crate) fn fetch(connection: &mut Connection, manifest: &mut Manifest, volumes: &[Volume], root: Root) -> Result<Option<String>, Error> {
-    connection.send(&Message::SendInventory, &[])?;
-    connection.flush()?;
+    connection.send_now(&Message::SendInventory)?;
     let (mut states, mut first_difference) = (Vec::new(), None);
     let mut data = Vec::new();
     let mut message = connection.receive(&mut data)?;

@@ -98,13 +98,9 @@ impl Endpoint {
     }
 
     async fn attempt(&self, cuts: &Cuts) -> io::Result<Connection> {
-        let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
         let tcp = match &self.route {
             Route::Listen(listener) => listener.accept().await?.0,
-            Route::Dial(address) => {
-                let connect = tokio::net::TcpStream::connect(address);
-                tokio::time::timeout(HANDSHAKE_TIMEOUT, connect).await.map_err(timed_out)??
-            }
+            Route::Dial(address) => tokio::time::timeout(HANDSHAKE_TIMEOUT, tokio::net::TcpStream::connect(address)).await??,
             Route::Relay(address, meeting) => relay::meet(address, *meeting, matches!(self.party, Party::Client(..))).await?,
         };
         crate::tcp::configure(&tcp)?;
@@ -120,7 +116,7 @@ impl Endpoint {
                 }
             })
         };
-        let (tcp, tls) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(timed_out)??;
+        let (tcp, tls) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
         let tcp = tcp.into_std()?;
         tcp.set_nonblocking(false)?;
         cuts.add(tcp.try_clone()?);
@@ -314,13 +310,18 @@ impl Connection {
         Ok(())
     }
 
+    /// Sends a message without data, and flushes the buffer.
+    pub(crate) fn send_now(&mut self, message: &Message) -> Result<(), Error> {
+        self.send(message, &[])?;
+        self.flush()
+    }
+
     /// Sends [`Message::Working`] if nothing was sent for a while, so that the other side does not time out.
     pub(crate) fn keep_alive(&mut self) -> Result<(), Error> {
         if self.sent_at.elapsed() < WORKING_INTERVAL {
             return Ok(());
         }
-        self.send(&Message::Working, &[])?;
-        self.flush()
+        self.send_now(&Message::Working)
     }
 
     /// Runs `work`, which may take any time, and keeps the connection alive meanwhile. `work` receives a function that returns an error

@@ -50,7 +50,7 @@ pub(crate) fn check_emptied(volume: &Volume, earlier: Option<TopFolder>) -> Resu
     }
     let problem =
         "is empty, but had files before, and may not be mounted; check the mount. If everything was deleted on purpose, create a file";
-    Err(Error::Volume { volume: volume.name.clone(), problem: problem.to_owned() })
+    Err(volume.refused(problem.to_owned()))
 }
 
 /// Whether the root of a file system is mounted on the folder. A bind mount of a subfolder proves nothing: a volume of the type `local` is

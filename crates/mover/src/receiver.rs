@@ -64,26 +64,22 @@ impl Receiver<'_> {
         self.meter.begin_round(round.number, Stage::Scan);
         self.try_storage(&mut volumes)?;
         if !self.state.is_current {
-            (0..).zip(&volumes).try_for_each(|(index, volume)| clear_stash(volume, index, &self.state.touched))?;
             self.survey(&volumes)?;
         }
         let root = self.state.manifest.root().ok_or_else(unexpected)?;
         self.offer(&volumes)?;
-        self.control.send(&Message::State { root }, &[])?;
-        self.control.flush()?;
+        self.control.send_now(&Message::State { root })?;
 
         let counts = Counts::default();
         let is_changed = self.receive(&volumes, &counts)?;
         let root = if is_changed || round.is_final {
             self.meter.begin(Stage::Verify, counts.files.load(Ordering::Relaxed), counts.bytes.load(Ordering::Relaxed));
-            (0..).zip(&volumes).try_for_each(|(index, volume)| clear_stash(volume, index, &self.state.touched))?;
             self.survey(&volumes)?;
             self.state.manifest.root().ok_or_else(unexpected)?
         } else {
             root
         };
-        self.control.send(&Message::Done { root }, &[])?;
-        self.control.flush()?;
+        self.control.send_now(&Message::Done { root })?;
         let duration = start.elapsed();
         self.await_comparison(&volumes)?;
         Ok(self.report(round, duration, &counts, root))
@@ -151,8 +147,9 @@ impl Receiver<'_> {
         }
     }
 
-    /// Updates the manifest from the content of the volumes.
+    /// Clears the stashes, and updates the manifest from the content of the volumes.
     fn survey(&mut self, volumes: &[Volume]) -> Result<(), Error> {
+        (0..).zip(volumes).try_for_each(|(index, volume)| clear_stash(volume, index, &self.state.touched))?;
         let TargetState { manifest, touched, is_current, surveyed_at, .. } = self.state;
         let survey = Survey { volumes, manifest, touched, meter: self.meter, streams: self.settings.limits.streams };
         self.control.while_busy(|alive| survey.run(alive))?;
@@ -193,10 +190,9 @@ impl Receiver<'_> {
                                 scope.spawn(move || receive_lane(connection, Writer::new(volumes, touched, unlocked), meter, counts)),
                             );
                         }
-                        control.send(&Message::Working, &[])?;
-                        control.flush()
+                        control.send_now(&Message::Working)
                     }),
-                    Message::Confirm => control.send(&Message::Working, &[]).and_then(|()| control.flush()),
+                    Message::Confirm => control.send_now(&Message::Working),
                     Message::Join => threads.drain(..).try_for_each(join),
                     Message::Finish => break unlocked.restore(volumes).map(|()| !*is_current),
                     _ if *is_current => Err(unexpected()),
@@ -220,7 +216,7 @@ impl Receiver<'_> {
 /// A source of revision 0 takes different files with the same inode number for one file, and the target cannot detect this mistake.
 fn refuse_link(volumes: &[Volume], index: u16, path: &[u8]) -> Error {
     let problem = format!("{:?} is a hard link, which the source's agent is too old to copy safely; upgrade that agent", shown(path));
-    volumes.get(usize::from(index)).map_or_else(unexpected, |volume| Error::Volume { volume: volume.name.clone(), problem })
+    volumes.get(usize::from(index)).map_or_else(unexpected, |volume| volume.refused(problem))
 }
 
 fn join(thread: std::thread::ScopedJoinHandle<'_, Result<(), Error>>) -> Result<(), Error> {

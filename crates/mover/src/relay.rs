@@ -53,7 +53,7 @@ pub(crate) async fn meet(address: &str, meeting: Meeting, is_source: bool) -> io
         tcp.write_all(&[GREETING.as_slice(), &[u8::from(is_source)], &meeting.0].concat()).await?;
         Ok::<_, io::Error>(tcp)
     };
-    let mut tcp = tokio::time::timeout(GREETING_TIMEOUT, greet).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    let mut tcp = tokio::time::timeout(GREETING_TIMEOUT, greet).await??;
     match tokio::time::timeout(WAIT + GREETING_TIMEOUT, tcp.read_u8()).await?? {
         JOINED => Ok(tcp),
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{address} is not a relay for copies"))),
@@ -124,7 +124,7 @@ pub async fn serve_relay(listener: TcpListener) {
 async fn serve(mut tcp: TcpStream, waiting: &Waiting) -> io::Result<()> {
     crate::tcp::configure(&tcp)?;
     let mut greeting = [0; GREETING.len() + 1 + 32];
-    tokio::time::timeout(GREETING_TIMEOUT, tcp.read_exact(&mut greeting)).await.map_err(|_| io::ErrorKind::TimedOut)??;
+    tokio::time::timeout(GREETING_TIMEOUT, tcp.read_exact(&mut greeting)).await??;
     let (head, rest) = greeting.split_at(GREETING.len());
     if head != GREETING || rest[0] > 1 {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer is not a mover"));

@@ -53,8 +53,7 @@ struct Plan {
 impl Sender<'_> {
     pub(crate) fn run(mut self) -> Result<RoundReport, Error> {
         let mut volumes = Volume::open_all(&self.settings.volumes, self.markers)?;
-        self.control.send(&Message::Begin { round: self.round }, &[])?;
-        self.control.flush()?;
+        self.control.send_now(&Message::Begin { round: self.round })?;
         self.meter.begin(Stage::Scan, 0, 0);
         let mut clock = RoundClock::start();
         Volume::sync_all(&volumes)?;
@@ -85,8 +84,7 @@ impl Sender<'_> {
             self.links(&mut plans, &volumes, &contents)?;
             self.metadata(&mut plans, &volumes, &contents)?;
         }
-        self.control.send(&Message::Finish, &[])?;
-        self.control.flush()?;
+        self.control.send_now(&Message::Finish)?;
         self.meter.begin(Stage::Verify, 0, 0);
 
         clock.observe();
@@ -151,7 +149,7 @@ impl Sender<'_> {
     fn compare(&mut self, volumes: &[Volume], target_root: Root) -> Result<(), Error> {
         match (self.manifest.root() == Some(target_root), self.control.revision) {
             (true, 0) => Ok(()),
-            (true, _) => self.control.send(&Message::Finish, &[]).and_then(|()| self.control.flush()),
+            (true, _) => self.control.send_now(&Message::Finish),
             (false, 0) => Err(Error::Differs("upgrade the target's agent, which then tries its storage and names the file".to_owned())),
             (false, _) => Err(inventory::fetch(self.control, self.manifest, volumes, target_root)?.map_or_else(unexpected, Error::Differs)),
         }
@@ -246,14 +244,12 @@ impl Sender<'_> {
         let mut connections = Vec::new();
         if lanes > 0 && self.control.revision > 0 {
             // A target that has failed accepts no further connections. Without this step, both sides would wait for them for a minute.
-            self.control.send(&Message::Confirm, &[])?;
-            self.control.flush()?;
+            self.control.send_now(&Message::Confirm)?;
             let Message::Working = self.control.receive(&mut Vec::new())? else { return Err(unexpected()) };
         }
         if lanes > 0 {
             // The additional connections write into folders that were created over this connection, so these folders must exist first.
-            self.control.send(&Message::Sync, &[])?;
-            self.control.flush()?;
+            self.control.send_now(&Message::Sync)?;
             connections = self.lanes.open(self.settings, true, self.session, lanes)?;
             let Message::Working = self.control.receive(&mut Vec::new())? else { return Err(unexpected()) };
         }

@@ -7,7 +7,7 @@ mod task;
 
 use std::collections::BTreeMap;
 
-use roadstead_core::model::migration::{CopyProgress, MoverState, ObservedMover, ObservedProgress, Outlook, Side, Stage};
+use roadstead_core::model::migration::{CopyProgress, ObservedMover, ObservedProgress, Outlook, Side, Stage};
 use roadstead_core::model::shared_storage::VolumeFacts;
 use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::reconcile::TenantSeen;
@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tracing::info;
 
 use self::failures::Failures;
-use self::task::{Findings, Mover, Update};
+use self::task::{Mover, Status, Update};
 use super::move_check;
 use crate::interpreter::{DesiredTenant, Interpreter};
 
@@ -35,10 +35,7 @@ struct Task {
     side: Side,
     tenant: watch::Sender<DesiredTenant>,
     handle: JoinHandle<()>,
-    state: MoverState,
-    findings: Findings,
-    volumes: Option<Vec<VolumeFacts>>,
-    progress: CopyProgress,
+    status: Status,
 }
 
 impl Drop for Task {
@@ -81,12 +78,9 @@ impl Movers {
             let mover = Mover {
                 interpreter: interpreter.clone(),
                 tenant: receiver,
-                state: MoverState::default(),
-                findings: Findings::default(),
+                status: Status::default(),
                 failures: Failures::default(),
                 checked: None,
-                volumes: None,
-                progress: CopyProgress::default(),
                 sender: self.sender.clone(),
                 id: *id,
                 migration: copy.migration,
@@ -95,8 +89,7 @@ impl Movers {
             let (migration, side) = (copy.migration, copy.side);
             info!(tenant = %tenant.intent.name, %migration, ?side, "starting to copy the tenant's volumes");
             let handle = tokio::spawn(mover.run());
-            let (state, findings, progress) = Default::default();
-            self.tasks.insert(*id, Task { migration, side, tenant: orders, handle, state, findings, volumes: None, progress });
+            self.tasks.insert(*id, Task { migration, side, tenant: orders, handle, status: Status::default() });
         }
         interpreter.set_copies(self.tasks.iter().map(|(id, task)| (*id, task.migration)).collect());
     }
@@ -104,9 +97,9 @@ impl Movers {
     /// Waits for a new state of any mover.
     pub(super) async fn changed(&mut self) {
         // `self` holds a sender, so the channel is never closed.
-        let Some(Update { id, migration, state, findings, volumes, progress }) = self.updates.recv().await else { return };
+        let Some((id, migration, status)) = self.updates.recv().await else { return };
         if let Some(task) = self.tasks.get_mut(&id).filter(|task| task.migration == migration) {
-            (task.state, task.findings, task.volumes, task.progress) = (state, findings, volumes, progress);
+            task.status = status;
         }
     }
 
@@ -117,23 +110,23 @@ impl Movers {
         self.tasks.iter().filter_map(move |(id, task)| {
             let tenant = task.tenant.borrow();
             let intent = &tenant.intent;
-            let mut mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.state.clone() };
+            let mut mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.status.state.clone() };
             if task.side == Side::Source && intent.copy.as_ref().is_some_and(|copy| copy.stage == Stage::PreCopy) {
                 mover.state.check.obstacles = Vec::from_iter(move_check::source_obstacle(&tenant, seen(*id)?));
             }
             Some(MoverReport {
                 mover,
-                outlook: if task.state.trouble.is_empty() { Outlook::MayPass } else { task.findings.outlook },
-                differences: task.findings.differences.clone(),
-                volumes: task.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned(),
+                outlook: if task.status.state.trouble.is_empty() { Outlook::MayPass } else { task.status.outlook },
+                differences: task.status.differences.clone(),
+                volumes: task.status.volumes.as_ref().filter(|_| intent.awaits_choice()).cloned(),
             })
         })
     }
 
     /// The progress of every copy that this cluster sends.
     pub(super) fn progress(&self) -> impl Iterator<Item = ObservedProgress> {
-        let sending = self.tasks.iter().filter(|(_, task)| task.progress != CopyProgress::default());
-        sending.map(|(id, task)| ObservedProgress { id: *id, epoch: task.tenant.borrow().intent.epoch, progress: task.progress })
+        let sending = self.tasks.iter().filter(|(_, task)| task.status.progress != CopyProgress::default());
+        sending.map(|(id, task)| ObservedProgress { id: *id, epoch: task.tenant.borrow().intent.epoch, progress: task.status.progress })
     }
 }
 

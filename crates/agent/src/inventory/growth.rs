@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use roadstead_core::model::{Bytes, GrowthRoom, MAX_NODE_SIZES, Millicores, NodeSize, PodSize, Resources};
 use serde::Deserialize;
 
+use super::pod_requests::WireAmounts;
 use super::quantity::Quantity;
 use super::slim::{Kind, Node};
 
@@ -176,12 +177,10 @@ fn pool_of_group<'a, T: Copy>(group: &str, pools: &BTreeMap<&'a str, T>) -> Opti
     pools.iter().filter(|(pool, _)| parts(pool)).max_by_key(|(pool, _)| pool.len()).map(|(pool, of_it)| (*pool, *of_it))
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 struct Meta {
-    #[serde(default)]
     name: Box<str>,
-    #[serde(default)]
     resource_version: String,
 }
 
@@ -193,31 +192,24 @@ pub(crate) struct WireConfigMap {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default)]
 struct WireStatus {
-    #[serde(default)]
     node_groups: Vec<WireGroup>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 struct WireGroup {
-    #[serde(default)]
     name: Box<str>,
-    #[serde(default)]
     health: WireHealth,
-    #[serde(default)]
     scale_up: WireScaleUp,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default)]
 struct WireHealth {
-    #[serde(default)]
     status: String,
-    #[serde(default)]
     cloud_provider_target: u32,
-    #[serde(default)]
     max_size: u32,
 }
 
@@ -262,12 +254,6 @@ struct WirePoolSpec {
 struct WirePoolStatus {
     #[serde(default)]
     resources: WireAmounts,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct WireAmounts {
-    cpu: Option<Quantity>,
-    memory: Option<Quantity>,
 }
 
 impl Kind for NodePool {

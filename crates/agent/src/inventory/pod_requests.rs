@@ -13,13 +13,13 @@ use super::quantity::Quantity;
 /// CPU and memory of `requests`, `overhead` and similar fields; each may be missing.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 pub(crate) struct WireAmounts {
-    cpu: Option<Quantity>,
-    memory: Option<Quantity>,
+    pub(super) cpu: Option<Quantity>,
+    pub(super) memory: Option<Quantity>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 pub(crate) struct WireResources {
-    requests: Option<WireAmounts>,
+    pub(super) requests: Option<WireAmounts>,
 }
 
 #[derive(Debug, Deserialize)]

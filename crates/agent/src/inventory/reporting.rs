@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use roadstead_core::model::{Capacity, Resource};
+use roadstead_core::model::{Capacity, Resource, Resources};
 
 use super::tally::Census;
 
@@ -42,15 +42,10 @@ impl Summary {
         let nodes = |census: &Census| (census.nodes, census.ready, census.open);
         let moved = |resource: &Resource| {
             let capacity = self.sums.allocatable.get(*resource);
-            let by = |get: fn(&Capacity) -> u64| get(&self.sums).abs_diff(get(&reported.sums));
-            let moved = match resource {
-                Resource::Cpu => [by(|sums| sums.allocatable.cpu.0), by(|sums| sums.used_by_others.cpu.0)],
-                Resource::Memory => [by(|sums| sums.allocatable.memory.0), by(|sums| sums.used_by_others.memory.0)],
-                Resource::Pods => [by(|sums| sums.allocatable.pods), by(|sums| sums.used_by_others.pods)],
-                Resource::Storage => [by(|sums| sums.allocatable.storage.0), by(|sums| sums.used_by_others.storage.0)],
-                Resource::Attachments => [by(|sums| sums.allocatable.attachments), by(|sums| sums.used_by_others.attachments)],
-            };
-            moved.into_iter().any(|moved| moved > capacity / SIGNIFICANT_PART)
+            let has_moved =
+                |now: &Resources, before: &Resources| now.get(*resource).abs_diff(before.get(*resource)) > capacity / SIGNIFICANT_PART;
+            has_moved(&self.sums.allocatable, &reported.sums.allocatable)
+                || has_moved(&self.sums.used_by_others, &reported.sums.used_by_others)
         };
         nodes(&self.census) != nodes(&reported.census)
             || self.free_volumes != reported.free_volumes

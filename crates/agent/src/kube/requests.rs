@@ -2,7 +2,8 @@
 
 use std::future::Future;
 
-use kube::api::DynamicObject;
+use futures::TryFutureExt;
+use kube::api::{DynamicObject, PatchParams};
 use kube::{Api, Client};
 use roadstead_class::ObjectId;
 
@@ -12,20 +13,26 @@ use crate::interpreter::Failed;
 
 /// Sends a request. `what` names the object in error messages.
 pub(crate) async fn call<T>(what: &str, request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Failed> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
-        Ok(answer) => answer.map_err(|error| errors::api_error(error, what)),
-        Err(_) => Err(errors::timed_out(what)),
-    }
+    in_time(what, request).await?.map_err(|error| errors::api_error(error, what))
 }
 
 /// Like [`call`], but returns `None` if the object does not exist.
 pub(crate) async fn call_opt<T>(what: &str, request: impl Future<Output = Result<T, kube::Error>>) -> Result<Option<T>, Failed> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
-        Ok(Ok(answer)) => Ok(Some(answer)),
-        Ok(Err(kube::Error::Api(status))) if status.code == 404 => Ok(None),
-        Ok(Err(error)) => Err(errors::api_error(error, what)),
-        Err(_) => Err(errors::timed_out(what)),
+    match in_time(what, request).await? {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+        answer => answer.map(Some).map_err(|error| errors::api_error(error, what)),
     }
+}
+
+/// Waits at most [`REQUEST_TIMEOUT`] for a request, and leaves its answer to the caller.
+pub(crate) fn in_time<T>(what: &str, request: impl Future<Output = T>) -> impl Future<Output = Result<T, Failed>> {
+    // An `async fn` would keep a second copy of the request's large future.
+    tokio::time::timeout(REQUEST_TIMEOUT, request).map_err(move |_| errors::timed_out(what))
+}
+
+/// The parameters of a patch that is not an apply, with `manager` as its field manager.
+pub(crate) fn patch_as(manager: &str) -> PatchParams {
+    PatchParams { field_manager: Some(manager.to_owned()), ..PatchParams::default() }
 }
 
 /// Returns the API for an object's kind in a namespace. The kind Namespace ignores `namespace`.

@@ -22,8 +22,7 @@ use std::time::{Duration, Instant};
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
 use roadstead_core::model::migration::Side;
-use roadstead_core::model::static_volumes::StaticVolumes;
-use roadstead_core::model::{ClusterDetails, ClusterEntry, GrowthRoom, Incarnation, Revision, TenantId};
+use roadstead_core::model::{ClusterEntry, Incarnation, Revision, TenantId};
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_mover::{Link, Source, Target};
 use roadstead_seal::ClusterKey;
@@ -211,14 +210,12 @@ impl Interpreter for LocalInterpreter {
         Ok(ClusterFacts {
             uid,
             capacity,
-            growth: GrowthRoom::default(),
             version: "local".to_owned(),
             ready_nodes: nodes,
             nodes,
-            details: ClusterDetails::default(),
-            static_volumes: StaticVolumes::default(),
             // Processes listen on this machine.
             entry: ClusterEntry { addresses: vec!["127.0.0.1".to_owned()] },
+            ..ClusterFacts::default()
         })
     }
 }

@@ -34,11 +34,14 @@ pub(super) struct Identity {
 }
 
 /// A program with its arguments and environment.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Program {
+    /// The executable and its arguments.
     pub(super) run: Vec<String>,
+    /// Variables that are added to the agent's environment.
     pub(super) env: BTreeMap<String, String>,
     /// A hash of the secrets whose change must restart the process; empty if there are no such secrets.
+    #[serde(default)]
     pub(super) secrets: String,
 }
 
@@ -70,9 +73,13 @@ pub(super) enum Health {
 }
 
 impl Process {
+    fn new(program: Program, identity: Option<Identity>) -> Self {
+        Self { program, identity, child: None, since: Instant::now(), ended: 0, restarts: 0, cause: None }
+    }
+
     /// Starts a process that appends its output to `log`.
     pub(super) fn start(program: Program, folder: &Path, log: &Path) -> io::Result<Self> {
-        let mut process = Self { program, identity: None, child: None, since: Instant::now(), ended: 0, restarts: 0, cause: None };
+        let mut process = Self::new(program, None);
         process.spawn(folder, log)?;
         Ok(process)
     }
@@ -84,15 +91,7 @@ impl Process {
             // The group is spared: the machine may have restarted since, and given its id to others.
             kill_marked(log);
         }
-        is_running.then(|| Self {
-            program,
-            identity: Some(identity),
-            child: None,
-            since: Instant::now(),
-            ended: 0,
-            restarts: 0,
-            cause: None,
-        })
+        is_running.then(|| Self::new(program, Some(identity)))
     }
 
     pub(super) fn identity(&self) -> Option<Identity> {

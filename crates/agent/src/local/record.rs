@@ -28,25 +28,15 @@ pub(super) struct Volume {
 /// A process that was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Started {
-    /// Program and arguments.
-    pub(super) run: Vec<String>,
-    /// Variables that are added to the agent's environment.
-    pub(super) env: BTreeMap<String, String>,
-    /// See [`Program::secrets`].
-    #[serde(default)]
-    pub(super) secrets: String,
+    #[serde(flatten)]
+    pub(super) program: Program,
     /// The running process.
     pub(super) identity: Option<Identity>,
 }
 
 impl Started {
     pub(super) fn of(process: &Process) -> Self {
-        let Program { run, env, secrets } = process.program.clone();
-        Self { run, env, secrets, identity: process.identity() }
-    }
-
-    pub(super) fn program(&self) -> Program {
-        Program { run: self.run.clone(), env: self.env.clone(), secrets: self.secrets.clone() }
+        Self { program: process.program.clone(), identity: process.identity() }
     }
 }
 

@@ -6,6 +6,7 @@
 pub mod protocol;
 pub mod volumes;
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -60,7 +61,7 @@ impl MoverService for Mover {
     async fn copy(&self, request: Request<Streaming<CopyRequest>>) -> Result<Response<Self::CopyStream>, Status> {
         let (events, receiver) = mpsc::channel(4);
         let call = Call { folders: self.folders.clone(), orders: request.into_inner(), events, has_secrets: false };
-        tokio::spawn(call.run());
+        tokio::spawn(call.serve());
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 }
@@ -78,27 +79,17 @@ struct Call {
 }
 
 impl Call {
-    async fn run(mut self) {
-        let Ended = self.serve().await;
-    }
-
-    async fn serve(&mut self) -> Ended {
+    async fn serve(mut self) -> Result<Infallible, Ended> {
         let mut copier = None;
         loop {
-            let order = match self.next_order().await {
-                Ok(order) => order,
-                Err(ended) => return ended,
-            };
+            let order = self.next_order().await?;
             let result = match (order, &mut copier) {
                 (Order::Start(start), _) => {
                     copier = None;
-                    match self.start(*start).await {
-                        Ok(started) => {
-                            copier = Some(started);
-                            Ok(Event::Started)
-                        }
-                        Err(error) => Err(error),
-                    }
+                    self.start(*start).await.map(|started| {
+                        copier = Some(started);
+                        Event::Started
+                    })
                 }
                 // Ignore a limit that arrives just after the round has ended.
                 (Order::Limit(_), _) => continue,
@@ -107,19 +98,14 @@ impl Call {
                 }
                 (Order::Round { round, secrets, max_rate }, Some(copier)) => {
                     (copier.monitor().limit)(max_rate);
-                    match self.round(copier, round, &secrets).await {
-                        Ok(result) => result,
-                        Err(ended) => return ended,
-                    }
+                    self.round(copier, round, &secrets).await?
                 }
             };
             let event = result.unwrap_or_else(|error| {
                 warn!(why = error.why, "the copy failed");
                 Event::Failed(error)
             });
-            if self.send(&event).await.is_err() {
-                return Ended;
-            }
+            self.send(&event).await?;
         }
     }
 

@@ -25,23 +25,18 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// How often the progress of a round is reported. Every report becomes an entry in the log of the placement service.
 pub(super) const REPORT_EVERY: Duration = Duration::from_secs(5);
 
-/// The fields of a [`super::MoverReport`] with the same names.
+/// What a mover has found and done so far. [`super::MoverReport`] describes the fields with the same names.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct Status {
+    pub(super) state: MoverState,
     pub(super) outlook: Outlook,
     pub(super) differences: Vec<String>,
-}
-
-/// A new state of a tenant's mover.
-#[derive(Debug)]
-pub(super) struct Update {
-    pub(super) id: TenantId,
-    pub(super) migration: Revision,
-    pub(super) state: MoverState,
-    pub(super) findings: Findings,
     pub(super) volumes: Option<Vec<VolumeFacts>>,
     pub(super) progress: CopyProgress,
 }
+
+/// A new status of the mover of a tenant and migration.
+pub(super) type Update = (TenantId, Revision, Status);
 
 /// The other side of a copy, as the intent describes it. If these values change, this side must restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,10 +63,7 @@ pub(super) struct Mover<I> {
     pub(super) migration: Revision,
     pub(super) side: Side,
     pub(super) tenant: watch::Receiver<DesiredTenant>,
-    pub(super) state: MoverState,
-    pub(super) findings: Findings,
-    pub(super) volumes: Option<Vec<VolumeFacts>>,
-    pub(super) progress: CopyProgress,
+    pub(super) status: Status,
     pub(super) failures: Failures,
     /// The digest of the last rendering for which the target has found no obstacle, and when.
     pub(super) checked: Option<(String, tokio::time::Instant)>,
@@ -126,15 +118,15 @@ impl<I: Interpreter> Mover<I> {
             self.fail(error);
             tokio::time::sleep(PAUSE).await;
         }
-        self.state.trouble.clear();
+        self.status.state.trouble.clear();
         self.failures = Failures::default();
     }
 
     async fn check_once(&mut self) -> Result<(), Failed> {
         let tenant = self.tenant.borrow().clone();
         let check = move_check::check(&self.interpreter, &tenant).await?;
-        self.volumes = move_check::volumes(&self.interpreter, &tenant, &check).await?;
-        self.state.check = check;
+        self.status.volumes = move_check::volumes(&self.interpreter, &tenant, &check).await?;
+        self.status.state.check = check;
         Ok(())
     }
 
@@ -147,9 +139,9 @@ impl<I: Interpreter> Mover<I> {
             }
             tokio::time::sleep(PAUSE).await;
         };
-        self.state.fingerprint = Some(Digest(identity.fingerprint().0));
+        self.status.state.fingerprint = Some(Digest(identity.fingerprint().0));
         if let Reach::Relay(Some(address)) = reach {
-            self.state.address.clone_from(address);
+            self.status.state.address.clone_from(address);
         }
         self.publish();
         identity
@@ -166,7 +158,7 @@ impl<I: Interpreter> Mover<I> {
         match self.interpreter.start_copy(tenant, part).await {
             Ok(copier) => {
                 if let Some(address) = copier.address() {
-                    self.state.address = address;
+                    self.status.state.address = address;
                     self.publish();
                 }
                 Some(copier)
@@ -181,7 +173,7 @@ impl<I: Interpreter> Mover<I> {
     /// Waits before the next round. A target is ready for the next round at once. A source begins the final round as soon as the tenant is
     /// stopped.
     async fn pause(&mut self, last: roadstead_mover::Round) {
-        if self.side == Side::Target && self.state.trouble.is_empty() {
+        if self.side == Side::Target && self.status.state.trouble.is_empty() {
             return;
         }
         let begins_final =
@@ -205,10 +197,10 @@ impl<I: Interpreter> Mover<I> {
         {
             return self.fail(error);
         }
-        self.state.trouble = String::new();
+        self.status.state.trouble = String::new();
         self.failures = Failures::default();
-        self.findings.differences.clone_from(&report.differences);
-        self.state.round = Some(Round {
+        self.status.differences.clone_from(&report.differences);
+        self.status.state.round = Some(Round {
             number: report.round,
             is_final: report.is_final,
             root: Digest(report.root.0),
@@ -228,7 +220,7 @@ impl<I: Interpreter> Mover<I> {
         if self.checked.as_ref().is_none_or(|(checked, at)| digest.as_ref() != Some(checked) || at.elapsed() > VALID_FOR) {
             let found = move_check::target_obstacle(&self.interpreter, &tenant).await?;
             self.checked = digest.filter(|_| found.is_none()).map(|digest| (digest, tokio::time::Instant::now()));
-            self.state.check.obstacles = Vec::from_iter(found);
+            self.status.state.check.obstacles = Vec::from_iter(found);
         }
         Ok(())
     }
@@ -237,23 +229,16 @@ impl<I: Interpreter> Mover<I> {
     fn fail(&mut self, error: impl Into<CopyError>) {
         let CopyError { why, outlook, .. } = error.into();
         let (why, outlook) = (truncate_why(&why), self.failures.add(outlook, Instant::now()));
-        if (&self.state.trouble, self.findings.outlook) != (&why, outlook) {
+        if (&self.status.state.trouble, self.status.outlook) != (&why, outlook) {
             warn!(tenant = %self.tenant.borrow().intent.name, why, "the tenant's volumes cannot be copied; trying again");
-            (self.state.trouble, self.findings.outlook) = (why, outlook);
+            (self.status.state.trouble, self.status.outlook) = (why, outlook);
             self.publish();
         }
     }
 
     fn publish(&self) {
         // `send` fails only if the engine has ended, so the error is ignored.
-        let _ = self.sender.send(Update {
-            id: self.id,
-            migration: self.migration,
-            state: self.state.clone(),
-            findings: self.findings.clone(),
-            volumes: self.volumes.clone(),
-            progress: self.progress,
-        });
+        let _ = self.sender.send((self.id, self.migration, self.status.clone()));
     }
 
     /// Runs a round. The source reports its progress.
@@ -278,26 +263,27 @@ impl<I: Interpreter> Mover<I> {
                 _ = report.tick() => {
                     let now = *progress.borrow();
                     // Clear an earlier failure as soon as data flows again, because the end of the round may be hours away.
-                    if now.bytes_per_second > 0 && began.elapsed() >= REPORT_EVERY && !self.state.trouble.is_empty() {
-                        self.state.trouble.clear();
+                    if now.bytes_per_second > 0 && began.elapsed() >= REPORT_EVERY && !self.status.state.trouble.is_empty() {
+                        self.status.state.trouble.clear();
                         self.publish();
                     }
                     if self.side == Side::Target {
                         continue;
                     }
-                    self.progress = CopyProgress { round: round.number, dirty_per_second: self.progress.dirty_per_second, ..CopyProgress::default() };
+                    let shown = &mut self.status.progress;
+                    *shown = CopyProgress { round: round.number, dirty_per_second: shown.dirty_per_second, ..CopyProgress::default() };
                     if now.stage == roadstead_mover::Stage::Send {
-                        (self.progress.bytes_done, self.progress.bytes_left) = (now.bytes_done, now.bytes_left);
-                        self.progress.bytes_per_second = now.bytes_per_second;
+                        (shown.bytes_done, shown.bytes_left) = (now.bytes_done, now.bytes_left);
+                        shown.bytes_per_second = now.bytes_per_second;
                     }
                     self.publish();
                 }
             }
         };
         if let (Side::Source, Ok(report)) = (self.side, &result) {
-            self.progress =
-                CopyProgress { round: report.round, bytes_done: report.bytes, dirty_per_second: report.dirty_rate, ..self.progress };
-            self.progress.bytes_left = 0;
+            let shown = &mut self.status.progress;
+            *shown = CopyProgress { round: report.round, bytes_done: report.bytes, dirty_per_second: report.dirty_rate, ..*shown };
+            shown.bytes_left = 0;
         }
         result
     }

@@ -97,14 +97,12 @@ impl Kind for Volume {
     }
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 struct ClassMeta {
-    #[serde(default)]
     name: Box<str>,
-    #[serde(default)]
     resource_version: String,
-    #[serde(default, deserialize_with = "or_default")]
+    #[serde(deserialize_with = "or_default")]
     annotations: BTreeMap<String, String>,
 }
 

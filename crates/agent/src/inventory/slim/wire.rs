@@ -9,7 +9,7 @@ use roadstead_core::model::{Bytes, Millicores, PodSize, Taint, TaintEffect};
 use serde::{Deserialize, Deserializer};
 
 use super::{Kind, Namespace, Node, Pod};
-use crate::inventory::pod_requests::{PodRequests, WireAmounts, WireContainer, WireContainerStatus};
+use crate::inventory::pod_requests::{PodRequests, WireAmounts, WireContainer, WireContainerStatus, WireResources};
 use crate::inventory::quantity::Quantity;
 
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
@@ -223,13 +223,8 @@ struct PodSpec<'a> {
     containers: Vec<WireContainer<'a>>,
     #[serde(borrow, default, deserialize_with = "or_default")]
     init_containers: Vec<WireContainer<'a>>,
-    resources: Option<PodResources>,
+    resources: Option<WireResources>,
     overhead: Option<WireAmounts>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct PodResources {
-    requests: Option<WireAmounts>,
 }
 
 #[derive(Debug, Default, Deserialize)]

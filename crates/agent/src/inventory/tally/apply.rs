@@ -8,7 +8,7 @@ use roadstead_core::model::Resource;
 use super::nodes::NodeSlot;
 use super::slots::Listed;
 use super::state::{NOWHERE, PodKept, Tally, VolumeKept};
-use super::sums::{Sums, share};
+use super::sums::{Sums, count_key, share};
 use crate::inventory::growth::{AutoscalerStatus, NodePool};
 use crate::inventory::slim::{Attachment, DriverId, Namespace, Node, NodeDrivers, Pod, StorageCapacity, StorageClass, Volume};
 
@@ -109,7 +109,7 @@ impl Tally {
             let count = u128::from(!volume.is_others);
             slot.for_tenants = if adds { slot.for_tenants + count } else { slot.for_tenants - count };
             if volume.namespace.is_none() {
-                slot.count_free(volume.size, adds);
+                count_key(&mut slot.free, volume.size, adds);
             }
             volume.counted = adds;
         }

@@ -4,7 +4,7 @@ use roadstead_core::model::{Bytes, Millicores, PodSize, Resource, Resources, Tai
 
 use super::census::{Census, taint_key};
 use super::drivers::Drivers;
-use super::sums::{Sums, narrowed};
+use super::sums::{Sums, count_key, narrowed};
 use crate::inventory::slim::Node;
 
 /// A node. Its pods and drivers may be listed before the node itself.
@@ -76,18 +76,10 @@ impl NodeSlot {
             count(number, holds);
         }
         if self.open {
-            let zone = node.zone.clone().unwrap_or_default();
-            count(census.zones.entry(zone.clone()).or_default(), true);
-            if census.zones.get(&zone) == Some(&0) {
-                census.zones.remove(&zone);
-            }
+            count_key(&mut census.zones, node.zone.clone().unwrap_or_default(), adds);
         }
         for taint in &node.taints {
-            let key = taint_key(taint);
-            count(census.taints.entry(key.clone()).or_default(), true);
-            if census.taints.get(&key) == Some(&0) {
-                census.taints.remove(&key);
-            }
+            count_key(&mut census.taints, taint_key(taint), adds);
         }
     }
 }

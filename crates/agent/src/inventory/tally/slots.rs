@@ -5,7 +5,7 @@ use std::hash::Hash;
 use std::ops::{Index, IndexMut};
 
 /// Values by name, with reference counts. The number of an unused slot is used again for another name.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Slots<T> {
     by_name: HashMap<Box<str>, u32>,
     slots: Vec<Slot<T>>,
@@ -17,12 +17,6 @@ struct Slot<T> {
     name: Box<str>,
     references: u32,
     value: T,
-}
-
-impl<T> Default for Slots<T> {
-    fn default() -> Self {
-        Self { by_name: HashMap::new(), slots: Vec::new(), free: Vec::new() }
-    }
 }
 
 impl<T: Default> Slots<T> {

@@ -54,15 +54,6 @@ enum Room {
 }
 
 impl ClassSlot {
-    /// Adds or removes a volume without a claim.
-    pub(super) fn count_free(&mut self, size: u64, adds: bool) {
-        let count = self.free.entry(size).or_default();
-        *count = if adds { *count + 1 } else { *count - 1 };
-        if *count == 0 {
-            self.free.remove(&size);
-        }
-    }
-
     fn room(&self, name: &str, options: &Options) -> Room {
         if let Some(declared) = options.storage.get(name) {
             return Room::Whole((*declared).into());

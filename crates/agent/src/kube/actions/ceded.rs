@@ -8,9 +8,6 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
-use kube::api::{Patch, PatchParams};
 use roadstead_class::{CededField, Manifest, Rendered, TENANT_LABEL, cede};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
@@ -23,7 +20,7 @@ use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::object::managed_fields::{has_stop_fields, is_kept_by_stop};
 use crate::kube::observe::body::awaits_first_value;
 use crate::kube::record::core_object;
-use crate::kube::requests::{call, call_opt};
+use crate::kube::requests::call;
 
 /// Name of the Secret that stores the values. The Secret has only one key at a time.
 const SECRET: &str = "roadstead-ceded";
@@ -48,8 +45,7 @@ impl TenantWork<'_> {
         let mut values = before.clone();
         for manifest in rendered.part(Part::Workloads).filter(|manifest| rendered.ceded_of(&manifest.id).next().is_some()) {
             let Manifest { id, body } = manifest;
-            let (_, api) = self.writer.api(id, &self.namespace)?;
-            let Some(object) = call_opt(&id.to_string(), api.get(&id.name)).await? else { continue };
+            let Some(object) = self.get(id).await? else { continue };
             let managed = object.metadata.managed_fields.as_deref().unwrap_or_default();
             let is_kept = |field: &CededField| field.path.get(1).is_some_and(|name| is_kept_by_stop(managed, name));
             let mut found = json!({"spec": object.data["spec"]});
@@ -62,8 +58,7 @@ impl TenantWork<'_> {
                 );
             }
             // A stopped tenant may have got a version that is not applied yet.
-            self.read(|cluster| {
-                let ns = cluster.namespaces.get(&self.namespace)?;
+            self.read_namespace(|cluster, ns| {
                 let live = cluster.object(ns, id)?;
                 let fields = rendered.ceded_of(id).filter(|field| awaits_first_value(ns, manifest, field, live));
                 fields.for_each(|field| cede(&mut found, &field.path, body));
@@ -110,15 +105,13 @@ impl TenantWork<'_> {
         // A tenant that moves back still has its objects here. Patch the ceded fields: other managers own these fields, so an apply would
         // not change them.
         if let Some(live) = self.live(id) {
-            let (what, (kind, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
-            let mut object = call(&what, api.get(&id.name)).await?;
+            let (_, api) = self.writer.api(id, &self.namespace)?;
+            let mut object = call(&id.to_string(), api.get(&id.name)).await?;
             for field in rendered.ceded_of(id).filter(|field| !(live.held_stopped && is_set_by_stop(field))) {
                 cede(&mut object.data, &field.path, received);
             }
             let patch = json!({"metadata": {"resourceVersion": object.metadata.resource_version}, "spec": object.data["spec"]});
-            let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
-            let written = call(&what, api.patch(&id.name, &params, &Patch::Merge(patch))).await?;
-            self.writer.store.put(kind, written, true);
+            self.writer.merge(id, &self.namespace, patch, MOVE_MANAGER).await?;
         }
         let mut manifest = manifest.clone();
         for field in rendered.ceded_of(id) {
@@ -129,8 +122,7 @@ impl TenantWork<'_> {
 
     /// Returns the values in the Secret, by key. Skips values that cannot be parsed.
     async fn stored_fields(&self) -> Result<BTreeMap<String, Values>, Failed> {
-        let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
-        let data = call_opt(&format!("Secret/{SECRET}"), api.get(SECRET)).await?.and_then(|secret| secret.data);
+        let data = self.get_secret(SECRET).await?.and_then(|secret| secret.data);
         Ok(data.into_iter().flatten().filter_map(|(key, text)| Some((key, serde_json::from_slice(&text.0).ok()?))).collect())
     }
 

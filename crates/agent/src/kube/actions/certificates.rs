@@ -4,7 +4,7 @@
 //! source of a move could then serve no HTTPS while it forwards, and each start would order a new certificate.
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Patch, PatchParams};
+use kube::api::Patch;
 use kube::{Api, ResourceExt};
 use roadstead_class::ObjectId;
 use serde_json::json;
@@ -13,7 +13,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::object::managed_fields::MANAGER;
-use crate::kube::requests::call_opt;
+use crate::kube::requests::{call_opt, patch_as};
 
 impl TenantWork<'_> {
     /// Call this method before deleting an object. If the object is the Certificate of one of the tenant's hostnames and owns its Secret,
@@ -27,12 +27,10 @@ impl TenantWork<'_> {
         if secret.is_none_or(|secret| secret.owner_references().is_empty()) {
             return Ok(());
         }
-        let uid = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.object.as_ref()?.live.uid.to_string()));
-        let uid = uid.ok_or_else(|| errors::retry("the tenant's namespace no longer exists"))?;
+        let uid = self.namespace_uid().ok_or_else(|| errors::retry("the tenant's namespace no longer exists"))?;
         let owner = json!({"apiVersion": "v1", "kind": "Namespace", "name": self.namespace, "uid": uid});
         // A strategic merge keeps the other owner. Unlike an apply, it does not create a Secret that was deleted in the meantime.
         let patch = Patch::Strategic(json!({"metadata": {"ownerReferences": [owner]}}));
-        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        call_opt(&what, api.patch_metadata(&id.name, &params, &patch)).await.map(drop)
+        call_opt(&what, api.patch_metadata(&id.name, &patch_as(MANAGER), &patch)).await.map(drop)
     }
 }

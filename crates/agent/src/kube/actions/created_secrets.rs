@@ -14,7 +14,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::record::renders_secret;
-use crate::kube::requests::{call, call_opt};
+use crate::kube::requests::call;
 
 /// Prefix of the annotations that move with a Secret. Without them, cert-manager orders a new certificate at once.
 const KEPT_ANNOTATIONS: &str = "cert-manager.io/";
@@ -30,11 +30,9 @@ const OTHER_PREFIX: char = '_';
 impl TenantWork<'_> {
     /// The existing Secrets that move, as JSON, by the key under which they are sent.
     pub(super) async fn created_secrets_to_send(&self) -> Result<BTreeMap<String, String>, Failed> {
-        let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let mut found = BTreeMap::new();
         for (key, name) in self.moving_secrets()? {
-            let secret = call_opt(&format!("Secret/{name}"), api.get(name)).await?;
-            found.extend(secret.map(|secret| (key, json!(portable(name, secret)).to_string())));
+            found.extend(self.get_secret(name).await?.map(|secret| (key, json!(portable(name, secret)).to_string())));
         }
         Ok(found)
     }

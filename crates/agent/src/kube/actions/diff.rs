@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use super::work::TenantWork;
 use crate::diff::yaml;
 use crate::interpreter::Failed;
-use crate::kube::errors::{self, REQUEST_TIMEOUT};
+use crate::kube::errors;
 use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::namespace::namespace_body;
 use crate::kube::record::{api_group, core_object};
-use crate::kube::requests::{call, call_opt};
+use crate::kube::requests::{call, in_time};
 
 /// Replaces the values of secrets in the answer.
 const MASKED: &str = "(not shown)";
@@ -33,8 +33,7 @@ impl TenantWork<'_> {
         let rendered = self.rendered()?;
         let mut diffs = Vec::new();
         let namespace = core_object("Namespace", &self.namespace);
-        let (_, api) = self.writer.api(&namespace, "")?;
-        let exists = call_opt(&namespace.to_string(), api.get(&self.namespace)).await?.is_some();
+        let exists = self.get(&namespace).await?.is_some();
         let body = namespace_body(self.desired, rendered);
         // The API server can only try a write if the namespace exists.
         diffs.extend(if exists { self.dry_run(&namespace, &body).await? } else { Some(created(&namespace, &body)) });
@@ -84,16 +83,9 @@ impl TenantWork<'_> {
 
     /// The body that `put` would apply. For a network policy, this is the body after its Service has switched.
     fn body(&self, rendered: &Rendered, manifest: &Manifest) -> Value {
-        self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace).filter(|_| manifest.id.kind != "NetworkPolicy");
-            let Some(ns) = ns else { return manifest.body.clone() };
-            body_to_apply(cluster, ns, rendered, manifest)
-        })
-    }
-
-    async fn get(&self, id: &ObjectId) -> Result<Option<DynamicObject>, Failed> {
-        let (_, api) = self.writer.api(id, &self.namespace)?;
-        call_opt(&id.to_string(), api.get(&id.name)).await
+        let is_policy = manifest.id.kind == "NetworkPolicy";
+        let to_apply = self.read_namespace(|cluster, ns| (!is_policy).then(|| body_to_apply(cluster, ns, rendered, manifest)));
+        to_apply.unwrap_or_else(|| manifest.body.clone())
     }
 
     /// Like [`Self::dry_run`]. A new strategy needs two writes, so the dry run leaves it out, and a note names it.
@@ -124,9 +116,7 @@ impl TenantWork<'_> {
         let mut params = PatchParams::apply(MANAGER).validation_strict();
         params.dry_run = true;
         let what = id.to_string();
-        let mut tried = tokio::time::timeout(REQUEST_TIMEOUT, api.patch(&id.name, &params, &Patch::Apply(body)))
-            .await
-            .map_err(|_| errors::timed_out(&what))?;
+        let mut tried = in_time(&what, api.patch(&id.name, &params, &Patch::Apply(body))).await?;
         if let Err(kube::Error::Api(status)) = &tried
             && status.code == 409
         {
@@ -169,15 +159,14 @@ impl TenantWork<'_> {
     /// of these fields, so a dry run decides.
     pub(super) async fn is_unchangeable(&self, manifest: &Manifest) -> Result<bool, Failed> {
         let (id, rendered) = (&manifest.id, self.rendered()?);
-        let body = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
+        let body = self.read_namespace(|cluster, ns| {
             check_object(cluster, ns, manifest, rendered, cluster.object(ns, id)?).err()?;
             Some(body_to_apply(cluster, ns, rendered, manifest))
         });
         let Some(patch) = body.map(Patch::Apply) else { return Ok(false) };
         let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
         let params = PatchParams::apply(MANAGER).force().dry_run();
-        match tokio::time::timeout(REQUEST_TIMEOUT, api.patch(&id.name, &params, &patch)).await.map_err(|_| errors::timed_out(&what))? {
+        match in_time(&what, api.patch(&id.name, &params, &patch)).await? {
             Ok(_) => Ok(false),
             Err(kube::Error::Api(status)) if status.code == 422 => Ok(errors::immutable_advice(&status.message, &what).is_some()),
             Err(error) => match errors::api_error(error, &what) {

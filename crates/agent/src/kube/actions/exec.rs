@@ -62,10 +62,7 @@ impl TenantWork<'_> {
 
     /// Undoes the recorded commands in reverse order.
     pub(super) async fn undo_stop_commands(&self) -> Result<(), Failed> {
-        let has_none = self.read(|cluster| {
-            cluster.namespaces.get(&self.namespace).and_then(|ns| ns.record.as_ref()).is_none_or(|record| record.stopping.is_empty())
-        });
-        if has_none {
+        if self.stop_commands().is_empty() {
             return Ok(());
         }
         let mut record = self.read_record().await?;
@@ -84,8 +81,7 @@ impl TenantWork<'_> {
 
     /// A workload in which a command must be undone before the tenant runs again.
     pub(super) fn workload_to_undo(&self) -> Option<String> {
-        let commands = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.record.as_ref()?.stopping.clone()))?;
-        let found = commands.into_iter().find(|command| self.desired.intent.role == Role::Run && self.needs_undo(command));
+        let found = self.stop_commands().into_iter().find(|command| self.desired.intent.role == Role::Run && self.needs_undo(command));
         found.map(|command| command.workload)
     }
 

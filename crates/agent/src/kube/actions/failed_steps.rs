@@ -47,7 +47,7 @@ impl TenantWork<'_> {
     /// Reports a pod or workload that keeps the source of a move from stopping, so that the move is aborted at once.
     pub(crate) fn report_foreign_work(&self) {
         let is_stopped_by_move = self.desired.intent.is_at(Side::Source, Stage::Quiesce);
-        let why = self.read(|cluster| Some(foreign_work(cluster, cluster.namespaces.get(&self.namespace)?)?.to_string()));
+        let why = self.read_namespace(|cluster, ns| Some(foreign_work(cluster, ns)?.to_string()));
         if let Some(why) = why.filter(|_| is_stopped_by_move) {
             // This starts the timer of the stop, which remembers the report.
             self.time_left();
@@ -77,8 +77,8 @@ impl TenantWork<'_> {
 
     /// Whether a command has succeeded in all pods that still run.
     fn has_succeeded(&self, exec: &Exec) -> bool {
-        let recorded = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.record.as_ref()?.stopping.clone()));
-        let is_done = |uid: &str| recorded.iter().flatten().any(|command| command.done && command.uid == uid && command.run == exec.run);
+        let recorded = self.stop_commands();
+        let is_done = |uid: &str| recorded.iter().any(|command| command.done && command.uid == uid && command.run == exec.run);
         self.running_pods(&exec.target).iter().all(|(_, uid)| is_done(uid))
     }
 
@@ -126,10 +126,6 @@ impl TenantWork<'_> {
 
     /// Names and UIDs of a workload's pods that have not ended and are not being deleted.
     pub(super) fn running_pods(&self, workload: &str) -> Vec<(String, String)> {
-        self.read(|cluster| {
-            let pods = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| &ns.pods);
-            let running = pods.filter(|(_, pod)| *pod.owner == *workload && !pod.ended && !pod.deleting);
-            running.map(|(name, pod)| (name.to_string(), pod.uid.to_string())).collect()
-        })
+        self.pods(|pod| *pod.owner == *workload && !pod.ended && !pod.deleting)
     }
 }

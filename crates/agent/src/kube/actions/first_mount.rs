@@ -4,8 +4,6 @@
 
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::PersistentVolume;
-use kube::Api;
 use roadstead_class::Manifest;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::Part;
@@ -13,7 +11,6 @@ use serde_json::Value;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
-use crate::kube::requests::call_opt;
 
 /// How long a change waits for the holders to end.
 const WAIT_FOR_HOLDERS: Duration = Duration::from_secs(20);
@@ -50,10 +47,8 @@ impl TenantWork<'_> {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Vec::new() };
             ns.holders().flat_map(|holder| &holder.claims).filter_map(|claim| ns.bound_volume(claim)).map(str::to_owned).collect()
         });
-        let volumes = Api::<PersistentVolume>::all(self.writer.client.clone());
         for name in held {
-            let found = call_opt(&format!("PersistentVolume/{name}"), volumes.get(&name)).await?;
-            if found.and_then(|volume| volume.spec?.local).is_some() {
+            if self.read_volume(&name).await?.and_then(|volume| volume.spec?.local).is_some() {
                 return Ok(true);
             }
         }

@@ -28,8 +28,7 @@ impl TenantWork<'_> {
     /// Fails if the tenant should run but lacks a given secret, so that the following actions do not create its workloads.
     pub(super) fn check_given(&self) -> Result<(), Failed> {
         let plans = &self.rendered()?.secrets;
-        let lack = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
+        let lack = self.read_namespace(|cluster, ns| {
             // The store may still have a secret that `put_given` has just deleted.
             let existing = |plan: &SecretPlan| match given::change(cluster, ns, self.desired.intent.role, plan) {
                 Some(Change::Delete) => Existing::Nothing,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use roadstead_class::{EPOCH_LABEL, RECORD_CONFIG_MAP, SecretSource, TENANT_LABEL};
 use serde::de::DeserializeOwned;
@@ -109,15 +109,12 @@ impl TenantWork<'_> {
     /// # Errors
     /// The tenant has not stopped completely, or another agent has claimed the namespace.
     pub(crate) async fn hand_over(&self) -> Result<(), Failed> {
-        let blocker = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
-            stop_blocker(cluster, ns).map(|blocker| blocker.to_string())
-        });
+        let blocker = self.read_namespace(|cluster, ns| stop_blocker(cluster, ns).map(|blocker| blocker.to_string()));
         if let Some(blocker) = blocker {
             return Err(errors::retry(format!("the tenant is not stopped: {blocker}")));
         }
         let id = core_object("Namespace", &self.namespace);
-        let (kind, api) = self.writer.api(&id, "")?;
+        let (_, api) = self.writer.api(&id, "")?;
         let what = id.to_string();
         let namespace = call(&what, api.get(&self.namespace)).await?;
         let (tenant, epoch) = (self.desired.intent.id.to_string(), self.desired.intent.epoch.to_string());
@@ -139,10 +136,7 @@ impl TenantWork<'_> {
         let annotations = json!({ HANDED_OVER: epoch });
         // The resource version makes the write fail if another agent has claimed the namespace in the meantime.
         let patch: Value = json!({"metadata": {"resourceVersion": namespace.metadata.resource_version, "annotations": annotations}});
-        let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
-        let written = call(&what, api.patch(&self.namespace, &params, &Patch::Merge(patch))).await?;
-        self.writer.store.put(kind, written, true);
-        Ok(())
+        self.writer.merge(&id, "", patch, MOVE_MANAGER).await
     }
 }
 

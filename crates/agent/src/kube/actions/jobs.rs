@@ -65,8 +65,7 @@ impl TenantWork<'_> {
 
     /// Deletes the active Jobs of a suspended CronJob. Their pods get their grace period, like all pods of a tenant that is stopped.
     pub(super) async fn end_runs(&self, cron_job: &ObjectId) -> Result<(), Failed> {
-        let (_, api) = self.writer.api(cron_job, &self.namespace)?;
-        let Some(object) = call_opt(&cron_job.to_string(), api.get(&cron_job.name)).await? else { return Ok(()) };
+        let Some(object) = self.get(cron_job).await? else { return Ok(()) };
         for name in object.data["status"]["active"].as_array().into_iter().flatten().filter_map(|run| run["name"].as_str()) {
             self.delete_run(name).await?;
         }
@@ -75,10 +74,7 @@ impl TenantWork<'_> {
 
     /// Deletes the [`stuck_run`] of a CronJob. Does nothing for other objects.
     pub(super) async fn end_stuck_run(&self, id: &ObjectId) -> Result<(), Failed> {
-        let found = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
-            stuck_run(ns, id, cluster.object(ns, id)?.changed_at).map(str::to_owned)
-        });
+        let found = self.read_namespace(|cluster, ns| stuck_run(ns, id, cluster.object(ns, id)?.changed_at).map(str::to_owned));
         if let Some(name) = found
             && self.delete_run(&name).await?
         {

@@ -1,6 +1,7 @@
 //! Creates, claims and deletes a tenant's namespace.
 
-use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, DynamicObject, PostParams, Preconditions};
 use roadstead_class::{EPOCH_LABEL, TENANT_LABEL};
 use roadstead_core::reconcile::{ClassMark, recorded_by_claim};
 use serde_json::json;
@@ -47,9 +48,7 @@ impl TenantWork<'_> {
             return Ok(());
         };
         self.check_ownership(&existing).await?;
-        let label =
-            |name: &str| existing.metadata.labels.iter().flatten().find(|(known, _)| *known == name).map(|(_, value)| value.as_str());
-        let epoch = label(EPOCH_LABEL).and_then(parse_epoch).unwrap_or_default();
+        let epoch = existing.labels().get(EPOCH_LABEL).and_then(|label| parse_epoch(label)).unwrap_or_default();
         if epoch > self.desired.intent.epoch {
             return Err(Failed::Refused(format!(
                 "{what} has epoch {epoch}, which is newer than epoch {} of the intent",
@@ -57,7 +56,7 @@ impl TenantWork<'_> {
             )));
         }
         let labels = json!({ TENANT_LABEL: self.desired.intent.id.to_string(), EPOCH_LABEL: self.desired.intent.epoch.to_string() });
-        let annotation = |name: &str| existing.metadata.annotations.as_ref().and_then(|all| all.get(name));
+        let annotation = |name: &str| existing.annotations().get(name);
         let known = (annotation(RECEIVING).is_some(), annotation(HANDED_OVER).map(String::as_str).and_then(parse_epoch));
         let (receiving, handed_over) = recorded_by_claim(&self.desired.intent, known);
         let mark = annotation(CLASS_MARK).and_then(|text| ClassMark::parse(text));
@@ -67,10 +66,7 @@ impl TenantWork<'_> {
             json!({ RECEIVING: receiving.then_some("true"), HANDED_OVER: handed_over.map(|epoch| epoch.to_string()), CLASS_MARK: mark });
         let patch =
             json!({ "metadata": { "resourceVersion": existing.metadata.resource_version, "labels": labels, "annotations": annotations } });
-        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        let claimed = call(&what, api.patch(&self.namespace, &params, &Patch::Merge(patch))).await?;
-        self.writer.store.put(kind, claimed, true);
-        Ok(())
+        self.writer.merge(&id, "", patch, MANAGER).await
     }
 
     /// Checks that an existing namespace belongs to this tenant and is not being deleted.
@@ -79,12 +75,11 @@ impl TenantWork<'_> {
             return Err(errors::retry(format!("namespace {} is being deleted", self.namespace)));
         }
         let tenant = self.desired.intent.id.to_string();
-        let label = existing.metadata.labels.iter().flatten().find(|(known, _)| *known == TENANT_LABEL).map(|(_, value)| value.clone());
+        let label = existing.labels().get(TENANT_LABEL).cloned();
         let is_ours = match &label {
             Some(label) => *label == tenant,
             None => {
-                let (_, api) = self.writer.api(&core_object("ConfigMap", record::NAME), &self.namespace)?;
-                let record = call_opt("ConfigMap/roadstead-record", api.get(record::NAME)).await?;
+                let record = self.get(&core_object("ConfigMap", record::NAME)).await?;
                 let record = record.and_then(|object| Record::of(&object.data)).or_else(|| Record::planned(&existing.metadata));
                 record.is_some_and(|record| record.tenant == tenant && existing.metadata.uid.as_deref() == Some(&record.namespace_uid))
             }
@@ -105,8 +100,7 @@ impl TenantWork<'_> {
         if existing.metadata.deletion_timestamp.is_some() {
             return Ok(());
         }
-        let label =
-            |name: &str| existing.metadata.labels.iter().flatten().find(|(known, _)| *known == name).map(|(_, value)| value.clone());
+        let label = |name: &str| existing.labels().get(name).cloned();
         let (tenant, epoch) = (label(TENANT_LABEL), label(EPOCH_LABEL).as_deref().and_then(parse_epoch));
         if tenant != Some(self.desired.intent.id.to_string()) || epoch != Some(self.desired.intent.epoch) {
             return Err(Failed::Refused(format!(

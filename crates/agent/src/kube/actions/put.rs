@@ -1,6 +1,6 @@
 //! Applies a part's objects as rendered.
 
-use kube::api::{Patch, PatchParams};
+use kube::api::Patch;
 use roadstead_class::{Manifest, ObjectId, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ use crate::kube::observe::namespace::{namespace_body, namespace_differs};
 use crate::kube::observe::repairs::is_repair;
 use crate::kube::observe::switching::opens;
 use crate::kube::observe::unread::note_before_change;
-use crate::kube::requests::call_opt;
+use crate::kube::requests::{call_opt, patch_as};
 
 impl TenantWork<'_> {
     /// Applies the objects of a part that differ from their rendering. When all objects of the part are ready, prunes the old objects.
@@ -85,8 +85,7 @@ impl TenantWork<'_> {
 
     /// Ends the [`pod_to_replace`] of a workload. The pod is created again, with the same volumes. Returns whether there was one.
     async fn replace_blocking_pod(&self, rendered: &Rendered, id: &ObjectId) -> Result<bool, Failed> {
-        let found = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
+        let found = self.read_namespace(|cluster, ns| {
             let live = cluster.object(ns, id)?;
             pod_to_replace(cluster, ns, rendered, id, live)
                 .map(|(name, pod, replace)| (name.to_owned(), pod.clone(), replace, live.clone()))
@@ -103,8 +102,7 @@ impl TenantWork<'_> {
 
     /// Notes which pods have started with the data of an object that is about to change. A repair restores the data that they have.
     pub(super) async fn note_readers(&self, rendered: &Rendered, id: &ObjectId) -> Result<(), Failed> {
-        let note = self.read(|cluster| {
-            let ns = cluster.namespaces.get(&self.namespace)?;
+        let note = self.read_namespace(|cluster, ns| {
             note_before_change(ns, rendered, id, cluster.object(ns, id)?).filter(|_| !is_repair(cluster, &self.namespace, self.desired))
         });
         match note {
@@ -115,9 +113,8 @@ impl TenantWork<'_> {
 
     /// Changes fields of an object, if the object exists. A later apply leaves fields alone that it does not name.
     async fn merge(&self, id: &ObjectId, patch: Value) -> Result<(), Failed> {
-        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let (_, api) = self.writer.api(id, &self.namespace)?;
-        call_opt(&id.to_string(), api.patch(&id.name, &params, &Patch::Merge(patch))).await.map(drop)
+        call_opt(&id.to_string(), api.patch(&id.name, &patch_as(MANAGER), &Patch::Merge(patch))).await.map(drop)
     }
 
     /// Whether an agent that only reports manual changes has recorded a match. It then applies objects only for a change of the tenant.

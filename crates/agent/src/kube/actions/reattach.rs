@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Secret};
 use k8s_openapi::api::storage::v1::{CSINode, VolumeAttachment};
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::api::{ListParams, Patch, PostParams};
 use kube::{Api, ResourceExt};
 use roadstead_core::reconcile::{DiskSeen, sharers_of};
 use serde_json::json;
@@ -21,7 +21,7 @@ use crate::kube::errors;
 use crate::kube::object::Extra;
 use crate::kube::object::labels::DISK_ANNOTATION;
 use crate::kube::record::core_object;
-use crate::kube::requests::{call, call_opt};
+use crate::kube::requests::{call, call_opt, patch_as};
 
 /// How long one attempt waits for Kubernetes to bind a claim. The next attempt waits again.
 const BIND_WAIT: Duration = Duration::from_secs(5);
@@ -176,9 +176,8 @@ impl TenantWork<'_> {
 
     /// Sets or removes an annotation of a claim.
     async fn annotate_claim(&self, name: &str, key: &str, value: Option<&str>) -> Result<(), Failed> {
-        let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
         let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
-        call(&format!("PersistentVolumeClaim/{name}"), self.claims().patch(name, &params, &patch)).await.map(drop)
+        call(&format!("PersistentVolumeClaim/{name}"), self.claims().patch(name, &patch_as(MOVE_MANAGER), &patch)).await.map(drop)
     }
 }
 

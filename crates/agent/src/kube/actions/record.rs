@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{DynamicObject, Patch};
 use roadstead_class::{ObjectId, Rendered, TENANT_LABEL};
 use roadstead_core::reconcile::Part;
 use serde_json::json;
@@ -17,7 +17,7 @@ use crate::kube::object::{Extra, LiveObject};
 use crate::kube::observe::ownership::{has_volumes, is_tenant_volume, may_delete};
 use crate::kube::observe::stop_blockers;
 use crate::kube::record::{self, Record, VanishedPod, core_object, renders_secret};
-use crate::kube::requests::{call, call_opt};
+use crate::kube::requests::{call, patch_as};
 use crate::kube::store::Served;
 
 impl TenantWork<'_> {
@@ -42,8 +42,7 @@ impl TenantWork<'_> {
             return Ok(found);
         }
         // The ConfigMap may exist without the label that the watch selects.
-        let (_, api) = self.writer.api(&id, &self.namespace)?;
-        match call_opt(&id.to_string(), api.get(record::NAME)).await? {
+        match self.get(&id).await? {
             None => Ok(found),
             Some(object) => Record::of(&object.data).ok_or_else(|| {
                 Failed::Refused(format!(
@@ -58,14 +57,11 @@ impl TenantWork<'_> {
     pub(super) async fn update_record(&self, identities: bool) -> Result<(), Failed> {
         let rendered = self.rendered()?;
         let known = self.read_record().await?;
-        let uid = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.object.as_ref()?.live.uid.to_string()));
+        let uid = self.namespace_uid();
         let mut record = known.with(self.desired.intent.id, &uid.unwrap_or_default(), rendered);
         record.vanished = self.vanished();
         self.note_version(&mut record)?;
-        let (is_written, is_new) = self.read(|cluster| {
-            let Some(ns) = cluster.namespaces.get(&self.namespace) else { return (false, false) };
-            (ns.record.is_some(), ns.is_new)
-        });
+        let (is_written, is_new) = self.read_namespace(|_, ns| Some((ns.record.is_some(), ns.is_new))).unwrap_or_default();
         if identities {
             for (name, volume) in record.volumes.iter_mut().filter(|(_, volume)| volume.uid.is_none()) {
                 let claim = self.live(&core_object("PersistentVolumeClaim", &volume.claim));
@@ -129,14 +125,14 @@ impl TenantWork<'_> {
 
     /// The fields of an object that an earlier version has ceded, and the present one does not.
     pub(super) fn unceded(&self, rendered: &Rendered, id: &ObjectId) -> Vec<String> {
-        let before = self.read(|cluster| cluster.namespaces.get(&self.namespace)?.recorded()?.ceded.clone());
+        let before = self.read_namespace(|_, ns| ns.recorded()?.ceded.clone());
         let (ceded, start) = (record::ceded_fields(rendered), format!("{id}:"));
         before.into_iter().flatten().filter(|field| field.starts_with(&start) && !ceded.contains(field)).collect()
     }
 
     /// Records the ceded fields of one object that was just applied. Later objects of the version may never be applied.
     pub(super) async fn record_ceded_of(&self, rendered: &Rendered, id: &ObjectId) -> Result<(), Failed> {
-        let before = self.read(|cluster| cluster.namespaces.get(&self.namespace)?.recorded()?.ceded.clone());
+        let before = self.read_namespace(|_, ns| ns.recorded()?.ceded.clone());
         let (own, dropped) = (|| rendered.ceded_of(id).map(ToString::to_string), self.unceded(rendered, id));
         if before.is_none_or(|before| dropped.is_empty() && own().all(|field| before.contains(&field))) {
             return Ok(());
@@ -188,7 +184,7 @@ impl TenantWork<'_> {
         if self.is_vanished_recorded() {
             return Ok(());
         }
-        let uid = self.read(|cluster| Some(cluster.namespaces.get(&self.namespace)?.object.as_ref()?.live.uid.to_string()));
+        let uid = self.namespace_uid();
         let known = self.read_record().await?;
         let (tenant, namespace_uid) = (self.desired.intent.id.to_string(), uid.unwrap_or_default());
         self.write_record(&Record { tenant, namespace_uid, vanished: self.vanished(), ..known }).await
@@ -213,15 +209,10 @@ impl TenantWork<'_> {
     /// Returns false if the object's kind cannot be listed.
     async fn is_gone(&self, id: &ObjectId) -> bool {
         let served = self.read(|cluster| cluster.kind_of(&id.api_version, &id.kind).map(|kind| cluster.kinds[kind].served.clone()));
-        match served {
-            Some(Served::Listed) => {}
-            Some(Served::Unknown | Served::Missing | Served::Broken(_)) | None => return false,
+        if served != Some(Served::Listed) {
+            return false;
         }
-        let found = match self.writer.api(id, &self.namespace) {
-            Ok((_, api)) => call_opt(&id.to_string(), api.get(&id.name)).await,
-            Err(failed) => Err(failed),
-        };
-        match found {
+        match self.get(id).await {
             Ok(None) => true,
             Ok(Some(existing)) => {
                 if let Err(error) = self.restore_label(id, existing).await {
@@ -246,7 +237,6 @@ impl TenantWork<'_> {
         }
         let labels = json!({ TENANT_LABEL: self.desired.intent.id.to_string() });
         let patch = json!({ "metadata": { "resourceVersion": version, "labels": labels } });
-        let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        call(&id.to_string(), api.patch(&id.name, &params, &Patch::Merge(patch))).await.map(drop)
+        call(&id.to_string(), api.patch(&id.name, &patch_as(MANAGER), &Patch::Merge(patch))).await.map(drop)
     }
 }

@@ -13,7 +13,6 @@ use super::work::TenantWork;
 use super::writer::TemplateSecret;
 use crate::interpreter::Failed;
 use crate::kube::errors;
-use crate::kube::object::Extra;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::secret_texts::{Generated, completed_body, generated_part};
 use crate::kube::object::secrets::{self, SlimSecret};
@@ -38,7 +37,7 @@ impl TenantWork<'_> {
                 }
                 SecretSource::Copy { from } => {
                     let name = &plan.manifest.id.name;
-                    if self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| generated_hash(ns, name).is_some())) {
+                    if self.generated_hash(name).is_some() {
                         return Err(Failed::Refused(format!("the copy would overwrite the generated secret {name}: give it another name")));
                     }
                     let TemplateSecret { data, of_type, .. } = self.template(from, &plan.manifest.id.name).await?;
@@ -75,10 +74,7 @@ impl TenantWork<'_> {
                 continue;
             }
             // An earlier version of the class may have generated values under the name of a secret that now has only texts.
-            let has_kept_values = || {
-                self.live(&other.manifest.id).is_some()
-                    && self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| generated_hash(ns, name).is_some()))
-            };
+            let has_kept_values = || self.live(&other.manifest.id).is_some() && self.generated_hash(name).is_some();
             let data = match &other.source {
                 SecretSource::Generate { keys } => Some(self.generated_data(other).await?.unwrap_or_else(|| secrets::generate(keys))),
                 SecretSource::Texts if has_kept_values() => self.generated_data(other).await?,
@@ -98,11 +94,15 @@ impl TenantWork<'_> {
         // If the hash differs from the recorded hash, the key holds no generated value. It holds a text whose annotation was removed by
         // hand.
         let hash = secrets::digest(&secrets::hashes(data));
-        if self.read(|cluster| cluster.namespaces.get(&self.namespace).and_then(|ns| generated_hash(ns, name)) == Some(hash.as_str())) {
+        if self.generated_hash(name) == Some(hash) {
             let why = format!("the text `{key}` of the secret `{name}` would overwrite a generated value: use another key in the class");
             return Err(Failed::Refused(why));
         }
         Ok(())
+    }
+
+    fn generated_hash(&self, name: &str) -> Option<String> {
+        self.read_namespace(|_, ns| generated_hash(ns, name).map(str::to_owned))
     }
 
     /// Returns a secret of the template namespace. Reads the secret again only after the watch has reported a change.
@@ -133,10 +133,7 @@ impl TenantWork<'_> {
     async fn delete_if_type_changed(&self, plan: &SecretPlan, of_type: &str) -> Result<(), Failed> {
         let id = &plan.manifest.id;
         let Some(live) = self.live(id) else { return Ok(()) };
-        let has_type = match &live.extra {
-            Extra::Secret(slim) => *slim.of_type == *of_type,
-            Extra::Nothing | Extra::Claim { .. } => false,
-        };
+        let has_type = live.secret().is_some_and(|slim| *slim.of_type == *of_type);
         let may_be_generated = self.read(|cluster| {
             let record = cluster.namespaces.get(&self.namespace).and_then(|ns| ns.recorded());
             record.is_none_or(|record| record.secrets.get(&id.name).is_some_and(|secret| secret.generated))
@@ -156,10 +153,9 @@ impl TenantWork<'_> {
         let lost = |what: &str| {
             Failed::Refused(format!("the generated secret `{name}` is lost: {what} no longer exists, and is not generated again"))
         };
-        let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let was_generated =
             self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| was_generated(cluster, ns, self.desired, name)));
-        let Some(existing) = call_opt(&format!("Secret/{name}"), api.get(name)).await? else {
+        let Some(existing) = self.get_secret(name).await? else {
             return if was_generated { Err(lost("it")) } else { Ok(None) };
         };
         if existing.metadata.deletion_timestamp.is_some() {

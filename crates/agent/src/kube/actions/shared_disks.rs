@@ -2,7 +2,7 @@
 //! read of the PersistentVolume, and fails if the PersistentVolume has changed since that read.
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, Patch, Preconditions};
 use kube::{Api, ResourceExt};
 use roadstead_core::reconcile::{DiskStep, Sharers, disk_step, sharers_of};
 use serde_json::Value;
@@ -12,7 +12,7 @@ use super::work::TenantWork;
 use crate::interpreter::Failed;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::disks::marks::{self, DISK_LABEL, MarkedDisk};
-use crate::kube::requests::{call, call_opt};
+use crate::kube::requests::{call, call_opt, patch_as};
 use crate::kube::{disks, errors};
 
 /// Names a PersistentVolume in error messages.
@@ -37,6 +37,10 @@ impl TenantWork<'_> {
     /// Reads the PersistentVolume that a claim names; `None` if the claim names none, or the PersistentVolume does not exist.
     pub(crate) async fn volume_of_claim(&self, claim: &PersistentVolumeClaim) -> Result<Option<PersistentVolume>, Failed> {
         let Some(name) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else { return Ok(None) };
+        self.read_volume(name).await
+    }
+
+    pub(super) async fn read_volume(&self, name: &str) -> Result<Option<PersistentVolume>, Failed> {
         call_opt(&what(name), self.persistent_volumes().get(name)).await
     }
 
@@ -132,7 +136,6 @@ impl TenantWork<'_> {
     }
 
     async fn patch_volume(&self, name: &str, patch: Value) -> Result<(), Failed> {
-        let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
-        call(&what(name), self.persistent_volumes().patch(name, &params, &Patch::Merge(patch))).await.map(drop)
+        call(&what(name), self.persistent_volumes().patch(name, &patch_as(MOVE_MANAGER), &Patch::Merge(patch))).await.map(drop)
     }
 }

@@ -17,7 +17,7 @@ use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
 use crate::kube::observe::old_pods::{awaits_collection, holding_quota, holding_volumes};
 use crate::kube::observe::ownership::may_delete;
-use crate::kube::record::PartName;
+use crate::kube::record::{PartName, Record};
 use crate::kube::store::ClusterState;
 
 /// How an object is stopped.
@@ -71,12 +71,8 @@ impl TenantWork<'_> {
     /// Whether the record may mark this part as matching its rendering (only with `--on-drift report`). The mark must be removed before the
     /// part is changed.
     fn may_have_recorded_match(&self, part: Part) -> bool {
-        let part = PartName::from(part);
-        let may_match = |cluster: &ClusterState| {
-            let record = cluster.namespaces.get(&self.namespace).and_then(|ns| ns.record.as_ref());
-            record.is_none_or(|record| record.in_step.contains_key(&part))
-        };
-        self.writer.drift == Drift::Report && self.read(may_match)
+        let has_match = |record: &Record| record.in_step.contains_key(&PartName::from(part));
+        self.writer.drift == Drift::Report && self.read_namespace(|_, ns| ns.record.as_ref().map(has_match)).unwrap_or(true)
     }
 
     /// Deletes the tenant's routes.
@@ -179,11 +175,7 @@ impl TenantWork<'_> {
     /// the result also contains running pods without a controller, because nothing else would end these pods.
     fn pods_to_delete(&self) -> Vec<(String, String)> {
         let is_removed = self.desired.intent.role == Role::Absent;
-        self.read(|cluster| {
-            let pods = cluster.namespaces.get(&self.namespace).into_iter().flat_map(|ns| &ns.pods);
-            let ended = pods.filter(|(_, pod)| !pod.deleting && (pod.ended || is_removed && pod.owner.is_empty()));
-            ended.map(|(name, pod)| (name.to_string(), pod.uid.to_string())).collect()
-        })
+        self.pods(|pod| !pod.deleting && (pod.ended || is_removed && pod.owner.is_empty()))
     }
 
     /// Names and UIDs of the pods whose turn it is to end in a stopped StatefulSet, and that are not ready. Kubernetes does not end such a pod

@@ -2,8 +2,6 @@
 //! they create the next one, and so does the agent when a volume passes to another workload. A Service whose selector or target
 //! ports change stays with the old pods until the new pods are ready.
 
-use k8s_openapi::api::core::v1::PersistentVolume;
-use kube::Api;
 use kube::api::{Patch, PatchParams};
 use roadstead_api::v1::object_diff::Change;
 use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
@@ -122,7 +120,7 @@ impl TenantWork<'_> {
     /// The tenant's volumes that a workload mounts, each with the name of its PersistentVolume if its claim is bound.
     fn volumes_of(&self, workload: &Manifest) -> Result<Vec<(&VolumeIntent, Option<String>)>, Failed> {
         let rendered = self.rendered()?;
-        let bound = |claim: &str| self.read(|cluster| cluster.namespaces.get(&self.namespace)?.bound_volume(claim).map(str::to_owned));
+        let bound = |claim: &str| self.read_namespace(|_, ns| ns.bound_volume(claim).map(str::to_owned));
         let claims = self.desired.intent.volumes.iter().filter_map(|volume| Some((volume, &rendered.volumes.get(&volume.name)?.id.name)));
         Ok(claims.filter(|(_, claim)| uses_claim(workload, claim)).map(|(volume, claim)| (volume, bound(claim))).collect())
     }
@@ -142,9 +140,8 @@ impl TenantWork<'_> {
         if !needs.selects() && !has_tainted_node {
             return Ok(false);
         }
-        let volumes = Api::<PersistentVolume>::all(self.writer.client.clone());
         for name in self.volumes_of(workload)?.into_iter().filter_map(|(_, bound)| bound) {
-            needs.volumes.extend(call_opt(&format!("PersistentVolume/{name}"), volumes.get(&name)).await?.map(|volume| json!(volume.spec)));
+            needs.volumes.extend(self.read_volume(&name).await?.map(|volume| json!(volume.spec)));
         }
         needs.finds_no_node(&self.writer.client).await
     }

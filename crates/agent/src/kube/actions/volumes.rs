@@ -1,5 +1,6 @@
 //! Creates and grows a tenant's volumes. A lost volume is never created again.
 
+use kube::ResourceExt;
 use kube::api::{DynamicObject, PostParams};
 use roadstead_class::{EPOCH_LABEL, Manifest, ObjectId, TENANT_LABEL};
 use roadstead_core::model::{Name, Role};
@@ -65,8 +66,7 @@ impl TenantWork<'_> {
     /// Checks that an unrecorded claim comes from an earlier attempt to create this volume. The claim must have the labels of this tenant
     /// and epoch.
     fn check_existing(&self, existing: &DynamicObject, what: &str) -> Result<(), Failed> {
-        let label =
-            |name: &str| existing.metadata.labels.iter().flatten().find(|(known, _)| *known == name).map(|(_, value)| value.as_str());
+        let label = |name: &str| existing.labels().get(name).map(String::as_str);
         if label(TENANT_LABEL) != Some(&*self.desired.intent.id.to_string()) {
             return Err(Failed::Refused(format!(
                 "{what} exists already and does not belong to this tenant: check its data, and delete it if it is not needed"

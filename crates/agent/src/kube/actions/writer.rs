@@ -12,11 +12,11 @@ use serde_json::Value;
 use super::stop_timers::StopTimers;
 use crate::interpreter::Failed;
 use crate::kube::drift::Drift;
-use crate::kube::errors::{self, REQUEST_TIMEOUT};
+use crate::kube::errors;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::{KUBECTL, MANAGER, STOP_MANAGER};
 use crate::kube::object::secrets::SlimSecret;
-use crate::kube::requests::{api, call_opt};
+use crate::kube::requests::{api, call, call_opt, in_time, patch_as};
 use crate::kube::store::{KindId, Store};
 use crate::notices::Notices;
 
@@ -65,8 +65,7 @@ impl Writer {
         let mut params = PatchParams::apply(manager).validation_strict();
         params.force = manager == STOP_MANAGER;
         let patch = Patch::Apply(body);
-        let mut answer =
-            tokio::time::timeout(REQUEST_TIMEOUT, api.patch(&id.name, &params, &patch)).await.map_err(|_| errors::timed_out(&what))?;
+        let mut answer = in_time(&what, api.patch(&id.name, &params, &patch)).await?;
         if let Err(kube::Error::Api(status)) = &answer
             && status.code == 409
         {
@@ -78,12 +77,19 @@ impl Writer {
                 return Err(Failed::Refused(errors::owned_by_others(&what, &others)));
             }
             params.force = true;
-            answer =
-                tokio::time::timeout(REQUEST_TIMEOUT, api.patch(&id.name, &params, &patch)).await.map_err(|_| errors::timed_out(&what))?;
+            answer = in_time(&what, api.patch(&id.name, &params, &patch)).await?;
         }
         let object = answer.map_err(|error| errors::api_error(error, &what))?;
         self.store.put(kind, object.clone(), true);
         Ok(object)
+    }
+
+    /// Changes an existing object with a merge patch, and puts the result into the store.
+    pub(crate) async fn merge(&self, id: &ObjectId, namespace: &str, patch: Value, manager: &str) -> Result<(), Failed> {
+        let (kind, api) = self.api(id, namespace)?;
+        let object = call(&id.to_string(), api.patch(&id.name, &patch_as(manager), &Patch::Merge(patch))).await?;
+        self.store.put(kind, object, true);
+        Ok(())
     }
 
     /// Whether the agent may take over fields from another field manager.

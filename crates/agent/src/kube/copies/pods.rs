@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt};
 use roadstead_core::model::TenantId;
 use serde_json::{Value, json};
@@ -147,13 +147,8 @@ impl CopyPods {
 
     /// Sets or removes an annotation of the tenant's namespace.
     pub(super) async fn annotate(&self, key: &str, value: Option<String>) -> Result<(), Failed> {
-        let id = core_object("Namespace", &self.namespace);
-        let (kind, api) = self.writer.api(&id, "")?;
-        let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
-        let params = PatchParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PatchParams::default() };
-        let written = call(&id.to_string(), api.patch(&self.namespace, &params, &patch)).await?;
-        self.writer.store.put(kind, written, true);
-        Ok(())
+        let patch = json!({"metadata": {"annotations": {key: value}}});
+        self.writer.merge(&core_object("Namespace", &self.namespace), "", patch, MOVE_MANAGER).await
     }
 }
 

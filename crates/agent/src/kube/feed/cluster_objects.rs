@@ -39,26 +39,12 @@ pub(crate) fn watch(store: &Arc<Store>, client: &Client, template_namespace: &st
     let pod_deleted = move |_: &Store, place: &Place| pod_deleted(&for_deletions, place);
     tasks.spawn(follow(store.clone(), Api::all(client.clone()), all(), LISTS[0], pod_changed, pod_deleted, known_pods));
     tasks.spawn(follow(store.clone(), Api::all(client.clone()), all(), LISTS[1], node_changed, node_deleted, known_nodes));
-    tasks.spawn(follow(
-        store.clone(),
-        Api::all(client.clone()),
-        all(),
-        LISTS[2],
-        attachment_changed,
-        attachment_deleted,
-        known_attachments,
-    ));
+    let attachments = Api::all(client.clone());
+    tasks.spawn(follow(store.clone(), attachments, all(), LISTS[2], attachment_changed, attachment_deleted, known_attachments));
     let templates = Api::namespaced(client.clone(), template_namespace);
     tasks.spawn(follow(store.clone(), templates, all(), LISTS[3], template_changed, template_deleted, known_templates));
-    tasks.spawn(follow(
-        store.clone(),
-        Api::all(client.clone()),
-        all().labels(DISK_LABEL),
-        LISTS[4],
-        disk_changed,
-        disk_deleted,
-        known_disks,
-    ));
+    let volumes = Api::all(client.clone());
+    tasks.spawn(follow(store.clone(), volumes, all().labels(DISK_LABEL), LISTS[4], disk_changed, disk_deleted, known_disks));
 }
 
 /// Namespace and name.

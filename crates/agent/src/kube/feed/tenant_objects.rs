@@ -63,9 +63,8 @@ async fn watch_while_served(store: Arc<Store>, client: Client, kind: KindId) {
         match discover(&client, &store, kind).await {
             Ok(Discovered::Namespaced(resource)) => {
                 store.change_shared(|cluster| cluster.kinds[kind].resource = Some(resource.clone()));
-                match watch_kind(&store, &client, kind, &resource).await {
-                    Ok(()) => {}
-                    Err(error) => debug!(kind = %resource.kind, %error, "the cluster no longer serves a kind"),
+                if let Err(error) = watch_kind(&store, &client, kind, &resource).await {
+                    debug!(kind = %resource.kind, %error, "the cluster no longer serves a kind");
                 }
             }
             Ok(Discovered::NotServed) => not_listed(&store, kind, Served::Missing),

@@ -112,6 +112,14 @@ impl LiveObject {
         self.conditions.iter().any(|condition| &**condition == "Complete")
     }
 
+    /// The type and hashes of a Secret; `None` for other kinds.
+    pub(crate) fn secret(&self) -> Option<&SlimSecret> {
+        match &self.extra {
+            Extra::Secret(slim) => Some(slim),
+            Extra::Nothing | Extra::Claim { .. } => None,
+        }
+    }
+
     /// Extracts the facts from an object.
     pub(crate) fn of(kind: &Kind, mut object: DynamicObject, names: &FieldNames) -> Self {
         let entries = object.metadata.managed_fields.take().unwrap_or_default();

@@ -12,6 +12,7 @@ use super::body::{check_body, own_body};
 use super::switching::{keep_backend, keep_open_for_service};
 use super::{old_pods, quota_fit};
 use crate::kube::copies::room::Room;
+use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::compare::nano;
 use crate::kube::object::{Extra, LiveObject};
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -70,11 +71,9 @@ fn detached(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) ->
 /// Returns the bytes that the class's claims request beyond their rendered size. Claims can be larger after a move, because each claim gets
 /// the real size of the source's volume. A claim also keeps its request if the size in the spec is lowered again.
 fn oversize(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> u64 {
-    let more = |claim: &Manifest| match cluster.object(ns, &claim.id)?.extra {
-        Extra::Claim { requested, .. } => {
-            u64::try_from(i128::from(requested) - nano(claim.body.pointer("/spec/resources/requests/storage")?)? / NANO).ok()
-        }
-        Extra::Nothing | Extra::Secret(_) => None,
+    let more = |claim: &Manifest| {
+        let requested = ClaimSize::of(cluster.object(ns, &claim.id)?)?.requested;
+        u64::try_from(i128::from(requested) - nano(claim.body.pointer("/spec/resources/requests/storage")?)? / NANO).ok()
     };
     rendered.volumes.values().filter_map(more).fold(0, u64::saturating_add)
 }

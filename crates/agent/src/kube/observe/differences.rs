@@ -12,7 +12,7 @@ use super::unescaped::secret_hashes;
 use crate::interpreter::DesiredTenant;
 use crate::kube::object::compare::{Ceded, matches_rendering};
 use crate::kube::object::secrets::{self, SlimSecret};
-use crate::kube::object::{Extra, LiveObject, secret_texts};
+use crate::kube::object::{LiveObject, secret_texts};
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// Returns the body to apply: the desired body, in which the ceded fields of an existing object keep their values.
@@ -63,7 +63,7 @@ pub(super) fn secret_differs(
     let ceded: &[&[String]] = if template.is_none() { &[&ceded] } else { &[] };
     let data = template.map_or(Value::Null, |template| json!(template.hashes));
     let mut body = secrets::body(plan, data, template.map(|template| &*template.of_type));
-    if let Extra::Secret(slim) = &live.extra {
+    if let Some(slim) = live.secret() {
         let texts = secret_texts::annotation(plan, &slim.hashes, |value| secret_hashes(cluster, ns, &value.secret)?.remove(&value.key));
         secret_texts::annotate(&mut body, texts.as_deref());
     }
@@ -94,11 +94,9 @@ pub(crate) fn has_secret(cluster: &ClusterState, namespace: &str, plan: &SecretP
         SecretSource::Generate { .. } | SecretSource::Texts => None,
         SecretSource::Given(_) => return false,
     };
-    cluster.object(ns, &plan.manifest.id).is_some_and(|live| match &live.extra {
-        Extra::Secret(_) if live.deleting => false,
-        Extra::Secret(slim) => secrets::missing_key(plan, &slim.hashes).is_none() && !secret_differs(cluster, ns, plan, template, live),
-        Extra::Nothing | Extra::Claim { .. } => false,
-    })
+    let Some(live) = cluster.object(ns, &plan.manifest.id).filter(|live| !live.deleting) else { return false };
+    live.secret()
+        .is_some_and(|slim| secrets::missing_key(plan, &slim.hashes).is_none() && !secret_differs(cluster, ns, plan, template, live))
 }
 
 /// Returns a hash of the desired bodies of all objects in a part (see [`desired_body`]).

@@ -14,7 +14,7 @@ use super::{failed_pods, given, jobs, old_pods};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::drift::Drift;
-use crate::kube::object::{Extra, secrets};
+use crate::kube::object::secrets;
 use crate::kube::record::ceded_fields;
 use crate::kube::store::{Confirmed, RESULT_VALID, Served};
 
@@ -214,10 +214,7 @@ impl Comparison<'_> {
             }
         };
         let live = self.cluster.object(self.ns, &plan.manifest.id);
-        let has_all_keys = live.map(|live| match &live.extra {
-            Extra::Secret(slim) => secrets::missing_key(plan, &slim.hashes).is_none(),
-            Extra::Nothing | Extra::Claim { .. } => false,
-        });
+        let has_all_keys = live.map(|live| live.secret().is_some_and(|slim| secrets::missing_key(plan, &slim.hashes).is_none()));
         let is_lost = match has_all_keys {
             Some(has_all_keys) => !has_all_keys,
             None => matches!(plan.source, SecretSource::Generate { .. }) && was_generated(self.cluster, self.ns, desired, name),
@@ -236,7 +233,7 @@ impl Comparison<'_> {
         let live = live?;
         found.existing += 1;
         found.differs |= secret_differs(self.cluster, self.ns, plan, template, live);
-        if let Extra::Secret(slim) = &live.extra
+        if let Some(slim) = live.secret()
             && generated_hash(self.ns, name).is_some_and(|hash| template.is_none() && hash != slim.digest_without_texts())
         {
             found.waits.get_or_insert_with(|| {

@@ -7,7 +7,6 @@ use roadstead_class::{ESCAPED_ANNOTATION, Manifest, Rendered, adjusted_paths};
 use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
-use crate::kube::object::Extra;
 use crate::kube::object::compare::{Ceded, matches_rendering};
 use crate::kube::object::secrets::{self, with_restarts};
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -49,10 +48,7 @@ pub(super) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
 /// The hashes of the values of an existing secret.
 pub(super) fn secret_hashes(cluster: &ClusterState, ns: &NamespaceState, name: &str) -> Option<secrets::Hashes> {
     let kind = cluster.kind_of("v1", "Secret")?;
-    match &ns.objects.get(&kind)?.get(name)?.extra {
-        Extra::Secret(slim) => Some(slim.hashes.clone()),
-        Extra::Nothing | Extra::Claim { .. } => None,
-    }
+    Some(ns.objects.get(&kind)?.get(name)?.secret()?.hashes.clone())
 }
 
 #[cfg(test)]

@@ -4,25 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_api::v1::ObjectDiff;
 use roadstead_api::v1::object_diff::Change;
+use serde_json::json;
 
 use super::{Tenant, routes};
 use crate::diff::yaml;
 use crate::interpreter::{DesiredTenant, Failed};
+use crate::local::process::Program;
 
 impl Tenant {
     /// Compares the tenant's record with the record that would exist if the rendered class was applied. Changes nothing.
     pub(in crate::local) fn diff(&self, desired: &DesiredTenant) -> Result<Vec<ObjectDiff>, Failed> {
         let rendered = desired.rendered.as_deref().map_err(|why| Failed::Refused(why.clone()))?;
-        let program = |run: &[String], env: &BTreeMap<String, String>| yaml(&serde_json::json!({ "run": run, "env": env }));
+        let process =
+            |name: &str, Program { run, env, .. }: &Program| (format!("Process/{name}"), yaml(&json!({ "run": run, "env": env })));
         let started = self.record.workloads.iter().flatten();
-        let mut before: BTreeMap<String, String> =
-            started.map(|(name, started)| (format!("Process/{name}"), program(&started.run, &started.env))).collect();
-        let mut after: BTreeMap<String, String> = self
-            .programs(&desired.intent, rendered)
-            .iter()
-            .map(|(name, wanted)| (format!("Process/{name}"), program(&wanted.run, &wanted.env)))
-            .collect();
-        let volume = |bytes: u64| yaml(&serde_json::json!({ "bytes": bytes }));
+        let mut before: BTreeMap<String, String> = started.map(|(name, started)| process(name, &started.program)).collect();
+        let mut after: BTreeMap<String, String> =
+            self.programs(&desired.intent, rendered).iter().map(|(name, wanted)| process(name, wanted)).collect();
+        let volume = |bytes: u64| yaml(&json!({ "bytes": bytes }));
         before.extend(self.record.volumes.iter().map(|(name, recorded)| (format!("Volume/{name}"), volume(recorded.bytes))));
         for wanted in &desired.intent.volumes {
             // A volume never shrinks, and is kept if the class drops it.
@@ -32,7 +31,7 @@ impl Tenant {
         for (name, text) in before.iter().filter(|(name, _)| name.starts_with("Volume/")) {
             after.entry(name.clone()).or_insert_with(|| text.clone());
         }
-        let hosts = |names: &str| yaml(&serde_json::json!({ "hostnames": names.split_whitespace().collect::<Vec<_>>() }));
+        let hosts = |names: &str| yaml(&json!({ "hostnames": names.split_whitespace().collect::<Vec<_>>() }));
         before
             .extend(self.record.routes.iter().filter(|names| !names.is_empty()).map(|names| ("Routes/hostnames".to_owned(), hosts(names))));
         after.extend((!desired.intent.hostnames.is_empty()).then(|| ("Routes/hostnames".to_owned(), hosts(&routes(&desired.intent)))));

@@ -70,7 +70,7 @@ impl Tenant {
         let mut tenant = Self { record, ..Self::new(folder, templates) };
         for (name, started) in tenant.record.workloads.iter().flatten() {
             let log = log(&tenant.folder, name);
-            if let Some(process) = started.identity.and_then(|identity| Process::adopt(started.program(), identity, &log)) {
+            if let Some(process) = started.identity.and_then(|identity| Process::adopt(started.program.clone(), identity, &log)) {
                 tenant.processes.insert(name.clone(), process);
             }
         }

@@ -163,7 +163,7 @@ impl Tenant {
     fn observe_workloads(&self, desired: &DesiredTenant, rendered: &Rendered, findings: &Findings) -> PartSeen {
         let Some(started) = &self.record.workloads else { return PartSeen::Missing };
         let programs = self.programs(&desired.intent, rendered);
-        let is_started = |(name, program): (&String, &Program)| started.get(name).is_some_and(|started| started.program() == *program);
+        let is_started = |(name, program): (&String, &Program)| started.get(name).is_some_and(|started| started.program == *program);
         if started.len() != programs.len() || !programs.iter().all(is_started) {
             return PartSeen::Differs;
         }

@@ -173,7 +173,7 @@ async fn a_tenant_is_absent_only_after_its_processes_have_ended_even_if_its_fold
     world.send(with_template(5, &template, Role::Run)).await;
     world.until_observed(Observed::Running).await;
     let started = world.record().workloads.unwrap()["db"].clone();
-    let is_running = || Process::adopt(started.program(), started.identity.unwrap(), Path::new("no-log")).is_some();
+    let is_running = || Process::adopt(started.program.clone(), started.identity.unwrap(), Path::new("no-log")).is_some();
     let mut world = world.restart().await;
     std::fs::remove_dir_all(world.tenant()).unwrap();
     assert!(is_running());
@@ -194,7 +194,7 @@ async fn if_one_process_cannot_be_started_the_next_agent_adopts_the_others() {
         })
         .await;
     let started = world.record().workloads.unwrap()["db"].clone();
-    let is_running = || Process::adopt(started.program(), started.identity.unwrap(), Path::new("no-log")).is_some();
+    let is_running = || Process::adopt(started.program.clone(), started.identity.unwrap(), Path::new("no-log")).is_some();
     assert!(is_running());
     let mut world = world.restart().await;
     world.send(with_template(6, &template, Role::Stopped)).await;
