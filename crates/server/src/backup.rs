@@ -139,15 +139,7 @@ fn write(folder: &Path, header: &Header, state: &State) -> Result<(File, u64, Te
 }
 
 fn hash(reader: &mut impl Read) -> Result<blake3::Hash, BackupError> {
-    let mut hasher = blake3::Hasher::new();
-    let mut buffer = vec![0; PIECE_BYTES];
-    loop {
-        let read = reader.read(&mut buffer).map_err(io("read"))?;
-        if read == 0 {
-            return Ok(hasher.finalize());
-        }
-        hasher.update(&buffer[..read]);
-    }
+    Ok(blake3::Hasher::new().update_reader(reader).map_err(io("read"))?.finalize())
 }
 
 /// A backup that is being received.

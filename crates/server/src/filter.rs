@@ -193,9 +193,7 @@ impl<'t> Parser<'t> {
         } else {
             set(filter, field, &value).map_err(|problem| FilterError { position: value_at, problem })?
         };
-        is_first
-            .then_some(())
-            .map_or_else(|| Self::error(start, format!("the field {field} occurs twice, but all terms must match: use it once")), Ok)
+        if is_first { Ok(()) } else { Self::error(start, format!("the field {field} occurs twice, but all terms must match: use it once")) }
     }
 
     fn unquoted(&mut self) -> &'t str {

@@ -100,11 +100,8 @@ impl Handle {
     /// # Errors
     /// [`ReadError`].
     pub async fn read(&self, linearizable: bool) -> Result<Arc<State>, ReadError> {
-        let (reply, state) = oneshot::channel();
-        let read = PendingRead::new(READ_TIMEOUT, reply);
-        let message = if linearizable { ToDriver::ReadFresh(read) } else { ToDriver::ReadNewest(read) };
-        self.inner.driver.send(message).map_err(|_| ReadError::Stopping)?;
-        state.await.unwrap_or(Err(ReadError::Stopping))
+        let message = if linearizable { ToDriver::ReadFresh } else { ToDriver::ReadNewest };
+        self.query(|reply| message(PendingRead::new(READ_TIMEOUT, reply))).await?
     }
 
     /// The current state, and all entries applied after it.
@@ -112,9 +109,7 @@ impl Handle {
     /// # Errors
     /// [`ReadError::Stopping`].
     pub async fn subscribe(&self) -> Result<Subscription, ReadError> {
-        let (reply, subscription) = oneshot::channel();
-        self.inner.driver.send(ToDriver::Subscribe(reply)).map_err(|_| ReadError::Stopping)?;
-        subscription.await.map_err(|_| ReadError::Stopping)
+        self.query(ToDriver::Subscribe).await
     }
 
     /// Receives the leader and the members each time that they change.
@@ -151,9 +146,7 @@ impl Handle {
     /// # Errors
     /// [`ReadError::Stopping`].
     pub async fn status(&self) -> Result<Status, ReadError> {
-        let (reply, status) = oneshot::channel();
-        self.inner.driver.send(ToDriver::Status(reply)).map_err(|_| ReadError::Stopping)?;
-        status.await.map_err(|_| ReadError::Stopping)
+        self.query(ToDriver::Status).await
     }
 
     /// Adds a member as a learner. The leader makes the learner a voter once the learner's log is up to date.
@@ -200,8 +193,7 @@ impl Handle {
 
     /// When agents last reported; `None` if unknown. If another replica leads, the leader is asked only if `ask_leader` is true.
     pub async fn last_contacts(&self, ask_leader: bool) -> Option<LastContacts> {
-        let (reply, contacts) = oneshot::channel();
-        self.inner.driver.send(ToDriver::LastContacts { ask_leader, reply }).ok()?;
+        let contacts = self.query(|reply| ToDriver::LastContacts { ask_leader, reply });
         tokio::time::timeout(CONTACTS_TIMEOUT, contacts).await.ok()?.ok()?
     }
 
@@ -219,10 +211,15 @@ impl Handle {
             Err(QuestionError::NotConnected) => {}
             result => return result,
         }
-        let (reply, answer) = oneshot::channel();
-        let message = ToDriver::AskAgent { cluster, question: Box::new(question), reply };
-        self.inner.driver.send(message).map_err(|_| QuestionError::NotConnected)?;
+        let answer = self.query(|reply| ToDriver::AskAgent { cluster, question: Box::new(question), reply });
         answer.await.unwrap_or(Err(QuestionError::NotConnected))
+    }
+
+    /// Sends a message to the driver, and waits for the reply.
+    async fn query<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> ToDriver) -> Result<T, ReadError> {
+        let (reply, answer) = oneshot::channel();
+        self.inner.driver.send(message(reply)).map_err(|_| ReadError::Stopping)?;
+        answer.await.map_err(|_| ReadError::Stopping)
     }
 
     async fn change(&self, change: GroupChange) -> Result<Revision, SubmitError> {

@@ -106,8 +106,8 @@ impl Issuer {
     /// [`IssueError::Issuer`].
     pub fn load(files: IssuerFiles, tls: Tls) -> Result<Self, IssueError> {
         let issuer = Self { files, tls };
-        let probe = KeyPair::generate().map_err(|error| issuer.unusable(&issuer.files.key, error))?;
-        let name = Name::new("probe").map_err(|error| issuer.unusable(&issuer.files.certificate, error))?;
+        let probe = KeyPair::generate().map_err(|error| unusable(&issuer.files.key, error))?;
+        let name = Name::new("probe").map_err(|error| unusable(&issuer.files.certificate, error))?;
         issuer.sign(&name, &probe)?;
         Ok(issuer)
     }
@@ -123,7 +123,7 @@ impl Issuer {
     /// [`IssueError::Issuer`] if the file cannot be read.
     pub fn authorities(&self) -> Result<String, IssueError> {
         let path = self.tls.authorities();
-        std::fs::read_to_string(path).map_err(|error| self.unusable(path, error))
+        std::fs::read_to_string(path).map_err(|error| unusable(path, error))
     }
 
     /// Issues a certificate for the agent of a cluster, with the key of the signing request.
@@ -136,43 +136,43 @@ impl Issuer {
 
     fn sign(&self, cluster: &Name, key: &impl PublicKeyData) -> Result<Issued, IssueError> {
         let IssuerFiles { certificate, key: key_file, life } = &self.files;
-        let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| self.unusable(path, error));
+        let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| unusable(path, error));
         let (own, own_key) = (read(certificate)?, read(key_file)?);
         let (own_der, own_end) = self.check_own(&own)?;
-        let signing = KeyPair::from_pem(&own_key).map_err(|error| self.unusable(key_file, error))?;
+        let signing = KeyPair::from_pem(&own_key).map_err(|error| unusable(key_file, error))?;
         if !belongs_to(&signing, &own_der) {
-            return Err(self.unusable(key_file, "it is not the key of the certificate"));
+            return Err(unusable(key_file, "it is not the key of the certificate"));
         }
-        let signing = rcgen::Issuer::from_ca_cert_der(&own_der, signing).map_err(|error| self.unusable(certificate, error))?;
-        let (params, not_after_unix_s) = params(cluster, *life, own_end).map_err(|error| self.unusable(certificate, error))?;
-        let signed = params.signed_by(key, &signing).map_err(|error| self.unusable(key_file, error))?;
+        let signing = rcgen::Issuer::from_ca_cert_der(&own_der, signing).map_err(|error| unusable(certificate, error))?;
+        let (params, not_after_unix_s) = params(cluster, *life, own_end).map_err(|error| unusable(certificate, error))?;
+        let signed = params.signed_by(key, &signing).map_err(|error| unusable(key_file, error))?;
         // Check the new certificate like the certificate of a caller: authorities, constraints and revocations.
         let accepted = self.tls.current().check(&[signed.der().clone(), own_der]);
-        accepted.map_err(|why| self.unusable(certificate, format!("this replica does not accept certificates that it signs: {why}")))?;
+        accepted.map_err(|why| unusable(certificate, format!("this replica does not accept certificates that it signs: {why}")))?;
         Ok(Issued { chain: format!("{}{own}", signed.pem()), not_after_unix_s })
     }
 
     /// Checks the issuer's certificate, and returns it with its expiry.
     fn check_own(&self, pem: &str) -> Result<(CertificateDer<'static>, i64), IssueError> {
         let path = &self.files.certificate;
-        let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| self.unusable(path, format!("{error:?}")))?;
+        let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| unusable(path, format!("{error:?}")))?;
         match Caller::from_certificate(&der) {
             Ok(caller) if caller.role == Role::Issuer => {}
             Ok(caller) => {
-                return Err(self.unusable(path, format!("it is the certificate of {}; the role issuer is needed", caller.principal)));
+                return Err(unusable(path, format!("it is the certificate of {}; the role issuer is needed", caller.principal)));
             }
-            Err(error) => return Err(self.unusable(path, error)),
+            Err(error) => return Err(unusable(path, error)),
         }
-        let end = end_of(&der).ok_or_else(|| self.unusable(path, "it cannot be parsed"))?;
+        let end = end_of(&der).ok_or_else(|| unusable(path, "it cannot be parsed"))?;
         if end <= unix_now_s() {
-            return Err(self.unusable(path, "it has expired: renew it (`roadstead pki renew`)"));
+            return Err(unusable(path, "it has expired: renew it (`roadstead pki renew`)"));
         }
         Ok((der, end))
     }
+}
 
-    fn unusable(&self, path: &Path, what: impl ToString) -> IssueError {
-        IssueError::Issuer { path: path.to_owned(), what: what.to_string() }
-    }
+fn unusable(path: &Path, what: impl ToString) -> IssueError {
+    IssueError::Issuer { path: path.to_owned(), what: what.to_string() }
 }
 
 /// Whether a key belongs to a certificate.

@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::{Metric, Registry, Unit};
 use roadstead_consensus::interface::RaftStatus;
 use roadstead_core::model::plan::{MoveState, RunState};
 use roadstead_core::model::rollout::RolloutState;
@@ -36,10 +36,8 @@ struct ResultLabel {
     result: Result,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct CauseLabel {
-    cause: &'static str,
-}
+/// One label: its name and its value.
+type Label = [(&'static str, &'static str); 1];
 
 /// All states of a cluster with their labels, so that states without clusters are reported as 0.
 const STATES: [(ClusterState, &str); 5] = [
@@ -67,7 +65,7 @@ pub struct Metrics {
     applied_index: Gauge<u64, AtomicU64>,
     commands: Counter,
     outcomes: Family<ResultLabel, Counter>,
-    rejections: Family<CauseLabel, Counter>,
+    rejections: Family<Label, Counter>,
     batch: Histogram,
     sync_seconds: Histogram,
     sync_bytes: Counter,
@@ -79,135 +77,103 @@ pub struct Metrics {
     tenants: Gauge,
     pending: Gauge,
     misplaced: Gauge,
-    rollouts: Family<StateLabel, Gauge>,
+    rollouts: Family<Label, Gauge>,
     capacity: CapacityMetrics,
     troubles: TroubleMetrics,
-    conditions: Family<ConditionLabel, Gauge>,
-    clusters: Family<StateLabel, Gauge>,
-    plans: Family<StateLabel, Gauge>,
-    plan_moves: Family<StateLabel, Gauge>,
-    headroom: Family<FailureLabel, Gauge>,
-    connections: Family<ListenerLabel, Gauge>,
+    conditions: Family<Label, Gauge>,
+    clusters: Family<Label, Gauge>,
+    plans: Family<Label, Gauge>,
+    plan_moves: Family<Label, Gauge>,
+    headroom: Family<Label, Gauge>,
+    connections: Family<Label, Gauge>,
     watchers: Gauge,
-    expiries: Family<CertificateLabel, Gauge>,
-    client_listener: Arc<ListenerCounts>,
-    peer_listener: Arc<ListenerCounts>,
+    expiries: Family<Label, Gauge>,
+    pub(crate) listeners: Listeners,
 }
 
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("roadstead");
-        let (refused, closed) = (Family::<ListenerLabel, Counter>::default(), Family::<ListenerLabel, Counter>::default());
-        let listener = |listener| {
-            let label = ListenerLabel { listener };
-            let (refused, closed) = (refused.get_or_create(&label).clone(), closed.get_or_create(&label).clone());
-            Arc::new(ListenerCounts { refused, closed, ..ListenerCounts::default() })
-        };
-        let metrics = Self {
-            registry: Registry::default(),
-            term: Gauge::default(),
-            leading: Gauge::default(),
-            members: Gauge::default(),
-            applied_index: Gauge::default(),
-            commands: Counter::default(),
-            outcomes: Family::default(),
-            rejections: Family::default(),
-            batch: Histogram::new(exponential_buckets(1.0, 2.0, 13)),
-            // Buckets from 50 us to 1.6 s: a fast disk syncs in 0.1 ms, a slow disk in 50 ms.
-            sync_seconds: Histogram::new(exponential_buckets(0.000_05, 2.0, 16)),
-            sync_bytes: Counter::default(),
-            waiting_requests: Gauge::default(),
-            waiting_reads: Gauge::default(),
-            snapshot_seconds: Gauge::default(),
-            snapshot_bytes: Gauge::default(),
-            snapshots: Counter::default(),
-            tenants: Gauge::default(),
-            pending: Gauge::default(),
-            misplaced: Gauge::default(),
-            rollouts: Family::default(),
+        let batch = Histogram::new(exponential_buckets(1.0, 2.0, 13));
+        // Buckets from 50 us to 1.6 s: a fast disk syncs in 0.1 ms, a slow disk in 50 ms.
+        let sync_seconds = Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
+        Self {
             capacity: CapacityMetrics::new(&mut registry),
             troubles: TroubleMetrics::new(&mut registry),
-            conditions: Family::default(),
-            clusters: Family::default(),
-            plans: Family::default(),
-            plan_moves: Family::default(),
-            headroom: Family::default(),
-            connections: Family::default(),
-            watchers: Gauge::default(),
-            expiries: Family::default(),
-            client_listener: listener("client"),
-            peer_listener: listener("peer"),
-        };
-        registry.register("raft_term", "Raft term", metrics.term.clone());
-        registry.register("raft_leading", "1 if this replica leads", metrics.leading.clone());
-        registry.register("raft_members", "Members of the group: voters and learners", metrics.members.clone());
-        registry.register("raft_applied_index", "Index of the last applied entry", metrics.applied_index.clone());
-        registry.register("applied_commands", "Commands applied since the start", metrics.commands.clone());
-        registry.register("requests", "Requests that this replica answered as the leader, by result", metrics.outcomes.clone());
-        registry.register("rejections", "Requests that this replica rejected as the leader, by cause", metrics.rejections.clone());
-        registry.register("batch_requests", "Requests in one log entry", metrics.batch.clone());
-        registry.register_with_unit("log_sync", "Duration of one synced write to the log", Unit::Seconds, metrics.sync_seconds.clone());
-        registry.register_with_unit("log_written", "Bytes of entries written to the log", Unit::Bytes, metrics.sync_bytes.clone());
-        registry.register("waiting_requests", "Requests without an answer yet", metrics.waiting_requests.clone());
-        registry.register("waiting_reads", "Linearizable reads without an answer yet", metrics.waiting_reads.clone());
-        registry.register_with_unit(
-            "snapshot_last_duration",
-            "Duration of writing the last snapshot",
-            Unit::Seconds,
-            metrics.snapshot_seconds.clone(),
-        );
-        registry.register_with_unit("snapshot_last_size", "Size of the last snapshot", Unit::Bytes, metrics.snapshot_bytes.clone());
-        registry.register("snapshots", "Snapshots written since the start", metrics.snapshots.clone());
-        registry.register("tenants", "Tenants in the state", metrics.tenants.clone());
-        registry.register("tenants_pending", "Tenants that fit nowhere yet", metrics.pending.clone());
-        registry.register("clusters", "Clusters, by state", metrics.clusters.clone());
-        registry.register("cluster_conditions", "Clusters with a condition, whatever their state", metrics.conditions.clone());
-        registry.register("tenants_misplaced", "Tenants whose constraints do not hold in their clusters", metrics.misplaced.clone());
-        registry.register("rollouts", "Roll-outs that have not ended, by state", metrics.rollouts.clone());
-        registry.register("plans", "Stored plans, by state", metrics.plans.clone());
-        registry.register("plan_moves", "Moves of queued, running and paused plans, by state", metrics.plan_moves.clone());
-        registry.register("headroom_tenants", "Average tenants that still fit after the worst failure of a kind", metrics.headroom.clone());
-        registry.register("connections", "Open connections, by listener", metrics.connections.clone());
-        registry.register("connections_refused", "TLS handshakes refused since the start, by listener", refused);
-        registry.register(
-            "connections_closed",
-            "Connections closed since the start because their certificate was no longer valid, by listener",
-            closed,
-        );
-        registry.register("watchers", "Open watches", metrics.watchers.clone());
-        registry.register_with_unit(
-            "certificate_expiry_timestamp",
-            "When a certificate of this replica expires, since 1970",
-            Unit::Seconds,
-            metrics.expiries.clone(),
-        );
-        Self { registry, ..metrics }
+            term: plain(&mut registry, "raft_term", "Raft term"),
+            leading: plain(&mut registry, "raft_leading", "1 if this replica leads"),
+            members: plain(&mut registry, "raft_members", "Members of the group: voters and learners"),
+            applied_index: plain(&mut registry, "raft_applied_index", "Index of the last applied entry"),
+            commands: plain(&mut registry, "applied_commands", "Commands applied since the start"),
+            outcomes: plain(&mut registry, "requests", "Requests that this replica answered as the leader, by result"),
+            rejections: plain(&mut registry, "rejections", "Requests that this replica rejected as the leader, by cause"),
+            batch: register(&mut registry, "batch_requests", "Requests in one log entry", None, batch),
+            sync_seconds: register(&mut registry, "log_sync", "Duration of one synced write to the log", Some(Unit::Seconds), sync_seconds),
+            sync_bytes: with_unit(&mut registry, "log_written", "Bytes of entries written to the log", Unit::Bytes),
+            waiting_requests: plain(&mut registry, "waiting_requests", "Requests without an answer yet"),
+            waiting_reads: plain(&mut registry, "waiting_reads", "Linearizable reads without an answer yet"),
+            snapshot_seconds: with_unit(&mut registry, "snapshot_last_duration", "Duration of writing the last snapshot", Unit::Seconds),
+            snapshot_bytes: with_unit(&mut registry, "snapshot_last_size", "Size of the last snapshot", Unit::Bytes),
+            snapshots: plain(&mut registry, "snapshots", "Snapshots written since the start"),
+            tenants: plain(&mut registry, "tenants", "Tenants in the state"),
+            pending: plain(&mut registry, "tenants_pending", "Tenants that fit nowhere yet"),
+            clusters: plain(&mut registry, "clusters", "Clusters, by state"),
+            conditions: plain(&mut registry, "cluster_conditions", "Clusters with a condition, whatever their state"),
+            misplaced: plain(&mut registry, "tenants_misplaced", "Tenants whose constraints do not hold in their clusters"),
+            rollouts: plain(&mut registry, "rollouts", "Roll-outs that have not ended, by state"),
+            plans: plain(&mut registry, "plans", "Stored plans, by state"),
+            plan_moves: plain(&mut registry, "plan_moves", "Moves of queued, running and paused plans, by state"),
+            headroom: plain(&mut registry, "headroom_tenants", "Average tenants that still fit after the worst failure of a kind"),
+            connections: plain(&mut registry, "connections", "Open connections, by listener"),
+            listeners: Listeners::new(&mut registry),
+            watchers: plain(&mut registry, "watchers", "Open watches"),
+            expiries: with_unit(
+                &mut registry,
+                "certificate_expiry_timestamp",
+                "When a certificate of this replica expires, since 1970",
+                Unit::Seconds,
+            ),
+            registry,
+        }
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StateLabel {
-    state: &'static str,
+/// Adds a metric to the registry, and returns a handle for updates.
+fn register<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, unit: Option<Unit>, metric: M) -> M {
+    match unit {
+        Some(unit) => registry.register_with_unit(name, help, unit, metric.clone()),
+        None => registry.register(name, help, metric.clone()),
+    }
+    metric
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ListenerLabel {
-    listener: &'static str,
+fn plain<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    register(registry, name, help, None, M::default())
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct CertificateLabel {
-    certificate: &'static str,
+fn with_unit<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str, unit: Unit) -> M {
+    register(registry, name, help, Some(unit), M::default())
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ConditionLabel {
-    condition: &'static str,
+/// The counts of both listeners.
+#[derive(Debug)]
+pub(crate) struct Listeners {
+    pub(crate) client: Arc<ListenerCounts>,
+    pub(crate) peer: Arc<ListenerCounts>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct FailureLabel {
-    failure: &'static str,
+impl Listeners {
+    fn new(registry: &mut Registry) -> Self {
+        let refused: Family<Label, Counter> = plain(registry, "connections_refused", "TLS handshakes refused since the start, by listener");
+        let help = "Connections closed since the start because their certificate was no longer valid, by listener";
+        let closed: Family<Label, Counter> = plain(registry, "connections_closed", help);
+        let counts = |listener| {
+            let label: Label = [("listener", listener)];
+            let (refused, closed) = (refused.get_or_create(&label).clone(), closed.get_or_create(&label).clone());
+            Arc::new(ListenerCounts { refused, closed, ..ListenerCounts::default() })
+        };
+        Self { client: counts("client"), peer: counts("peer") }
+    }
 }
 
 impl Metrics {
@@ -218,14 +184,6 @@ impl Metrics {
         // Writing to a string does not fail.
         let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
         text
-    }
-
-    pub(crate) fn client_listener(&self) -> &Arc<ListenerCounts> {
-        &self.client_listener
-    }
-
-    pub(crate) fn peer_listener(&self) -> &Arc<ListenerCounts> {
-        &self.peer_listener
     }
 
     /// Updates the metrics that the state, the listeners and the history of watches count. The update runs for each scrape, which costs less than an
@@ -246,24 +204,18 @@ impl Metrics {
             ("overfull", state.clusters().filter(|cluster| state.ledger().overfull(cluster.id)).count()),
             ("no_capacity", in_service.filter(|cluster| state.ledger().has_no_capacity(cluster.id)).count()),
         ] {
-            self.conditions.get_or_create(&ConditionLabel { condition }).set(whole(count));
+            self.conditions.get_or_create(&[("condition", condition)]).set(whole(count));
         }
         for (name, states) in ROLLOUT_STATES {
             let count = state.rollouts().filter(|rollout| states.contains(&rollout.state)).count();
-            self.rollouts.get_or_create(&StateLabel { state: name }).set(whole(count));
+            self.rollouts.get_or_create(&[("state", name)]).set(whole(count));
         }
-        let mut by_state = STATES.map(|(state, name)| (state, name, 0_i64));
-        for cluster in state.clusters() {
-            let now = state.cluster_state(cluster.id);
-            for (known, _, count) in &mut by_state {
-                *count += i64::from(now.as_ref() == Some(known));
-            }
+        for (wanted, name) in STATES {
+            let count = state.clusters().filter(|cluster| state.cluster_state(cluster.id) == Some(wanted)).count();
+            self.clusters.get_or_create(&[("state", name)]).set(whole(count));
         }
-        for (_, name, count) in by_state {
-            self.clusters.get_or_create(&StateLabel { state: name }).set(count);
-        }
-        for (listener, counts) in [("client", &self.client_listener), ("peer", &self.peer_listener)] {
-            let label = ListenerLabel { listener };
+        for (listener, counts) in [("client", &self.listeners.client), ("peer", &self.listeners.peer)] {
+            let label = [("listener", listener)];
             let read = |count: &AtomicU64| i64::try_from(count.load(Ordering::Relaxed)).unwrap_or(i64::MAX);
             self.connections.get_or_create(&label).set(read(&counts.open));
         }
@@ -272,7 +224,7 @@ impl Metrics {
     fn scrape_plans(&self, state: &State) {
         for run_state in RunState::ALL {
             let plans = state.plans().map(|(_, run)| i64::from(run.state == run_state));
-            self.plans.get_or_create(&StateLabel { state: run_state.name() }).set(plans.sum());
+            self.plans.get_or_create(&[("state", run_state.name())]).set(plans.sum());
         }
         let mut counts = [("waiting", 0), ("moving", 0), ("done", 0), ("skipped", 0), ("failed", 0)];
         for move_state in state.plans().filter(|(_, run)| run.state.is_active()).flat_map(|(_, run)| &run.moves) {
@@ -286,16 +238,16 @@ impl Metrics {
             counts[position].1 += 1;
         }
         for (name, count) in counts {
-            self.plan_moves.get_or_create(&StateLabel { state: name }).set(count);
+            self.plan_moves.get_or_create(&[("state", name)]).set(count);
         }
         for (failure, name) in [(Failure::Cluster, "cluster"), (Failure::Region, "region")] {
-            self.headroom.get_or_create(&FailureLabel { failure: name }).set(headroom(state.ledger(), failure).spare());
+            self.headroom.get_or_create(&[("failure", name)]).set(headroom(state.ledger(), failure).spare());
         }
     }
 
     pub(crate) fn certificates(&self, expiries: &[Expiry]) {
         for expiry in expiries {
-            self.expiries.get_or_create(&CertificateLabel { certificate: expiry.certificate }).set(expiry.not_after_unix_s);
+            self.expiries.get_or_create(&[("certificate", expiry.certificate)]).set(expiry.not_after_unix_s);
         }
     }
 
@@ -337,7 +289,7 @@ impl Metrics {
             Outcome::Done(Done::Pending { .. }) => Result::Pending,
             Outcome::Done(Done::Changed { .. }) => Result::Changed,
             Outcome::Rejected(rejection) => {
-                self.rejections.get_or_create(&CauseLabel { cause: cause(rejection) }).inc();
+                self.rejections.get_or_create(&[("cause", cause(rejection))]).inc();
                 Result::Rejected
             }
         };

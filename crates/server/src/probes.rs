@@ -16,27 +16,17 @@ use crate::metrics::Metrics;
 use crate::watch::history::History;
 
 #[derive(Clone)]
-struct Probed {
-    handle: Handle,
-    metrics: Arc<Metrics>,
-    history: Arc<History>,
-    certificates: Certificates,
+pub(crate) struct Probed {
+    pub(crate) handle: Handle,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) history: Arc<History>,
+    pub(crate) certificates: Certificates,
 }
 
 /// Serves the probes until `stop` is cancelled.
-pub(crate) async fn serve(
-    socket: TcpListener,
-    handle: Handle,
-    metrics: Arc<Metrics>,
-    history: Arc<History>,
-    certificates: Certificates,
-    stop: CancellationToken,
-) -> std::io::Result<()> {
-    let router = Router::new()
-        .route("/metrics", get(show_metrics))
-        .route("/healthz", get(healthy))
-        .route("/readyz", get(ready))
-        .with_state(Probed { handle, metrics, history, certificates });
+pub(crate) async fn serve(socket: TcpListener, probed: Probed, stop: CancellationToken) -> std::io::Result<()> {
+    let router =
+        Router::new().route("/metrics", get(show_metrics)).route("/healthz", get(healthy)).route("/readyz", get(ready)).with_state(probed);
     axum::serve(socket, router).with_graceful_shutdown(stop.cancelled_owned()).await
 }
 

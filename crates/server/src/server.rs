@@ -31,7 +31,7 @@ use crate::listener::{self, ClientCertificate, ListenerCounts};
 use crate::metrics::Metrics;
 use crate::peers::service::PeerService;
 use crate::peers::{LocalMember, Peers};
-use crate::probes;
+use crate::probes::{self, Probed};
 use crate::services::{self, Services};
 use crate::tls::{self, Tls, TlsError};
 
@@ -189,7 +189,7 @@ fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Socke
     peers.set_members(&first_status.membership);
 
     let disk = DiskParts { log, snapshots: snapshot_writer(&snapshots) };
-    let log_backend = backend_name(identity.log_backend);
+    let log_backend = identity.log_backend.name();
     let parts = Parts {
         replica,
         group,
@@ -209,7 +209,7 @@ fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Socke
     let peer_service = PeerService { this, peers, handle: handle.clone(), snapshots };
     let peer_routes = Routes::new(peer_service.into_server());
     let (peer, accepting_peers) =
-        spawn_grpc("peer", ClientCertificate::Required, sockets.peer, &tls, peer_routes, &stop, Arc::clone(metrics.peer_listener()));
+        spawn_grpc("peer", ClientCertificate::Required, sockets.peer, &tls, peer_routes, &stop, Arc::clone(&metrics.listeners.peer));
     let mut others = vec![tokio::spawn(tls.clone().watch_files(tuning.reload_every)), peer];
     // Agents without a certificate exchange their token for a certificate on this listener.
     let client_certificate = if issuer.is_some() { ClientCertificate::Optional } else { ClientCertificate::Required };
@@ -219,9 +219,9 @@ fn start_opened(opened: Opened, tls: Tls, issuer: Option<Issuer>, sockets: Socke
     let Services { routes, history, tasks } = services::router(&handle, &certificates);
     others.extend(tasks);
     let (client, accepting_clients) =
-        spawn_grpc("client", client_certificate, sockets.client, &tls, routes, &close_client, Arc::clone(metrics.client_listener()));
+        spawn_grpc("client", client_certificate, sockets.client, &tls, routes, &close_client, Arc::clone(&metrics.listeners.client));
     if let Some(socket) = sockets.probes {
-        let served = probes::serve(socket, handle.clone(), metrics, history, certificates, stop.clone());
+        let served = probes::serve(socket, Probed { handle: handle.clone(), metrics, history, certificates }, stop.clone());
         others.push(tokio::spawn(async move {
             if let Err(error) = served.await {
                 warn!(%error, "metrics and health checks are no longer served: restart the replica");
@@ -250,13 +250,6 @@ fn replica_config(tuning: &Tuning) -> Config {
         digest_every: DIGEST_EVERY,
         nonce: rand::random(),
         ..Config::default()
-    }
-}
-
-fn backend_name(backend: crate::log::Backend) -> &'static str {
-    match backend {
-        crate::log::Backend::Sled => "sled",
-        crate::log::Backend::Redb => "redb",
     }
 }
 

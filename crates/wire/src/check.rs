@@ -1,5 +1,6 @@
 //! Checks the fields of a request. All violations of one request are reported together, each with the path of its field.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use prost_types::{Duration, Timestamp as WireTimestamp};
@@ -103,6 +104,16 @@ impl Check {
         }
     }
 
+    /// Records the error of `result` as a violation.
+    pub fn accept<T>(&mut self, at: At<'_>, result: Result<T, impl fmt::Display>) -> Option<T> {
+        result.map_or_else(|problem| self.refuse(at, problem), Some)
+    }
+
+    /// Refuses a field with more than `max` bytes, items or entries, as `unit` says.
+    pub fn at_most(&mut self, at: At<'_>, count: usize, max: usize, unit: &str) -> Option<()> {
+        if count > max { self.refuse(at, format_args!("has {count} {unit}; the maximum is {max}")) } else { Some(()) }
+    }
+
     /// A name, which is a DNS label.
     pub fn name(&mut self, at: At<'_>, text: &str) -> Option<Name> {
         Name::new(text).map_err(|error| self.refuse_name(at, text, &error)).ok()
@@ -126,9 +137,7 @@ impl Check {
 
     /// A text of 0 to `max` bytes without control characters.
     pub fn text(&mut self, at: At<'_>, text: &str, max: usize) -> Option<String> {
-        if text.len() > max {
-            return self.refuse(at, format_args!("has {} bytes; the maximum is {max}", text.len()));
-        }
+        self.at_most(at, text.len(), max, "bytes")?;
         if let Some(position) = text.find(char::is_control) {
             return self.refuse(at, format_args!("contains a control character at byte {position}, which is not allowed"));
         }
@@ -153,9 +162,7 @@ impl Check {
         max: usize,
         mut convert: impl FnMut(&mut Self, At<'_>, &S) -> Option<T>,
     ) -> Option<Vec<T>> {
-        if items.len() > max {
-            return self.refuse(at, format_args!("has {} items; the maximum is {max}", items.len()));
-        }
+        self.at_most(at, items.len(), max, "items")?;
         let mut all = Vec::with_capacity(items.len());
         let mut valid = true;
         for (index, item) in items.iter().enumerate() {
@@ -169,6 +176,17 @@ impl Check {
             }
         }
         valid.then_some(all)
+    }
+
+    /// Converts all entries of a map, including those after an invalid entry.
+    pub fn entries<V, T, C: FromIterator<T>>(
+        &mut self,
+        at: At<'_>,
+        map: &BTreeMap<String, V>,
+        mut convert: impl FnMut(&mut Self, At<'_>, &str, &V) -> Option<T>,
+    ) -> Option<C> {
+        let all: Vec<T> = map.iter().filter_map(|(key, value)| convert(self, at.key(&excerpt(key)), key, value)).collect();
+        (all.len() == map.len()).then(|| all.into_iter().collect())
     }
 
     /// A number from `least` to `most`, including both.
@@ -186,10 +204,7 @@ impl Check {
 
     /// A field that must be set.
     pub fn required<'m, M>(&mut self, at: At<'_>, message: Option<&'m M>) -> Option<&'m M> {
-        match message {
-            Some(message) => Some(message),
-            None => self.refuse(at, "must be given"),
-        }
+        message.or_else(|| self.refuse(at, "must be given"))
     }
 
     /// Converts a field that may be left out.
@@ -261,6 +276,11 @@ impl Check {
             Some(ms) if ms <= most.0 => Some(Millis(ms)),
             _ => self.refuse(at, format_args!("must be a duration from 0 to {} s", most.0 / 1000)),
         }
+    }
+
+    /// A duration that may be left out.
+    pub fn optional_duration(&mut self, at: At<'_>, wire: Option<&Duration>, most: Millis) -> Option<Option<Millis>> {
+        self.optional(at, wire, |check, at, wire| check.duration(at, wire, most))
     }
 }
 

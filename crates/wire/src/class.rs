@@ -35,10 +35,7 @@ pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion
     let version = version(check, at.field("version"), &wire.version);
     let requests = requests(check, at.field("requests"), wire.requests.as_ref());
     let volumes = volumes(check, at.field("volumes"), &wire.volumes);
-    let retain = match &wire.retain {
-        None => Some(Millis::default()),
-        Some(length) => check.duration(at.field("retain"), length, MAX_RETAIN),
-    };
+    let retain = check.optional_duration(at.field("retain"), wire.retain.as_ref(), MAX_RETAIN);
     let values_schema = values_schema(check, at.field("values_schema_json"), &wire.values_schema_json);
     let template = template(check, at.field("template_json"), &wire.template_json);
     Some(ClassVersion {
@@ -46,7 +43,7 @@ pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion
         version: version?,
         requests: requests?,
         volumes: volumes?,
-        retain: retain?,
+        retain: retain?.unwrap_or_default(),
         values_schema: values_schema?,
         template: template?,
         created: Revision::default(),
@@ -90,19 +87,12 @@ fn volumes(check: &mut Check, at: At<'_>, wire: &[v1::VolumeSpec]) -> Option<Vec
 }
 
 fn values_schema(check: &mut Check, at: At<'_>, text: &str) -> Option<String> {
-    if text.len() > MAX_SCHEMA_BYTES {
-        return check.refuse(at, format_args!("has {} bytes; the maximum is {MAX_SCHEMA_BYTES}", text.len()));
-    }
-    match Schema::parse(text) {
-        Ok(_) => Some(text.to_owned()),
-        Err(problem) => check.refuse(at, problem),
-    }
+    check.at_most(at, text.len(), MAX_SCHEMA_BYTES, "bytes")?;
+    check.accept(at, Schema::parse(text)).map(|_| text.to_owned())
 }
 
 fn template(check: &mut Check, at: At<'_>, text: &str) -> Option<String> {
-    if text.len() > MAX_TEMPLATE_BYTES {
-        return check.refuse(at, format_args!("has {} bytes; the maximum is {MAX_TEMPLATE_BYTES}", text.len()));
-    }
+    check.at_most(at, text.len(), MAX_TEMPLATE_BYTES, "bytes")?;
     if text.is_empty() {
         return Some(String::new());
     }

@@ -55,7 +55,7 @@ fn prices(check: &mut Check, at: At<'_>, wire: &v1::CloudSpec) -> Option<Prices>
 fn limit(check: &mut Check, at: At<'_>, wire: &v1::CloudSpec) -> Option<SpendingLimit> {
     let hour = check.optional(at.field("hour_limit_micros"), wire.hour_limit_micros, Check::quantity);
     let month = check.optional(at.field("month_limit_micros"), wire.month_limit_micros, Check::quantity);
-    let horizon = check.optional(at.field("limit_horizon"), wire.limit_horizon, |check, at, wire| check.duration(at, &wire, MAX_DURATION));
+    let horizon = check.optional_duration(at.field("limit_horizon"), wire.limit_horizon.as_ref(), MAX_DURATION);
     Some(SpendingLimit { hour: hour?, month: month?, horizon: horizon? })
 }
 

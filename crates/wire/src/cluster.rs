@@ -11,7 +11,7 @@ use roadstead_core::model::{
 use roadstead_core::rules::shared_storage::declared_storage;
 use roadstead_core::state::State;
 
-use crate::check::{At, Check, excerpt};
+use crate::check::{At, Check};
 use crate::inventory::{wire_capacity, wire_growth, wire_info};
 use crate::shared_storage::wire_storage;
 use crate::values::{wire_resources, wire_revision, wire_timestamp};
@@ -76,19 +76,8 @@ pub(crate) fn spec(check: &mut Check, at: At<'_>, name: Option<Name>, spec: &v1:
 }
 
 fn labels(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, String>) -> Option<BTreeMap<String, String>> {
-    if wire.len() > MAX_LABELS {
-        return check.refuse(at, format_args!("has {} entries; the maximum is {MAX_LABELS}", wire.len()));
-    }
-    let mut whole = true;
-    let mut labels = BTreeMap::new();
-    for (key, value) in wire {
-        let shown = excerpt(key);
-        match (check.nonempty_text(at.key(&shown), key, MAX_LABEL_LEN), check.text(at.key(&shown), value, MAX_LABEL_LEN)) {
-            (Some(key), Some(value)) => drop(labels.insert(key, value)),
-            (None, _) | (_, None) => whole = false,
-        }
-    }
-    whole.then_some(labels)
+    check.at_most(at, wire.len(), MAX_LABELS, "entries")?;
+    check.entries(at, wire, |check, at, key, value| check.nonempty_text(at, key, MAX_LABEL_LEN).zip(check.text(at, value, MAX_LABEL_LEN)))
 }
 
 fn caps(check: &mut Check, at: At<'_>, spec: &v1::ClusterSpec) -> Option<(u32, u32, u32, u16)> {
@@ -105,18 +94,21 @@ fn caps(check: &mut Check, at: At<'_>, spec: &v1::ClusterSpec) -> Option<(u32, u
 }
 
 fn overcommit(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, u32>) -> Option<[u32; RESOURCE_COUNT]> {
+    let given: Vec<(Resource, u32)> = check
+        .entries(at, wire, |check, at, name, value| resource(check, at, name).zip(check.within(at, *value, 1, MAX_OVERCOMMIT_PERCENT)))?;
     let mut percent = [100; RESOURCE_COUNT];
-    let mut whole = true;
-    for (name, value) in wire {
-        let shown = excerpt(name);
-        let resource = resource(check, at.key(&shown), name);
-        let value = check.within(at.key(&shown), *value, 1, MAX_OVERCOMMIT_PERCENT);
-        match (resource, value) {
-            (Some(resource), Some(value)) => percent[resource as usize] = value,
-            (None, _) | (_, None) => whole = false,
-        }
+    for (resource, value) in given {
+        percent[resource as usize] = value;
     }
-    whole.then_some(percent)
+    Some(percent)
+}
+
+/// The field `uid` of a request, with which an agent identifies its cluster.
+pub fn uid(check: &mut Check, text: &str) -> Option<String> {
+    match text {
+        "" => check.refuse(At::Top("uid"), "must be the UID of the cluster's kube-system namespace"),
+        uid => check.text(At::Top("uid"), uid, MAX_UID_LEN),
+    }
 }
 
 /// A resource by its name.

@@ -47,14 +47,11 @@ fn wire_upheld(upheld: Enforced) -> WireUpheld {
 /// The details that an agent reports. Only invalid amounts are refused. Invalid texts are shortened instead, because they are only
 /// displayed.
 pub fn details(check: &mut Check, at: At<'_>, wire: &v1::ClusterDetails) -> Option<ClusterDetails> {
-    let growth = match &wire.growth {
-        None => Some(Growth::default()),
-        Some(wire) => growth(check, at.field("growth"), wire),
-    };
+    let growth = check.optional(at.field("growth"), wire.growth.as_ref(), growth);
     let count = |count: &v1::NodeCount| (count.name.clone(), count.nodes);
     let details = ClusterDetails {
         policies: wire.network_policies.as_ref().map(policies).unwrap_or_default(),
-        growth: growth?,
+        growth: growth?.unwrap_or_default(),
         open_nodes: wire.open_nodes,
         zones: wire.zones.iter().map(count).collect(),
         taints: wire.taints.iter().map(count).collect(),

@@ -24,7 +24,7 @@ pub fn spec(check: &mut Check, wire: Option<&v1::MaintenanceWindow>) -> Option<W
     let spec = check.required(at, wire.spec.as_ref())?;
     let times = check.list(at.field("times"), &spec.times, MAX_TIMES, |check, at, text| {
         let text = check.nonempty_text(at, text, MAX_TIME_BYTES)?;
-        weekly_time(&text).map_or_else(|problem| check.refuse(at, problem), Some)
+        check.accept(at, weekly_time(&text))
     });
     let mut names = |field, texts: &[String]| -> Option<BTreeSet<Name>> {
         Some(check.list(at.field(field), texts, MAX_NAMES, |check, at, text| check.name(at, text))?.into_iter().collect())

@@ -25,8 +25,8 @@ const MAX_CLAIM_BYTES: usize = 253;
 pub fn options(check: &mut Check, at: At<'_>, wire: Option<&v1::MoveOptions>) -> Option<MoveOptions> {
     let defaults = MoveOptions::default();
     let Some(wire) = wire else { return Some(defaults) };
-    let max_stop = check.optional(at.field("max_stop"), wire.max_stop.as_ref(), |check, at, length| check.duration(at, length, MAX_STOP));
-    let soak = check.optional(at.field("soak"), wire.soak.as_ref(), |check, at, length| check.duration(at, length, MAX_SOAK));
+    let max_stop = check.optional_duration(at.field("max_stop"), wire.max_stop.as_ref(), MAX_STOP);
+    let soak = check.optional_duration(at.field("soak"), wire.soak.as_ref(), MAX_SOAK);
     let window = window::window(check, at.field("window"), &wire.window);
     let leave = check.texts(at.field("leave"), &wire.leave, MAX_LEFT_CLAIMS, MAX_CLAIM_BYTES);
     let (max_stop, soak) = (max_stop?, soak?.unwrap_or(defaults.soak));

@@ -98,7 +98,7 @@ pub(crate) fn wire_outlook(outlook: Outlook) -> v1::TroubleOutlook {
 
 fn round(check: &mut Check, at: At<'_>, wire: &v1::CopyRound) -> Option<Round> {
     let root = digest(check, at.field("root"), &wire.root);
-    let duration = check.optional(at.field("duration"), wire.duration.as_ref(), |check, at, length| check.duration(at, length, MAX_SOAK));
+    let duration = check.optional_duration(at.field("duration"), wire.duration.as_ref(), MAX_SOAK);
     Some(Round {
         number: wire.number,
         is_final: wire.last,

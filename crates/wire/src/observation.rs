@@ -16,10 +16,7 @@ use crate::{cluster, inventory, report};
 
 /// The observation of an agent. `own` is the cluster that the agent's certificate names.
 pub fn observation(check: &mut Check, own: &Name, wire: &v1::ObserveRequest) -> Option<Observation> {
-    let uid = match wire.uid.as_str() {
-        "" => check.refuse(At::Top("uid"), "must be the UID of the cluster's kube-system namespace"),
-        uid => check.nonempty_text(At::Top("uid"), uid, cluster::MAX_UID_LEN),
-    };
+    let uid = cluster::uid(check, &wire.uid);
     let capacity = check.optional(At::Top("capacity"), wire.capacity.as_ref(), inventory::capacity);
     let complete = check.optional_revision(At::Top("complete_at"), wire.complete_at.as_ref());
     let complete = complete.map(|at| at.map(|at| at.incarnation));
@@ -37,10 +34,7 @@ fn seen_tenant(check: &mut Check, at: At<'_>, wire: &v1::SeenTenant) -> Option<(
     let first = &wire.volumes[..wire.volumes.len().min(MAX_VOLUMES)];
     let volumes = check.list(at.field("volumes"), first, MAX_VOLUMES, |check, at, volume| {
         let name: Option<Name> = check.name(at.field("name"), &volume.name);
-        let uid = match volume.uid.parse::<VolumeUid>() {
-            Ok(uid) => Some(uid),
-            Err(problem) => check.refuse(at.field("uid"), problem),
-        };
+        let uid = check.accept(at.field("uid"), volume.uid.parse::<VolumeUid>());
         Some((name?, uid?))
     });
     let (id, epoch) = tenant?;

@@ -48,7 +48,7 @@ pub fn plans(check: &mut Check, wire: Option<&v1::Policy>) -> Option<Option<Plan
 
 /// A length of time that may be left out.
 pub fn length(check: &mut Check, at: At<'_>, wire: Option<&prost_types::Duration>) -> Option<Option<Millis>> {
-    check.optional(at, wire, |check, at, length| check.duration(at, length, YEAR))
+    check.optional_duration(at, wire, YEAR)
 }
 
 /// The limits of a plan.

@@ -8,8 +8,9 @@ use roadstead_core::model::plan::PlanPolicy;
 use roadstead_core::model::{
     IfTooLong, Millis, MoveBandwidth, MovePolicy, MovesAtOnce, Policy, PolicySpec, Quota, RESOURCE_COUNT, Resource,
 };
+use roadstead_core::state::State;
 
-use crate::check::{At, Check, excerpt};
+use crate::check::{At, Check};
 use crate::movers::MAX_STOP;
 use crate::values::{wire_duration, wire_revision};
 use crate::{plan_policy, window};
@@ -38,24 +39,15 @@ pub fn policy(check: &mut Check, wire: Option<&v1::Policy>) -> Option<PolicySpec
     let at = top.field("spec");
     let spec = check.required(at, wire.spec.as_ref())?;
     let default = PolicySpec::default();
-    let default_quota = match &spec.default_quota {
-        None => Some(Quota::default()),
-        Some(wire) => quota(check, at.field("default_quota"), wire),
-    };
+    let default_quota = check.optional(at.field("default_quota"), spec.default_quota.as_ref(), quota);
     let quotas = quotas(check, at.field("quotas"), &spec.quotas);
     let max_pending = check.within(at.field("max_pending"), spec.max_pending.unwrap_or(default.max_pending), 0, MAX_PENDING);
     let tries = spec.pending_tries_per_batch.unwrap_or(default.pending_tries_per_batch);
     let tries = check.within(at.field("pending_tries_per_batch"), tries, 1, MAX_TRIES);
-    let silent_after = match &spec.silent_after {
-        None => Some(default.silent_after),
-        Some(length) => check.duration(at.field("silent_after"), length, MAX_SILENCE),
-    };
-    let request_window = match &spec.request_window {
-        None => Some(default.request_window),
-        Some(length) => check.duration(at.field("request_window"), length, MAX_WINDOW),
-    };
+    let silent_after = check.optional_duration(at.field("silent_after"), spec.silent_after.as_ref(), MAX_SILENCE);
+    let request_window = check.optional_duration(at.field("request_window"), spec.request_window.as_ref(), MAX_WINDOW);
     let max_requests = check.within(at.field("max_requests"), spec.max_requests.unwrap_or(default.max_requests), 1, MAX_REQUESTS);
-    let (silent_after, request_window) = (silent_after?, request_window?);
+    let (silent_after, request_window) = (silent_after?.unwrap_or(default.silent_after), request_window?.unwrap_or(default.request_window));
     if silent_after < Millis::from_secs(1) {
         return check.refuse(at.field("silent_after"), "must be at least 1 s, because clusters would become silent between two reports");
     }
@@ -63,7 +55,7 @@ pub fn policy(check: &mut Check, wire: Option<&v1::Policy>) -> Option<PolicySpec
         return check.refuse(at.field("request_window"), "must be at least 1 s, because retries would not be recognised");
     }
     Some(PolicySpec {
-        default_quota: default_quota?,
+        default_quota: default_quota?.unwrap_or_default(),
         quotas: quotas?,
         max_pending: max_pending?,
         pending_tries_per_batch: tries?,
@@ -87,7 +79,7 @@ pub fn moves(check: &mut Check, wire: Option<&v1::Policy>) -> Option<Option<Move
     let shard = limit("shard", given.shard, default.shard);
     let link = limit("link", given.link, default.link);
     let at_once = MovesAtOnce { fleet: fleet?, cluster: cluster?, shard: shard?, link: link? };
-    let max_stop = check.optional(top.field("max_stop"), wire.max_stop.as_ref(), |check, at, length| check.duration(at, length, MAX_STOP));
+    let max_stop = check.optional_duration(top.field("max_stop"), wire.max_stop.as_ref(), MAX_STOP);
     let rounds = wire.max_rounds.unwrap_or(MovePolicy::DEFAULT.max_rounds);
     let max_rounds = check.within(top.field("max_rounds"), rounds, 1, MAX_ROUNDS);
     let window = window::window(check, top.field("window"), &wire.window);
@@ -118,34 +110,19 @@ fn bandwidth(check: &mut Check, at: At<'_>, given: v1::MoveBandwidth) -> Option<
 }
 
 fn quotas(check: &mut Check, at: At<'_>, wire: &BTreeMap<String, v1::Quota>) -> Option<BTreeMap<roadstead_core::model::Owner, Quota>> {
-    if wire.len() > MAX_QUOTAS {
-        return check.refuse(at, format_args!("has {} entries; the maximum is {MAX_QUOTAS}", wire.len()));
-    }
-    let mut whole = true;
-    let mut quotas = BTreeMap::new();
-    for (owner, wire) in wire {
-        let shown = excerpt(owner);
-        match (check.owner(at.key(&shown), owner), quota(check, at.key(&shown), wire)) {
-            (Some(owner), Some(quota)) => drop(quotas.insert(owner, quota)),
-            (None, _) | (_, None) => whole = false,
-        }
-    }
-    whole.then_some(quotas)
+    check.at_most(at, wire.len(), MAX_QUOTAS, "entries")?;
+    check.entries(at, wire, |check, at, owner, wire| check.owner(at, owner).zip(quota(check, at, wire)))
 }
 
 fn quota(check: &mut Check, at: At<'_>, wire: &v1::Quota) -> Option<Quota> {
+    let amounts: Vec<(Resource, u64)> = check.entries(at.field("resources"), &wire.resources, |check, at, name, amount| {
+        crate::cluster::resource(check, at, name).zip(check.quantity(at, *amount))
+    })?;
     let mut resources = [None; RESOURCE_COUNT];
-    let mut whole = true;
-    let map = at.field("resources");
-    for (name, amount) in &wire.resources {
-        let shown = excerpt(name);
-        let resource = crate::cluster::resource(check, map.key(&shown), name);
-        match (resource, check.quantity(map.key(&shown), *amount)) {
-            (Some(resource), Some(amount)) => resources[resource as usize] = Some(amount),
-            (None, _) | (_, None) => whole = false,
-        }
+    for (resource, amount) in amounts {
+        resources[resource as usize] = Some(amount);
     }
-    whole.then_some(Quota { tenants: wire.tenants, resources })
+    Some(Quota { tenants: wire.tenants, resources })
 }
 
 /// The policy with its revision.
@@ -164,6 +141,12 @@ pub fn wire(policy: &Policy, moves: &MovePolicy, plans: &PlanPolicy) -> v1::Poli
         plans: Some(plan_policy::wire(plans)),
     };
     v1::Policy { spec: Some(spec), revision: Some(wire_revision(policy.changed)) }
+}
+
+/// Like [`wire`], for the policy in a state.
+#[must_use]
+pub fn wire_in(state: &State) -> v1::Policy {
+    wire(state.policy(), state.move_policy(), state.plan_policy())
 }
 
 fn wire_moves(policy: &MovePolicy) -> v1::MovePolicy {

@@ -23,13 +23,8 @@ pub fn report(check: &mut Check, wire: &v1::ReportCapacityRequest, by_agent: boo
 }
 
 fn observed(check: &mut Check, at: At<'_>, wire: &[v1::ObservedTenant]) -> Option<Vec<ObservedTenant>> {
-    if wire.len() > MAX_OBSERVED {
-        return check.refuse(at, format_args!("has {} items; the maximum is {MAX_OBSERVED}", wire.len()));
-    }
-    let mut all = Vec::with_capacity(wire.len());
-    for (index, tenant) in wire.iter().enumerate() {
-        all.extend(observed_one(check, at.item(index), tenant));
-    }
+    check.at_most(at, wire.len(), MAX_OBSERVED, "items")?;
+    let all: Vec<_> = wire.iter().enumerate().filter_map(|(index, tenant)| observed_one(check, at.item(index), tenant)).collect();
     (all.len() == wire.len()).then_some(all)
 }
 

@@ -9,15 +9,14 @@ use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::rollout::{
     BasisPoints, Cohort, FailureLimit, MAX_COHORTS, MemberStatus, Rollout, RolloutControl, RolloutOptions, RolloutState, Skip,
 };
-use roadstead_core::model::{Millis, Rejection, TenantId, Timestamp};
+use roadstead_core::model::{Millis, TenantId, Timestamp};
 use roadstead_core::rules::rollout::{
     Counts, Delay, Evidence, MAX_LISTED, Progress, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo, move_wait,
 };
 use roadstead_core::state::State;
 
 use crate::check::{At, Check};
-use crate::errors::rejection_error;
-use crate::values::{cluster_names, wire_duration, wire_revision, wire_timestamp};
+use crate::values::{cluster_names, explain_rejection, wire_duration, wire_revision, wire_timestamp};
 
 /// The longest `ready_within` and `soak`.
 const MAX_WAIT: Millis = Millis::from_secs(30 * 24 * 3600);
@@ -30,9 +29,8 @@ pub fn options(check: &mut Check, at: At<'_>, wire: Option<&v1::RolloutOptions>)
     let Some(wire) = wire else { return Some(defaults) };
     let cohorts = check.list(at.field("cohorts"), &wire.cohorts, MAX_COHORTS, cohort);
     let max_failing = check.optional(at.field("max_failing"), wire.max_failing.as_ref(), failure_limit);
-    let ready_within =
-        check.optional(at.field("ready_within"), wire.ready_within.as_ref(), |check, at, time| check.duration(at, time, MAX_WAIT));
-    let soak = check.optional(at.field("soak"), wire.soak.as_ref(), |check, at, time| check.duration(at, time, MAX_WAIT));
+    let ready_within = check.optional_duration(at.field("ready_within"), wire.ready_within.as_ref(), MAX_WAIT);
+    let soak = check.optional_duration(at.field("soak"), wire.soak.as_ref(), MAX_WAIT);
     Some(RolloutOptions {
         cohorts: if wire.cohorts.is_empty() { defaults.cohorts } else { cohorts? },
         shard_by_shard: wire.shard_by_shard,
@@ -48,7 +46,7 @@ fn cohort(check: &mut Check, at: At<'_>, wire: &v1::Cohort) -> Option<Cohort> {
         Selector::Owner(owner) => check.owner(at.field("owner"), owner).map(Cohort::Owner),
         Selector::Label(label) => {
             let label = check.text(at.field("label"), label, 2 * MAX_LABEL_LEN + 1)?;
-            Cohort::of_label(&label).map_or_else(|problem| check.refuse(at.field("label"), problem), Some)
+            check.accept(at.field("label"), Cohort::of_label(&label))
         }
     }
 }
@@ -95,6 +93,16 @@ pub fn wire_failure_limit(limit: FailureLimit) -> v1::FailureLimit {
     v1::FailureLimit { limit: Some(limit) }
 }
 
+pub(crate) fn wire_options(options: &RolloutOptions) -> v1::RolloutOptions {
+    v1::RolloutOptions {
+        cohorts: options.cohorts.iter().map(wire_cohort).collect(),
+        shard_by_shard: options.shard_by_shard,
+        max_failing: Some(wire_failure_limit(options.max_failing)),
+        ready_within: Some(wire_duration(options.ready_within)),
+        soak: Some(wire_duration(options.soak)),
+    }
+}
+
 /// A roll-out without its problems. This reads every member.
 #[must_use]
 pub fn wire(state: &State, rollout: &Rollout, now: Timestamp) -> v1::Rollout {
@@ -117,13 +125,7 @@ pub fn wire(state: &State, rollout: &Rollout, now: Timestamp) -> v1::Rollout {
         id: Some(wire_revision(rollout.id)),
         state: wire_state(rollout.state).into(),
         why: why(state, rollout, &progress, now),
-        options: Some(v1::RolloutOptions {
-            cohorts: options.cohorts.iter().map(wire_cohort).collect(),
-            shard_by_shard: options.shard_by_shard,
-            max_failing: Some(wire_failure_limit(options.max_failing)),
-            ready_within: Some(wire_duration(options.ready_within)),
-            soak: Some(wire_duration(options.soak)),
-        }),
+        options: Some(wire_options(options)),
         cohorts,
         cohort: rollout.cohort.into(),
         counts: Some(wire_counts(&progress.all)),
@@ -186,8 +188,7 @@ fn wire_counts(counts: &Counts) -> v1::RolloutCounts {
 fn why_skipped(state: &State, skip: &Skip) -> Option<String> {
     Some(match skip {
         Skip::Values(why) => format!("the version's schema refuses its values: {why}"),
-        Skip::Refused(Rejection::InUse { problem, .. }) => problem.clone(),
-        Skip::Refused(rejection) => rejection_error(rejection, &cluster_names(state)).message().to_owned(),
+        Skip::Refused(rejection) => explain_rejection(state, rejection),
         Skip::Edited => "its class, version or values were edited after the roll-out began".to_owned(),
         Skip::Unlisted => return None,
     })

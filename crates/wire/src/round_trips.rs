@@ -2,10 +2,14 @@
 
 use prost_types::{Duration, Timestamp};
 use roadstead_api::v1;
-use roadstead_core::model::Name;
+use roadstead_core::model::plan::Plan;
+use roadstead_core::model::{Millis, Name, Policy, Pool, Revision};
+use roadstead_core::state::State;
 
 use crate::check::{At, Check};
-use crate::{class, cluster, details, intent, inventory, json, movers, observation, tenant};
+use crate::{
+    class, cloud, cluster, details, intent, inventory, json, movers, observation, plan, plan_policy, policy, pool, rollout, tenant,
+};
 
 const AT: At<'static> = At::Top("message");
 const TENANT_UID: &str = "000100000000002a";
@@ -249,6 +253,171 @@ fn the_progress_of_a_copy_stays_the_same() {
     let request = v1::ObserveRequest { copies: vec![wire.clone()], ..v1::ObserveRequest::default() };
     let read = checked(|check| movers::progress(check, &own_cluster(), &request)).unwrap();
     assert_eq!(movers::wire_seen_copy(&read.copies[0]), wire);
+}
+
+#[test]
+fn a_pool_stays_the_same() {
+    let pattern = v1::ClusterSpec {
+        provider: "cloud".into(),
+        region: "eu-west".into(),
+        pool: "burst".into(),
+        tenant_cap: 100,
+        high_water: 80,
+        shard_cap: 20,
+        max_shards: 6,
+        ..v1::ClusterSpec::default()
+    };
+    let settings = v1::CloudSpec {
+        currency: "EUR".into(),
+        node_hour_micros: 1,
+        cluster_hour_micros: 2,
+        gb_month_micros: 3,
+        hour_limit_micros: Some(4),
+        month_limit_micros: Some(5),
+        limit_horizon: duration(6),
+        max_clusters: 7,
+        max_nodes: 80,
+        min_cluster_nodes: 9,
+        max_cluster_nodes: 10,
+        node: resources(100),
+        cluster_lead_time: Some(v1::LeadTime { p50: duration(11), p99: duration(12) }),
+        node_lead_time: Some(v1::LeadTime { p50: duration(13), p99: duration(14) }),
+        give_up_after: duration(15),
+        retry_after: duration(16),
+        probability_permille: 17,
+        forecast_only: true,
+        home_after: duration(18),
+        home_soak: duration(19),
+        shrink_after: duration(20),
+        cluster: Some(pattern),
+        template: "kind: Cluster".into(),
+    };
+    let spec = v1::PoolSpec {
+        kind: v1::pool_spec::Kind::Burst.into(),
+        order: 21,
+        price_micros: 22,
+        policy: v1::pool_spec::Policy::Pack.into(),
+        egress_price_micros: Some(23),
+        cloud: Some(settings.clone()),
+    };
+    let wire = v1::Pool { name: "burst".into(), spec: Some(spec), revision: None };
+    let spec = checked(|check| pool::pool(check, Some(&wire)));
+    let egress = checked(|check| pool::egress(check, Some(&wire))).unwrap();
+    let cloud = checked(|check| cloud::cloud(check, &spec.name, Some(&settings))).unwrap();
+    let stored = Pool { spec, created: Revision::default(), changed: Revision::default() };
+    assert_eq!(v1::Pool { revision: None, ..pool::wire(&stored, egress, cloud.as_ref()) }, wire);
+}
+
+fn budget() -> Option<v1::PlanBudget> {
+    Some(v1::PlanBudget { moves: Some(2), bytes: Some(32), duration: duration(33), price_micros: Some(34) })
+}
+
+fn plan_settings() -> v1::PlanPolicy {
+    let goals = v1::PlanGoals {
+        overfull: Some(11),
+        high_water: Some(12),
+        even: Some(13),
+        fewer_clusters: Some(14),
+        cheaper_pools_hours: Some(15),
+        spread_owners: Some(16),
+        spread_zones: Some(17),
+        owner_percent: Some(18),
+        headroom: Some(19),
+    };
+    v1::PlanPolicy {
+        goals: Some(goals),
+        canaries: Some(v1::PlanCanaries { clusters: vec!["eu-1".into()], owners: vec!["acme-gmbh".into()], tenants: Some(20) }),
+        budget: budget(),
+        bar: Some(v1::MoveBar { per_move: Some(21), per_gib: Some(22), large_bytes: Some(23), per_stop_second: Some(24) }),
+        rest: duration(25),
+        soak: duration(26),
+        moves_per_owner: Some(27),
+        survive: v1::FailureToSurvive::Region.into(),
+        when_short: v1::plan_policy::WhenShort::Refuse.into(),
+        rebalancer: Some(v1::Rebalancer { mode: v1::rebalancer::Mode::Propose.into(), every: duration(28) }),
+    }
+}
+
+#[test]
+fn the_policy_stays_the_same() {
+    let quota = |tenants, cpu| v1::Quota { tenants: Some(tenants), resources: [("cpu".into(), cpu)].into() };
+    let moves = v1::MovePolicy {
+        at_once: Some(v1::MovesAtOnce { fleet: Some(54), cluster: Some(53), shard: Some(52), link: Some(51) }),
+        bandwidth: Some(v1::MoveBandwidth { fleet: Some(56), link: Some(55) }),
+        max_stop: duration(57),
+        max_rounds: Some(58),
+        if_too_long: v1::move_policy::IfTooLong::Abort.into(),
+        window: "22:00-04:00 Europe/Berlin".into(),
+    };
+    let spec = v1::PolicySpec {
+        default_quota: Some(quota(1, 2)),
+        quotas: [("acme-gmbh".into(), quota(3, 4))].into(),
+        max_pending: Some(5),
+        pending_tries_per_batch: Some(6),
+        silent_after: duration(7),
+        request_window: duration(8),
+        max_requests: Some(9),
+        moves: Some(moves),
+        plans: Some(plan_settings()),
+    };
+    let wire = v1::Policy { spec: Some(spec), revision: None };
+    let stored = Policy { spec: checked(|check| policy::policy(check, Some(&wire))), changed: Revision::default() };
+    let moves = checked(|check| policy::moves(check, Some(&wire))).unwrap();
+    let plans = checked(|check| plan_policy::plans(check, Some(&wire))).unwrap();
+    assert_eq!(policy::wire(&stored, &moves, &plans).spec, wire.spec);
+}
+
+#[test]
+fn a_plans_spec_stays_the_same() {
+    let of_kind = |kind: v1::PlanKind| v1::PlanSpec {
+        kind: kind.into(),
+        cluster: "eu-1".into(),
+        budget: budget(),
+        soak: duration(5),
+        ..v1::PlanSpec::default()
+    };
+    for wire in [
+        v1::PlanSpec { cluster: String::new(), ..of_kind(v1::PlanKind::Rebalance) },
+        of_kind(v1::PlanKind::Drain),
+        of_kind(v1::PlanKind::Fill),
+        of_kind(v1::PlanKind::Failover),
+        v1::PlanSpec { shard: 7, ..of_kind(v1::PlanKind::Evacuate) },
+        v1::PlanSpec { version: "v1.35".into(), in_place: true, ..of_kind(v1::PlanKind::Upgrade) },
+    ] {
+        let order = checked(|check| plan::order(check, Some(&wire)));
+        let made = Plan {
+            name: Name::new("plan-1").unwrap(),
+            purpose: order.purpose,
+            revision: Revision::default(),
+            limits: order.limits,
+            soak: order.soak.unwrap(),
+            moves: Vec::new(),
+            clusters: Vec::new(),
+            staying: Vec::new(),
+            staying_count: 0,
+            gain: 0,
+            duration: Millis::default(),
+            notes: Vec::new(),
+        };
+        assert_eq!(plan::wire_dry_run(&State::default(), &made).spec, Some(wire));
+    }
+}
+
+#[test]
+fn the_options_of_a_roll_out_stay_the_same() {
+    use v1::cohort::Selector;
+    use v1::failure_limit::Limit;
+    let selectors = [Selector::Owner("acme-gmbh".into()), Selector::Label("tier=gold".into()), Selector::BasisPoints(2500)];
+    for limit in [Limit::Tenants(3), Limit::BasisPoints(400)] {
+        let wire = v1::RolloutOptions {
+            cohorts: selectors.iter().map(|selector| v1::Cohort { selector: Some(selector.clone()) }).collect(),
+            shard_by_shard: true,
+            max_failing: Some(v1::FailureLimit { limit: Some(limit) }),
+            ready_within: duration(5),
+            soak: duration(6),
+        };
+        assert_eq!(rollout::wire_options(&checked(|check| rollout::options(check, AT, Some(&wire)))), wire);
+    }
 }
 
 #[test]

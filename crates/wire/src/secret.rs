@@ -14,10 +14,7 @@ const MAX_RESEALED: usize = 1000;
 
 /// The values of a secret.
 pub fn values(check: &mut Check, wire: &BTreeMap<String, Bytes>) -> Option<SecretValues> {
-    match SecretValues::new(wire.iter().map(|(key, value)| (key.clone(), value.to_vec())).collect()) {
-        Ok(values) => Some(values),
-        Err(problem) => check.refuse(At::Top("values"), problem),
-    }
+    check.accept(At::Top("values"), SecretValues::new(wire.iter().map(|(key, value)| (key.clone(), value.to_vec())).collect()))
 }
 
 /// What an observation says about secrets. `own` is the cluster that the agent's certificate names.

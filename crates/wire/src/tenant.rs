@@ -62,9 +62,7 @@ fn values(check: &mut Check, at: At<'_>, text: &str) -> Option<String> {
     if text.is_empty() {
         return Some(String::new());
     }
-    if text.len() > MAX_VALUES_BYTES {
-        return check.refuse(at, format_args!("has {} bytes; the maximum is {MAX_VALUES_BYTES}", text.len()));
-    }
+    check.at_most(at, text.len(), MAX_VALUES_BYTES, "bytes")?;
     match serde_json::from_str::<serde_json::Value>(text) {
         Err(error) => check.refuse(at, format_args!("is not JSON: {error}")),
         Ok(serde_json::Value::Object(object)) if object.is_empty() => Some(String::new()),
@@ -155,13 +153,13 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
 pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
     let mut wire = wire(tenant, state.facts_of(tenant.id), &cluster_names(state));
     let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
-    wire.status.get_or_insert_default().cluster_silent = cluster.is_some_and(|cluster| cluster.silent);
-    wire.status.get_or_insert_default().restoring = state.fenced_count() > 0;
-    wire.status.get_or_insert_default().old_copies = crate::old_copy::wire_all(state, tenant);
-    if matches!(tenant.phase, Phase::Pending { .. }) {
-        wire.status.get_or_insert_default().reason.extend(crate::capacity::shortage_messages(state).map(|message| format!("; {message}")));
-    }
     let status = wire.status.get_or_insert_default();
+    status.cluster_silent = cluster.is_some_and(|cluster| cluster.silent);
+    status.restoring = state.fenced_count() > 0;
+    status.old_copies = crate::old_copy::wire_all(state, tenant);
+    if matches!(tenant.phase, Phase::Pending { .. }) {
+        status.reason.extend(crate::capacity::shortage_messages(state).map(|message| format!("; {message}")));
+    }
     // Clients take any trouble of a tenant that should be stopped as a sign that it has not stopped yet.
     let should_run = tenant.spec.desired == Desired::Running && matches!(status.phase(), v1::Phase::Placed | v1::Phase::Running);
     if should_run && status.trouble.is_none() {

@@ -5,15 +5,31 @@
 use prost_types::{Duration, Timestamp as WireTimestamp};
 use roadstead_api::v1;
 use roadstead_core::model::{
-    Bytes, ClusterId, Incarnation, Millicores, Millis, PodSize, Requests, Resources, Revision, TenantId, Timestamp,
+    Bytes, ClusterId, Incarnation, Millicores, Millis, PodSize, Rejection, Requests, Resources, Revision, TenantId, Timestamp,
 };
 use roadstead_core::state::State;
 
 use crate::check::{At, Check};
+use crate::errors::{ApiError, rejection_error};
 
 /// Returns a function that finds the name of a cluster by id. The name of a deleted cluster is its id, as in `#7`.
 pub fn cluster_names(state: &State) -> impl Fn(ClusterId) -> String + '_ {
     |id| state.cluster_by_id(id).map_or_else(|| format!("#{}", id.0), |cluster| cluster.spec.name.to_string())
+}
+
+/// Converts a rejection of the core, with the names that clusters have in `state`.
+#[must_use]
+pub fn refused(state: &State, rejection: &Rejection) -> ApiError {
+    rejection_error(rejection, &cluster_names(state))
+}
+
+/// The cause of a rejection, for a message that names the object already.
+#[must_use]
+pub fn explain_rejection(state: &State, rejection: &Rejection) -> String {
+    match rejection {
+        Rejection::InUse { problem, .. } => problem.clone(),
+        rejection => refused(state, rejection).message().to_owned(),
+    }
 }
 
 /// The id in the uid of a tenant; `None` if the text is not a uid.

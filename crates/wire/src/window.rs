@@ -14,10 +14,7 @@ pub fn window(check: &mut Check, at: At<'_>, text: &str) -> Option<Option<Window
     if text.is_empty() {
         return Some(None);
     }
-    match parse(text, jiff::Timestamp::now()) {
-        Ok(window) => Some(Some(window)),
-        Err(problem) => check.refuse(at, problem),
-    }
+    check.accept(at, parse(text, jiff::Timestamp::now())).map(Some)
 }
 
 fn parse(text: &str, now: jiff::Timestamp) -> Result<Window, String> {

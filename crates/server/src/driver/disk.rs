@@ -34,8 +34,8 @@ pub type SnapshotWriter = Box<dyn FnMut(u64, u64, &Membership, &State) -> Result
 
 /// The channels to both threads.
 pub(super) struct Disk {
-    log: Option<Sender<LogJob>>,
-    snapshots: Option<Sender<SnapshotJob>>,
+    log: Sender<LogJob>,
+    snapshots: Sender<SnapshotJob>,
     threads: Vec<JoinHandle<()>>,
     /// The number of the last log write that was requested.
     requested: u64,
@@ -62,7 +62,7 @@ impl Disk {
                 move || write_snapshots(snapshots, &snapshot_queue, &driver)
             })?,
         ];
-        Ok(Self { log: Some(log_jobs), snapshots: Some(snapshot_jobs), threads, requested: 0, persisted: 0 })
+        Ok(Self { log: log_jobs, snapshots: snapshot_jobs, threads, requested: 0, persisted: 0 })
     }
 
     /// The number of log writes that are not on disk yet.
@@ -84,24 +84,19 @@ impl Disk {
     }
 
     pub(super) fn take_snapshot(&self, job: SnapshotJob) {
-        if let Some(snapshots) = &self.snapshots {
-            // Sending fails only after the thread has reported `ToDriver::Failed`.
-            let _ = snapshots.send(job);
-        }
+        // Sending fails only after the thread has reported `ToDriver::Failed`.
+        let _ = self.snapshots.send(job);
     }
 
     fn send_to_log(&self, job: LogJob) {
-        if let Some(log) = &self.log {
-            // Sending fails only after the thread has reported `ToDriver::Failed`.
-            let _ = log.send(job);
-        }
+        // Sending fails only after the thread has reported `ToDriver::Failed`.
+        let _ = self.log.send(job);
     }
 
     /// Waits until both threads have finished their queued jobs.
-    pub(super) fn stop(&mut self) {
-        self.log = None;
-        self.snapshots = None;
-        for thread in self.threads.drain(..) {
+    pub(super) fn stop(self) {
+        drop((self.log, self.snapshots));
+        for thread in self.threads {
             if thread.join().is_err() {
                 tracing::error!("a thread that writes to disk has panicked");
             }

@@ -63,13 +63,8 @@ pub enum ToDriver {
         /// The address for other replicas.
         address: String,
     },
-    /// The leader's answers to forwarded requests.
-    Answers {
-        /// The leader.
-        from: MemberId,
-        /// Answers by ticket.
-        answers: Vec<(u64, Answer)>,
-    },
+    /// The leader's answers to forwarded requests, by ticket.
+    Answers(Vec<(u64, Answer)>),
     /// The connection to a peer broke. Requests that were forwarded over this connection get no answer.
     LinkLost(MemberId),
     /// Messages to a peer were dropped, because the queue for this peer was full.

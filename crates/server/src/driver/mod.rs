@@ -158,10 +158,8 @@ impl Driver {
             }
         }
         for _ in 0..MAX_RECEIVED {
-            match self.inbox.try_recv() {
-                Ok(message) => self.handle(message),
-                Err(_) => return,
-            }
+            let Ok(message) = self.inbox.try_recv() else { return };
+            self.handle(message);
         }
     }
 
@@ -183,7 +181,7 @@ impl Driver {
             ToDriver::AskAgent { cluster, question, reply } => self.peers.ask_agent(cluster, &question, reply),
             ToDriver::Messages { from, level, messages } => self.collect_raft_messages(from, level, messages),
             ToDriver::PeerAddress { id, address } => self.peers.learn_address(id, address),
-            ToDriver::Answers { from: _, answers } => {
+            ToDriver::Answers(answers) => {
                 for (ticket, answer) in answers {
                     self.router.answer(ticket, answer);
                 }
@@ -363,14 +361,12 @@ impl Driver {
             }
             return;
         }
-        match answer {
+        match &answer {
             Answer::NotLeader { .. } | Answer::Unknown | Answer::Refused { .. } | Answer::Overloaded { .. } => {
                 self.reads.confirmation_failed(ticket);
             }
-            Answer::Outcome { .. } | Answer::Completed { .. } => {}
-        }
-        if let Answer::Outcome { outcome, .. } = &answer {
-            self.metrics.outcome(outcome);
+            Answer::Outcome { outcome, .. } => self.metrics.outcome(outcome),
+            Answer::Completed { .. } => {}
         }
         self.router.answer(ticket.0, answer);
     }
@@ -444,7 +440,7 @@ impl Driver {
         }
     }
 
-    fn stop(&mut self, exit: &ReplicaExit) {
+    fn stop(mut self, exit: &ReplicaExit) {
         match exit {
             ReplicaExit::Stopped => info!("replica stopped"),
             ReplicaExit::Failed(why) => error!(why, "replica stopped because it cannot continue"),

@@ -88,9 +88,7 @@ impl ReadQueue {
         if let Some(confirmation) = self.confirming.take_if(is_late) {
             self.next.extend(confirmation.reads);
         }
-        let (overdue, next): (Vec<_>, Vec<_>) = self.next.drain(..).partition(|read| read.deadline <= now);
-        self.next = next;
-        for read in overdue {
+        for read in self.next.extract_if(.., |read| read.deadline <= now) {
             let _ = read.reply.send(Err(ReadError::Unavailable));
         }
     }

@@ -153,7 +153,7 @@ impl Router {
                 self.to_retry.push(pending);
             }
             Answer::Unknown => self.finish(pending.reply, Err(SubmitError::Unknown)),
-            Answer::Overloaded { retry_after_ms } => self.finish(pending.reply, Err(SubmitError::Overloaded { retry_after_ms })),
+            Answer::Overloaded { retry_after_ms } => self.give_up(pending, SubmitError::Overloaded { retry_after_ms }),
             Answer::Refused { why } => self.finish(pending.reply, Err(SubmitError::Refused { why })),
             Answer::Completed { .. } => {
                 let why = "bug: a request got the answer to a change of the group".to_owned();
@@ -189,8 +189,7 @@ impl Router {
         let (overdue, queued): (VecDeque<_>, VecDeque<_>) = self.queued.drain(..).partition(|pending| pending.deadline <= now);
         self.queued = queued;
         for pending in overdue {
-            let error = if pending.maybe_done { SubmitError::Unknown } else { SubmitError::Unavailable };
-            self.finish(pending.reply, Err(error));
+            self.give_up(pending, SubmitError::Unavailable);
         }
     }
 
@@ -198,7 +197,7 @@ impl Router {
     pub(super) fn stop(&mut self) {
         self.requeue_failed();
         while let Some(pending) = self.queued.pop_front() {
-            self.finish(pending.reply, Err(SubmitError::Stopping));
+            self.give_up(pending, SubmitError::Stopping);
         }
         for (_, pending) in std::mem::take(&mut self.submitted) {
             self.finish(pending.reply, Err(SubmitError::Unknown));
@@ -209,6 +208,11 @@ impl Router {
         let pending = self.submitted.remove(&ticket)?;
         self.forwarded -= usize::from(pending.forwarded_to.is_some());
         Some(pending)
+    }
+
+    /// Answers with an error that means "no effect", unless an earlier attempt may have had one.
+    fn give_up(&self, pending: Pending, error: SubmitError) {
+        self.finish(pending.reply, Err(if pending.maybe_done { SubmitError::Unknown } else { error }));
     }
 
     fn finish(&self, reply: Reply, submitted: Submitted) {
@@ -269,5 +273,17 @@ mod tests {
         let again = router.take_for_remote(MemberId(8));
         assert_eq!(again[0].1.retry, first[0].1.retry);
         assert_ne!(again[0].0, first[0].0, "a late answer of the lost leader must not match the new attempt");
+    }
+
+    #[test]
+    fn a_request_that_a_lost_leader_may_have_committed_is_not_reported_as_without_effect() {
+        let mut router = Router::new(Arc::default());
+        let mut sent = enqueue(&mut router, 1);
+        router.take_for_remote(LEADER);
+        router.fail_forwarded_to(|at| at == LEADER);
+        let mut unsent = enqueue(&mut router, 2);
+        router.stop();
+        assert!(matches!(sent.try_recv(), Ok(Err(SubmitError::Unknown))));
+        assert!(matches!(unsent.try_recv(), Ok(Err(SubmitError::Stopping))));
     }
 }

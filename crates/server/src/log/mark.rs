@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::LogError;
-use super::store::{io_error, sync_folder};
+use super::store::{damaged, io_error, sync_folder};
 
 /// The name of the file in the log's folder.
 const FILE: &str = "MARK";
@@ -29,7 +29,6 @@ impl Mark {
     /// Opens the mark. If `fresh` is true, first creates the mark of a new log.
     pub(super) fn open(folder: &Path, fresh: bool) -> Result<Self, LogError> {
         let path = folder.join(FILE);
-        let damaged = |what: &str| LogError::Damaged { path: folder.display().to_string(), what: what.to_owned() };
         if fresh {
             let file = File::create(&path).map_err(|source| io_error("create", &path, source))?;
             let mut bytes = vec![0; 2 * SLOT_BYTES as usize];
@@ -43,11 +42,11 @@ impl Mark {
         }
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
             Ok(file) => file,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Err(damaged("MARK is missing")),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Err(damaged(folder, "MARK is missing")),
             Err(source) => return Err(io_error("open", &path, source)),
         };
         let slots = [read_slot(&file, 0), read_slot(&file, 1)];
-        let acknowledged = slots.into_iter().flatten().max().ok_or_else(|| damaged("both slots of MARK have wrong checksums"))?;
+        let acknowledged = slots.into_iter().flatten().max().ok_or_else(|| damaged(folder, "both slots of MARK have wrong checksums"))?;
         Ok(Self { path, file, acknowledged })
     }
 

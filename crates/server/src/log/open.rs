@@ -10,7 +10,7 @@ use super::mark::Mark;
 use super::redb::RedbStore;
 use super::runs::RunLog;
 use super::sled::SledStore;
-use super::store::{io_error, sync_folder};
+use super::store::{damaged, io_error, sync_folder};
 use super::{Backend, Base, Log, LogError};
 
 /// The file that names the backend of a log. When a log is created, this file is written last.
@@ -91,14 +91,9 @@ fn lock(folder: &Path) -> Result<File, LogError> {
 fn recorded_backend(folder: &Path) -> Result<Option<Backend>, LogError> {
     let path = folder.join(BACKEND_FILE);
     match std::fs::read_to_string(&path) {
-        Ok(text) => {
-            let damaged = |what| LogError::Damaged { path: folder.display().to_string(), what };
-            text.trim().parse().map(Some).map_err(damaged)
-        }
+        Ok(text) => text.trim().parse::<Backend>().map(Some).map_err(|what| damaged(folder, what)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-            Err(LogError::Damaged { path: folder.display().to_string(), what: "BACKEND is not text".to_owned() })
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Err(damaged(folder, "BACKEND is not text")),
         Err(source) => Err(io_error("read", &path, source)),
     }
 }
@@ -107,7 +102,7 @@ fn recorded_backend(folder: &Path) -> Result<Option<Backend>, LogError> {
 /// so the BACKEND file was lost later.
 fn remove_unfinished(folder: &Path) -> Result<(), LogError> {
     if Mark::open(folder, false).is_ok_and(|mark| mark.acknowledged() > 0) {
-        return Err(LogError::Damaged { path: folder.display().to_string(), what: "BACKEND is missing".to_owned() });
+        return Err(damaged(folder, "BACKEND is missing"));
     }
     for backend in [Backend::Sled, Backend::Redb] {
         let data = folder.join(backend.to_string());

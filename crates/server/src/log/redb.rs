@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageError, TableDefinition};
 
 use super::LogError;
-use super::store::{Change, Durability, Store, Visit, catch_panic, io_error, sync_folder};
+use super::store::{Change, Durability, Store, Visit, catch_panic, damaged, io_error, sync_folder};
 
 /// The name of redb's file.
 const FILE: &str = "log.redb";
@@ -26,7 +26,7 @@ impl RedbStore {
         let db = catch_panic(folder, || {
             redb::Builder::new().set_cache_size(CACHE_BYTES).create(&file).map_err(|error| match error {
                 DatabaseError::Storage(error) => storage_error("open", folder, error),
-                error => damaged(folder, &error),
+                error => damaged(folder, error),
             })
         })?;
         let mut store = Self { folder: folder.to_owned(), db, skip_sync };
@@ -77,22 +77,18 @@ impl Store for RedbStore {
     }
 }
 
-fn damaged(folder: &Path, error: &dyn std::fmt::Display) -> LogError {
-    LogError::Damaged { path: folder.display().to_string(), what: error.to_string() }
-}
-
 fn storage_error(action: &'static str, folder: &Path, error: StorageError) -> LogError {
     match error {
-        StorageError::Io(source) if source.kind() == std::io::ErrorKind::UnexpectedEof => damaged(folder, &source),
-        StorageError::Io(source) if source.kind() == std::io::ErrorKind::InvalidData => damaged(folder, &source),
+        StorageError::Io(source) if source.kind() == std::io::ErrorKind::UnexpectedEof => damaged(folder, source),
+        StorageError::Io(source) if source.kind() == std::io::ErrorKind::InvalidData => damaged(folder, source),
         StorageError::Io(source) => io_error(action, folder, source),
-        error => damaged(folder, &error),
+        error => damaged(folder, error),
     }
 }
 
 fn redb_error(action: &'static str, folder: &Path, error: redb::Error) -> LogError {
     match error {
         redb::Error::Io(source) => storage_error(action, folder, StorageError::Io(source)),
-        error => damaged(folder, &error),
+        error => damaged(folder, error),
     }
 }

@@ -7,7 +7,7 @@ use roadstead_consensus::interface::{HardState, LogEntry, LogWrite};
 
 use super::mark::Mark;
 use super::record::{HEAD_KEY, Head, decode_part, decode_run, encode_run, fingerprint, parse_run_key, run_key};
-use super::store::{Change, Durability, Store};
+use super::store::{Change, Durability, Store, damaged};
 use super::{Base, Log, LogError};
 
 /// The number of runs that one step of a compaction deletes. The steps are small, because sled frees disk space only after many small deletions.
@@ -47,10 +47,6 @@ impl<S: Store> RunLog<S> {
         Ok(log)
     }
 
-    fn damaged(&self, what: impl Into<String>) -> LogError {
-        LogError::Damaged { path: self.folder.display().to_string(), what: what.into() }
-    }
-
     fn refused(&self, what: String) -> LogError {
         let source = std::io::Error::new(std::io::ErrorKind::InvalidInput, what);
         LogError::Io { action: "write", path: self.folder.display().to_string(), source }
@@ -59,13 +55,11 @@ impl<S: Store> RunLog<S> {
     /// Reads and verifies all values, and sets `head` and `runs`.
     fn read(&mut self) -> Result<Vec<LogEntry>, LogError> {
         let mut scan = Scan::default();
-        let folder = self.folder.display().to_string();
-        let damaged = |what| LogError::Damaged { path: folder.clone(), what };
-        self.store.scan(&mut |key, value| scan.visit(key, value).map_err(damaged))?;
-        let (head, runs, entries) = scan.finish().map_err(|what| self.damaged(what))?;
+        self.store.scan(&mut |key, value| scan.visit(key, value).map_err(|what| damaged(&self.folder, what)))?;
+        let (head, runs, entries) = scan.finish().map_err(|what| damaged(&self.folder, what))?;
         if head.sequence < self.mark.acknowledged() {
             let lost = self.mark.acknowledged() - head.sequence;
-            return Err(self.damaged(format!("the last {lost} acknowledged writes are missing")));
+            return Err(damaged(&self.folder, format!("the last {lost} acknowledged writes are missing")));
         }
         self.head = head;
         self.runs = runs;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::LogError;
-use super::store::{Change, Durability, Store, Visit, catch_panic, io_error, sync_folder};
+use super::store::{Change, Durability, Store, Visit, catch_panic, damaged, io_error, sync_folder};
 
 /// The size of a segment of sled's file in bytes. A quarter of a segment must be larger than 17 values of 64 KiB ([`super::store::MAX_VALUE_BYTES`]).
 pub(super) const SEGMENT_BYTES: usize = 8 << 20;
@@ -77,8 +77,7 @@ impl Store for SledStore {
         for (key, value) in change.puts {
             batch.insert(key, value);
         }
-        let folder = self.folder.clone();
-        catch_panic(&folder, || {
+        catch_panic(&self.folder, || {
             self.db.apply_batch(batch).map_err(|error| sled_error("write", &self.folder, error))?;
             match durability {
                 Durability::Synced => self.sync(),
@@ -89,8 +88,7 @@ impl Store for SledStore {
     }
 
     fn scan(&mut self, visit: &mut Visit<'_>) -> Result<(), LogError> {
-        let folder = self.folder.clone();
-        catch_panic(&folder, || {
+        catch_panic(&self.folder, || {
             for item in self.db.iter() {
                 let (key, value) = item.map_err(|error| sled_error("read", &self.folder, error))?;
                 visit(&key, &value)?;
@@ -124,9 +122,7 @@ fn remove_unfinished(folder: &Path) -> Result<(), LogError> {
 fn refuse_blobs(folder: &Path) -> Result<(), LogError> {
     let blobs = folder.join("blobs");
     match std::fs::read_dir(&blobs).map(|mut files| files.next().is_some()) {
-        Ok(true) => {
-            Err(LogError::Damaged { path: folder.display().to_string(), what: "blobs/ contains values that sled does not sync".to_owned() })
-        }
+        Ok(true) => Err(damaged(folder, "blobs/ contains values that sled does not sync")),
         Ok(false) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(source) => Err(io_error("list", &blobs, source)),
@@ -134,13 +130,12 @@ fn refuse_blobs(folder: &Path) -> Result<(), LogError> {
 }
 
 fn sled_error(action: &'static str, folder: &Path, error: sled::Error) -> LogError {
-    let damaged = |what: String| LogError::Damaged { path: folder.display().to_string(), what };
     match error {
-        sled::Error::Io(source) if source.kind() == std::io::ErrorKind::UnexpectedEof => damaged("a file ends too early".to_owned()),
+        sled::Error::Io(source) if source.kind() == std::io::ErrorKind::UnexpectedEof => damaged(folder, "a file ends too early"),
         sled::Error::Io(source) => io_error(action, folder, source),
-        sled::Error::Corruption { .. } => damaged("a checksum does not match".to_owned()),
-        sled::Error::ReportableBug(what) => damaged(what),
-        sled::Error::Unsupported(what) => damaged(what),
-        sled::Error::CollectionNotFound(_) => damaged("sled's tree is missing".to_owned()),
+        sled::Error::Corruption { .. } => damaged(folder, "a checksum does not match"),
+        sled::Error::ReportableBug(what) => damaged(folder, what),
+        sled::Error::Unsupported(what) => damaged(folder, what),
+        sled::Error::CollectionNotFound(_) => damaged(folder, "sled's tree is missing"),
     }
 }

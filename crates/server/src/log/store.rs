@@ -53,6 +53,10 @@ pub(super) fn io_error(action: &'static str, path: &Path, source: std::io::Error
     if is_full(&source) { LogError::Full { path } } else { LogError::Io { action, path, source } }
 }
 
+pub(super) fn damaged(folder: &Path, what: impl std::fmt::Display) -> LogError {
+    LogError::Damaged { path: folder.display().to_string(), what: what.to_string() }
+}
+
 /// Syncs a folder, so that new and renamed files in it survive a power loss.
 pub(super) fn sync_folder(folder: &Path) -> Result<(), LogError> {
     File::open(folder).and_then(|file| file.sync_all()).map_err(|source| io_error("sync", folder, source))
@@ -68,7 +72,7 @@ pub(super) fn catch_panic<T>(path: &Path, work: impl FnOnce() -> Result<T, LogEr
                 .cloned()
                 .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
                 .unwrap_or_else(|| "the storage engine panicked".to_owned());
-            Err(LogError::Damaged { path: path.display().to_string(), what })
+            Err(damaged(path, what))
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use prost::Message;
 use roadstead_api::internal::change_group_request::Change as WireChange;
 use roadstead_api::internal::{
-    AskAgentRequest, ChangeGroupRequest, ContactsRequest, JoinRequest, JoinResponse, MemberAddress, RestoreRequest, ask_agent_response,
+    AskAgentRequest, ChangeGroupRequest, ContactsRequest, JoinRequest, JoinResponse, RestoreRequest, ask_agent_response,
 };
 use roadstead_api::v1;
 use roadstead_consensus::member::{MemberId, MemberInfo};
@@ -27,9 +27,7 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) async fn change_group(tls: &Tls, address: &str, group_id: String, change: GroupChange) -> Result<Revision, SubmitError> {
     let force = matches!(change, GroupChange::Remove { force: true, .. });
     let change = match change {
-        GroupChange::Add { id, info } => {
-            WireChange::Add(MemberAddress { id: id.0, peer_address: info.peer_address, client_address: info.client_address })
-        }
+        GroupChange::Add { id, info } => WireChange::Add(wire::member_address(id, &info)),
         GroupChange::Remove { id, .. } => WireChange::Remove(id.0),
         GroupChange::Transfer { to } => WireChange::Transfer(to.map_or(0, |id| id.0)),
         GroupChange::Restore { chunks, .. } => return restore(tls, address, group_id, chunks).await,
@@ -89,10 +87,9 @@ pub(crate) enum JoinError {
 /// Asks the member at `address` to add a new member. Returns the id and the members of the group.
 pub(crate) async fn join(tls: &Tls, address: &str, id: MemberId, info: &MemberInfo) -> Result<JoinResponse, JoinError> {
     let mut client = connect::connect(tls, address).await.map_err(JoinError::Refused)?;
-    let member = MemberAddress { id: id.0, peer_address: info.peer_address.clone(), client_address: info.client_address.clone() };
-    let response = client.join(JoinRequest { member: Some(member) }).await;
+    let response = client.join(JoinRequest { member: Some(wire::member_address(id, info)) }).await;
     response.map(Response::into_inner).map_err(|status| match status.code() {
         tonic::Code::Unimplemented => JoinError::ClientAddress,
-        code => JoinError::Refused(format!("{code}: {}", status.message())),
+        _ => JoinError::Refused(wire::describe(&status)),
     })
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use roadstead_api::internal::replica_service_client::ReplicaServiceClient;
 use roadstead_api::internal::{ExchangeRequest, ForwardRequest, Forwarded};
 use roadstead_consensus::member::MemberId;
@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tracing::{info, warn};
 
 use super::connect;
-use super::wire::{self, LocalMember};
+use super::wire::{self, LocalMember, describe};
 use crate::driver::message::ToDriver;
 use crate::tls::Tls;
 
@@ -189,12 +189,10 @@ impl Link {
             supported_level: u32::from(this.level.0),
             from_address: this.address.clone(),
         };
-        futures::stream::unfold((Arc::clone(self), Some(first.clone())), move |(link, introduction)| {
-            let base = ExchangeRequest { from_address: String::new(), ..first.clone() };
+        let base = ExchangeRequest { from_address: String::new(), ..first.clone() };
+        let batches = futures::stream::unfold(Arc::clone(self), move |link| {
+            let base = base.clone();
             async move {
-                if let Some(introduction) = introduction {
-                    return Some((introduction, (link, None)));
-                }
                 loop {
                     let Some(messages) = link.take_messages(connection) else {
                         // The notification may have been for the stream of the new connection, so it is passed on.
@@ -202,12 +200,13 @@ impl Link {
                         return None;
                     };
                     if !messages.is_empty() {
-                        return Some((ExchangeRequest { messages, ..base }, (link, None)));
+                        return Some((ExchangeRequest { messages, ..base }, link));
                     }
                     link.has_messages.notified().await;
                 }
             }
-        })
+        });
+        futures::stream::iter([first]).chain(batches)
     }
 
     /// The next batch of Raft messages; `None` if `connection` is not the current connection.
@@ -230,21 +229,19 @@ impl Link {
     /// Batches of requests and contacts for the leader. The first message only identifies this replica.
     fn forward_stream(self: &Arc<Self>, this: &LocalMember, connection: u64) -> impl Stream<Item = ForwardRequest> + Send + 'static {
         let first = ForwardRequest { group_id: this.group.clone(), from: this.id.0, to: self.peer.0, ..ForwardRequest::default() };
-        futures::stream::unfold((Arc::clone(self), Some(first)), move |(link, introduction)| async move {
-            if let Some(introduction) = introduction {
-                return Some((introduction, (link, None)));
-            }
+        let batches = futures::stream::unfold(Arc::clone(self), move |link| async move {
             loop {
                 let Some((requests, heard)) = link.take_forwards(connection) else {
                     link.has_forwards.notify_one();
                     return None;
                 };
                 if !requests.is_empty() || !heard.is_empty() {
-                    return Some((ForwardRequest { requests, heard, ..ForwardRequest::default() }, (link, None)));
+                    return Some((ForwardRequest { requests, heard, ..ForwardRequest::default() }, link));
                 }
                 link.has_forwards.notified().await;
             }
-        })
+        });
+        futures::stream::iter([first]).chain(batches)
     }
 
     /// The next batch of requests, and the clusters whose agents have reported; `None` if `connection` is not the current connection.
@@ -277,7 +274,7 @@ impl Link {
             match answers.message().await {
                 Ok(Some(response)) => {
                     let answers = response.answers.into_iter().map(wire::to_answer).collect();
-                    if driver.send(ToDriver::Answers { from: self.peer, answers }).is_err() {
+                    if driver.send(ToDriver::Answers(answers)).is_err() {
                         return "this replica has stopped".to_owned();
                     }
                 }
@@ -303,14 +300,9 @@ impl Link {
     }
 }
 
-fn describe(status: &tonic::Status) -> String {
-    format!("{}: {}", status.code(), status.message())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::StreamExt;
     use roadstead_core::model::{Ask, FIRST_LEVEL, Owner};
 
     fn request() -> Arc<Request> {

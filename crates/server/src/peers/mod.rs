@@ -78,7 +78,7 @@ impl Peers {
         for (id, info) in members.voters.iter().chain(&members.learners) {
             self.open_link(&mut links, *id, &info.peer_address);
         }
-        let removed: Vec<MemberId> = links.open.keys().copied().filter(|id| !is_member(members, *id)).collect();
+        let removed: Vec<MemberId> = links.open.keys().copied().filter(|id| members.info(*id).is_none()).collect();
         drop(links);
         for id in removed {
             self.close_link_later(id);
@@ -113,7 +113,7 @@ impl Peers {
                 () = tokio::time::sleep(REMOVED_LINK_LIFE) => {}
             }
             let mut links = peers.lock();
-            if !is_member(&links.members, id)
+            if links.members.info(id).is_none()
                 && let Some(link) = links.open.remove(&id)
             {
                 link.close();
@@ -123,8 +123,7 @@ impl Peers {
 
     /// Queues Raft messages.
     pub(crate) fn send(&self, to: MemberId, messages: Vec<Vec<u8>>) {
-        let link = self.lock().open.get(&to).cloned();
-        if let Some(link) = link
+        if let Some(link) = self.link(to)
             && !link.send(messages)
         {
             // Sending fails only if the driver has stopped.
@@ -134,8 +133,7 @@ impl Peers {
 
     /// Queues requests for the leader.
     pub(crate) fn forward(&self, to: MemberId, requests: Vec<(u64, Arc<Request>)>) {
-        let link = self.lock().open.get(&to).cloned();
-        match link {
+        match self.link(to) {
             Some(link) => link.forward(requests),
             None => drop(self.driver.send(ToDriver::LinkLost(to))),
         }
@@ -143,8 +141,7 @@ impl Peers {
 
     /// Queues a message for the leader: the clusters whose agents have reported to this replica.
     pub(crate) fn send_contacts(&self, to: MemberId, clusters: Vec<ClusterId>) {
-        let link = self.lock().open.get(&to).cloned();
-        if let Some(link) = link {
+        if let Some(link) = self.link(to) {
             link.send_contacts(clusters);
         }
     }
@@ -236,15 +233,15 @@ impl Peers {
         self.driver.send(ToDriver::Messages { from, level, messages }).is_ok()
     }
 
+    fn link(&self, to: MemberId) -> Option<Arc<Link>> {
+        self.lock().open.get(&to).cloned()
+    }
+
     fn address(&self, of: MemberId) -> Option<String> {
-        self.lock().open.get(&of).map(|link| link.address())
+        self.link(of).map(|link| link.address())
     }
 
     fn lock(&self) -> MutexGuard<'_, Links> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn is_member(members: &Membership, id: MemberId) -> bool {
-    members.voters.contains_key(&id) || members.learners.contains_key(&id)
 }

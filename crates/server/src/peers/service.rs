@@ -105,13 +105,7 @@ impl PeerService {
     }
 
     fn addresses(members: &Membership) -> Vec<MemberAddress> {
-        let all = members.voters.iter().chain(&members.learners);
-        all.map(|(id, info)| MemberAddress {
-            id: id.0,
-            peer_address: info.peer_address.clone(),
-            client_address: info.client_address.clone(),
-        })
-        .collect()
+        members.voters.iter().chain(&members.learners).map(|(id, info)| wire::member_address(*id, info)).collect()
     }
 }
 

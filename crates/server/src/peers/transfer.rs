@@ -10,7 +10,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::connect;
-use super::wire::LocalMember;
+use super::wire::{LocalMember, describe};
 use crate::driver::message::ToDriver;
 use crate::snapshots::{Fetch, Snapshot, SnapshotError, SnapshotId, Snapshots};
 use crate::tls::Tls;
@@ -80,7 +80,7 @@ enum TransferError {
 
 impl From<Status> for TransferError {
     fn from(status: Status) -> Self {
-        let why = format!("{}: {}", status.code(), status.message());
+        let why = describe(&status);
         match status.code() {
             tonic::Code::NotFound | tonic::Code::FailedPrecondition | tonic::Code::PermissionDenied => Self::Permanent(why),
             _ => Self::Temporary(why),
@@ -139,7 +139,11 @@ pub(super) async fn serve(
                     let next = offset + chunk.len() as u64;
                     (Ok(FetchSnapshotResponse { chunk: chunk.into(), total_bytes }), (served, next))
                 }
-                Err(error) => (Err(to_status(&error)), (served, total_bytes)),
+                // The error ends the call, so the stream is not polled again.
+                Err(error) => {
+                    let _ = driver.send(ToDriver::SnapshotDelivered { to, ok: false });
+                    (Err(to_status(&error)), (served, total_bytes))
+                }
             })
         };
         std::future::ready(next)

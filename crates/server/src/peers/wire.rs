@@ -4,7 +4,7 @@ use bytes::Bytes;
 use roadstead_api::internal as wire;
 use roadstead_api::internal::forwarded_answer::Answer as WireAnswer;
 use roadstead_consensus::interface::Answer;
-use roadstead_consensus::member::MemberId;
+use roadstead_consensus::member::{MemberId, MemberInfo};
 use roadstead_core::codec;
 use roadstead_core::model::{FeatureLevel, Incarnation, Revision};
 use tonic::{Code, Status};
@@ -65,6 +65,15 @@ pub(super) fn to_answer(forwarded: wire::ForwardedAnswer) -> (u64, Answer) {
 
 pub(super) fn to_revision(index: u64, incarnation: u32) -> Revision {
     Revision { incarnation: Incarnation(u16::try_from(incarnation).unwrap_or(u16::MAX)), index }
+}
+
+pub(super) fn member_address(id: MemberId, info: &MemberInfo) -> wire::MemberAddress {
+    wire::MemberAddress { id: id.0, peer_address: info.peer_address.clone(), client_address: info.client_address.clone() }
+}
+
+/// The code and the message of a status, for logs and errors.
+pub(super) fn describe(status: &Status) -> String {
+    format!("{}: {}", status.code(), status.message())
 }
 
 pub(super) fn to_status(error: &SubmitError) -> Status {

@@ -36,17 +36,11 @@ const MAX_ADDRESS_LEN: usize = 261;
 /// `AdminService` on one replica.
 #[derive(Debug)]
 pub struct Admin {
-    context: Arc<Context>,
-    certificates: Certificates,
+    pub(super) context: Arc<Context>,
+    pub(super) certificates: Certificates,
 }
 
 impl Admin {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>, certificates: Certificates) -> Self {
-        Self { context, certificates }
-    }
-
     async fn status(&self) -> Result<ReplicaStatus, ApiError> {
         self.context.handle.status().await.map_err(|error| ApiError::unavailable(error.to_string()))
     }
@@ -54,26 +48,6 @@ impl Admin {
     async fn members(&self) -> Result<Vec<v1::Member>, ApiError> {
         let status = self.status().await?;
         Ok(wire_members(&status.raft_status, &status.progress))
-    }
-
-    async fn add(&self, message: &v1::AddMemberRequest) -> Result<v1::AddMemberResponse, ApiError> {
-        let (id, peer_address, client_address) = Check::all(|check| {
-            let id = member_id(check, &message.id);
-            let peer_address = check.nonempty_text(At::Top("peer_address"), &message.peer_address, MAX_ADDRESS_LEN);
-            let client_address = check.nonempty_text(At::Top("client_address"), &message.client_address, MAX_ADDRESS_LEN);
-            Some((id?, peer_address?, client_address?))
-        })?;
-        let added = self.context.handle.add_member(id, MemberInfo { peer_address, client_address }).await;
-        added.map_err(|error| submit_error(&error, None))?;
-        Ok(v1::AddMemberResponse { members: self.members().await? })
-    }
-
-    async fn remove(&self, message: &v1::RemoveMemberRequest) -> Result<v1::RemoveMemberResponse, ApiError> {
-        let id = Check::all(|check| member_id(check, &message.id))?;
-        self.context.handle.remove_member(id, message.i_know).await.map_err(|error| submit_error(&error, None))?;
-        // This replica may not have applied the removal yet.
-        let members = self.members().await?.into_iter().filter(|member| member.id != message.id).collect();
-        Ok(v1::RemoveMemberResponse { members })
     }
 
     async fn transfer(&self, message: &v1::TransferLeadershipRequest) -> Result<v1::TransferLeadershipResponse, ApiError> {
@@ -94,42 +68,6 @@ impl Admin {
                 TRANSFER_TIMEOUT.as_secs()
             ))),
         }
-    }
-
-    async fn receive_and_restore(&self, mut incoming: Streaming<v1::RestoreRequest>) -> Result<v1::RestoreResponse, Status> {
-        let mut backup = self.context.handle.receive_backup().map_err(|error| backup_error(&error))?;
-        let mut first = true;
-        while let Some(message) = incoming.next().await {
-            let message = message.map_err(|status| transport_error(&status))?;
-            if std::mem::take(&mut first) && !message.i_know {
-                return Err(ApiError::invalid("i_know", "must be true: a restore discards every change made since the backup").into());
-            }
-            backup.push(&message.chunk).map_err(|error| backup_error(&error))?;
-        }
-        if first {
-            return Err(ApiError::invalid("chunk", "must contain the bytes of a backup").into());
-        }
-        let state = backup.finish().await.map_err(|error| backup_error(&error))?;
-        let tenants = state.tenant_count() as u64;
-        let revision = self.context.handle.restore(state).await.map_err(|error| submit_error(&error, None))?;
-        Ok(v1::RestoreResponse { revision: Some(wire_revision(revision)), tenants })
-    }
-
-    async fn waive(&self, call: &ChangeCall<v1::WaiveFenceRequest>) -> Result<v1::WaiveFenceResponse, ApiError> {
-        let (retry, (cluster, seen_at)) = call.check(|check, message| {
-            let cluster = check.optional_name(At::Top("cluster"), &message.cluster);
-            cluster.zip(check.optional_revision(At::Top("seen_at"), message.seen_at.as_ref()))
-        })?;
-        let state = self.context.state(true).await?;
-        // Replicas of earlier releases cannot read the newer request.
-        let ask = if state.level() >= FeatureLevel::COMPARED_REPORTS {
-            Ask::WaiveFenceIn { cluster, incarnation: seen_at.unwrap_or(state.revision()).incarnation }
-        } else {
-            Ask::WaiveFence { cluster }
-        };
-        let (done, revision) = self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;
-        let revision = self.context.revision_of(&done, revision).await;
-        Ok(v1::WaiveFenceResponse { revision: Some(wire_revision(revision)) })
     }
 }
 
@@ -227,11 +165,25 @@ impl AdminService for Admin {
     }
 
     async fn add_member(&self, request: Request<v1::AddMemberRequest>) -> Result<Response<v1::AddMemberResponse>, Status> {
-        Ok(Response::new(self.add(request.get_ref()).await?))
+        let message = request.get_ref();
+        let (id, peer_address, client_address) = Check::all(|check| {
+            let id = member_id(check, &message.id);
+            let peer_address = check.nonempty_text(At::Top("peer_address"), &message.peer_address, MAX_ADDRESS_LEN);
+            let client_address = check.nonempty_text(At::Top("client_address"), &message.client_address, MAX_ADDRESS_LEN);
+            Some((id?, peer_address?, client_address?))
+        })?;
+        let added = self.context.handle.add_member(id, MemberInfo { peer_address, client_address }).await;
+        added.map_err(|error| submit_error(&error, None))?;
+        Ok(Response::new(v1::AddMemberResponse { members: self.members().await? }))
     }
 
     async fn remove_member(&self, request: Request<v1::RemoveMemberRequest>) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        Ok(Response::new(self.remove(request.get_ref()).await?))
+        let message = request.get_ref();
+        let id = Check::all(|check| member_id(check, &message.id))?;
+        self.context.handle.remove_member(id, message.i_know).await.map_err(|error| submit_error(&error, None))?;
+        // This replica may not have applied the removal yet.
+        let members = self.members().await?.into_iter().filter(|member| member.id != message.id).collect();
+        Ok(Response::new(v1::RemoveMemberResponse { members }))
     }
 
     async fn transfer_leadership(
@@ -252,10 +204,39 @@ impl AdminService for Admin {
     }
 
     async fn restore(&self, request: Request<Streaming<v1::RestoreRequest>>) -> Result<Response<v1::RestoreResponse>, Status> {
-        Ok(Response::new(self.receive_and_restore(request.into_inner()).await?))
+        let mut incoming = request.into_inner();
+        let mut backup = self.context.handle.receive_backup().map_err(|error| backup_error(&error))?;
+        let mut first = true;
+        while let Some(message) = incoming.next().await {
+            let message = message.map_err(|status| transport_error(&status))?;
+            if std::mem::take(&mut first) && !message.i_know {
+                return Err(ApiError::invalid("i_know", "must be true: a restore discards every change made since the backup").into());
+            }
+            backup.push(&message.chunk).map_err(|error| backup_error(&error))?;
+        }
+        if first {
+            return Err(ApiError::invalid("chunk", "must contain the bytes of a backup").into());
+        }
+        let state = backup.finish().await.map_err(|error| backup_error(&error))?;
+        let tenants = state.tenant_count() as u64;
+        let revision = self.context.handle.restore(state).await.map_err(|error| submit_error(&error, None))?;
+        Ok(Response::new(v1::RestoreResponse { revision: Some(wire_revision(revision)), tenants }))
     }
 
     async fn waive_fence(&self, request: Request<v1::WaiveFenceRequest>) -> Result<Response<v1::WaiveFenceResponse>, Status> {
-        Ok(Response::new(self.waive(&ChangeCall::receive(request)?).await?))
+        let call = ChangeCall::receive(request)?;
+        let (retry, (cluster, seen_at)) = call.check(|check, message| {
+            let cluster = check.optional_name(At::Top("cluster"), &message.cluster);
+            cluster.zip(check.optional_revision(At::Top("seen_at"), message.seen_at.as_ref()))
+        })?;
+        let state = self.context.state(true).await?;
+        // Replicas of earlier releases cannot read the newer request.
+        let ask = if state.level() >= FeatureLevel::COMPARED_REPORTS {
+            Ask::WaiveFenceIn { cluster, incarnation: seen_at.unwrap_or(state.revision()).incarnation }
+        } else {
+            Ask::WaiveFence { cluster }
+        };
+        let revision = self.context.commit(&call.access, retry, ask).await?;
+        Ok(Response::new(v1::WaiveFenceResponse { revision: Some(wire_revision(revision)) }))
     }
 }

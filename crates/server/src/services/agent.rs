@@ -11,14 +11,13 @@ use roadstead_core::model::orphans::{MAX_ORPHANS, OrphansReport};
 use roadstead_core::model::secret::SecretCommand;
 use roadstead_core::model::shared_storage::StorageAsk;
 use roadstead_core::model::static_volumes::VolumesReport;
-use roadstead_core::model::{Ask, ClusterEntry, DetailsReport, EntryReport, FeatureLevel, GrowthReport, GrowthRoom, Kind, Name, Rejection};
+use roadstead_core::model::{Ask, ClusterEntry, DetailsReport, EntryReport, FeatureLevel, GrowthReport, GrowthRoom, Kind, Name};
 use roadstead_core::rules::shared_storage::permitted_drivers;
 use roadstead_core::rules::short_volumes;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check, excerpt};
-use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::errors::ApiError;
 use roadstead_wire::observation::observation;
-use roadstead_wire::values::cluster_names;
 use roadstead_wire::{details, inventory, movers, notices, secret, shared_storage};
 use tonic::{Code, Request, Response, Status};
 
@@ -31,15 +30,7 @@ use crate::auth::Access;
 /// `AgentService` on one replica.
 #[derive(Debug)]
 pub struct Agents {
-    context: Arc<Context>,
-}
-
-impl Agents {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
+    pub(super) context: Arc<Context>,
 }
 
 /// The cluster that the caller's certificate names.
@@ -49,10 +40,7 @@ pub(super) fn own_cluster(access: &Access) -> Result<Name, ApiError> {
 
 /// Refuses an agent if its cluster is not declared, or if its cluster has another UID than the declaration.
 pub(super) fn check_identity(state: &State, name: &Name, uid: &str) -> Result<(), ApiError> {
-    let refused = |rejection: &Rejection| rejection_error(rejection, &cluster_names(state));
-    let Some(cluster) = state.cluster(name.as_str()) else {
-        return Err(refused(&Rejection::NotFound { kind: Kind::Cluster, name: name.to_string() }));
-    };
+    let cluster = state.cluster(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Cluster, name.as_str()))?;
     if !cluster.spec.uid.is_empty() && cluster.spec.uid != uid {
         let problem = format!(
             "cluster {:?} is declared with the uid {} of its kube-system namespace, but this agent reports {:?}: \
@@ -165,9 +153,8 @@ impl AgentService for Agents {
         if let Some(drivers) =
             message.mover_support.as_ref().map(shared_storage::drivers).filter(|drivers| has_hand_over && is_new(drivers))
         {
-            self.context
-                .submit(by, None, Ask::Storage(StorageAsk::ReportDrivers { cluster: name.clone(), uid: uid.clone(), drivers }))
-                .await?;
+            let ask = Ask::Storage(StorageAsk::ReportDrivers { cluster: name.clone(), uid: uid.clone(), drivers });
+            self.context.submit(by, None, ask).await?;
         }
         // Submit the findings before the rounds: a tenant must not be stopped for a round whose differences are not recorded yet.
         let movers = copies.as_ref().map(|copies| movers::findings(copies, &message.movers)).unwrap_or_default();
@@ -182,9 +169,8 @@ impl AgentService for Agents {
         // Submit the volumes after the movers: the choice depends on the longest stop of the class, which the source's mover reports.
         let tenants = movers::observed_volumes(&message.movers);
         if has_hand_over && !tenants.is_empty() {
-            self.context
-                .submit(by, None, Ask::Storage(StorageAsk::ReportVolumes { cluster: name.clone(), uid: uid.clone(), tenants }))
-                .await?;
+            let ask = Ask::Storage(StorageAsk::ReportVolumes { cluster: name.clone(), uid: uid.clone(), tenants });
+            self.context.submit(by, None, ask).await?;
         }
         if let Some(entry) = message.entry.as_ref().filter(|_| state.level() >= FeatureLevel::MIGRATION) {
             let entry = ClusterEntry { addresses: entry.addresses.clone() };

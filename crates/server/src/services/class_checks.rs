@@ -54,16 +54,10 @@ pub(super) fn check_class_in(state: &State, version: &ClassVersion, skip_newest:
 /// # Errors
 /// `INVALID_ARGUMENT` with every violation, `NOT_FOUND` for the class.
 pub(super) async fn check_values(context: &Context, spec: &TenantSpec) -> Result<(), ApiError> {
-    if let Some(checked) = check_values_from_cache(context, spec) {
-        return checked;
+    if let Some(schema) = context.schemas.get(spec, context.history.classes_version()) {
+        return check_values_with(&schema, spec);
     }
     check_values_with(&*read_schema(context, spec).await?, spec)
-}
-
-/// Like [`check_values`], but without waiting: `None` if the schema is not cached.
-pub(super) fn check_values_from_cache(context: &Context, spec: &TenantSpec) -> Option<Result<(), ApiError>> {
-    let schema = context.schemas.get(spec, context.history.classes_version())?;
-    Some(check_values_with(&schema, spec))
 }
 
 /// Refuses values that a schema does not accept, and values that the schema's defaults would make too large to render.

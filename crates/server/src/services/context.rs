@@ -119,6 +119,12 @@ impl Context {
         }
     }
 
+    /// Submits a caller's change, and returns the revision at which the change was made.
+    pub(super) async fn commit(&self, access: &Access, retry: Retry, ask: Ask) -> Result<Revision, ApiError> {
+        let (done, revision) = self.submit(&access.caller().principal, Some(retry), ask).await?;
+        Ok(self.revision_of(&done, revision).await)
+    }
+
     /// If `i_know` is true, marks the request to confirm that the caller accepts the loss of a volume. Returns the request unchanged if the
     /// feature level does not support confirmations yet; requests then need no confirmation.
     ///

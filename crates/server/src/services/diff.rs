@@ -8,7 +8,7 @@ use roadstead_core::model::{Ask, ClusterId};
 use roadstead_core::rules::intent;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
-use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
+use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::intent::wire_intent;
 use roadstead_wire::values::{cluster_names, wire_revision};
 use roadstead_wire::{class, tenant};
@@ -48,14 +48,13 @@ pub(super) async fn diff(context: &Context, access: &Access, message: v1::DiffTe
     let (principal, before) = (access.caller().principal.clone(), Arc::clone(&state));
     let changed = found.spec != spec;
     let work = move || {
-        let refused = |rejection| rejection_error(&rejection, &cluster_names(&before));
         let mut after = State::clone(&before);
         if let Some(class) = class {
-            (_, after) = dry_run::run(&after, &principal, Ask::PutClass { class: Box::new(class) }).map_err(refused)?;
+            after = dry_run::run(&after, &principal, Ask::PutClass { class: Box::new(class) })?;
         }
         if changed {
             let ask = Ask::UpdateTenant { spec: Box::new(spec), expected: None };
-            (_, after) = dry_run::run(&after, &principal, ask).map_err(refused)?;
+            after = dry_run::run(&after, &principal, ask)?;
         }
         question(&after, name.as_str())
     };

@@ -2,10 +2,10 @@
 
 use roadstead_core::apply;
 use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
-use roadstead_core::model::{Ask, Batch, Done, Envelope, Outcome, Principal, Rejection, Request};
+use roadstead_core::model::{Ask, Batch, Done, Envelope, Outcome, Principal, Rejection, Request, Retry, Revision};
 use roadstead_core::state::State;
-use roadstead_wire::errors::{ApiError, rejection_error};
-use roadstead_wire::values::cluster_names;
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::values::refused;
 
 use super::context::Context;
 use crate::auth::Access;
@@ -25,21 +25,25 @@ pub(super) async fn try_request<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     let before = context.state(true).await?;
     let principal = access.caller().principal.clone();
-    let work = move || {
-        let (_, after) = run(&before, &principal, ask).map_err(|rejection| rejection_error(&rejection, &cluster_names(&before)))?;
-        read(&before, after)
-    };
-    context.heavy(work).await
+    context.heavy(move || read(&before, run(&before, &principal, ask)?)).await
 }
 
-/// Decides and applies a request on a copy of `state`; returns the outcome and the copy.
+/// Makes a change, and returns its revision. A dry run only tries the change, and returns the revision of the state on which it was tried.
+pub(super) async fn commit_or_try(context: &Context, access: &Access, retry: Retry, ask: Ask, dry_run: bool) -> Result<Revision, ApiError> {
+    if dry_run {
+        return try_request(context, access, ask, |before, _| Ok(before.revision())).await;
+    }
+    context.commit(access, retry, ask).await
+}
+
+/// Decides and applies a request on a copy of `state`, and returns the copy.
 ///
 /// # Errors
 /// The rejection of the request.
-pub fn run(state: &State, principal: &Principal, ask: Ask) -> Result<(Done, State), Rejection> {
+pub fn run(state: &State, principal: &Principal, ask: Ask) -> Result<State, ApiError> {
     let mut copy = StateCopy::new(state);
-    let done = copy.submit(principal, ask)?;
-    Ok((done, copy.state))
+    copy.submit(principal, ask).map_err(|rejection| refused(state, &rejection))?;
+    Ok(copy.state)
 }
 
 /// A copy of the state with its own leader. The time does not advance.

@@ -18,7 +18,7 @@ use tracing::info;
 use super::change::{ChangeCall, ChangeMessage};
 use super::class_checks::check_class;
 use super::context::Context;
-use super::dry_run::try_request;
+use super::dry_run::{commit_or_try, try_request};
 use super::listing::PageRequest;
 use super::try_changes::{self, misplaced_tenants};
 use super::{cluster_facts, fleet_requests};
@@ -28,16 +28,10 @@ use crate::handle::LastContacts;
 /// `FleetService` on one replica.
 #[derive(Debug)]
 pub struct Fleet {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Fleet {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     /// Makes a change. If `dry_run` is true, only tries the change on a copy of the state. Returns the state after the change.
     async fn change(&self, access: &Access, retry: Retry, ask: Ask, dry_run: bool) -> Result<Arc<State>, ApiError> {
         if dry_run {
@@ -49,13 +43,7 @@ impl Fleet {
 
     /// Deletes an object, and returns the revision of the deletion. A dry run returns the revision of the state on which the deletion was tried.
     async fn delete(&self, access: &Access, retry: Retry, ask: Ask, dry_run: bool) -> Result<Option<v1::Revision>, ApiError> {
-        let revision = if dry_run {
-            try_request(&self.context, access, ask, |before, _| Ok(before.revision())).await?
-        } else {
-            let (done, revision) = self.context.submit(&access.caller().principal, Some(retry), ask).await?;
-            self.context.revision_of(&done, revision).await
-        };
-        Ok(Some(wire_revision(revision)))
+        Ok(Some(wire_revision(commit_or_try(&self.context, access, retry, ask, dry_run).await?)))
     }
 
     /// Adds details to the error for a cluster that cannot be deleted: how many of its tenants are deleted already, and how to remove these
@@ -98,58 +86,6 @@ impl Fleet {
         let (retry, name) = call.check(|check, _| check.name(At::Top("name"), name))?;
         let state = self.change(&call.access, retry, Ask::CordonCluster { name: name.clone(), cordoned }, false).await?;
         wire_cluster(&state, &name)
-    }
-
-    async fn report(&self, access: &Access, message: &v1::ReportCapacityRequest) -> Result<v1::ReportCapacityResponse, ApiError> {
-        access.check_cluster(&message.cluster)?;
-        let by_agent = access.caller().role == Role::Agent;
-        let report = Check::all(|check| report::report(check, message, by_agent))?;
-        let name = report.cluster.clone();
-        let accepted = cluster_facts::submit(&self.context, access, &name, Ask::Report(Box::new(report))).await?;
-        let cluster_facts::Accepted { revision, report_within, complete_wanted } = accepted;
-        Ok(v1::ReportCapacityResponse { revision: Some(revision), report_within: Some(report_within), complete_wanted })
-    }
-
-    async fn allow(&self, call: &ChangeCall<v1::AllowRemovalsRequest>) -> Result<v1::AllowRemovalsResponse, ApiError> {
-        let (retry, (cluster, count)) = call.check(|check, message| {
-            let cluster = check.name(At::Top("cluster"), &message.cluster);
-            cluster.zip(check.within(At::Top("count"), message.count, 1, approval::MAX_TENANTS as u32))
-        })?;
-        let ask = Ask::AllowRemovals { cluster: cluster.clone(), count };
-        let (state, approved_at) = if call.message.dry_run {
-            let after = try_request(&self.context, &call.access, ask, |_, after| Ok(Arc::new(after))).await?;
-            let revision = after.revision();
-            (after, revision)
-        } else {
-            let principal = &call.access.caller().principal;
-            let (done, revision) = self.context.submit(principal, Some(retry), ask).await?;
-            let revision = self.context.revision_of(&done, revision).await;
-            info!(%principal, %cluster, count, %revision, "an operator allowed removals that were held back");
-            (self.context.state(true).await?, revision)
-        };
-        let id = state.cluster(cluster.as_str()).ok_or_else(|| ApiError::not_found(Kind::Cluster, cluster.as_str()))?.id;
-        let approved: Vec<_> = state.approved_removals(id).filter(|(_, approval)| approval.given == approved_at).collect();
-        Ok(v1::AllowRemovalsResponse {
-            tenants: approved.iter().map(|(tenant, _)| tenant.spec.name.to_string()).collect(),
-            until: approved.first().map(|(_, approval)| wire_timestamp(approval.until)),
-            waiting: u32::try_from(state.held_back(id).len()).unwrap_or(u32::MAX),
-            revision: Some(wire_revision(approved_at)),
-        })
-    }
-
-    async fn list_clusters_page(&self, access: &Access, message: &v1::ListClustersRequest) -> Result<v1::ListClustersResponse, ApiError> {
-        let query = v1::ListClustersRequest { page_size: 0, page_token: String::new(), ..message.clone() };
-        let request =
-            PageRequest::begin(&self.context, access, message.page_size, &message.page_token, message.consistency, &query).await?;
-        let state = &request.state;
-        let contacts = self.context.last_contacts(message.consistency).await?;
-        let visible = state.clusters().filter(|cluster| access.check_cluster(cluster.spec.name.as_str()).is_ok());
-        let mut later = visible.filter(|cluster| request.after.as_deref().is_none_or(|after| cluster.spec.name.as_str() > after));
-        let page: Vec<_> = later.by_ref().take(request.size).collect();
-        let last = later.next().and(page.last()).map(|last| last.spec.name.as_str());
-        let next_page_token = request.next_token(&self.context, last);
-        let clusters = page.into_iter().map(|cluster| wire_with_contact(state, cluster, &contacts)).collect();
-        Ok(v1::ListClustersResponse { clusters, next_page_token, revision: Some(wire_revision(state.revision())) })
     }
 }
 
@@ -198,7 +134,19 @@ impl FleetService for Fleet {
 
     async fn list_clusters(&self, request: Request<v1::ListClustersRequest>) -> Result<Response<v1::ListClustersResponse>, Status> {
         let access = Access::of_request(&request)?;
-        Ok(Response::new(self.list_clusters_page(&access, request.get_ref()).await?))
+        let message = request.get_ref();
+        let query = v1::ListClustersRequest { page_size: 0, page_token: String::new(), ..message.clone() };
+        let request =
+            PageRequest::begin(&self.context, &access, message.page_size, &message.page_token, message.consistency, &query).await?;
+        let state = &request.state;
+        let contacts = self.context.last_contacts(message.consistency).await?;
+        let visible = state.clusters().filter(|cluster| access.check_cluster(cluster.spec.name.as_str()).is_ok());
+        let mut later = visible.filter(|cluster| request.after.as_deref().is_none_or(|after| cluster.spec.name.as_str() > after));
+        let page: Vec<_> = later.by_ref().take(request.size).collect();
+        let last = later.next().and(page.last()).map(|last| last.spec.name.as_str());
+        let next_page_token = request.next_token(&self.context, last);
+        let clusters = page.into_iter().map(|cluster| wire_with_contact(state, cluster, &contacts)).collect();
+        Ok(Response::new(v1::ListClustersResponse { clusters, next_page_token, revision: Some(wire_revision(state.revision())) }))
     }
 
     async fn delete_cluster(&self, request: Request<v1::DeleteClusterRequest>) -> Result<Response<v1::DeleteClusterResponse>, Status> {
@@ -227,12 +175,42 @@ impl FleetService for Fleet {
     }
 
     async fn allow_removals(&self, request: Request<v1::AllowRemovalsRequest>) -> Result<Response<v1::AllowRemovalsResponse>, Status> {
-        Ok(Response::new(self.allow(&ChangeCall::receive(request)?).await?))
+        let call = ChangeCall::receive(request)?;
+        let (retry, (cluster, count)) = call.check(|check, message| {
+            let cluster = check.name(At::Top("cluster"), &message.cluster);
+            cluster.zip(check.within(At::Top("count"), message.count, 1, approval::MAX_TENANTS as u32))
+        })?;
+        let ask = Ask::AllowRemovals { cluster: cluster.clone(), count };
+        let (state, approved_at) = if call.message.dry_run {
+            let after = try_request(&self.context, &call.access, ask, |_, after| Ok(Arc::new(after))).await?;
+            let revision = after.revision();
+            (after, revision)
+        } else {
+            let principal = &call.access.caller().principal;
+            let revision = self.context.commit(&call.access, retry, ask).await?;
+            info!(%principal, %cluster, count, %revision, "an operator allowed removals that were held back");
+            (self.context.state(true).await?, revision)
+        };
+        let id = state.cluster(cluster.as_str()).ok_or_else(|| ApiError::not_found(Kind::Cluster, cluster.as_str()))?.id;
+        let approved: Vec<_> = state.approved_removals(id).filter(|(_, approval)| approval.given == approved_at).collect();
+        Ok(Response::new(v1::AllowRemovalsResponse {
+            tenants: approved.iter().map(|(tenant, _)| tenant.spec.name.to_string()).collect(),
+            until: approved.first().map(|(_, approval)| wire_timestamp(approval.until)),
+            waiting: u32::try_from(state.held_back(id).len()).unwrap_or(u32::MAX),
+            revision: Some(wire_revision(approved_at)),
+        }))
     }
 
     async fn report_capacity(&self, request: Request<v1::ReportCapacityRequest>) -> Result<Response<v1::ReportCapacityResponse>, Status> {
         let access = Access::of_request(&request)?;
-        Ok(Response::new(self.report(&access, request.get_ref()).await?))
+        let message = request.get_ref();
+        access.check_cluster(&message.cluster)?;
+        let by_agent = access.caller().role == Role::Agent;
+        let report = Check::all(|check| report::report(check, message, by_agent))?;
+        let name = report.cluster.clone();
+        let accepted = cluster_facts::submit(&self.context, &access, &name, Ask::Report(Box::new(report))).await?;
+        let cluster_facts::Accepted { revision, report_within, complete_wanted } = accepted;
+        Ok(Response::new(v1::ReportCapacityResponse { revision: Some(revision), report_within: Some(report_within), complete_wanted }))
     }
 
     async fn put_pool(&self, request: Request<v1::PutPoolRequest>) -> Result<Response<v1::PutPoolResponse>, Status> {
@@ -301,16 +279,13 @@ impl FleetService for Fleet {
         let level = self.context.state(false).await?.level();
         let (retry, ask) = call.check(|check, message| fleet_requests::put_policy(check, message, level))?;
         let state = self.change(&call.access, retry, ask, call.message.dry_run).await?;
-        Ok(Response::new(v1::PutPolicyResponse { policy: Some(policy::wire(state.policy(), state.move_policy(), state.plan_policy())) }))
+        Ok(Response::new(v1::PutPolicyResponse { policy: Some(policy::wire_in(&state)) }))
     }
 
     async fn get_policy(&self, request: Request<v1::GetPolicyRequest>) -> Result<Response<v1::GetPolicyResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
         let revision = Some(wire_revision(state.revision()));
-        Ok(Response::new(v1::GetPolicyResponse {
-            policy: Some(policy::wire(state.policy(), state.move_policy(), state.plan_policy())),
-            revision,
-        }))
+        Ok(Response::new(v1::GetPolicyResponse { policy: Some(policy::wire_in(&state)), revision }))
     }
 
     async fn put_maintenance_window(

@@ -77,12 +77,9 @@ impl Intents {
 
     /// The messages of the stream.
     pub(super) fn into_stream(self) -> impl Stream<Item = Result<v1::WatchIntentResponse, Status>> + Send + 'static {
-        futures::stream::unfold(Some(self), async |intents| {
-            let mut intents = intents?;
-            match intents.next().await {
-                Ok(message) => Some((Ok(message), Some(intents))),
-                Err(error) => Some((Err(error.into()), None)),
-            }
+        futures::stream::try_unfold(self, |mut intents| async move {
+            let message = intents.next().await?;
+            Ok::<_, Status>(Some((message, intents)))
         })
     }
 

@@ -11,7 +11,7 @@ use roadstead_api::v1::join_service_server::JoinService;
 use roadstead_core::model::join::{Digest, MAX_TOKEN_LIFE, TokenExchange, TokenUser};
 use roadstead_core::model::{Ask, Millis, Name, Principal};
 use roadstead_wire::check::{At, Check};
-use roadstead_wire::cluster::MAX_UID_LEN;
+use roadstead_wire::cluster::{MAX_UID_LEN, uid as cluster_uid};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::identity::{Role, token_digest};
 use roadstead_wire::values::wire_timestamp;
@@ -83,15 +83,8 @@ impl Joins {
     }
 }
 
-fn cluster_uid(check: &mut Check, uid: &str) -> Option<String> {
-    match uid {
-        "" => check.refuse(At::Top("uid"), "must be the UID of the cluster's kube-system namespace"),
-        uid => check.nonempty_text(At::Top("uid"), uid, MAX_UID_LEN),
-    }
-}
-
 fn signing_request(check: &mut Check, request: &[u8]) -> Option<SigningRequest> {
-    SigningRequest::parse(request).map_err(|error| check.refuse::<()>(At::Top("request"), error)).ok()
+    check.accept(At::Top("request"), SigningRequest::parse(request))
 }
 
 /// Signs a certificate on a blocking thread, because the issuer reads files.
@@ -114,15 +107,12 @@ impl JoinService for Joins {
         let (cluster, uid, life, digest) = Check::all(|check| {
             let cluster = check.name(At::Top("cluster"), &message.cluster);
             let uid = check.text(At::Top("uid"), &message.uid, MAX_UID_LEN);
-            let life = match &message.life {
-                Some(life) => check.duration(At::Top("life"), life, MAX_TOKEN_LIFE),
-                None => Some(TOKEN_LIFE),
-            };
+            let life = check.optional_duration(At::Top("life"), message.life.as_ref(), MAX_TOKEN_LIFE);
             let digest = match <[u8; 32]>::try_from(&message.token_digest[..]) {
                 Ok(digest) => Some(Digest(digest)),
                 Err(_) => check.refuse(At::Top("token_digest"), "must have 32 bytes"),
             };
-            Some((cluster?, uid?, life?, digest?))
+            Some((cluster?, uid?, life?.unwrap_or(TOKEN_LIFE), digest?))
         })?;
         let ask = Ask::PutToken { cluster: cluster.clone(), digest, uid, life };
         self.context.submit(&access.caller().principal, None, ask).await?;

@@ -12,7 +12,7 @@ use roadstead_core::model::drain::DrainOrder;
 use roadstead_core::model::group::GroupRequest;
 use roadstead_core::model::migration::{Control, MoveOptions};
 use roadstead_core::model::shared_storage::{StorageAsk, Way};
-use roadstead_core::model::{Ask, ClusterId, FeatureLevel, Kind, Name, Rejection, Tenant, TenantId, Timestamp, place_in};
+use roadstead_core::model::{Ask, ClusterId, FeatureLevel, Kind, Name, Tenant, TenantId, Timestamp, place_in};
 use roadstead_core::rules::capacity::egress_warnings;
 use roadstead_core::rules::maintenance::Closed;
 use roadstead_core::rules::migration::return_warnings;
@@ -20,9 +20,9 @@ use roadstead_core::rules::shared_storage::drain_way;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::cluster::orphan_warning;
-use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::errors::ApiError;
 use roadstead_wire::move_troubles::with_last_obstacle;
-use roadstead_wire::values::{cluster_names, wire_duration, wire_revision, wire_timestamp};
+use roadstead_wire::values::{cluster_names, explain_rejection, wire_duration, wire_revision, wire_timestamp};
 use roadstead_wire::{migration, plan_policy, shared_storage};
 use tonic::{Code, Request, Response, Status};
 
@@ -30,7 +30,7 @@ use super::change::ChangeCall;
 use super::context::Context;
 use super::fleet_requests::NO_HAND_OVER;
 use super::listing::PageRequest;
-use super::move_checks::{self, class_obstacle};
+use super::move_checks::{self, WantedMove, class_obstacle};
 use crate::auth::Access;
 
 /// The error reason for a tenant that is not moving.
@@ -47,16 +47,10 @@ const ITS_TURN: &str = "its turn in the queue of moves";
 /// `MigrationService` on one replica.
 #[derive(Debug)]
 pub struct Migrations {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Migrations {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     async fn current(&self, name: &Name) -> Result<v1::Migration, ApiError> {
         let state = self.context.state(true).await?;
         migration_of(&state, name, state.time())
@@ -87,7 +81,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
     let (drain, forecast) = (state.drain_of(cluster), forecast_drain(state, cluster, way, obstacle));
     let stuck_tenant = |stuck: &Stuck| v1::StuckTenant {
         tenant: stuck.tenant.spec.name.to_string(),
-        why: with_last_obstacle(state, stuck.tenant.id, explain(state, &stuck.why)),
+        why: with_last_obstacle(state, stuck.tenant.id, explain_rejection(state, &stuck.why)),
     };
     let orphans = state.orphan_count(cluster);
     let orphaned = Vec::from_iter(orphan_warning(name.as_str(), orphans));
@@ -121,14 +115,6 @@ fn window_wait(state: &State, cluster: ClusterId, forecast: &DrainForecast, now:
     Some(v1::WindowWait { tenants, windows: first.windows.clone(), opens_in: first.opens_in.map(wire_duration) })
 }
 
-/// Why a tenant cannot move, as a message without the tenant's name.
-fn explain(state: &State, rejection: &Rejection) -> String {
-    match rejection {
-        Rejection::InUse { problem, .. } => problem.clone(),
-        rejection => rejection_error(rejection, &cluster_names(state)).message().to_owned(),
-    }
-}
-
 /// The migration of a tenant. For a queued move, returns its place in the queue and only a generic reason for waiting.
 fn migration_of(state: &State, name: &Name, now: Timestamp) -> Result<v1::Migration, ApiError> {
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
@@ -148,7 +134,7 @@ fn describe_wait(migration: &mut v1::Migration, state: &State, closed: Option<Cl
         (Some(closed), _) if migration.in_trouble => closed.to_string(),
         (_, Some(QueuedBecause::Refused(rejection))) => {
             migration.in_trouble = true;
-            explain(state, &rejection)
+            explain_rejection(state, &rejection)
         }
         (Some(closed), _) => closed.to_string(),
         (None, Some(QueuedBecause::Limit(limit))) => limit.to_string(),
@@ -203,15 +189,17 @@ impl MigrationService for Migrations {
             Some((name?, with?, to?, options?, way?))
         })?;
         let way = self.supported_way(way).await?;
+        let wanted = WantedMove { name: &name, with: &with, to: to.as_ref(), way };
         if call.message.dry_run {
             let options = MoveOptions { accepts_loss: call.message.i_know, ..options };
-            return Ok(Response::new(move_checks::forecast(&self.context, &name, &with, to.as_ref(), &options, way).await?));
+            return Ok(Response::new(move_checks::forecast(&self.context, wanted, &options).await?));
         }
-        let companions = move_checks::companions(&self.context, &name, &with, to.as_ref(), way).await?;
+        let companions = move_checks::companions(&self.context, wanted).await?;
         let (group, mut warnings) = ([std::slice::from_ref(&name), companions.as_slice()].concat(), Vec::new());
         for member in &group {
-            move_checks::refuse_obstacles(&self.context, member, &group, to.as_ref(), &options, way).await?;
-            warnings.extend(move_checks::spending_warnings(&self.context, member, &group, to.as_ref(), way).await?);
+            let wanted = WantedMove { name: member, with: &group, ..wanted };
+            move_checks::refuse_obstacles(&self.context, wanted, &options).await?;
+            warnings.extend(move_checks::spending_warnings(&self.context, wanted).await?);
         }
         let is_group = !with.is_empty() && self.context.state(true).await?.level() >= FeatureLevel::GROUP_MOVES;
         let ask = match way {

@@ -123,33 +123,33 @@ pub fn router(handle: &Handle, certificates: &Certificates) -> Services {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the descriptors come from the same build");
-    let watch_route = WatchRoute::new(Arc::clone(&context));
+    let watch_route = WatchRoute { context: Arc::clone(&context) };
     let issuer = certificates.issuer.clone();
     let mut routes = Routes::new(health)
         .add_service(reflection)
         .add_service(
-            PlacementServiceServer::new(Placement::new(Arc::clone(&context)))
+            PlacementServiceServer::new(Placement { context: Arc::clone(&context) })
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         )
-        .add_service(SecretServiceServer::new(Secrets::new(Arc::clone(&context))).max_decoding_message_size(MAX_MESSAGE_BYTES))
+        .add_service(SecretServiceServer::new(Secrets { context: Arc::clone(&context) }).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(
-            FleetServiceServer::new(Fleet::new(Arc::clone(&context)))
+            FleetServiceServer::new(Fleet { context: Arc::clone(&context) })
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         )
         .add_service(
-            AgentServiceServer::new(Agents::new(Arc::clone(&context)))
+            AgentServiceServer::new(Agents { context: Arc::clone(&context) })
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         )
-        .add_service(MigrationServiceServer::new(Migrations::new(Arc::clone(&context))).max_encoding_message_size(MAX_ANSWER_BYTES))
-        .add_service(RolloutServiceServer::new(Rollouts::new(Arc::clone(&context))).max_encoding_message_size(MAX_ANSWER_BYTES))
-        .add_service(SpillServiceServer::new(Spill::new(Arc::clone(&context))).max_encoding_message_size(MAX_ANSWER_BYTES))
-        .add_service(PlanServiceServer::new(Plans::new(Arc::clone(&context))).max_encoding_message_size(MAX_ANSWER_BYTES))
+        .add_service(MigrationServiceServer::new(Migrations { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
+        .add_service(RolloutServiceServer::new(Rollouts { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
+        .add_service(SpillServiceServer::new(Spill { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
+        .add_service(PlanServiceServer::new(Plans { context: Arc::clone(&context) }).max_encoding_message_size(MAX_ANSWER_BYTES))
         .add_service(JoinServiceServer::new(Joins::new(Arc::clone(&context), issuer)).max_decoding_message_size(MAX_JOIN_BYTES))
         .add_service(
-            AdminServiceServer::new(Admin::new(context, certificates.clone()))
+            AdminServiceServer::new(Admin { context, certificates: certificates.clone() })
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         );

@@ -19,7 +19,7 @@ use roadstead_core::rules::shared_storage::{choose, declared_storage, way_of_nex
 use roadstead_core::state::State;
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::intent::wire_intent;
-use roadstead_wire::values::{cluster_names, wire_duration};
+use roadstead_wire::values::{cluster_names, refused, wire_duration};
 use roadstead_wire::{class, migration, movers, shared_storage};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -29,6 +29,16 @@ use super::context::Context;
 /// How long a request waits for the agents. This time is shorter than the time limits of clients, so that a slow agent does not make the
 /// request fail.
 const CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
+/// A move that a caller requests.
+#[derive(Clone, Copy)]
+pub(super) struct WantedMove<'a> {
+    pub(super) name: &'a Name,
+    /// The tenants that may move along.
+    pub(super) with: &'a [Name],
+    pub(super) to: Option<&'a Name>,
+    pub(super) way: Option<Way>,
+}
 
 /// What the agents of both clusters answered. Each message begins with its cluster.
 #[derive(Default)]
@@ -61,18 +71,12 @@ pub(super) fn class_obstacle(state: &State, tenant: &Tenant) -> Option<String> {
 }
 
 /// What a move would do.
-pub(super) async fn forecast(
-    context: &Context,
-    name: &Name,
-    with: &[Name],
-    to: Option<&Name>,
-    options: &MoveOptions,
-    way: Option<Way>,
-) -> Result<v1::MoveTenantResponse, ApiError> {
+pub(super) async fn forecast(context: &Context, wanted: WantedMove<'_>, options: &MoveOptions) -> Result<v1::MoveTenantResponse, ApiError> {
+    let WantedMove { name, way, .. } = wanted;
     let state = context.state(true).await?;
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
     refuse(name, class_obstacle(&state, &tenant))?;
-    let mut found = find_target(context, &state, name, with, to, way).await?;
+    let mut found = find_target(context, &state, wanted).await?;
     let Answers { obstacles, unchecked, max_stop, choices } = ask_both(context, &state, &tenant, &found, options, way).await;
     found.leave_out_reattached(&state, &tenant, &choices);
     let MoveForecast { source, target, bytes, price_micros, mut lacks, loses_volume, limit, companions } = found;
@@ -108,53 +112,35 @@ pub(super) async fn forecast(
 }
 
 /// The spending limits that a move would cross, as messages for people; none if the tenant cannot move.
-pub(super) async fn spending_warnings(
-    context: &Context,
-    name: &Name,
-    with: &[Name],
-    to: Option<&Name>,
-    way: Option<Way>,
-) -> Result<Vec<String>, ApiError> {
+pub(super) async fn spending_warnings(context: &Context, wanted: WantedMove<'_>) -> Result<Vec<String>, ApiError> {
     let state = context.state(true).await?;
-    let Some(tenant) = state.tenant(name.as_str()).filter(|_| state.orders().next().is_some()) else { return Ok(Vec::new()) };
-    let target = find_target(context, &state, name, with, to, way).await.ok().and_then(|found| found.target);
+    let Some(tenant) = state.tenant(wanted.name.as_str()).filter(|_| state.orders().next().is_some()) else { return Ok(Vec::new()) };
+    let target = find_target(context, &state, wanted).await.ok().and_then(|found| found.target);
     let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
     Ok(egress_warnings(&state, target.map(|target| (tenant.id, target)), now))
 }
 
 /// Refuses a move if the class prevents it or an agent reports an obstacle. All other checks are left to the leader, because the leader can
 /// recognise a retry of an accepted request.
-pub(super) async fn refuse_obstacles(
-    context: &Context,
-    name: &Name,
-    with: &[Name],
-    to: Option<&Name>,
-    options: &MoveOptions,
-    way: Option<Way>,
-) -> Result<(), ApiError> {
+pub(super) async fn refuse_obstacles(context: &Context, wanted: WantedMove<'_>, options: &MoveOptions) -> Result<(), ApiError> {
+    let WantedMove { name, way, .. } = wanted;
     let state = context.state(true).await?;
     let Some(tenant) = state.tenant(name.as_str()).filter(|tenant| state.queued_move(tenant.id).is_none()) else { return Ok(()) };
     refuse(name, class_obstacle(&state, &tenant))?;
-    let Some(found) = find_target(context, &state, name, with, to, way).await.ok().filter(|found| found.lacks.is_empty()) else {
+    let Some(found) = find_target(context, &state, wanted).await.ok().filter(|found| found.lacks.is_empty()) else {
         return Ok(());
     };
     let obstacles = ask_both(context, &state, &tenant, &found, options, way).await.obstacles;
     refuse(name, (!obstacles.is_empty()).then(|| obstacles.join("; ")))
 }
 
-/// The tenants of `with` that would move together with a tenant.
-pub(super) async fn companions(
-    context: &Context,
-    name: &Name,
-    with: &[Name],
-    to: Option<&Name>,
-    way: Option<Way>,
-) -> Result<Vec<Name>, ApiError> {
-    if with.is_empty() {
+/// The tenants of `wanted.with` that would move together with a tenant.
+pub(super) async fn companions(context: &Context, wanted: WantedMove<'_>) -> Result<Vec<Name>, ApiError> {
+    if wanted.with.is_empty() {
         return Ok(Vec::new());
     }
     let state = context.state(true).await?;
-    Ok(find_target(context, &state, name, with, to, way).await.map(|found| found.companions).unwrap_or_default())
+    Ok(find_target(context, &state, wanted).await.map(|found| found.companions).unwrap_or_default())
 }
 
 fn refuse(name: &Name, problem: Option<String>) -> Result<(), ApiError> {
@@ -162,18 +148,10 @@ fn refuse(name: &Name, problem: Option<String>) -> Result<(), ApiError> {
     Err(rejection_error(&Rejection::InUse { kind: Kind::Tenant, name: name.to_string(), problem }, &|_| String::new()))
 }
 
-async fn find_target(
-    context: &Context,
-    state: &Arc<State>,
-    name: &Name,
-    with: &[Name],
-    to: Option<&Name>,
-    way: Option<Way>,
-) -> Result<MoveForecast, ApiError> {
-    let (state, name, with, to) = (Arc::clone(state), name.clone(), with.to_vec(), to.cloned());
-    context
-        .heavy(move || forecast_move(&state, &name, &with, to.as_ref(), way).map_err(|why| rejection_error(&why, &cluster_names(&state))))
-        .await
+async fn find_target(context: &Context, state: &Arc<State>, wanted: WantedMove<'_>) -> Result<MoveForecast, ApiError> {
+    let (state, name, with, to) = (Arc::clone(state), wanted.name.clone(), wanted.with.to_vec(), wanted.to.cloned());
+    let way = wanted.way;
+    context.heavy(move || forecast_move(&state, &name, &with, to.as_ref(), way).map_err(|why| refused(&state, &why))).await
 }
 
 async fn ask_both(

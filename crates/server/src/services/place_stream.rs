@@ -17,13 +17,13 @@ use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 use super::change::ChangeCall;
-use super::class_checks::{check_values, check_values_from_cache};
+use super::class_checks::check_values;
 use super::context::{Context, submit_error};
 use super::owners::confine;
 use super::place_request::PlaceRequest;
 use crate::auth::Access;
 use crate::handle::{SubmitError, Submitted};
-use crate::watch::ClusterNames;
+use crate::watch::{ClusterNames, cluster_names};
 
 /// The most placements of one stream that wait for their answers: about a tenth of what a replica accepts, so that several streams can place tenants
 /// at the same time.
@@ -147,10 +147,7 @@ impl PlaceStream {
         }
         let PlaceRequest { retry, mut spec, wait } = PlaceRequest::check(&ChangeCall::new(self.access.clone(), place))?;
         confine(&self.context, &self.access, &mut spec).await?;
-        match check_values_from_cache(&self.context, &spec) {
-            Some(checked) => checked?,
-            None => check_values(&self.context, &spec).await?,
-        }
+        check_values(&self.context, &spec).await?;
         let principal = self.access.caller().principal.clone();
         Ok((retry, Request { principal, retry: Some(retry), ask: Ask::PlaceTenant { spec, wait } }))
     }
@@ -228,7 +225,7 @@ impl PlaceStream {
         if unknown(&self.names)
             && let Ok(state) = self.context.state(true).await
         {
-            self.names = Arc::new(state.clusters().map(|cluster| (cluster.id, cluster.spec.name.clone())).collect());
+            self.names = cluster_names(&state);
         }
     }
 }
@@ -237,7 +234,8 @@ fn position(key: u64) -> usize {
     usize::try_from(key).expect("keys are positions in a vector")
 }
 
-fn acknowledgement(done: &Done, revision: Revision, name: &dyn Fn(ClusterId) -> String) -> Acknowledgement {
+/// The uid, phase and place that a placement has given to its tenant.
+pub(super) fn acknowledgement(done: &Done, revision: Revision, name: &dyn Fn(ClusterId) -> String) -> Acknowledgement {
     let revision = Some(wire_revision(revision));
     match *done {
         Done::Placed { id, cluster, shard, epoch } => {

@@ -19,15 +19,7 @@ use crate::auth::Access;
 /// `PlacementService` on one replica.
 #[derive(Debug)]
 pub struct Placement {
-    context: Arc<Context>,
-}
-
-impl Placement {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
+    pub(super) context: Arc<Context>,
 }
 
 #[tonic::async_trait]

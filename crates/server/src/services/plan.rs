@@ -28,16 +28,10 @@ const LINEARIZABLE: i32 = v1::Consistency::Linearizable as i32;
 /// `PlanService` on one replica.
 #[derive(Debug)]
 pub struct Plans {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Plans {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     async fn read(&self, name: Name, consistency: i32) -> Result<v1::Plan, ApiError> {
         let state = self.context.read(consistency).await?;
         let now = self.context.now(&state, consistency).await?;

@@ -19,9 +19,9 @@ use roadstead_core::rules::rollout::{
 };
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
-use roadstead_wire::errors::{ApiError, rejection_error};
+use roadstead_wire::errors::ApiError;
 use roadstead_wire::rollout;
-use roadstead_wire::values::cluster_names;
+use roadstead_wire::values::refused;
 use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
@@ -37,16 +37,10 @@ const MAX_NAMED: usize = 10;
 /// `RolloutService` on one replica.
 #[derive(Debug)]
 pub struct Rollouts {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Rollouts {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     async fn read(&self, state: Arc<State>, class: Name) -> Result<v1::Rollout, ApiError> {
         let now = self.context.now(&state, v1::Consistency::Stale.into()).await?;
         self.context.heavy(move || Ok(rollout::wire_with_problems(&state, find(&state, &class)?, now))).await
@@ -101,7 +95,7 @@ impl Rollouts {
             return self.current(class).await.map(Some);
         }
         let by = by.clone();
-        let tried = self.context.heavy(move || try_on(&state, &by, ask)).await?;
+        let tried = self.context.heavy(move || dry_run::run(&state, &by, ask).map(Arc::new)).await?;
         let why = rollout::foreseen_delay(&tried, find(&tried, &class)?);
         let shown = self.read(tried, class).await?;
         Ok(Some(v1::Rollout { id: None, state: 0, why, start_time: None, state_time: None, waited: None, ..shown }))
@@ -267,15 +261,6 @@ fn find<'a>(state: &'a State, class: &Name) -> Result<&'a Rollout, ApiError> {
     state.rollout_of(class.as_str()).ok_or_else(missing)
 }
 
-fn refused(state: &State, rejection: &Rejection) -> ApiError {
-    rejection_error(rejection, &cluster_names(state))
-}
-
-/// A copy of the state after a request.
-fn try_on(state: &State, by: &Principal, ask: Ask) -> Result<Arc<State>, ApiError> {
-    dry_run::run(state, by, ask).map(|(_, after)| Arc::new(after)).map_err(|rejection| refused(state, &rejection))
-}
-
 /// Returns a function that checks the values in specs of one class, and returns the reason if their version refuses them.
 fn refusal_of_values(state: &State) -> impl FnMut(&TenantSpec) -> Option<String> + '_ {
     let mut schemas = BTreeMap::new();
@@ -402,7 +387,7 @@ impl RolloutService for Rollouts {
             let abort = Ask::Rollout(RolloutAsk::Control { class: class.clone(), control: RolloutControl::Abort });
             state = if call.message.dry_run {
                 let by = by.clone();
-                self.context.heavy(move || try_on(&state, &by, abort)).await?
+                self.context.heavy(move || dry_run::run(&state, &by, abort).map(Arc::new)).await?
             } else {
                 self.context.submit(by, None, abort).await?;
                 self.context.state(true).await?

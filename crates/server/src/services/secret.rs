@@ -10,46 +10,31 @@ use roadstead_api::v1::secret::{State as WireState, Use};
 use roadstead_api::v1::secret_service_server::SecretService;
 use roadstead_class::{Class, GivenSecret};
 use roadstead_core::model::secret::{SecretCommand, SecretValues, StoredSecret};
-use roadstead_core::model::{Ask, Name, Rejection, Retry, Revision, Tenant};
+use roadstead_core::model::{Ask, Name, Tenant};
 use roadstead_core::rules::secret;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
-use roadstead_wire::errors::{ApiError, rejection_error};
-use roadstead_wire::values::{cluster_names, wire_revision, wire_timestamp};
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::values::{refused, wire_revision, wire_timestamp};
 use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
 use super::context::Context;
-use super::dry_run::try_request;
+use super::dry_run::commit_or_try;
 use crate::auth::Access;
 
 /// `SecretService` on one replica.
 #[derive(Debug)]
 pub struct Secrets {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Secrets {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     /// The secrets that a tenant's class asks for, by name.
     async fn asked_for(&self, state: &State, tenant: &Tenant) -> Result<BTreeMap<Name, GivenSecret>, ApiError> {
         let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version).cloned();
         let parse = move || Ok(class.and_then(|class| Class::parse(&class).ok()).map(|class| class.given_secrets()).unwrap_or_default());
         self.context.heavy(parse).await
-    }
-
-    /// Submits a command, or only tries it. Returns the revision of the change.
-    async fn change(&self, access: &Access, retry: Retry, command: SecretCommand, is_dry_run: bool) -> Result<Revision, ApiError> {
-        if is_dry_run {
-            return try_request(&self.context, access, Ask::Secret(command), |before, _| Ok(before.revision())).await;
-        }
-        let (done, revision) = self.context.submit(&access.caller().principal, Some(retry), Ask::Secret(command)).await?;
-        Ok(self.context.revision_of(&done, revision).await)
     }
 }
 
@@ -71,7 +56,7 @@ impl SecretService for Secrets {
             return Err(ApiError::invalid("values", problem).into());
         }
         let command = sealed(&state, &tenant, &name, &values)?;
-        let revision = self.change(&call.access, retry, command, call.message.dry_run).await?;
+        let revision = commit_or_try(&self.context, &call.access, retry, Ask::Secret(command), call.message.dry_run).await?;
         let (state, class_use) = (WireState::Set.into(), class_use(asked.as_ref()).into());
         let secret = v1::Secret { name: name.to_string(), keys, state, class_use, set_time: None };
         Ok(Response::new(v1::PutSecretResponse { secret: Some(secret), revision: Some(wire_revision(revision)) }))
@@ -97,7 +82,8 @@ impl SecretService for Secrets {
         let tenant = call.access.find_tenant(&state, &tenant)?;
         secret::check_supported(&state).map_err(|rejection| refused(&state, &rejection))?;
         let class_use = class_use(self.asked_for(&state, &tenant).await?.get(&name)).into();
-        let revision = self.change(&call.access, retry, SecretCommand::Delete { tenant: tenant.id, name }, call.message.dry_run).await?;
+        let ask = Ask::Secret(SecretCommand::Delete { tenant: tenant.id, name });
+        let revision = commit_or_try(&self.context, &call.access, retry, ask, call.message.dry_run).await?;
         Ok(Response::new(v1::DeleteSecretResponse { revision: Some(wire_revision(revision)), class_use }))
     }
 }
@@ -105,10 +91,6 @@ impl SecretService for Secrets {
 /// The names of a tenant and its secret.
 fn names(check: &mut Check, tenant: &str, secret: &str) -> Option<(Name, Name)> {
     check.name(At::Top("tenant"), tenant).zip(check.name(At::Top("name"), secret))
-}
-
-fn refused(state: &State, rejection: &Rejection) -> ApiError {
-    rejection_error(rejection, &cluster_names(state))
 }
 
 /// The command that sets a secret, with a copy for each cluster of the tenant.

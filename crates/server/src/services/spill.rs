@@ -23,20 +23,14 @@ const DEFAULT_FORECAST_HOURS: u64 = 24;
 /// `SpillService` on one replica.
 #[derive(Debug)]
 pub struct Spill {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Spill {
-    /// The service of the replica that `context` belongs to.
-    #[must_use]
-    pub fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     /// The state, and the present replicated time. The state's own time is that of the last change, which may be hours ago.
     async fn read(&self, consistency: i32) -> Result<(Arc<State>, Timestamp), ApiError> {
         let state = self.context.read(consistency).await?;
-        let now = self.context.last_contacts(consistency).await?.now.max(state.time());
+        let now = self.context.now(&state, consistency).await?;
         Ok((state, now))
     }
 }

@@ -4,20 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::model::{Ask, Binding, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
+use roadstead_api::v1::place_tenants_response::Acknowledgement;
+use roadstead_core::model::{Ask, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
-use roadstead_wire::errors::{ApiError, RETRY_SOON, rejection_error};
+use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::tenant;
-use roadstead_wire::values::{cluster_names, wire_revision};
+use roadstead_wire::values::{cluster_names, refused, wire_revision};
 use tonic::Code;
 
 use super::change::ChangeCall;
 use super::class_checks::check_values;
 use super::context::Context;
-use super::dry_run::try_request;
+use super::dry_run::{commit_or_try, try_request};
 use super::owners::confine;
 use super::place_request::PlaceRequest;
+use super::place_stream::acknowledgement;
 use super::rollout::with_override;
 use crate::auth::Access;
 
@@ -75,9 +77,8 @@ pub(super) async fn update(context: &Context, call: &ChangeCall<v1::UpdateTenant
         let (tenant, _) = try_on_tenant(context, &call.access, ask, name).await?;
         return Ok(v1::UpdateTenantResponse { tenant: Some(tenant) });
     }
-    let submitted = context.submit(&call.access.caller().principal, Some(retry), ask).await;
-    let (done, revision) = submitted.map_err(|error| with_conflict_hint(error, expected))?;
-    let tenant = match tenant_at(context, &spec, context.revision_of(&done, revision).await).await {
+    let revision = context.commit(&call.access, retry, ask).await.map_err(|error| with_conflict_hint(error, expected))?;
+    let tenant = match tenant_at(context, &spec, revision).await {
         Some(tenant) => tenant,
         None => current_tenant(context, &name).await?,
     };
@@ -108,14 +109,7 @@ pub(super) async fn release(context: &Context, call: &ChangeCall<v1::ReleaseTena
     }
     let ask = Ask::ReleaseTenant { name: name.clone(), purge: message.purge, expected: expected.or(current) };
     let ask = context.with_confirmation(access, message.i_know, &name, ask).await?;
-    let released = if message.dry_run {
-        try_request(context, access, ask, |before, _| Ok(before.revision())).await
-    } else {
-        match context.submit(&access.caller().principal, Some(retry), ask).await {
-            Ok((done, revision)) => Ok(context.revision_of(&done, revision).await),
-            Err(error) => Err(error),
-        }
-    };
+    let released = commit_or_try(context, access, retry, ask, message.dry_run).await;
     let revision = released.map_err(|error| with_conflict_hint(error, expected))?;
     Ok(v1::ReleaseTenantResponse { revision: Some(wire_revision(revision)) })
 }
@@ -185,20 +179,13 @@ async fn tenant_at(context: &Context, spec: &TenantSpec, revision: Revision) -> 
 fn first_answer(context: &Context, spec: &TenantSpec, done: &Done, revision: Revision) -> v1::Tenant {
     let names = context.history.cluster_names();
     let name_of = |id| names.get(&id).map_or_else(|| format!("#{}", id.0), ToString::to_string);
-    let (uid, phase, binding) = match *done {
-        Done::Placed { id, cluster, shard, epoch } => {
-            let binding = Binding { cluster, shard, epoch };
-            (id.to_string(), v1::Phase::Placed, Some(tenant::wire_binding(&binding, &name_of)))
-        }
-        Done::Pending { id } => (id.to_string(), v1::Phase::Pending, None),
-        Done::Changed { .. } => (String::new(), v1::Phase::Unspecified, None),
-    };
+    let Acknowledgement { uid, phase, binding, revision } = acknowledgement(done, revision, &name_of);
     v1::Tenant {
         name: spec.name.to_string(),
         uid,
         spec: Some(tenant::wire_spec(spec)),
-        status: Some(v1::TenantStatus { phase: phase.into(), binding, ..v1::TenantStatus::default() }),
-        revision: Some(wire_revision(revision)),
+        status: Some(v1::TenantStatus { phase, binding, ..v1::TenantStatus::default() }),
+        revision,
         create_time: None,
     }
 }
@@ -236,7 +223,7 @@ fn checked_spec(name: &Name, wire: &v1::TenantSpec) -> Result<TenantSpec, ApiErr
 async fn earlier_release(context: &Context, access: &Access, state: &Arc<State>, retry: &Retry) -> Option<Result<Revision, ApiError>> {
     Some(match state.answered(&access.caller().principal, retry)? {
         Outcome::Done(done) => Ok(context.revision_of(&done, state.revision()).await),
-        Outcome::Rejected(rejection) => Err(rejection_error(&rejection, &cluster_names(state))),
+        Outcome::Rejected(rejection) => Err(refused(state, &rejection)),
     })
 }
 

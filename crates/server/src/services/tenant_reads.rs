@@ -8,7 +8,7 @@ use roadstead_api::v1;
 use roadstead_core::decide::{WhatIf, explain_admission, headroom_to_keep};
 use roadstead_core::model::{Name, Owner, Phase, Tenant, TenantSpec, places};
 use roadstead_core::rules::migration::shown_trouble;
-use roadstead_core::rules::{name_refusing_rules, quota_reason};
+use roadstead_core::rules::{name_refusing_rules, orphan_named, quota_reason};
 use roadstead_core::schedule;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
@@ -30,9 +30,22 @@ const MAX_SIMULATED: usize = 1000;
 pub(super) async fn get(context: &Context, access: &Access, message: &v1::GetTenantRequest) -> Result<v1::GetTenantResponse, ApiError> {
     let name = checked_name(&message.name)?;
     let state = context.read(message.consistency).await?;
-    let tenant = access.find_tenant(&state, &name)?;
+    let tenant = access.find_tenant(&state, &name).map_err(|not_found| with_doubt(not_found, &state, &name))?;
     let wire = tenant::wire_in(&state, &tenant);
     Ok(v1::GetTenantResponse { tenant: Some(wire), revision: Some(wire_revision(state.revision())) })
+}
+
+/// A restored backup lacks the tenants that were created after it. Tells the caller if the missing tenant may be one of them, and still run.
+fn with_doubt(not_found: ApiError, state: &State, name: &Name) -> ApiError {
+    let (doubt, why) = match orphan_named(state, name.as_str()) {
+        Some((namespace, _)) => {
+            ("orphan", format!("it was created after the restored backup, and may still run as the orphan {namespace}"))
+        }
+        None if state.fenced_count() > 0 => ("fenced", "after a restore, that is certain only when all clusters have reported".to_owned()),
+        None => return not_found,
+    };
+    let message = format!("{}; {why}", not_found.message());
+    not_found.with_message(message).with("mayRun", doubt)
 }
 
 pub(super) async fn list(context: &Context, access: Access, message: v1::ListTenantsRequest) -> Result<v1::ListTenantsResponse, ApiError> {
@@ -79,10 +92,7 @@ pub(super) async fn explain(
 }
 
 pub(super) async fn simulate(context: &Context, message: v1::SimulatePlacementRequest) -> Result<v1::SimulatePlacementResponse, ApiError> {
-    if message.tenants.len() > MAX_SIMULATED {
-        let count = message.tenants.len();
-        return Err(ApiError::invalid("tenants", format!("has {count} items; the maximum is {MAX_SIMULATED}")));
-    }
+    Check::all(|check| check.at_most(At::Top("tenants"), message.tenants.len(), MAX_SIMULATED, "items"))?;
     let specs = simulated_specs(&message.tenants)?;
     for spec in &specs {
         check_values(context, spec).await?;

@@ -8,7 +8,7 @@ use roadstead_api::v1::proposed_change::Request as Proposed;
 use roadstead_class::Schema;
 use roadstead_core::model::{Ask, FeatureLevel, Name, Principal, TenantSpec};
 use roadstead_core::state::State;
-use roadstead_wire::check::Check;
+use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::values::cluster_names;
 use roadstead_wire::{class, report, tenant};
@@ -32,10 +32,7 @@ pub(super) async fn try_all(
     access: &Access,
     message: v1::TryChangesRequest,
 ) -> Result<v1::TryChangesResponse, ApiError> {
-    let count = message.changes.len();
-    if count > MAX_CHANGES {
-        return Err(ApiError::invalid("changes", format!("has {count} items; the maximum is {MAX_CHANGES}")));
-    }
+    Check::all(|check| check.at_most(At::Top("changes"), message.changes.len(), MAX_CHANGES, "items"))?;
     let (state, principal) = (context.state(true).await?, access.caller().principal.clone());
     let work = move || {
         let mut run = DryRun { copy: StateCopy::new(&state), principal, schemas: HashMap::new(), is_settled: false };

@@ -117,13 +117,7 @@ fn kinds(check: &mut Check, wire: &[i32]) -> Option<Kinds> {
 /// Serves [`PATH`].
 #[derive(Clone)]
 pub(super) struct WatchRoute {
-    context: Arc<Context>,
-}
-
-impl WatchRoute {
-    pub(super) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
+    pub(super) context: Arc<Context>,
 }
 
 impl<B> tower::Service<axum::http::Request<B>> for WatchRoute

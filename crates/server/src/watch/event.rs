@@ -264,7 +264,7 @@ impl Frames {
     /// Creates an empty list of messages.
     #[must_use]
     pub fn new(revision: Revision) -> Self {
-        Self { revision: encode_revision(revision), open: BytesMut::new(), done: Vec::new() }
+        Self { revision: bookmark(revision), open: BytesMut::new(), done: Vec::new() }
     }
 
     /// Adds an event that [`encode`] has encoded.
@@ -307,20 +307,16 @@ impl Frames {
 /// A message without events: the watcher has received all events up to this revision.
 #[must_use]
 pub fn bookmark(revision: Revision) -> Bytes {
-    encode_revision(revision)
+    let mut bytes = BytesMut::new();
+    prost::encoding::message::encode(REVISION, &wire_revision(revision), &mut bytes);
+    bytes.freeze()
 }
 
 /// The last message of an initial state.
 #[must_use]
 pub fn initial_state_complete(revision: Revision) -> Bytes {
-    let mut bytes = BytesMut::from(&encode_revision(revision)[..]);
+    let mut bytes = BytesMut::from(&bookmark(revision)[..]);
     encode_flag(INITIAL_STATE_COMPLETE, &mut bytes);
-    bytes.freeze()
-}
-
-fn encode_revision(revision: Revision) -> Bytes {
-    let mut bytes = BytesMut::new();
-    prost::encoding::message::encode(REVISION, &wire_revision(revision), &mut bytes);
     bytes.freeze()
 }
 

@@ -106,12 +106,9 @@ impl Follow {
 
     /// The encoded messages.
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Status>> + Send + 'static {
-        futures::stream::unfold(Some(self), async |follow| {
-            let mut follow = follow?;
-            match follow.next().await {
-                Ok(message) => Some((Ok(message), Some(follow))),
-                Err(error) => Some((Err(error.into()), None)),
-            }
+        futures::stream::try_unfold(self, |mut follow| async move {
+            let message = follow.next().await?;
+            Ok::<_, Status>(Some((message, follow)))
         })
     }
 

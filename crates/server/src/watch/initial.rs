@@ -134,7 +134,7 @@ impl InitialState {
             }
         }
         if kinds.policy {
-            frames.add(&initial(watch_event::Object::Policy(policy::wire(state.policy(), state.move_policy(), state.plan_policy()))));
+            frames.add(&initial(watch_event::Object::Policy(policy::wire_in(state))));
         }
         for cluster in state.clusters().filter(|cluster| self.scope.sees_cluster(cluster)) {
             frames.add(&initial(watch_event::Object::Cluster(cluster::wire(state, cluster))));

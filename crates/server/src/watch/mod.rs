@@ -70,7 +70,7 @@ async fn run(handle: Handle, history: Arc<History>) {
     history.end();
 }
 
-fn cluster_names(state: &State) -> ClusterNames {
+pub(crate) fn cluster_names(state: &State) -> ClusterNames {
     Arc::new(state.clusters().map(|cluster| (cluster.id, cluster.spec.name.clone())).collect())
 }
 
