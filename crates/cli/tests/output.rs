@@ -3,7 +3,7 @@
 use roadstead_api::v1;
 use roadstead_cli::output::explanation::explained;
 use roadstead_cli::output::objects::render;
-use roadstead_cli::output::{Format, usage};
+use roadstead_cli::output::{Format, top};
 use roadstead_documents::object::Object;
 
 const GIB: u64 = 1 << 30;
@@ -207,7 +207,7 @@ fn usage_and_explanation() {
         }),
         revision: revision(40),
     };
-    insta::assert_snapshot!(format!("{}\n{}", usage::clusters(&clusters, false), explained("acme", &answer, false)));
+    insta::assert_snapshot!(format!("{}\n{}", top::clusters(&clusters, false), explained("acme", &answer, false)));
 }
 
 #[test]

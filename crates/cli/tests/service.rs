@@ -58,7 +58,7 @@ impl Service {
         until_voters(&client, 1).await.expect("a leader");
         let documents = trial.fleet_documents(clusters).expect("the examples");
         declare(&client, &documents).await.expect("declared");
-        let mut fleet = ModelClusters::new();
+        let mut fleet = ModelClusters::default();
         fleet.follow(&mut trial, &client, &capacities(&documents)).await.expect("agents");
         until_reported(&client).await.expect("reports");
         let config = trial.write_config().expect("a context");

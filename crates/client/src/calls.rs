@@ -42,18 +42,14 @@ impl Client {
         limit: usize,
         is_wanted: impl Fn(&v1::Tenant) -> bool,
     ) -> Result<Vec<v1::Tenant>, Error> {
-        let (mut found, mut page_token) = (Vec::new(), String::new());
+        let mut request =
+            v1::ListTenantsRequest { page_size, page_token: String::new(), filter: filter.to_owned(), consistency: consistency(stale) };
+        let mut found = Vec::new();
         loop {
-            let request = v1::ListTenantsRequest {
-                page_size,
-                page_token: std::mem::take(&mut page_token),
-                filter: filter.to_owned(),
-                consistency: consistency(stale),
-            };
-            let answer = send!(self, "list tenants", placement, list_tenants, request)?;
+            let answer = send!(self, "list tenants", placement, list_tenants, &request)?;
             found.extend(answer.tenants.into_iter().filter(&is_wanted));
-            page_token = answer.next_page_token;
-            if page_token.is_empty() || found.len() >= limit {
+            request.page_token = answer.next_page_token;
+            if request.page_token.is_empty() || found.len() >= limit {
                 found.truncate(limit);
                 return Ok(found);
             }
@@ -75,17 +71,13 @@ impl Client {
 
     /// All clusters.
     pub async fn clusters(&self, stale: bool) -> Result<Vec<v1::Cluster>, Error> {
-        let (mut found, mut page_token) = (Vec::new(), String::new());
+        let mut request = v1::ListClustersRequest { page_size: PAGE_SIZE, page_token: String::new(), consistency: consistency(stale) };
+        let mut found = Vec::new();
         loop {
-            let request = v1::ListClustersRequest {
-                page_size: PAGE_SIZE,
-                page_token: std::mem::take(&mut page_token),
-                consistency: consistency(stale),
-            };
-            let answer = send!(self, "list clusters", fleet, list_clusters, request)?;
+            let answer = send!(self, "list clusters", fleet, list_clusters, &request)?;
             found.extend(answer.clusters);
-            page_token = answer.next_page_token;
-            if page_token.is_empty() {
+            request.page_token = answer.next_page_token;
+            if request.page_token.is_empty() {
                 return Ok(found);
             }
         }
@@ -99,18 +91,18 @@ impl Client {
 
     /// Lists the moves from and to a cluster, or all moves if `cluster` is empty. Moves in progress come first, then queued moves in queue order.
     pub async fn migrations(&self, cluster: &str, stale: bool) -> Result<Vec<v1::Migration>, Error> {
-        let (mut found, mut page_token) = (Vec::new(), String::new());
+        let mut request = v1::ListMigrationsRequest {
+            page_size: PAGE_SIZE,
+            cluster: cluster.to_owned(),
+            page_token: String::new(),
+            consistency: consistency(stale),
+        };
+        let mut found = Vec::new();
         loop {
-            let request = v1::ListMigrationsRequest {
-                page_size: PAGE_SIZE,
-                page_token: std::mem::take(&mut page_token),
-                consistency: consistency(stale),
-                cluster: cluster.to_owned(),
-            };
-            let answer = send!(self, "list migrations", migration, list_migrations, request)?;
+            let answer = send!(self, "list migrations", migration, list_migrations, &request)?;
             found.extend(answer.migrations);
-            page_token = answer.next_page_token;
-            if page_token.is_empty() {
+            request.page_token = answer.next_page_token;
+            if request.page_token.is_empty() {
                 return Ok(found);
             }
         }

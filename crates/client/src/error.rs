@@ -100,6 +100,13 @@ impl Error {
             Self::NotListed { .. } => ErrorKind::NotFound,
         }
     }
+
+    /// A value in the metadata of the service's refusal.
+    #[must_use]
+    pub fn metadata(&self, key: &str) -> Option<String> {
+        let Self::Call { status, .. } = self else { return None };
+        status.get_details_error_info()?.metadata.remove(key)
+    }
 }
 
 /// The message of a status, followed by its invalid fields. `field` returns the text before the description of a violation.

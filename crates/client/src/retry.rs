@@ -17,7 +17,8 @@ use crate::endpoints::{Context, address, services, tls_of};
 use crate::error::{Error, reason_of, retry_delay};
 use crate::services::Services;
 
-/// Time limit of one attempt. After that, the client tries the next replica. A replica without a leader answers before this limit.
+/// Time limit of one attempt. After that, the client tries the next replica. A replica without a leader answers before this limit. The limit
+/// doubles whenever all replicas have exceeded it, because the call itself may take that long.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 /// The first pause between attempts. Each further pause is twice as long, up to [`MAX_PAUSE`].
 const MIN_PAUSE: Duration = Duration::from_millis(20);
@@ -190,9 +191,9 @@ impl Client {
         A: Future<Output = Result<Response<T>, Status>>,
     {
         let begun = Instant::now();
-        let mut pause = MIN_PAUSE;
+        let (mut pause, mut patience, mut exceeded) = (MIN_PAUSE, ATTEMPT_TIMEOUT, 0);
         loop {
-            let limit = self.inner.timeout.saturating_sub(begun.elapsed()).min(ATTEMPT_TIMEOUT);
+            let limit = self.inner.timeout.saturating_sub(begun.elapsed()).min(patience);
             let current = self.inner.current.load(Ordering::Relaxed);
             let server = self.server_at(current);
             locked(attempts).asking(server);
@@ -210,6 +211,10 @@ impl Client {
                         locked(attempts).cancelled(server, words.clone());
                     } else {
                         locked(attempts).failed(server, words.clone(), false);
+                    }
+                    exceeded += 1;
+                    if exceeded % self.inner.servers.len() == 0 {
+                        patience *= 2;
                     }
                     Status::deadline_exceeded(words)
                 }

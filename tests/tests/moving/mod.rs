@@ -9,3 +9,4 @@ mod agent;
 mod fleet;
 mod kills;
 mod losses;
+mod waits;

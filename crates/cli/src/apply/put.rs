@@ -107,13 +107,18 @@ pub(super) fn revision(change: &Change) -> Option<v1::Revision> {
 
 /// The report of the capacity in a cluster's document, if the server lacks this capacity. `cluster` is the cluster after the change.
 pub(super) fn capacity_report(change: &Change, cluster: &v1::Cluster) -> Option<v1::ReportCapacityRequest> {
-    let known = cluster.spec.as_ref().map(|spec| spec.uid.clone()).filter(|uid| !uid.is_empty());
     Some(v1::ReportCapacityRequest {
         cluster: cluster.name.clone(),
-        uid: known.unwrap_or_else(|| model_uid(&cluster.name)),
+        uid: uid_of(cluster),
         capacity: Some(change.report.clone()?),
         ..v1::ReportCapacityRequest::default()
     })
+}
+
+/// The UID in a cluster's spec, or the UID of a model cluster if the spec has none.
+pub(crate) fn uid_of(cluster: &v1::Cluster) -> String {
+    let declared = cluster.spec.as_ref().map(|spec| spec.uid.clone()).filter(|uid| !uid.is_empty());
+    declared.unwrap_or_else(|| model_uid(&cluster.name))
 }
 
 async fn report_capacity(client: &Client, report: v1::ReportCapacityRequest) -> Result<String, Failure> {

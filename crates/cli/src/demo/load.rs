@@ -36,8 +36,6 @@ pub struct Placements {
     pub acknowledged: Vec<Acknowledged>,
     /// Time between the first request and the last answer.
     pub took: Duration,
-    /// Time of the first request.
-    pub begun: Instant,
 }
 
 impl Placements {
@@ -93,7 +91,8 @@ pub async fn place_all(clients: Vec<Client>, wanted: Arc<Vec<DemoTenant>>, progr
                 if index + 1 == wanted.len() {
                     progress.may_finish.subscribe().wait_for(|may| *may).await.expect("`progress` has the sender");
                 }
-                let tenant = place_one(&client, &wanted[index]).await?;
+                let DemoTenant { name, spec } = &wanted[index];
+                let tenant = place(&client, &format!("place tenant/{name}"), name, spec.into()).await?;
                 done.push(Acknowledged { index, tenant, at: Instant::now() });
                 progress.done.fetch_add(1, Ordering::Relaxed);
                 bar.inc(1);
@@ -107,19 +106,14 @@ pub async fn place_all(clients: Vec<Client>, wanted: Arc<Vec<DemoTenant>>, progr
     acknowledged.sort_by_key(|done| done.at);
     bar.finish();
     let end = acknowledged.last().map_or(begun, |last| last.at);
-    Ok(Placements { acknowledged, took: end - begun, begun })
+    Ok(Placements { acknowledged, took: end - begun })
 }
 
-async fn place_one(client: &Client, wanted: &DemoTenant) -> Result<v1::Tenant, Failure> {
-    let request = v1::PlaceTenantRequest {
-        request_id: request_id(),
-        name: wanted.name.clone(),
-        spec: Some((&wanted.spec).into()),
-        wait: Some(true),
-        dry_run: false,
-    };
-    let answer = send!(client, &format!("place tenant/{}", wanted.name), placement, place_tenant, request)?;
-    Ok(answer.tenant.unwrap_or_default())
+/// Places a tenant, which may wait for room. `what` begins the message of a failure.
+pub(super) async fn place(client: &Client, what: &str, name: &str, spec: v1::TenantSpec) -> Result<v1::Tenant, Failure> {
+    let (name, spec) = (name.to_owned(), Some(spec));
+    let request = v1::PlaceTenantRequest { request_id: request_id(), name, spec, wait: Some(true), dry_run: false };
+    Ok(send!(client, what, placement, place_tenant, request)?.tenant.unwrap_or_default())
 }
 
 /// Clients with their own connections. Each client sends its first call to a different replica.

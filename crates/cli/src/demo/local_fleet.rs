@@ -1,9 +1,10 @@
-//! What the parts of the demo with running tenants share: a fleet of local clusters, and the way to a tenant's volume.
+//! What the parts of the demo with running tenants share: a fleet of local clusters, their tenants, and the tenants' volumes.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use roadstead_api::v1;
 use roadstead_client::Client;
 use roadstead_documents::files::Loaded;
 
@@ -13,6 +14,11 @@ use crate::pki::Role;
 use crate::trial::agents::capacities;
 use crate::trial::local::LocalClusters;
 use crate::trial::{Trial, declare, replicas, until_reported, until_voters};
+
+/// The example class of all tenants.
+pub(super) const CLASS: &str = "shop-small";
+/// The file that [`write_files`] puts into a tenant's volume. It contains the tenant's name.
+const FILE: &str = "orders";
 
 /// The cluster of each tenant.
 pub(super) type Places = BTreeMap<String, String>;
@@ -48,4 +54,29 @@ pub(super) fn volume(trial: &Trial, tenant: &str, cluster: &str) -> Result<PathB
     let folder = trial.folder.join("clusters").join(cluster).join("tenants");
     let own = fs::read_dir(&folder)?.flatten().find(|entry| entry.file_name().to_string_lossy().starts_with(&format!("{tenant}-")));
     own.map(|entry| entry.path().join("volumes/data")).ok_or_else(|| Failure::failed(format!("{tenant} is not in {}", folder.display())))
+}
+
+/// The spec of a tenant of [`CLASS`].
+pub(super) fn shop(owner: &str) -> v1::TenantSpec {
+    v1::TenantSpec { class: CLASS.to_owned(), version: "1.0.0".to_owned(), owner: owner.to_owned(), ..v1::TenantSpec::default() }
+}
+
+/// Writes a file into the volume of each tenant.
+pub(super) fn write_files(trial: &Trial, places: &Places) -> Result<(), Failure> {
+    for (tenant, cluster) in places {
+        fs::write(volume(trial, tenant, cluster)?.join(FILE), tenant)?;
+    }
+    Ok(())
+}
+
+/// Whether a tenant has the file of [`write_files`] in this cluster.
+pub(super) fn has_file(trial: &Trial, tenant: &str, cluster: &str) -> bool {
+    volume(trial, tenant, cluster).is_ok_and(|volume| fs::read_to_string(volume.join(FILE)).is_ok_and(|text| text == tenant))
+}
+
+/// The number of tenants in each cluster.
+pub(super) fn counts(places: &Places) -> BTreeMap<&str, u32> {
+    let mut counts = BTreeMap::<&str, u32>::new();
+    places.values().for_each(|cluster| *counts.entry(cluster.as_str()).or_default() += 1);
+    counts
 }

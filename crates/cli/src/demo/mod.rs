@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use roadstead_api::v1;
-use roadstead_client::{Client, request_id, send};
+use roadstead_client::{Client, send};
 use roadstead_documents::document::Kind;
 use roadstead_documents::files::Loaded;
 use roadstead_documents::moves::IfTooLong;
@@ -34,7 +34,7 @@ use self::tenant_watch::TenantWatch;
 use crate::failure::{Exit, Failure};
 use crate::input::load as load_documents;
 use crate::output::explanation::explained;
-use crate::output::{Paint, colour, out, paint, print_note, usage};
+use crate::output::{Paint, colour, out, paint, print_note, top};
 use crate::pki::{Role, Subject};
 use crate::trial::agents::{ModelClusters, capacities};
 use crate::trial::replicas::Process;
@@ -85,12 +85,7 @@ impl Demo {
             () = crate::verbs::dev::terminated() => Err(Failure::new(Exit::Interrupted, "terminated")),
         };
         if self.keep {
-            let kept = folder.keep();
-            out(&format!(
-                "\ndata kept in {}\n\nNext: roadstead dev --data {}    # continue with this data\n",
-                kept.display(),
-                kept.display()
-            ));
+            out(&format!("\ndata kept in {0}\n\nNext: roadstead dev --data {0}    # continue with this data\n", folder.keep().display()));
         } else if result.as_ref().is_err_and(|failure| failure.exit != Exit::Interrupted) {
             // Print the logs of the replicas before they are deleted.
             print_note!("{}", logs(&path));
@@ -105,7 +100,7 @@ impl Demo {
             "{REPLICAS} replicas started in {}, each in its own process, with synced logs and mutual TLS",
             seconds(begun.elapsed())
         ));
-        let (mut fleet, documents) = (ModelClusters::new(), stage.trial.fleet_documents(usize::MAX)?);
+        let (mut fleet, documents) = (ModelClusters::default(), stage.trial.fleet_documents(usize::MAX)?);
         declare(&stage.client, &documents).await?;
         fleet.follow(&mut stage.trial, &stage.client, &capacities(&documents)).await?;
         until_reported(&stage.client).await?;
@@ -119,7 +114,7 @@ impl Demo {
         let gap = placed.silence_after(killed.at);
         let waiting = settle(&watch, wanted.len()).await?;
         step(&format!("{} tenants run, and {waiting} wait for room", wanted.len() - waiting));
-        out(&format!("\n{}", usage::clusters(&stage.client.clusters(false).await?, colour())));
+        out(&format!("\n{}", top::clusters(&stage.client.clusters(false).await?, colour())));
         let extra = explain_two(&stage, &wanted).await?;
 
         let found = stage.client.tenants("", false, usize::MAX).await?;
@@ -305,14 +300,7 @@ async fn explain_two(stage: &DemoService, wanted: &[mix::DemoTenant]) -> Result<
     let Some(refused) = documents.first() else { return Ok(BTreeSet::new()) };
     let roadstead_documents::document::Spec::Tenant(spec) = &refused.document.spec else { return Ok(BTreeSet::new()) };
     let name = refused.document.name.clone();
-    let request = v1::PlaceTenantRequest {
-        request_id: request_id(),
-        name: name.clone(),
-        spec: Some((&**spec).into()),
-        wait: Some(true),
-        dry_run: false,
-    };
-    send!(stage.client, &format!("place tenant/{name}"), placement, place_tenant, request)?;
+    load::place(&stage.client, &format!("place tenant/{name}"), &name, (&**spec).into()).await?;
     step(&format!("why is {name} not placed?"));
     out(&explain(name.clone()).await?);
     Ok(BTreeSet::from([name]))

@@ -13,6 +13,8 @@ use roadstead_documents::moves::IfTooLong;
 use serde_json::json;
 
 use super::checks::Check;
+use super::load::place;
+use super::local_fleet::{CLASS, shop};
 use super::{POLL, local_fleet, seconds, step};
 use crate::failure::Failure;
 use crate::output::out;
@@ -22,8 +24,6 @@ use crate::verbs::waiting::Waiting;
 
 /// Name of the tenant.
 const TENANT: &str = "shop";
-/// The example class that the tenant uses. The demo replaces the program of this class.
-const CLASS: &str = "shop-small";
 /// Process of the class that writes to the volume.
 const PROCESS: &str = "db";
 /// Writes a number and the time in milliseconds every 20 ms. Continues after the last number in the file.
@@ -64,10 +64,7 @@ fn allow_longer_stop(loaded: &mut Loaded) {
 }
 
 async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failure> {
-    let spec = v1::TenantSpec { class: CLASS.to_owned(), version: "1.0.0".to_owned(), owner: "me".to_owned(), ..v1::TenantSpec::default() };
-    let request =
-        v1::PlaceTenantRequest { request_id: request_id(), name: TENANT.to_owned(), spec: Some(spec), wait: Some(true), dry_run: false };
-    send!(client, "place the tenant", placement, place_tenant, request)?;
+    place(client, "place the tenant", TENANT, shop("me")).await?;
     until_running(client, &[TENANT.to_owned()], Waiting::within(TIMEOUT)).await?;
     let old = volume(trial, client).await?;
     for number in 0..FILES.0 {
@@ -77,16 +74,8 @@ async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failu
 
     let begun = Instant::now();
     // The first round takes longer than the tenant may be stopped, so a second round follows.
-    let options = v1::MoveOptions { max_stop: Duration::from_millis(500).try_into().ok(), ..v1::MoveOptions::default() };
-    let request = v1::MoveTenantRequest {
-        request_id: request_id(),
-        name: TENANT.to_owned(),
-        to: String::new(),
-        options: Some(options),
-        dry_run: false,
-        i_know: false,
-        along: Vec::new(),
-    };
+    let options = Some(v1::MoveOptions { max_stop: Duration::from_millis(500).try_into().ok(), ..v1::MoveOptions::default() });
+    let request = v1::MoveTenantRequest { request_id: request_id(), name: TENANT.to_owned(), options, ..Default::default() };
     let answer = send!(client, "move the tenant", migration, move_tenant, request)?;
     let migration = answer.migration.unwrap_or_default();
     step(&format!("moving {TENANT}, which writes 50 lines a second to its volume, from {} to {}", migration.source, migration.target));

@@ -1,7 +1,5 @@
 //! The last part of the demo: one of three local clusters is crowded. A plan that relieves it is shown, applied, and compared with the result.
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -12,7 +10,7 @@ use roadstead_documents::document::Spec;
 use roadstead_documents::files::Loaded;
 
 use super::checks::Check;
-use super::local_fleet::{Places, volume};
+use super::local_fleet::{Places, counts, has_file, shop, write_files};
 use super::{local_fleet, seconds, step, tolerate_stalls};
 use crate::failure::Failure;
 use crate::output::out;
@@ -27,8 +25,6 @@ const CLUSTERS: usize = 3;
 const TENANTS: u32 = 6;
 /// The high-water mark of each cluster.
 const HIGH_WATER: u32 = 3;
-/// The file in each tenant's volume. It contains the tenant's name.
-const FILE: &str = "orders";
 /// Pause between two reads of the plan.
 const POLL: Duration = Duration::from_millis(100);
 /// The demo fails if the tenants do not start, or the plan does not end, in this time. On an idle machine, both take seconds.
@@ -52,9 +48,7 @@ fn make_small(loaded: &mut Loaded) {
 async fn rebalance(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failure> {
     let crowded = crowd_first_cluster(client).await?;
     let before = places(client).await?;
-    for (tenant, cluster) in &before {
-        fs::write(volume(trial, tenant, cluster)?.join(FILE), tenant)?;
-    }
+    write_files(trial, &before)?;
     step(&format!("{crowded} has {TENANTS} tenants, and its high-water mark is {HIGH_WATER}: `roadstead plan rebalance`"));
     let spec = v1::PlanSpec { kind: v1::PlanKind::Rebalance.into(), ..v1::PlanSpec::default() };
     let plan = client.create_plan(spec, false).await?;
@@ -76,8 +70,7 @@ async fn crowd_first_cluster(client: &Client) -> Result<String, Failure> {
     uncordon(client, &first.name).await?;
     let names: Vec<String> = (1..=TENANTS).map(|number| format!("shop-{number}")).collect();
     for name in &names {
-        let (class, version) = ("shop-small".to_owned(), "1.0.0".to_owned());
-        let spec = v1::TenantSpec { class, version, owner: name.replace("shop", "owner"), ..v1::TenantSpec::default() };
+        let spec = shop(&name.replace("shop", "owner"));
         let request = v1::PlaceTenantRequest { request_id: request_id(), name: name.clone(), spec: Some(spec), ..Default::default() };
         send!(client, &format!("place tenant/{name}"), placement, place_tenant, request)?;
     }
@@ -131,9 +124,7 @@ fn ran_as_shown(plan: &v1::Plan, mut expected: Places, after: &Places) -> Check 
 }
 
 fn none_is_crowded(places: &Places) -> Check {
-    let mut counts = BTreeMap::<&str, u32>::new();
-    places.values().for_each(|cluster| *counts.entry(cluster).or_default() += 1);
-    let crowded = counts.iter().filter(|(_, count)| **count > HIGH_WATER);
+    let crowded = counts(places).into_iter().filter(|(_, count)| *count > HIGH_WATER);
     Check {
         claim: "after the plan, no cluster is above its high-water mark".to_owned(),
         contradictions: crowded.map(|(cluster, count)| format!("{cluster} has {count} tenants")).collect(),
@@ -141,8 +132,7 @@ fn none_is_crowded(places: &Places) -> Check {
 }
 
 fn files_are_kept(trial: &Trial, places: &Places) -> Check {
-    let content = |tenant: &str, cluster: &str| fs::read_to_string(volume(trial, tenant, cluster).ok()?.join(FILE)).ok();
-    let lost = places.iter().filter(|(tenant, cluster)| content(tenant, cluster).as_ref() != Some(*tenant));
+    let lost = places.iter().filter(|(tenant, cluster)| !has_file(trial, tenant, cluster));
     Check {
         claim: "after the plan, every tenant has its own file".to_owned(),
         contradictions: lost.map(|(tenant, cluster)| format!("{tenant} does not have it in {cluster}")).collect(),

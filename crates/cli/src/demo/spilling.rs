@@ -2,7 +2,6 @@
 //! only places tenants and changes its own clusters: the placement service decides when to rent and when to return.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -15,7 +14,8 @@ use roadstead_documents::files::Loaded;
 use roadstead_documents::quantity::Span;
 
 use super::checks::Check;
-use super::local_fleet::{Places, volume};
+use super::load::place;
+use super::local_fleet::{Places, counts, has_file, shop, write_files};
 use super::{step, tolerate_stalls};
 use crate::failure::Failure;
 use crate::input::load;
@@ -32,8 +32,6 @@ const POOL: &str = "model";
 const RACK: &str = "rack-2";
 /// The two racks have room for four tenants.
 const TENANTS: u32 = 6;
-/// The file that each tenant has in its volume.
-const FILE: &str = "orders";
 /// Pause between two rounds of the model cloud.
 const ROUND_EVERY: Duration = Duration::from_millis(100);
 /// The demo fails if one of its stages takes this long. On an idle machine, a stage takes seconds.
@@ -94,11 +92,11 @@ impl Fleet {
         until_reported(&self.client).await?;
 
         step(&format!("placing {TENANTS} tenants on two racks with room for 4; the cloud is a model, which rents nothing"));
-        self.place_tenants().await?;
-        let spilled = self.until("all tenants run", |places| places.len() == TENANTS as usize).await?;
-        for (tenant, cluster) in &spilled {
-            fs::write(volume(&self.trial, tenant, cluster)?.join(FILE), tenant)?;
+        for number in 1..=TENANTS {
+            place(&self.client, "place a tenant", &format!("shop-{number}"), shop("me")).await?;
         }
+        let spilled = self.until("all tenants run", |places| places.len() == TENANTS as usize).await?;
+        write_files(&self.trial, &spilled)?;
         step(&format!("{}; draining {RACK}", described(&spilled)));
         let request = v1::DrainClusterRequest { request_id: request_id(), name: RACK.to_owned(), ..v1::DrainClusterRequest::default() };
         send!(self.client, "drain the rack", migration, drain_cluster, request)?;
@@ -111,17 +109,6 @@ impl Fleet {
         self.until_nothing_is_rented().await?;
         step(&described(&home));
         Ok(vec![self.files_came_home(&drained, &home), self.bill().await?])
-    }
-
-    async fn place_tenants(&self) -> Result<(), Failure> {
-        let spec =
-            v1::TenantSpec { class: "shop-small".to_owned(), version: "1.0.0".to_owned(), owner: "me".to_owned(), ..Default::default() };
-        for name in (1..=TENANTS).map(|number| format!("shop-{number}")) {
-            let request =
-                v1::PlaceTenantRequest { request_id: request_id(), name, spec: Some(spec.clone()), wait: Some(true), dry_run: false };
-            send!(self.client, "place a tenant", placement, place_tenant, request)?;
-        }
-        Ok(())
     }
 
     /// Applies the rack's document with a higher cap. This also ends the drain.
@@ -191,10 +178,7 @@ impl Fleet {
 
     fn files_came_home(&self, before: &Places, home: &Places) -> Check {
         let returned = before.values().filter(|cluster| is_rented(cluster)).count();
-        let has_file = |tenant: &String, cluster| {
-            volume(&self.trial, tenant, cluster).is_ok_and(|volume| fs::read_to_string(volume.join(FILE)).is_ok_and(|text| text == *tenant))
-        };
-        let lost = home.iter().filter(|(tenant, cluster)| !has_file(tenant, cluster));
+        let lost = home.iter().filter(|(tenant, cluster)| !has_file(&self.trial, tenant, cluster));
         let contradictions = lost.map(|(tenant, cluster)| format!("{tenant} in {cluster} has lost its file")).collect();
         Check { claim: format!("{returned} tenants came home with their files, and the rented cluster was deleted"), contradictions }
     }
@@ -220,7 +204,5 @@ fn is_rented(cluster: impl AsRef<str>) -> bool {
 }
 
 fn described(places: &Places) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    places.values().for_each(|cluster| *counts.entry(cluster).or_default() += 1);
-    counts.into_iter().map(|(cluster, count)| format!("{cluster} runs {count}")).collect::<Vec<_>>().join(", ")
+    counts(places).into_iter().map(|(cluster, count)| format!("{cluster} runs {count}")).collect::<Vec<_>>().join(", ")
 }

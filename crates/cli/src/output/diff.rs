@@ -19,13 +19,12 @@ pub fn lines(old: &str, new: &str, colour: bool) -> String {
             text.push_str("...\n");
         }
         for change in hunk.iter().flat_map(|op| diff.iter_changes(op)) {
-            let (sign, shade) = match change.tag() {
-                ChangeTag::Equal => (' ', None),
-                ChangeTag::Delete => ('-', Some(Paint::Red)),
-                ChangeTag::Insert => ('+', Some(Paint::Green)),
-            };
-            let line = format!("{sign} {}", change.value().trim_end_matches('\n'));
-            text.push_str(&shade.map_or_else(|| line.clone(), |shade| paint(&line, shade, colour)));
+            let line = change.value().trim_end_matches('\n');
+            text.push_str(&match change.tag() {
+                ChangeTag::Equal => format!("  {line}"),
+                ChangeTag::Delete => paint(&format!("- {line}"), Paint::Red, colour),
+                ChangeTag::Insert => paint(&format!("+ {line}"), Paint::Green, colour),
+            });
             text.push('\n');
         }
     }

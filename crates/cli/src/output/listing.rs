@@ -41,7 +41,7 @@ impl Style {
         let documents = || rows.iter().map(&document).collect::<Vec<_>>();
         match (self.format, rows) {
             (Format::Json, [one]) if is_single => json(&document(one)),
-            (Format::Json, _) => json(&serde_json::json!({ "apiVersion": API_VERSION, "kind": LIST_KIND, "items": documents() })),
+            (Format::Json, _) => json_list(&documents()),
             (Format::Yaml, _) => yaml(&documents()),
             (Format::Table | Format::Wide | Format::Name, _) => Ok(self.lines(rows)),
         }
@@ -57,6 +57,11 @@ impl Style {
         rows.iter().for_each(|row| table.row(row.cells(wide)));
         table.render(colour())
     }
+}
+
+/// Documents as one JSON document of the kind `List`.
+pub(super) fn json_list<D: Serialize>(documents: &[D]) -> Result<String, Failure> {
+    json(&serde_json::json!({ "apiVersion": API_VERSION, "kind": LIST_KIND, "items": documents }))
 }
 
 /// The objects that a command has asked for.

@@ -14,7 +14,7 @@ pub mod bars;
 pub mod diff;
 pub mod explanation;
 pub mod next_steps;
-pub mod usage;
+pub mod top;
 pub mod journal;
 pub mod terminal;
 
@@ -150,16 +150,9 @@ pub(crate) use print_note;
 /// # Errors
 /// Serializer errors, which the types of this crate do not cause.
 pub fn yaml<T: serde::Serialize>(values: &[T]) -> Result<String, Failure> {
-    let mut text = String::new();
-    for (index, value) in values.iter().enumerate() {
-        if index > 0 {
-            text.push_str("---\n");
-        }
-        let document = serde_saphyr::to_string(value).map_err(|error| Failure::failed(format!("cannot write YAML: {error}")))?;
-        text.push_str(document.trim_end());
-        text.push('\n');
-    }
-    Ok(text)
+    let document = |value: &T| serde_saphyr::to_string(value).map(|text| format!("{}\n", text.trim_end()));
+    let documents: Result<Vec<String>, _> = values.iter().map(document).collect();
+    Ok(documents.map_err(|error| Failure::failed(format!("cannot write YAML: {error}")))?.join("---\n"))
 }
 
 /// A value as indented JSON.

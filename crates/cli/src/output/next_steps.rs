@@ -74,13 +74,10 @@ fn for_network_policies(cluster: &v1::Cluster) -> String {
         (Upheld::No, Upheld::No) => "tenants can reach each other, and every address that the cluster can reach",
         (Upheld::No, Upheld::Yes | Upheld::Unspecified) => "every pod in the cluster can reach tenants",
         (Upheld::Yes | Upheld::Unspecified, Upheld::No) => "tenants can reach every address",
-        (Upheld::Unspecified, Upheld::Unspecified | Upheld::Yes) | (Upheld::Yes, Upheld::Unspecified) if policies.why.is_empty() => {
-            return String::new();
-        }
-        (Upheld::Unspecified, Upheld::Unspecified | Upheld::Yes) | (Upheld::Yes, Upheld::Unspecified) => {
+        (Upheld::Unspecified, Upheld::Unspecified | Upheld::Yes) | (Upheld::Yes, Upheld::Unspecified) if !policies.why.is_empty() => {
             return format!("\nwhether this cluster enforces network policies is unknown: {}\n", policies.why);
         }
-        (Upheld::Yes, Upheld::Yes) => return String::new(),
+        (Upheld::Unspecified | Upheld::Yes, Upheld::Unspecified | Upheld::Yes) => return String::new(),
     };
     format!(
         "\nNETWORK POLICIES ARE NOT ENFORCED: {found}\n\nNext: install a network plugin that enforces policies, or place tenants that do \

@@ -12,6 +12,7 @@ use roadstead_documents::tenant::{TenantSpec, timestamp_from_wire};
 use roadstead_documents::window::WindowSpec;
 use serde::Serialize;
 
+use super::listing::json_list;
 use super::status;
 use super::table::{Cells, Table};
 use crate::failure::Failure;
@@ -238,24 +239,19 @@ pub fn render(objects: &[Object], format: Format, headings_too: bool, colour: bo
         Format::Yaml => yaml(&documents(objects)),
         Format::Json => match objects {
             [one] => json(&document(one, true)),
-            _ => json(
-                &serde_json::json!({ "apiVersion": roadstead_documents::document::API_VERSION, "kind": roadstead_documents::document::LIST_KIND, "items": documents(objects) }),
-            ),
+            _ => json_list(&documents(objects)),
         },
         Format::Table | Format::Wide => {
             let wide = format == Format::Wide;
-            let mut text = String::new();
+            let mut tables = Vec::new();
             for kind in Kind::ALL {
                 let mut table = Table::new(&headings(kind, wide)).without_headings(!headings_too);
                 objects.iter().filter(|object| object.kind() == kind).for_each(|object| table.row(cells(object, wide)));
                 if !table.is_empty() {
-                    if !text.is_empty() {
-                        text.push('\n');
-                    }
-                    text.push_str(&table.render(colour));
+                    tables.push(table.render(colour));
                 }
             }
-            Ok(text)
+            Ok(tables.join("\n"))
         }
     }
 }

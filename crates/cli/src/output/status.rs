@@ -65,14 +65,9 @@ pub fn shown_phase(tenant: &v1::Tenant) -> &'static str {
 /// cluster, and until all clusters have reported after a restore, this is unknown.
 #[must_use]
 pub fn has_desired_state(tenant: &v1::Tenant) -> bool {
-    if tenant.status.as_ref().is_some_and(|status| status.cluster_silent || status.restoring) {
-        return false;
-    }
-    let is_well = tenant
-        .status
-        .as_ref()
-        .is_some_and(|status| status.trouble.as_ref().is_none_or(|trouble| trouble.kind() == v1::trouble::Kind::Warning));
-    let move_stage = tenant.status.as_ref().and_then(|status| status.r#move.as_ref()).map(v1::TenantMove::stage);
+    let Some(status) = tenant.status.as_ref().filter(|status| !status.cluster_silent && !status.restoring) else { return false };
+    let is_well = status.trouble.as_ref().is_none_or(|trouble| trouble.kind() == v1::trouble::Kind::Warning);
+    let move_stage = status.r#move.as_ref().map(v1::TenantMove::stage);
     match shown_phase(tenant) {
         RUNNING => is_well,
         // In these stages of a move, the phase is `Placed` although processes may still run.
@@ -100,6 +95,12 @@ pub fn deletion(tenant: &v1::Tenant) -> Option<String> {
 #[must_use]
 pub fn is_purged(tenant: &v1::Tenant) -> bool {
     tenant.status.as_ref().is_some_and(|status| status.purge || status.phase() == v1::Phase::Purging)
+}
+
+/// Whether the present leader has had no report from a cluster's agent. The cluster counts as silent only after the policy's `silentAfter`.
+#[must_use]
+pub fn is_unheard(status: &v1::ClusterStatus) -> bool {
+    status.has_agent && !status.silent && status.last_contact.is_none()
 }
 
 /// Namespace of a tenant in its cluster; `None` for a tenant without a cluster.

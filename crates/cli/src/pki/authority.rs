@@ -66,7 +66,7 @@ fn new_serial() -> (SerialNumber, String) {
     (SerialNumber::from_slice(&bytes), hex(&bytes))
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -6,9 +6,11 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
 
 use super::Error;
+use super::authority::hex;
+use super::store::file_error;
 
 /// The content of one certificate.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
     pub subject: String,
     pub issuer: String,
@@ -29,7 +31,7 @@ pub struct CertificateInfo {
 /// # Errors
 /// The file cannot be read, or contains no certificate.
 pub fn read(path: &Path) -> Result<Vec<CertificateInfo>, Error> {
-    let bytes = std::fs::read(path).map_err(|source| Error::File { verb: "read", path: path.display().to_string(), source })?;
+    let bytes = std::fs::read(path).map_err(|source| file_error("read", path, source))?;
     let damaged = |reason: String| Error::Damaged { path: path.display().to_string(), reason };
     let mut shown = Vec::new();
     for pem in Pem::iter_from_buffer(&bytes) {
@@ -41,7 +43,7 @@ pub fn read(path: &Path) -> Result<Vec<CertificateInfo>, Error> {
         shown.push(CertificateInfo {
             subject: certificate.subject().to_string(),
             issuer: certificate.issuer().to_string(),
-            serial: certificate.raw_serial().iter().map(|byte| format!("{byte:02x}")).collect(),
+            serial: hex(certificate.raw_serial()),
             not_before: time(certificate.validity().not_before.timestamp()),
             not_after: time(certificate.validity().not_after.timestamp()),
             names: names.unwrap_or_default(),

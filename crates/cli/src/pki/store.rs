@@ -10,6 +10,7 @@
 //! ```
 //! Files are replaced by renaming, so that a reader never sees a partial file.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -163,8 +164,8 @@ impl Store {
     /// The errors of [`Self::issue`].
     pub fn ensure(&mut self, subject: &Subject, days: u64) -> Result<Files, Error> {
         let files = self.files(subject);
-        let valid = |issued: &&Issued| issued.subject == *subject && issued.revoked.is_none() && issued.not_after > authority::now();
-        if self.index.issued.iter().any(|issued| valid(&issued)) && files.certificate.exists() && files.key.exists() {
+        let valid = |issued: &Issued| issued.subject == *subject && issued.revoked.is_none() && issued.not_after > authority::now();
+        if self.index.issued.iter().any(valid) && files.certificate.exists() && files.key.exists() {
             return Ok(files);
         }
         self.issue(subject, days)
@@ -254,11 +255,8 @@ impl Store {
     /// The newest certificate of each subject.
     #[must_use]
     pub fn current(&self) -> Vec<Issued> {
-        let mut newest = std::collections::BTreeMap::new();
-        for issued in &self.index.issued {
-            newest.insert(issued.subject.file_stem(), issued.clone());
-        }
-        newest.into_values().collect()
+        let newest: BTreeMap<_, _> = self.index.issued.iter().map(|issued| (issued.subject.file_stem(), issued)).collect();
+        newest.into_values().cloned().collect()
     }
 
     fn find(&self, stem: &str) -> Result<&Issued, Error> {
@@ -315,7 +313,7 @@ impl Store {
     }
 }
 
-fn file_error(verb: &'static str, path: &Path, source: std::io::Error) -> Error {
+pub(super) fn file_error(verb: &'static str, path: &Path, source: std::io::Error) -> Error {
     Error::File { verb, path: path.display().to_string(), source }
 }
 

@@ -4,7 +4,7 @@
 //! Each agent reports the capacity of its cluster and watches the cluster's tenants. A short time after a tenant was placed or deleted, the
 //! agent reports that the tenant runs or has stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1;
@@ -12,12 +12,12 @@ use roadstead_api::v1::observed_tenant::Observed;
 use roadstead_api::v1::watch_event::{Object, Type};
 use roadstead_client::follow::{Follow, WatchUpdate};
 use roadstead_client::{Client, send};
-use roadstead_documents::change::model_uid;
 use roadstead_documents::document::Spec;
 use roadstead_documents::files::Loaded;
 use tokio::task::JoinSet;
 
 use super::Trial;
+use crate::apply::put::uid_of;
 use crate::connection::unattended;
 use crate::failure::Failure;
 use crate::pki::{Role, Subject};
@@ -48,68 +48,49 @@ pub fn capacities(loaded: &[Loaded]) -> Capacities {
 
 /// Capacity of a model cluster whose document contains no capacity.
 pub(super) fn default_capacity() -> v1::Capacity {
-    const GIB: u64 = 1 << 30;
-    let node = v1::PodSize { cpu_millicores: 32_000, memory_bytes: 128 * GIB };
-    let count = 10;
+    let node = v1::Resources { cpu_millicores: 32_000, memory_bytes: 128 << 30, pods: 110, storage_bytes: 2 << 40, attachments: 60 };
+    capacity_of_nodes(node, 10)
+}
+
+/// The capacity of `count` equal nodes.
+pub(super) fn capacity_of_nodes(node: v1::Resources, count: u32) -> v1::Capacity {
+    let all = |one: u64| one.saturating_mul(u64::from(count));
+    let size = v1::PodSize { cpu_millicores: node.cpu_millicores, memory_bytes: node.memory_bytes };
     v1::Capacity {
         allocatable: Some(v1::Resources {
-            cpu_millicores: node.cpu_millicores * u64::from(count),
-            memory_bytes: node.memory_bytes * u64::from(count),
-            pods: 110 * u64::from(count),
-            storage_bytes: 20 << 40,
-            attachments: 60 * u64::from(count),
+            cpu_millicores: all(node.cpu_millicores),
+            memory_bytes: all(node.memory_bytes),
+            pods: all(node.pods),
+            storage_bytes: all(node.storage_bytes),
+            attachments: all(node.attachments),
         }),
         used_by_others: Some(v1::Resources::default()),
-        nodes: vec![v1::NodeSize { allocatable: Some(node), largest_free: Some(node), count }],
+        // The service refuses a size without nodes.
+        nodes: Vec::from_iter((count > 0).then_some(v1::NodeSize { allocatable: Some(size), largest_free: Some(size), count })),
     }
 }
 
 /// The agents of all model clusters, one task for each agent. Dropping this value stops the agents.
+#[derive(Default)]
 pub struct ModelClusters {
     tasks: JoinSet<()>,
-    known: BTreeMap<String, ()>,
+    known: BTreeSet<String>,
 }
 
 impl ModelClusters {
-    /// An empty set of agents.
-    #[must_use]
-    pub fn new() -> Self {
-        Self { tasks: JoinSet::new(), known: BTreeMap::new() }
-    }
-
-    /// Starts an agent for each cluster that has no agent yet. Returns the number of started agents.
+    /// Starts an agent for each cluster that has no agent yet.
     ///
     /// # Errors
     /// A certificate cannot be written, or the clusters cannot be listed.
-    pub async fn follow(&mut self, trial: &mut Trial, client: &Client, capacities: &Capacities) -> Result<usize, Failure> {
-        let mut started = 0;
+    pub async fn follow(&mut self, trial: &mut Trial, client: &Client, capacities: &Capacities) -> Result<(), Failure> {
         for cluster in client.clusters(true).await? {
-            if self.known.insert(cluster.name.clone(), ()).is_none() {
+            if self.known.insert(cluster.name.clone()) {
                 let agent = unattended(&trial.context(&Subject::new(Role::Agent, &cluster.name))?, super::CALL_TIMEOUT)?;
                 let model = ModelCluster::new(agent, &cluster, capacities.get(&cluster.name));
                 self.tasks.spawn(model.run());
-                started += 1;
             }
         }
-        Ok(started)
-    }
-
-    /// Number of running agents.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.tasks.len()
-    }
-
-    /// Whether no agent runs.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.tasks.is_empty()
-    }
-}
-
-impl Default for ModelClusters {
-    fn default() -> Self {
-        Self::new()
+        Ok(())
     }
 }
 
@@ -130,30 +111,19 @@ struct ModelCluster {
     /// Reports for later, by the tenants' UIDs.
     due: BTreeMap<String, PendingReport>,
     /// The last report of each tenant, by UID. After a restore, the placement service may not know some of these tenants.
-    reported: BTreeMap<String, ReportedTenant>,
+    reported: BTreeMap<String, v1::ObservedTenant>,
     /// The revision at which the service asked for a report of all tenants; `None` if the service does not need this report.
     complete_at: Option<v1::Revision>,
 }
 
-/// The last report of a tenant.
-#[derive(Clone, Copy)]
-struct ReportedTenant {
-    epoch: Option<v1::Revision>,
-    observed: Observed,
-}
-
 impl ModelCluster {
     fn new(client: Client, cluster: &v1::Cluster, capacities: Option<&v1::Capacity>) -> Self {
-        let declared = cluster.spec.as_ref().map(|spec| spec.uid.clone()).filter(|uid| !uid.is_empty());
-        let reported = cluster.status.as_ref().filter(|status| status.report_time.is_some()).and_then(|status| status.capacity.clone());
         // Do not report the capacity if the service already has the cluster's capacity.
-        let capacity = match reported {
-            Some(_) => None,
-            None => Some(capacities.cloned().unwrap_or_else(default_capacity)),
-        };
+        let is_known = cluster.status.as_ref().is_some_and(|status| status.report_time.is_some() && status.capacity.is_some());
+        let capacity = (!is_known).then(|| capacities.cloned().unwrap_or_else(default_capacity));
         Self {
             client,
-            uid: declared.unwrap_or_else(|| model_uid(&cluster.name)),
+            uid: uid_of(cluster),
             cluster: cluster.name.clone(),
             capacity,
             due: BTreeMap::new(),
@@ -220,12 +190,12 @@ impl ModelCluster {
 
     async fn report(&mut self) -> Result<(), Failure> {
         let now = Instant::now();
-        let ready: Vec<String> = self.due.iter().filter(|(_, due)| due.at <= now).map(|(uid, _)| uid.clone()).take(MAX_REPORTED).collect();
-        let observed = |uid: &String, epoch, observed: Observed| v1::ObservedTenant { uid: uid.clone(), epoch, observed: observed.into() };
-        let changed = ready.iter().filter_map(|uid| self.due.get(uid).map(|due| observed(uid, due.epoch, due.observed)));
+        let ready = self.due.iter().filter(|(_, due)| due.at <= now).take(MAX_REPORTED);
+        let changed: Vec<_> =
+            ready.map(|(uid, due)| v1::ObservedTenant { uid: uid.clone(), epoch: due.epoch, observed: due.observed.into() }).collect();
         let complete_at = self.complete_at.take();
-        let all = self.reported.iter().filter(|(uid, _)| complete_at.is_some() && !ready.contains(uid));
-        let tenants = changed.chain(all.map(|(uid, reported)| observed(uid, reported.epoch, reported.observed))).collect();
+        let others = self.reported.values().filter(|last| complete_at.is_some() && changed.iter().all(|new| new.uid != last.uid));
+        let tenants = changed.iter().chain(others).cloned().collect();
         let request = v1::ReportCapacityRequest {
             cluster: self.cluster.clone(),
             uid: self.uid.clone(),
@@ -236,12 +206,12 @@ impl ModelCluster {
         let answer = send!(self.client, &format!("report of cluster/{}", self.cluster), fleet, report_capacity, request)?;
         self.complete_at = answer.revision.filter(|_| answer.complete_wanted);
         self.capacity = None;
-        for uid in ready {
-            match self.due.get(&uid) {
-                Some(PendingReport { observed: Observed::Absent, .. }) | None => drop(self.reported.remove(&uid)),
-                Some(PendingReport { epoch, observed, .. }) => {
-                    self.reported.insert(uid.clone(), ReportedTenant { epoch: *epoch, observed: *observed });
-                }
+        for tenant in changed {
+            let uid = tenant.uid.clone();
+            if tenant.observed() == Observed::Absent {
+                self.reported.remove(&uid);
+            } else {
+                self.reported.insert(uid.clone(), tenant);
             }
             // If the tenant is being purged, the next report says that its volumes are deleted. If the service keeps the volumes instead,
             // the tenant's phase changes to `Retained`, and `take` removes this report.

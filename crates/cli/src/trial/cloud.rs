@@ -15,6 +15,7 @@ use roadstead_core::spill::{Action, Contents, Seen};
 use roadstead_documents::template::{ModelTemplate, Template};
 
 use super::Trial;
+use super::agents::capacity_of_nodes;
 use super::local::LocalClusters;
 use crate::failure::Failure;
 use crate::whole_file;
@@ -61,7 +62,7 @@ impl LocalCloud {
         let running: Vec<_> = self.model.borrow().clusters().filter_map(equipped).collect();
         for (name, pool, nodes) in running {
             let node = self.settings(pool.as_str()).await?.node.unwrap_or_default();
-            local.run_rented(trial, name.as_str(), &capacity(node, nodes))?;
+            local.run_rented(trial, name.as_str(), &capacity_of_nodes(node, nodes))?;
         }
         Ok(outcomes)
     }
@@ -119,23 +120,5 @@ fn provider(template: &str, settings: &v1::CloudSpec) -> Provider {
         hang_every: model.hang_every,
         node_hour: settings.node_hour_micros,
         cluster_hour: settings.cluster_hour_micros,
-    }
-}
-
-/// The capacity of `count` equal nodes.
-fn capacity(node: v1::Resources, count: u32) -> v1::Capacity {
-    let all = |one: u64| one.saturating_mul(u64::from(count));
-    let size = v1::PodSize { cpu_millicores: node.cpu_millicores, memory_bytes: node.memory_bytes };
-    v1::Capacity {
-        allocatable: Some(v1::Resources {
-            cpu_millicores: all(node.cpu_millicores),
-            memory_bytes: all(node.memory_bytes),
-            pods: all(node.pods),
-            storage_bytes: all(node.storage_bytes),
-            attachments: all(node.attachments),
-        }),
-        used_by_others: Some(v1::Resources::default()),
-        // The service refuses a size without nodes.
-        nodes: Vec::from_iter((count > 0).then_some(v1::NodeSize { allocatable: Some(size), largest_free: Some(size), count })),
     }
 }

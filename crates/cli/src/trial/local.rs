@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Trial;
 use super::agents::{Capacities, default_capacity};
+use crate::apply::put::uid_of;
 use crate::failure::Failure;
 use crate::pki::{Role, Subject};
 
@@ -84,7 +85,7 @@ impl LocalClusters {
         let orders = list_orders(client).await?.orders;
         for cluster in new.iter().filter(|cluster| orders.iter().all(|order| order.name != cluster.name)) {
             let capacity = facts.get(&cluster.name).cloned().unwrap_or_else(default_capacity);
-            self.start(trial, &cluster.name, &declared_uid(cluster), &capacity)?;
+            self.start(trial, &cluster.name, &uid_of(cluster), &capacity)?;
         }
         Ok(())
     }
@@ -172,11 +173,6 @@ impl Drop for LocalCluster {
         self.agent.abort();
         self.local.stop_all();
     }
-}
-
-fn declared_uid(cluster: &v1::Cluster) -> String {
-    let declared = cluster.spec.as_ref().map(|spec| spec.uid.clone()).filter(|uid| !uid.is_empty());
-    declared.unwrap_or_else(|| model_uid(&cluster.name))
 }
 
 fn folder_of(trial: &Trial, cluster: &str) -> PathBuf {

@@ -15,7 +15,7 @@ use super::moves::stops::until_none_is_stopped;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::flags::Output;
-use crate::output::{Format, Table, dash_or, json, out, print_note, status, yaml};
+use crate::output::{Format, Table, dash_or, out, print_note, status};
 use crate::whole_file::{USUAL_MODE, WholeFile};
 
 /// Size of the chunks in which a backup is sent.
@@ -236,12 +236,9 @@ impl StatusVerb {
     }
 
     fn show(&self, found: &v1::GetStatusResponse) -> Result<(), Failure> {
-        match self.output.format {
-            Format::Json => out(&json(&status_value(found))?),
-            Format::Yaml => out(&yaml(&[status_value(found)])?),
-            Format::Name => out(&format!("{}\n", found.member_id)),
-            Format::Table | Format::Wide => out(&status_text(found)),
-        }
+        let format = self.output.format;
+        let text = || if format == Format::Name { format!("{}\n", found.member_id) } else { status_text(found) };
+        out(&format.render(&status_value(found), text)?);
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ use roadstead_documents::object::Object;
 use roadstead_documents::tenant::ClassRef;
 use roadstead_documents::tree;
 
-use super::settling::{last_lines, until_settled_as_is};
+use super::settling::until_settled_as_is;
 use super::waiting::{WaitFlags, Waiting};
 use crate::apply::compare::compare;
 use crate::apply::put::place_of;
@@ -269,9 +269,7 @@ impl Apply {
         let name = |identity: &String| identity.strip_prefix("tenant/").map(str::to_owned);
         let all: Vec<String> = accepted.keys().filter_map(name).collect();
         let changed = accepted.keys().filter(|identity| accepted[*identity] == Difference::Configured).filter_map(name).collect();
-        until_settled_as_is(client, &all, &changed, waiting).await?;
-        out(&last_lines(client, &all).await);
-        Ok(())
+        until_settled_as_is(client, &all, &changed, waiting).await
     }
 }
 
@@ -435,14 +433,8 @@ async fn print_object_changes(client: &Client, request: v1::DiffTenantRequest) -
 /// An object as YAML, without the fields that the server sets.
 fn spec_text(object: &Object) -> Result<String, Failure> {
     let text = yaml(&[objects::document(object, false)])?;
-    Ok(text.lines().filter(|line| !line.starts_with("  revision:") && !line.starts_with("  uid:") && !line.starts_with("  created:")).fold(
-        String::new(),
-        |mut text, line| {
-            text.push_str(line);
-            text.push('\n');
-            text
-        },
-    ))
+    let is_set_by_server = |line: &str| ["  revision:", "  uid:", "  created:"].iter().any(|field| line.starts_with(field));
+    Ok(text.lines().filter(|line| !is_set_by_server(line)).map(|line| format!("{line}\n")).collect())
 }
 
 /// Arguments of `roadstead adopt`.

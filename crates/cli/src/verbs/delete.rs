@@ -12,7 +12,7 @@ use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 
 use super::kinds::{Word, connect_for_tenants, named};
-use super::settling::{last_lines, until_released, until_settled_as_is};
+use super::settling::{read_unless_gone, until_released, until_settled_as_is};
 use super::waiting::{WaitFlags, Waiting};
 use crate::apply::put::place_of;
 use crate::connection::Connection;
@@ -32,7 +32,7 @@ use crate::output::{indented, out, print_note, status};
 deleted in the reverse order of `apply`, and the policy stays.")]
 pub struct Delete {
     /// Kind and names, or KIND/NAME.
-    #[arg(required_unless_present = "files", value_name = "KIND NAME", value_parser = Word, hide_possible_values = true)]
+    #[arg(required_unless_present = "files", value_name = "KIND NAME", value_parser = Word::Document, hide_possible_values = true)]
     what: Vec<String>,
     /// Delete the objects of the documents in this file or folder, or in stdin for -; repeatable.
     #[arg(short, long = "file", value_name = "FILE", conflicts_with = "what")]
@@ -91,6 +91,10 @@ impl Delete {
                 deleted = self.one(&client, kind, &name).await;
             }
             if self.ignore_not_found && deleted.as_ref().is_err_and(|failure| failure.exit == Exit::NotFound) {
+                if kind == Kind::Tenant {
+                    let waiting = waiting.unwrap_or_else(|| Waiting::within(self.connection.timeout));
+                    all.add(read_unless_gone(&client, &name, waiting).await.map(drop))?;
+                }
                 continue;
             }
             let deleted = deleted.map_err(|failure| match failure.exit {
@@ -115,9 +119,10 @@ impl Delete {
                 released.names.push(name);
             }
         }
-        all.finish()?;
-        let Some(waiting) = waiting else { return Ok(()) };
-        released.wait(&client, waiting).await
+        if let Some(waiting) = waiting {
+            released.wait(&client, waiting).await.or_else(|failure| all.add(Err(failure)))?;
+        }
+        all.finish()
     }
 
     /// The objects of the documents, each before the objects that it uses. Adds the owner of each tenant to `owners`.
@@ -189,15 +194,13 @@ impl Released {
 
     /// Waits until the tenants are stopped or removed, and prints a line for each.
     pub(super) async fn wait(&mut self, client: &Client, waiting: Waiting) -> Result<(), Failure> {
-        until_released(client, &self.names, waiting).await?;
+        let stopped = until_released(client, &self.names, waiting).await?;
         for name in std::mem::take(&mut self.names) {
-            let kept = client.tenant(&name, false).await.map(|tenant| tenant.status?.retained_until.as_ref().map(timestamp_from_wire));
-            let state = match kept.map_err(Failure::from) {
-                Ok(Some(until)) if self.damaged.contains(&name) => format!("stopped; its remaining volumes are kept until {until}"),
-                Ok(Some(until)) => format!("stopped; {} it until {until}", restorer(&name, !self.needs_operator)),
-                Err(failure) if failure.exit == Exit::NotFound => "deleted".to_owned(),
-                // The deletion has succeeded, so a failed read must not fail the command.
-                Ok(None) | Err(_) => "stopped".to_owned(),
+            let state = match stopped.get(&name).map(|tenant| tenant.status.as_ref()?.retained_until.as_ref().map(timestamp_from_wire)) {
+                Some(Some(until)) if self.damaged.contains(&name) => format!("stopped; its remaining volumes are kept until {until}"),
+                Some(Some(until)) => format!("stopped; {} it until {until}", restorer(&name, !self.needs_operator)),
+                Some(None) => "stopped".to_owned(),
+                None => "deleted".to_owned(),
             };
             out(&format!("tenant/{name} is {state}\n"));
         }
@@ -249,11 +252,7 @@ impl Undelete {
         }
         let undeleted = all.finish();
         let Some(waiting) = waiting else { return undeleted };
-        let settled = until_settled_as_is(&client, &present, &restored, waiting).await;
-        if settled.is_ok() {
-            out(&last_lines(&client, &present).await);
-        }
-        undeleted.and(settled)
+        undeleted.and(until_settled_as_is(&client, &present, &restored, waiting).await)
     }
 }
 

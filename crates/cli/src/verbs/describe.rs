@@ -1,19 +1,18 @@
 //! `describe`: prints objects with related information and next steps.
 
 use clap::Args;
-use roadstead_api::v1;
-use roadstead_client::{Client, Services};
+use roadstead_client::Client;
 use roadstead_documents::document::Kind;
 use roadstead_documents::object::Object;
 
 use super::get::Query;
-use super::kinds::{Readable, ReadableWord, Target, targets};
-use super::{moves, plans, rollout};
+use super::kinds::{Readable, Target, Word, targets};
+use super::{events, moves, plans, rollout};
 use crate::connection::{Connection, Management};
 use crate::failure::{Exit, Failure};
 use crate::lookup;
 use crate::output::flags::Report;
-use crate::output::{Format, colour, dash_or, next_steps, objects, out, print_note, status, yaml};
+use crate::output::{Format, Table, colour, next_steps, objects, out, print_note, yaml};
 
 /// Arguments of `roadstead describe`.
 #[derive(Debug, Args)]
@@ -26,7 +25,7 @@ use crate::output::{Format, colour, dash_or, next_steps, objects, out, print_not
 Every kind of `roadstead get` can be described. With -o json or -o yaml, both commands print the same.")]
 pub struct Describe {
     /// Kind and names, or KIND/NAME.
-    #[arg(required = true, value_name = "KIND NAME", value_parser = ReadableWord, hide_possible_values = true)]
+    #[arg(required = true, value_name = "KIND NAME", value_parser = Word::Readable, hide_possible_values = true)]
     what: Vec<String>,
     #[command(flatten)]
     output: Report,
@@ -77,7 +76,7 @@ async fn describe_document(client: &Client, kind: Kind, name: &str) -> Result<()
     out(&yaml(&[objects::document(&object, true)])?);
     out(&next_steps::after(&object));
     let (what, more) = match &object {
-        Object::Tenant(tenant) => ("history", events_of(client, &tenant.name).await),
+        Object::Tenant(tenant) => ("history", events::table(client, &tenant.name).await),
         Object::Cluster(cluster) => ("tenants by class", tenants_of(client, &cluster.name).await),
         Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Class(_) => return Ok(()),
     };
@@ -89,28 +88,6 @@ async fn describe_document(client: &Client, kind: Kind, name: &str) -> Result<()
     Ok(())
 }
 
-/// A tenant's history as a table.
-///
-/// # Errors
-/// The call fails.
-pub async fn events_of(client: &Client, name: &str) -> Result<String, Failure> {
-    let request = v1::ListTenantEventsRequest { name: name.to_owned() };
-    let answer = client
-        .call(&format!("events of tenant/{name}"), |services: Services| {
-            let request = request.clone();
-            async move { services.placement().list_tenant_events(request).await }
-        })
-        .await?;
-    let mut table = crate::output::Table::new(&["TIME", "EVENT", "BY", "REVISION", "MESSAGE"]);
-    for event in answer.events {
-        let time = event.time.as_ref().map(roadstead_documents::tenant::timestamp_from_wire).unwrap_or_default();
-        let revision = status::revision(event.revision.as_ref());
-        table.row(vec![time, event.kind, dash_or(&event.principal).to_owned(), revision, dash_or(&event.message).to_owned()]);
-    }
-    let older = if answer.truncated { "older events are not kept\n" } else { "" };
-    Ok(format!("\n{}{older}", table.render(colour())))
-}
-
 /// Number of tenants of each class in a cluster.
 async fn tenants_of(client: &Client, cluster: &str) -> Result<String, Failure> {
     let tenants = client.tenants(&format!("cluster = \"{cluster}\""), false, usize::MAX).await?;
@@ -118,7 +95,7 @@ async fn tenants_of(client: &Client, cluster: &str) -> Result<String, Failure> {
     for spec in tenants.iter().filter_map(|tenant| tenant.spec.as_ref()) {
         *counts.entry(format!("{}@{}", spec.class, spec.version)).or_default() += 1;
     }
-    let mut table = crate::output::Table::new(&["CLASS", "TENANTS"]);
+    let mut table = Table::new(&["CLASS", "TENANTS"]);
     for (class, count) in counts {
         table.row(vec![class, count.to_string()]);
     }

@@ -10,11 +10,10 @@ use roadstead_client::follow::{Follow, WatchUpdate};
 use roadstead_controllers::export::plan::{Step, plan};
 use roadstead_controllers::export::profile::{ClusterProfile, ProfileOwner};
 use roadstead_controllers::export::write::{carry_out, line, profiles};
-use serde_json::json;
 
 use crate::connection::{Connection, Management, parse_span};
 use crate::failure::{BatchResult, Exit, Failure};
-use crate::output::{ManifestFormat, json as json_text, out, print_note, yaml};
+use crate::output::{ManifestFormat, out, print_note};
 
 /// Changes within this time are written together.
 const BATCH_WINDOW: Duration = Duration::from_secs(1);
@@ -191,11 +190,7 @@ fn print(steps: &[Step], output: ManifestFormat) -> Result<(), Failure> {
     };
     let mut profiles: Vec<ClusterProfile> = steps.iter().filter_map(profile).collect();
     profiles.iter_mut().for_each(|profile| profile.metadata.resource_version = None);
-    out(&match output {
-        ManifestFormat::Yaml => yaml(&profiles)?,
-        ManifestFormat::Json => json_text(&json!({"apiVersion": "v1", "kind": "List", "items": profiles}))?,
-    });
-    Ok(())
+    super::manifests::print(&profiles, output)
 }
 
 /// The request for a watch of all clusters. The watch begins with the present state, so that it also covers changes made before it started.

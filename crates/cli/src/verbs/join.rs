@@ -23,12 +23,12 @@ use roadstead_controllers::join::spec::{AgentSpec, Certificate, Token};
 use roadstead_controllers::join::{rejoin, rights, token};
 use roadstead_documents::document::Spec;
 use roadstead_documents::tenant::checked_name;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::connection::{Connection, parse_span};
 use crate::failure::{Exit, Failure};
 use crate::input::load;
-use crate::output::{ManifestFormat, json, out, print_note, yaml};
+use crate::output::{ManifestFormat, out, print_note};
 use crate::pki::authority::CERTIFICATE_DAYS;
 use crate::pki::{Role, Store, Subject};
 
@@ -212,11 +212,7 @@ impl Join {
     }
 
     fn print(&self, agent: &AgentSpec) -> Result<(), Failure> {
-        let manifests = agent.manifests();
-        out(&match self.output {
-            ManifestFormat::Yaml => yaml(&manifests)?,
-            ManifestFormat::Json => json(&json!({"apiVersion": "v1", "kind": "List", "items": manifests}))?,
-        });
+        super::manifests::print(&agent.manifests(), self.output)?;
         match agent.certificate {
             Certificate::Pem { .. } => print_note!("note: one of the Secrets holds the agent's private key"),
             Certificate::SelfRenewed(Some(_)) => {

@@ -115,7 +115,12 @@ impl Target {
 
 /// An argument parser that accepts any word, and offers the kinds for shell completion.
 #[derive(Clone, Copy, Debug)]
-pub struct Word;
+pub enum Word {
+    /// Offers the kinds of documents.
+    Document,
+    /// Offers every [`Readable`] kind, for commands that only read.
+    Readable,
+}
 
 impl TypedValueParser for Word {
     type Value = String;
@@ -125,23 +130,10 @@ impl TypedValueParser for Word {
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        Some(Box::new(Kind::ALL.into_iter().map(|kind| PossibleValue::new(kind.plural()))))
-    }
-}
-
-/// Like [`Word`], for commands that only read. These commands accept every [`Readable`] kind.
-#[derive(Clone, Copy, Debug)]
-pub struct ReadableWord;
-
-impl TypedValueParser for ReadableWord {
-    type Value = String;
-
-    fn parse_ref(&self, command: &Command, argument: Option<&Arg>, value: &OsStr) -> Result<String, clap::Error> {
-        Word.parse_ref(command, argument, value)
-    }
-
-    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        Some(Box::new(Readable::plurals().map(PossibleValue::new)))
+        match self {
+            Self::Document => Some(Box::new(Kind::ALL.into_iter().map(|kind| PossibleValue::new(kind.plural())))),
+            Self::Readable => Some(Box::new(Readable::plurals().map(PossibleValue::new))),
+        }
     }
 }
 

@@ -82,7 +82,15 @@ impl Logs {
             return Err(Failure::failed(format!("tenant/{name} is in no cluster, so it has no logs; {state}")).hint(hint));
         };
         // A certificate of role `client` may not read clusters.
-        let uid = client.cluster(&binding.cluster, false).await.ok().and_then(|cluster| cluster.spec).unwrap_or_default().uid;
+        let cluster = client.cluster(&binding.cluster, false).await.unwrap_or_default();
+        if cluster.status.and_then(|status| status.info).is_some_and(|info| info.version == "local") {
+            let hint = format!(
+                "its logs are the files in tenants/{namespace}/logs of the cluster's folder, such as DIR/clusters/{}",
+                cluster.name
+            );
+            return Err(Failure::failed(format!("tenant/{name} runs as local processes, not in Kubernetes")).hint(hint));
+        }
+        let uid = cluster.spec.unwrap_or_default().uid;
         let by_hand = format!("the tenant's pods are in the namespace {namespace} of cluster {}", binding.cluster);
         let pods: Api<Pod> = Api::namespaced(self.connect(&binding.cluster, &uid).await.map_err(|it| it.hint(by_hand))?, &namespace);
         let listed = self.in_time(&format!("list the pods of {namespace}"), pods.list(&ListParams::default())).await?;

@@ -16,12 +16,12 @@ pub struct ManPages {
 }
 
 impl ManPages {
-    /// Writes the pages.
+    /// Writes the pages of `root` and its subcommands.
     ///
     /// # Errors
     /// A page cannot be written.
-    pub fn run(&self) -> Result<(), Failure> {
-        let mut command = super::command().disable_help_subcommand(true);
+    pub fn run(&self, root: Command) -> Result<(), Failure> {
+        let mut command = root.disable_help_subcommand(true);
         command.build();
         let written = std::fs::create_dir_all(&self.folder).and_then(|()| write_pages(&command, &self.folder));
         written.map_err(|error| Failure::failed(format!("cannot write man pages to {}: {error}", self.folder.display())))

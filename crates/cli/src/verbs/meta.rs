@@ -1,7 +1,7 @@
 //! `schema` and `completion`: print the JSON Schema of documents, and completion scripts for shells.
 
-use clap::Args;
 use clap::builder::TypedValueParser;
+use clap::{Args, Command};
 use clap_complete::Shell;
 use roadstead_documents::document::Kind;
 use roadstead_documents::schema;
@@ -15,7 +15,7 @@ use crate::output::{json, out};
 #[command(after_help = "Examples:\n  roadstead schema tenant > tenant.schema.json")]
 pub struct Schema {
     /// Kind of document, in singular, plural or short.
-    #[arg(value_parser = Word.try_map(|word| kind(&word)))]
+    #[arg(value_parser = Word::Document.try_map(|word| kind(&word)))]
     kind: Kind,
 }
 
@@ -39,13 +39,13 @@ pub struct Completion {
 }
 
 impl Completion {
-    /// Prints the script.
+    /// Prints the script for the commands of `root`.
     ///
     /// # Errors
     /// Never.
-    pub fn run(&self) -> Result<(), Failure> {
+    pub fn run(&self, mut root: Command) -> Result<(), Failure> {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut super::command(), "roadstead", &mut script);
+        clap_complete::generate(self.shell, &mut root, "roadstead", &mut script);
         out(&String::from_utf8_lossy(&script));
         Ok(())
     }

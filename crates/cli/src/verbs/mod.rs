@@ -9,6 +9,7 @@ pub mod help;
 pub mod suggestions;
 pub mod get;
 pub mod describe;
+pub mod events;
 pub mod status;
 pub mod logs;
 pub mod routes;
@@ -18,20 +19,22 @@ pub mod settling;
 mod warnings;
 pub mod wait;
 pub mod delete;
-pub mod change;
+pub mod clusters;
 pub mod hibernate;
 pub mod secret;
 pub mod moves;
 pub mod plans;
 pub mod place;
-pub mod insight;
+pub mod explain;
+pub mod simulate;
+pub mod top;
+mod manifests;
 pub mod render;
 pub mod class;
 pub mod rollout;
 pub mod watch;
 pub mod admin;
 pub mod server;
-pub mod prepare;
 pub mod agent;
 pub mod probe;
 pub mod mover;
@@ -120,27 +123,27 @@ enum Verb {
     #[command(subcommand, after_help = plans::EXAMPLES)]
     Plan(plans::PlanVerb),
     /// Accept no new tenants in clusters.
-    Cordon(change::Cordon),
+    Cordon(clusters::Cordon),
     /// Accept new tenants in clusters again.
-    Uncordon(change::Cordon),
+    Uncordon(clusters::Cordon),
     /// Approve waiting removals of tenants.
-    AllowRemovals(change::AllowRemovals),
+    AllowRemovals(clusters::AllowRemovals),
     /// Show how full clusters or pools are.
-    Top(insight::Top),
+    Top(top::Top),
     /// Show and operate the fleet in a browser.
     Ui(crate::ui::Ui),
     /// Explain why a tenant is where it is, or why it waits.
-    Explain(insight::Explain),
+    Explain(explain::Explain),
     /// Show where tenants would be placed. Changes nothing.
-    Simulate(insight::Simulate),
+    Simulate(simulate::Simulate),
     /// Show a tenant's history.
-    Events(insight::Events),
+    Events(events::Events),
     /// Print every change, in order, also when replicas fail.
     Watch(watch::Watch),
     /// Record tenants that already run in a cluster.
     Adopt(apply::Adopt),
     /// Remove a cluster that is lost for good.
-    Forget(change::Forget),
+    Forget(clusters::Forget),
     /// Manage the replicas of the placement service.
     #[command(
         subcommand,
@@ -206,7 +209,7 @@ impl Cli {
     pub fn run(self) -> Result<(), Failure> {
         match self.verb {
             Verb::Schema(verb) => verb.run(),
-            Verb::Completion(verb) => verb.run(),
+            Verb::Completion(verb) => verb.run(command()),
             Verb::Config(verb) => verb.run(),
             Verb::Pki(verb) => verb.run(),
             verb => {
@@ -265,7 +268,7 @@ impl Verb {
             Self::Spill(verb) => verb.run().await,
             Self::Dev(verb) => verb.run().await,
             Self::Demo(verb) => verb.run().await,
-            Self::ManPages(verb) => verb.run(),
+            Self::ManPages(verb) => verb.run(command()),
             Self::Schema(_) | Self::Completion(_) | Self::Config(_) | Self::Pki(_) => {
                 Err(Failure::failed("schema, completion, config and pki run without a runtime"))
             }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::apply::versions_of;
 use super::kinds::one_of_kind;
-use super::settling::{last_lines, until_settled_as_is};
+use super::settling::until_settled_as_is;
 use super::waiting::WaitFlags;
 use crate::apply::compare::check_not_deleted;
 use crate::apply::put::place_of;
@@ -105,9 +105,7 @@ impl Place {
             print_note!("next: `roadstead explain {name}` shows why it waits");
         }
         if let Some(waiting) = waiting {
-            let names = [name];
-            until_settled_as_is(&client, &names, &Default::default(), waiting).await?;
-            out(&last_lines(&client, &names).await);
+            until_settled_as_is(&client, &[name], &Default::default(), waiting).await?;
         }
         Ok(())
     }

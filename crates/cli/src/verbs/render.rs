@@ -5,20 +5,20 @@ use std::path::PathBuf;
 
 use clap::Args;
 use roadstead_api::v1;
-use roadstead_class::{Class, RenderError, Rendered, Site, TrafficEntry, render};
+use roadstead_class::{Class, RenderError, Site, TrafficEntry, render};
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::model::{Bytes, Name, Owner, Revision, Role, ShardId, TenantId, VolumeSpec};
 use roadstead_documents::class::ClassSpec;
 use roadstead_documents::document::Spec;
 use roadstead_documents::files::{BadInput, Loaded};
 use roadstead_documents::tenant::{ClassRef, TenantSpec};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::apply::Input;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::load;
-use crate::output::{ManifestFormat, json, out, print_note, yaml};
+use crate::output::{ManifestFormat, print_note};
 
 /// Maximum number of classes in a message.
 const MAX_NAMED: usize = 5;
@@ -124,18 +124,14 @@ impl Render {
             for warning in &rendered.warnings {
                 print_note!("warning: {}", item.problem("spec.class", warning.clone()));
             }
-            objects.extend(bodies(&rendered));
+            objects.extend(rendered.manifests().map(|manifest| manifest.body.clone()));
         }
         if objects.is_empty() {
             return Err(Failure::usage("the input has no document of kind Tenant")
                 .hint("add a tenant with `-f`: a class is rendered for a tenant")
                 .hint("`roadstead apply -f FILE --dry-run` checks a class with its defaults and examples"));
         }
-        out(&match self.output {
-            ManifestFormat::Yaml => yaml(&objects)?,
-            ManifestFormat::Json => json(&json!({"apiVersion": "v1", "kind": "List", "items": objects}))?,
-        });
-        Ok(())
+        super::manifests::print(&objects, self.output)
     }
 
     async fn read_from_service(&self, class: &ClassRef) -> Result<v1::Class, Failure> {
@@ -190,10 +186,6 @@ fn parsed(spec: &ClassSpec, name: &str) -> Result<Class, Failure> {
             Err(Failure::failed(format!("{}: {}", class(), found.join("; "))))
         }
     }
-}
-
-fn bodies(rendered: &Rendered) -> Vec<Value> {
-    rendered.manifests().map(|manifest| manifest.body.clone()).collect()
 }
 
 /// The intent for a tenant that is not placed yet. An error contains the name of the wrong field and the problem.

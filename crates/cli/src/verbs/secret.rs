@@ -12,6 +12,8 @@ use roadstead_client::{Client, request_id, send};
 use roadstead_core::model::secret::{MAX_SECRET_BYTES, SecretValues};
 use serde::Serialize;
 
+use super::settling::until_settled_as_is;
+use super::waiting::{WAIT_FLAGS, WaitFlags};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::flags::Output;
@@ -55,8 +57,10 @@ struct Target {
     /// Name of the secret, as in `secrets` of the tenant's class.
     name: String,
     /// Check whether the command would succeed, but change nothing.
-    #[arg(long)]
+    #[arg(long, conflicts_with = WAIT_FLAGS)]
     dry_run: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     connection: Connection,
 }
@@ -69,6 +73,13 @@ impl Target {
     fn print(&self, done: &str) {
         out(&format!("{} {done}{}\n", self.what(), if self.dry_run { " (dry run)" } else { "" }));
     }
+
+    /// With `--wait`, waits until the cluster has carried out the change, and the tenant runs without trouble.
+    async fn wait(&self, client: &Client) -> Result<(), Failure> {
+        let Some(waiting) = self.waiting.begin(&self.connection) else { return Ok(()) };
+        let names = [self.tenant.clone()];
+        until_settled_as_is(client, &names, &names.clone().into(), waiting).await
+    }
 }
 
 /// Arguments of `roadstead secret set`.
@@ -76,7 +87,7 @@ impl Target {
 #[command(after_help = "Examples:
   roadstead secret set acme tls --from-file tls.crt --from-file tls.key
   printf %s \"$TOKEN\" | roadstead secret set acme api --from-file token=-
-  roadstead secret set acme smtp --from-env-file smtp.env
+  roadstead secret set acme smtp --from-env-file smtp.env --wait
 
 The service encrypts the values for the agent of the tenant's cluster, so the tenant must be placed.
 No command reads them again. A file is taken as it is, also with a line break at its end.")]
@@ -111,7 +122,7 @@ impl Set {
             let (tenant, name) = (&target.tenant, &target.name);
             print_note!("warning: the class of tenant/{tenant} does not ask for `{name}`, so the cluster gets no such Secret yet");
         }
-        Ok(())
+        target.wait(&client).await
     }
 
     fn values(&self) -> Result<SecretValues, Failure> {
@@ -269,7 +280,7 @@ pub struct Delete {
 
 impl Delete {
     async fn run(self) -> Result<(), Failure> {
-        let Target { tenant, name, dry_run, connection } = &self.target;
+        let Target { tenant, name, dry_run, connection, .. } = &self.target;
         let request = v1::DeleteSecretRequest { request_id: request_id(), tenant: tenant.clone(), name: name.clone(), dry_run: *dry_run };
         let client = connection.connect()?;
         let answer = send!(client, &format!("delete {}", self.target.what()), secret, delete_secret, request)?;
@@ -277,7 +288,7 @@ impl Delete {
         if answer.class_use() == Use::Required {
             print_note!("warning: the class of tenant/{tenant} requires `{name}`: without it, the tenant is blocked and cannot start pods");
         }
-        Ok(())
+        self.target.wait(&client).await
     }
 }
 

@@ -14,12 +14,17 @@ use roadstead_server::listener::raise_open_files;
 use roadstead_server::log::Backend;
 use roadstead_server::server::{Server, StartError};
 use roadstead_server::tls::{Tls, TlsFiles};
+use tokio::net::TcpStream;
 
 use crate::failure::{Exit, Failure};
 use crate::output::out;
 
 /// Time limit for joining. The command retries until then, because the member that receives the request may not know the leader yet.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for joining in `prepare`. It is long, because the founder may still wait for its volume or its image.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time limit for a connection that shows whether another replica runs.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two attempts to join: about the time of an election.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 /// Default address on which `run` listens for clients.
@@ -46,7 +51,7 @@ running requests.")]
     #[command(after_help = "Examples:
   roadstead server init --data /var/lib/roadstead/r1 \\
       --client-address r1.example.com:7420 --peer-address r1.example.com:7421")]
-    Init(Init),
+    Init(Folder),
     /// Create a further replica. It joins through a member, and becomes a voter once it is up to date.
     #[command(after_help = "Examples:
   roadstead server join --data /var/lib/roadstead/r2 --via r1.example.com:7421 \\
@@ -67,7 +72,7 @@ To replace a replica that still works, join the new one first, then remove the o
 The replica joins through another replica of --via, and waits up to 5 minutes for one. The founder creates a new group instead if no
 other replica accepts connections. Omit --founder once the group exists: otherwise a founder that loses its disk while all other
 replicas are down creates a second, empty group.")]
-    Prepare(super::prepare::Prepare),
+    Prepare(Prepare),
     /// Create a new group from the data of one member, after the majority is lost for good.
     #[command(after_help = "Examples:
   roadstead server recover --i-know \\
@@ -85,7 +90,7 @@ join them as new replicas. The old folder does not change; never start a replica
 pub struct Folder {
     /// Data folder.
     #[arg(long)]
-    pub(super) data: PathBuf,
+    data: PathBuf,
     /// Address for clients (host:port).
     #[arg(long, value_name = "HOST:PORT")]
     client_address: String,
@@ -94,7 +99,7 @@ pub struct Folder {
     peer_address: String,
     /// Storage engine of the Raft log: sled or redb.
     #[arg(long, default_value = "sled", value_parser = backend)]
-    pub(super) log: Backend,
+    log: Backend,
 }
 
 /// Certificates of a replica.
@@ -115,7 +120,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    pub(super) fn files(self) -> TlsFiles {
+    fn files(self) -> TlsFiles {
         TlsFiles { certificate: self.cert, key: self.key, authorities: self.ca, revocations: self.crl }
     }
 }
@@ -178,13 +183,6 @@ pub struct Run {
     log_json: bool,
 }
 
-/// Arguments of `roadstead server init`.
-#[derive(Debug, Args)]
-pub struct Init {
-    #[command(flatten)]
-    folder: Folder,
-}
-
 /// Arguments of `roadstead server join`.
 #[derive(Debug, Args)]
 pub struct Join {
@@ -193,6 +191,21 @@ pub struct Join {
     /// Peer address of any member, not its client address.
     #[arg(long, value_name = "HOST:PORT")]
     via: String,
+    #[command(flatten)]
+    certificates: Certificates,
+}
+
+/// Arguments of `roadstead server prepare`.
+#[derive(Debug, Args)]
+pub struct Prepare {
+    #[command(flatten)]
+    folder: Folder,
+    /// Peer addresses of the replicas; repeatable. This replica's own address is ignored.
+    #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',')]
+    via: Vec<String>,
+    /// Peer address of the one replica that may create a new group.
+    #[arg(long, value_name = "HOST:PORT")]
+    founder: Option<String>,
     #[command(flatten)]
     certificates: Certificates,
 }
@@ -261,12 +274,19 @@ fn run_command(data: &Path, identity: &Identity, files: Option<&TlsFiles>) -> St
 }
 
 impl Folder {
-    pub(super) fn info(&self) -> Result<MemberInfo, Failure> {
+    fn info(&self) -> Result<MemberInfo, Failure> {
         member_info(&self.client_address, &self.peer_address)
     }
 
+    /// Creates the first replica of a new group, and prints its identity.
+    fn init(&self) -> Result<Identity, Failure> {
+        let identity = lifecycle::init(&self.data, self.info()?, self.log).map_err(|error| lifecycle_failure(&error))?;
+        out(&format!("member {} of the new group {}\n", identity.member, identity.group.as_deref().unwrap_or_default()));
+        Ok(identity)
+    }
+
     /// Joins a group through one of the peer addresses `via`. Retries until `timeout` while all of them refuse.
-    pub(super) async fn join(&self, via: &[&String], files: TlsFiles, timeout: Duration) -> Result<Identity, Failure> {
+    async fn join(&self, via: &[&String], files: TlsFiles, timeout: Duration) -> Result<Identity, Failure> {
         let info = self.info()?;
         let tls = Tls::load(files).map_err(|error| Failure::failed(error.to_string()))?;
         // Check the certificate first. A member would refuse a wrong certificate without giving a reason, and this function would retry
@@ -307,21 +327,11 @@ impl ServerVerb {
     pub async fn run(self) -> Result<(), Failure> {
         match self {
             Self::Run(run) => run.run().await,
-            Self::Init(init) => init.run(),
+            Self::Init(folder) => folder.init().map(|identity| out(&run_command(&folder.data, &identity, None))),
             Self::Join(join) => join.run().await,
             Self::Prepare(prepare) => prepare.run().await,
             Self::Recover(recover) => recover.run(),
         }
-    }
-}
-
-impl Init {
-    fn run(self) -> Result<(), Failure> {
-        let identity =
-            lifecycle::init(&self.folder.data, self.folder.info()?, self.folder.log).map_err(|error| lifecycle_failure(&error))?;
-        out(&format!("member {} of the new group {}\n", identity.member, identity.group.as_deref().unwrap_or_default()));
-        out(&run_command(&self.folder.data, &identity, None));
-        Ok(())
     }
 }
 
@@ -333,6 +343,40 @@ impl Join {
         out(&run_command(&self.folder.data, &identity, Some(&files)));
         Ok(())
     }
+}
+
+impl Prepare {
+    /// Creates the data folder unless it belongs to a member of a group. Init containers run this command, because the image has no shell.
+    async fn run(self) -> Result<(), Failure> {
+        let (data, info) = (&self.folder.data, self.folder.info()?);
+        let has_begun_to_join = match lifecycle::identity(data) {
+            Ok(identity) if identity.group.is_some() => {
+                out(&format!("{} holds member {} already\n", data.display(), identity.member));
+                return Ok(());
+            }
+            Ok(_) => true,
+            Err(LifecycleError::Absent { .. }) => false,
+            Err(error) => return Err(lifecycle_failure(&error)),
+        };
+        let others: Vec<&String> = self.via.iter().filter(|address| **address != info.peer_address).collect();
+        let may_found = !has_begun_to_join && self.founder.as_ref() == Some(&info.peer_address);
+        if may_found && !any_listens(&others).await {
+            return self.folder.init().map(drop);
+        }
+        if others.is_empty() {
+            let failure = Failure::usage("--via names no other replica, so this replica cannot join a group");
+            return Err(failure.hint(format!("to create a new group, use an empty folder and add --founder {}", info.peer_address)));
+        }
+        let identity = self.folder.join(&others, self.certificates.files(), PREPARE_TIMEOUT).await?;
+        out(&format!("member {} of the group {}\n", identity.member, identity.group.unwrap_or_default()));
+        Ok(())
+    }
+}
+
+/// Whether one of these addresses accepts a connection. A replica listens only after it has become a member of a group.
+async fn any_listens(addresses: &[&String]) -> bool {
+    let connections = addresses.iter().map(|address| tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address.as_str())));
+    futures::future::join_all(connections).await.iter().any(|connection| matches!(connection, Ok(Ok(_))))
 }
 
 impl Run {

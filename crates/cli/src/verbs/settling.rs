@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
 use roadstead_api::v1;
-use roadstead_client::{Client, send};
+use roadstead_client::{Client, ErrorKind, send};
 use roadstead_controllers::join::needs::parsed;
 use roadstead_documents::tenant::ClassRef;
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::waiting::Waiting;
 use super::warnings::Warnings;
 use crate::failure::{Exit, Failure};
-use crate::output::{print_note, status};
+use crate::output::{out, print_note, status};
 
 /// Pause between reads of the tenants.
 const POLL: Duration = Duration::from_millis(250);
@@ -78,7 +78,7 @@ pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet
     until_steady(client, unproven.chain(changed).collect(), waiting).await
 }
 
-/// Like [`until_settled`], for the specs that the tenants have now.
+/// Like [`until_settled`], for the specs that the tenants have now. Then prints the state of the tenants.
 ///
 /// # Errors
 /// Also if another command has changed a tenant's version, values or desired state meanwhile.
@@ -90,8 +90,12 @@ pub async fn until_settled_as_is(client: &Client, names: &[String], changed: &BT
     };
     let before = specs().await?;
     until_settled(client, names, changed, waiting).await?;
-    let Some(((name, _), _)) = before.into_iter().zip(specs().await?).find(|(before, after)| before != after) else { return Ok(()) };
-    Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(format!("`roadstead events {name}` shows how")))
+    if let Some(((name, _), _)) = before.into_iter().zip(specs().await?).find(|(before, after)| before != after) {
+        let hint = format!("`roadstead events {name}` shows how");
+        return Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(hint));
+    }
+    out(&last_lines(client, names).await);
+    Ok(())
 }
 
 /// Lets [`SETTLE_TIME`] pass if one of these tenants was told to stop just now, and may have been starting. Such a tenant has the phase of a
@@ -145,8 +149,7 @@ async fn just_changed(client: &Client, mut tenants: Vec<v1::Tenant>) -> Vec<Stri
 
 /// The time since the last change of a tenant's spec or secrets; `None` if it is unknown.
 async fn age_of_change(client: &Client, name: &str) -> Option<Duration> {
-    let request = v1::ListTenantEventsRequest { name: name.to_owned() };
-    let events = send!(client, &format!("read the events of tenant/{name}"), placement, list_tenant_events, request).ok()?.events;
+    let events = super::events::read(client, name).await.ok()?.events;
     let change = events.iter().rfind(|event| ["updated", "undeleted", "secret-set", "secret-deleted"].contains(&event.kind.as_str()))?;
     Some(SystemTime::try_from(change.time?).ok()?.elapsed().unwrap_or_default())
 }
@@ -286,11 +289,33 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
     }
 }
 
-/// Waits until all deleted tenants are stopped or removed.
+/// Reads a tenant; `None` if it does not exist. A restored backup lacks later tenants, so this waits until all clusters have reported.
+///
+/// # Errors
+/// The missing tenant may run as an orphan, or the time limit is over.
+pub(super) async fn read_unless_gone(client: &Client, name: &str, waiting: Waiting) -> Result<Option<v1::Tenant>, Failure> {
+    loop {
+        let error = match client.tenant(name, false).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => error,
+            read => return Ok(Some(read?)),
+        };
+        match error.metadata("mayRun").as_deref() {
+            None => return Ok(None),
+            Some("fenced") => waiting.check(&error.to_string(), "`roadstead admin status` lists the missing reports")?,
+            Some(_) => {
+                let hint = "save its data and delete that namespace by hand; `roadstead status` names the clusters with orphans";
+                return Err(Failure::failed(error.to_string()).hint(hint));
+            }
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits until all deleted tenants are stopped or removed. Returns those that are only stopped.
 ///
 /// # Errors
 /// A tenant is not deleted, or the time limit is over. The message lists tenants that are neither stopped nor removed.
-pub async fn until_released(client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
+pub async fn until_released(client: &Client, names: &[String], waiting: Waiting) -> Result<BTreeMap<String, v1::Tenant>, Failure> {
     until(client, names, waiting, "stopped or removed", |name, found| {
         let Some(tenant) = found else { return Ok(()) };
         let status = tenant.status.clone().unwrap_or_default();
@@ -305,7 +330,12 @@ pub async fn until_released(client: &Client, names: &[String], waiting: Waiting)
             }
         }
     })
-    .await
+    .await?;
+    let mut stopped = BTreeMap::new();
+    for name in names {
+        stopped.extend(read_unless_gone(client, name, waiting).await?.map(|tenant| (name.clone(), tenant)));
+    }
+    Ok(stopped)
 }
 
 /// Waits until each tenant has `reached` a state once. `aim` describes that state in the message of a time-out.
@@ -365,9 +395,8 @@ impl Progress {
     }
 }
 
-/// Whether the present leader has had no report from a cluster's agent. The cluster counts as silent only after the policy's `silentAfter`.
 fn is_unheard(cluster: &v1::Cluster) -> bool {
-    cluster.status.as_ref().is_some_and(|status| status.has_agent && !status.silent && status.last_contact.is_none())
+    cluster.status.as_ref().is_some_and(status::is_unheard)
 }
 
 /// Checks that the phase `Running` of a tenant is not older than the leader's term.

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::connection::{Connection, Management, parse_span, unattended};
 use crate::failure::{BatchResult, Failure};
 use crate::output::journal::{Journal, Line, activity, state};
-use crate::output::{ManifestFormat, json as json_text, out, print_line, print_note, yaml};
+use crate::output::{ManifestFormat, print_line, print_note};
 
 /// The shortest pause between two rounds, so that `--every 0s` does not flood the API servers.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -149,9 +149,5 @@ async fn print_clusters(service: &Client, namespace: &str, format: ManifestForma
         }
         clusters.push(cluster);
     }
-    out(&match format {
-        ManifestFormat::Yaml => yaml(&clusters)?,
-        ManifestFormat::Json => json_text(&json!({"apiVersion": "v1", "kind": "List", "items": clusters}))?,
-    });
-    Ok(())
+    super::manifests::print(&clusters, format)
 }

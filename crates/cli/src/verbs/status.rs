@@ -205,7 +205,7 @@ fn findings(fleet: &Fleet) -> Vec<Finding> {
     let due = service.certificates.iter().filter(|it| it.renewal_due).map(|it| it.certificate.clone());
     add("CertificateExpires", "certificates that expire soon", "admin status", due.collect());
     add("ClusterSilent", "clusters whose agents are silent", "describe cluster NAME", clusters_where(|it| it.silent));
-    let unheard = clusters_where(|it| it.has_agent && !it.silent && it.last_contact.is_none());
+    let unheard = clusters_where(status::is_unheard);
     add("ClusterUnreported", "clusters whose agents have not reported to the present leader", "describe cluster NAME", unheard);
     let orphans = clusters_where(|it| it.info.as_ref().is_some_and(|info| info.orphans > 0));
     add("ClusterHasOrphans", "clusters with tenants that the service does not know", "describe cluster NAME", orphans);
@@ -253,5 +253,18 @@ mod tests {
         let expected = "  clusters whose agents are silent: a, b, c and 2 more\n    next: roadstead describe cluster a\n";
         assert!(!health.healthy && health.text().ends_with(expected), "{}", health.text());
         assert!(Health::of(&Fleet::default()).healthy);
+    }
+
+    #[test]
+    fn a_cluster_without_a_report_or_with_orphans_is_a_finding() {
+        let reasons = |last_contact, orphans| {
+            let info = Some(v1::ClusterInfo { orphans, ..Default::default() });
+            let status = Some(v1::ClusterStatus { has_agent: true, last_contact, info, ..Default::default() });
+            let found = findings(&Fleet { clusters: vec![v1::Cluster { status, ..Default::default() }], ..Fleet::default() });
+            Vec::from_iter(found.iter().map(|finding| finding.reason))
+        };
+        assert_eq!(reasons(None, 0), ["ClusterUnreported"]);
+        assert_eq!(reasons(Some(v1::Contact::default()), 1), ["ClusterHasOrphans"]);
+        assert!(reasons(Some(v1::Contact::default()), 0).is_empty());
     }
 }

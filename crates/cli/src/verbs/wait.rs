@@ -10,14 +10,14 @@ use roadstead_documents::document::Kind;
 
 use super::capacity::orders;
 use super::delete::Released;
-use super::kinds::{Readable, ReadableWord, Target, targets};
+use super::kinds::{Readable, Target, Word, targets};
 use super::moves::follow::{Goal, follow_named};
 use super::moves::{drain, drains};
-use super::settling::{last_lines, outlast_starts, should_stop, until_settled_as_is};
+use super::settling::{outlast_starts, should_stop, until_settled_as_is};
 use super::waiting::Waiting;
 use super::{plans, rollout};
 use crate::connection::Connection;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::flags::Report;
 use crate::output::{Format, out, print_note, status};
 
@@ -36,7 +36,7 @@ Exit codes: 0 if the condition holds, 1 as soon as it cannot hold without anothe
 object does not exist (except with --for deleted), 5 after --timeout. The command changes nothing.")]
 pub struct Wait {
     /// Kind (tenant, cluster, migration, drain, plan, rollout, order) and names, or KIND/NAME.
-    #[arg(required = true, value_name = "KIND NAME", value_parser = ReadableWord, hide_possible_values = true)]
+    #[arg(required = true, value_name = "KIND NAME", value_parser = Word::Readable, hide_possible_values = true)]
     what: Vec<String>,
     /// What to wait for. If omitted: a tenant's desired state; ready for clusters and orders; otherwise done.
     #[arg(long = "for", value_name = "CONDITION", ignore_case = true)]
@@ -122,17 +122,13 @@ impl Wait {
 
     async fn tenants(&self, client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
         if self.condition == Some(Condition::Deleted) {
-            // A restored backup lacks later tenants, which may still run. Not every role may read the status.
-            if client.status().await.is_ok_and(|it| !it.fenced_clusters.is_empty() || it.awaits_rented_clusters) {
-                return Err(Failure::new(Exit::Unavailable, "after a restore, no deletion is certain until all clusters have reported")
-                    .hint("`roadstead admin status` lists the missing reports"));
-            }
             return Released::of(names).wait(client, waiting).await;
         }
         let mut tenants = Vec::new();
         for name in names {
             let tenant = client.tenant(name, false).await?;
-            let (message, verb) = match (self.condition, should_stop(&tenant)) {
+            let condition = self.condition.filter(|_| status::deletion(&tenant).is_none());
+            let (message, verb) = match (condition, should_stop(&tenant)) {
                 (Some(Condition::Ready), true) => ("is set to be stopped, so it does not become ready", "wake"),
                 (Some(Condition::Stopped), false) => ("is set to run, so it does not stop", "hibernate"),
                 _ => {
@@ -149,9 +145,7 @@ impl Wait {
                 return Err(Failure::failed(format!("tenant/{} was woken during the wait", tenant.name)));
             }
         }
-        until_settled_as_is(client, names, &BTreeSet::new(), waiting).await?;
-        out(&last_lines(client, names).await);
-        Ok(())
+        until_settled_as_is(client, names, &BTreeSet::new(), waiting).await
     }
 }
 
@@ -187,7 +181,7 @@ fn cluster_state(cluster: &v1::Cluster) -> (bool, String) {
     let status = cluster.status.clone().unwrap_or_default();
     let lack = if !status.has_agent {
         "; no agent has reported"
-    } else if status.last_contact.is_none() {
+    } else if status::is_unheard(&status) {
         "; its agent has not reported to the present leader"
     } else {
         ""

@@ -3,9 +3,11 @@
 //! Both return when the purpose of the command holds, and then print a last line. Both fail as soon as the purpose cannot hold any more.
 //! `--wait` also fails after `--timeout`. `--watch` has no time limit, and shows the progress.
 
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
@@ -54,6 +56,12 @@ impl Waiting {
     #[must_use]
     pub fn is_over(self) -> bool {
         self.left().is_zero()
+    }
+
+    /// A display that shows only its message. `None` unless this is `--watch` on a terminal.
+    pub(super) fn progress_bar(self) -> Option<ProgressBar> {
+        let style = || ProgressStyle::with_template("{msg}").expect("a valid template");
+        (self.is_watch() && std::io::stderr().is_terminal()).then(|| ProgressBar::new_spinner().with_style(style()))
     }
 
     /// The time until the limit; [`Duration::MAX`] for `--watch`.

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_api::v1;
-use roadstead_client::{Client, send};
+use roadstead_client::Client;
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Exit;
 use crate::output::{print_note, status};
 
 /// Kinds of events that precede a stop. Failures before the newest of these events belong to an earlier stop.
@@ -34,8 +34,7 @@ impl Warnings {
         if !should_stop || self.read_at.insert(name.clone(), tenant.revision) == Some(tenant.revision) {
             return;
         }
-        let request = v1::ListTenantEventsRequest { name: name.clone() };
-        match send!(client, &format!("events of tenant/{name}"), placement, list_tenant_events, request).map_err(Failure::from) {
+        match super::events::read(client, name).await {
             Ok(history) => {
                 let of_this_stop = history.events.iter().rev().take_while(|event| !BEFORE_STOP.contains(&event.kind.as_str()));
                 for event in of_this_stop.filter(|event| event.kind == "quiesce-failed") {

@@ -23,7 +23,7 @@ use crate::output::{Format, json, objects, out, print_note, status, write_stdout
 Runs until Ctrl-C. When a replica fails, the watch continues at the next one without a gap or a duplicate.")]
 pub struct Watch {
     /// Kinds to watch; all if omitted.
-    #[arg(value_parser = Word, hide_possible_values = true)]
+    #[arg(value_parser = Word::Document, hide_possible_values = true)]
     kinds: Vec<String>,
     /// Only tenants of this owner.
     #[arg(long)]

@@ -91,7 +91,7 @@ async fn a_drain_is_read_compared_held_by_a_window_and_carried_out() {
         .says("one has no old volumes");
     service.line("get tenants --cluster new -o name").await.exits(0).says("tenant/one\ntenant/two\n");
     service.line("events two").await.exits(0).says("moves as part of plan drain-");
-    assert_eq!(service.json(&format!("plan abort {small}")).await["status"]["state"], "Aborted");
+    assert_eq!(service.json(&format!("plan abort {small} --wait")).await["status"]["state"], "Aborted");
     folders.end().await;
     service.stop().await;
 }

@@ -89,16 +89,11 @@ impl Filters {
 
     /// The filters as an expression of the API.
     pub(super) fn expression(&self) -> String {
-        let quoted = |name: &str, value: &Option<String>| value.as_ref().map(|value| format!("{name} = \"{}\"", value.replace('"', "")));
-        let mut terms: Vec<String> = [quoted("owner", &self.owner), quoted("cluster", &self.cluster)].into_iter().flatten().collect();
-        match self.class.as_deref().map(|class| class.split_once('@').unwrap_or((class, ""))) {
-            Some((name, "")) => terms.extend(quoted("class", &Some(name.to_owned()))),
-            Some((name, version)) => {
-                terms.extend(quoted("class", &Some(name.to_owned())));
-                terms.extend(quoted("version", &Some(version.to_owned())));
-            }
-            None => {}
-        }
+        let (class, version) = self.class.as_deref().map(|class| class.split_once('@').unwrap_or((class, ""))).unzip();
+        let version = version.filter(|version| !version.is_empty());
+        let fields = [("owner", self.owner.as_deref()), ("cluster", self.cluster.as_deref()), ("class", class), ("version", version)];
+        let quoted = |(name, value): (&str, Option<&str>)| value.map(|value| format!("{name} = \"{}\"", value.replace('"', "")));
+        let mut terms: Vec<String> = fields.into_iter().filter_map(quoted).collect();
         let phase = self.phase.as_ref().map(|phase| phase.to_ascii_uppercase());
         match phase.as_deref() {
             None | Some("STOPPING") => {}

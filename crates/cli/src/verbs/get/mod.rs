@@ -12,7 +12,7 @@ use clap::Args;
 use roadstead_client::Client;
 
 use self::filters::Filters;
-use super::kinds::{Readable, ReadableWord, Target, targets};
+use super::kinds::{Readable, Target, Word, targets};
 use super::{capacity, moves, plans, rollout, routes, secret};
 use crate::connection::{Connection, Management};
 use crate::failure::{BatchResult, Failure};
@@ -50,7 +50,7 @@ ClusterProfiles (multicluster.x-k8s.io).")]
 pub struct Get {
     /// Kind and names, or KIND/NAME. Kinds: tenants, clusters, pools, classes, windows, policy, migrations, drains, plans, rollouts, orders,
     /// routes, secrets (of one tenant), candidates, headroom, forecast, spend.
-    #[arg(required = true, value_name = "KIND [NAME]", value_parser = ReadableWord, hide_possible_values = true)]
+    #[arg(required = true, value_name = "KIND [NAME]", value_parser = Word::Readable, hide_possible_values = true)]
     what: Vec<String>,
     #[command(flatten)]
     output: Output,

@@ -1,9 +1,8 @@
 //! Shows the progress of moves.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use roadstead_api::v1;
 
 use super::document::{bar_line, is_done, is_ready, sentence, stage_name};
@@ -28,11 +27,7 @@ pub(super) struct Display {
 impl Display {
     /// A display with progress bars for `--watch` on a terminal, and otherwise with lines.
     pub(super) fn new(waiting: Option<Waiting>, report: Report) -> Self {
-        let bars =
-            (waiting.is_some_and(Waiting::is_watch) && report.format.is_for_people() && std::io::stderr().is_terminal()).then(|| {
-                let style = ProgressStyle::with_template("{msg}").expect("a valid template");
-                ProgressBar::new_spinner().with_style(style)
-            });
+        let bars = waiting.filter(|_| report.format.is_for_people()).and_then(Waiting::progress_bar);
         Self { bars, stages: BTreeMap::new(), news: News::default(), report }
     }
 
@@ -44,10 +39,7 @@ impl Display {
             self.print(&news);
         }
         if let Some(bars) = &self.bars {
-            let is_active = |migration: &&v1::Migration| {
-                use v1::MigrationStage::{Cleanup, Queued, Soak};
-                !matches!(migration.stage(), Queued | Soak | Cleanup)
-            };
+            let is_active = |migration: &&v1::Migration| migration.stage() != v1::MigrationStage::Queued && !is_done(migration);
             let shown: Vec<&v1::Migration> = migrations.iter().filter(is_active).take(MAX_BARS).collect();
             let width = shown.iter().map(|migration| migration.tenant.chars().count()).max().unwrap_or(0);
             let lines: Vec<String> = shown.into_iter().map(|migration| bar_line(migration, width)).collect();

@@ -10,6 +10,7 @@ use roadstead_documents::quantity::{Span, duration_to_wire};
 use roadstead_wire::cluster::orphan_warning;
 
 use super::display::Display;
+use super::document::is_done;
 use super::drains::{DrainDocument, MAX_LISTED, awaited, outlook, read, renting, stuck, summary, window_wait};
 use super::ways;
 use super::ways::Way;
@@ -142,9 +143,7 @@ async fn follow(client: &Client, name: &str, shown: &mut v1::Drain, report: Repo
         let drain = read(client, name, None).await?;
         let migrations = client.migrations(name, false).await?;
         // The drain also waits for tenants that were on their way into the cluster.
-        let is_shown =
-            |it: &v1::Migration| it.source == name || !matches!(it.stage(), v1::MigrationStage::Soak | v1::MigrationStage::Cleanup);
-        let migrations: Vec<v1::Migration> = migrations.into_iter().filter(is_shown).collect();
+        let migrations: Vec<v1::Migration> = migrations.into_iter().filter(|it| it.source == name || !is_done(it)).collect();
         display.show(&migrations, summary(&drain).trim_end());
         if closed_windows(&drain) != closed_windows(shown) {
             display.print(&window_wait(&drain));
@@ -164,7 +163,7 @@ async fn follow(client: &Client, name: &str, shown: &mut v1::Drain, report: Repo
             if drain.stuck + awaited == 0 {
                 let moved =
                     migrations.iter().filter(|it| it.stage() == v1::MigrationStage::Soak).map(|it| (it.tenant.clone(), it.source.clone()));
-                super::recovery::check_moved_run(client, moved.collect()).await?;
+                super::recovery::check_moved_run(client, moved.collect(), waiting).await?;
                 if drain.moved > 0 {
                     print_note!("next: keep its machines until `roadstead delete cluster {name}` succeeds; a tenant that fails may return");
                 }

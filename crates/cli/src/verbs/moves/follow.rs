@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_client::{Client, send};
+use roadstead_client::Client;
 
 use super::display::Display;
 use super::document::{MigrationDocument, is_done, is_ready, sentence};
@@ -15,6 +15,7 @@ use crate::failure::{Exit, Failure, joined};
 use crate::output::flags::Report;
 use crate::output::listing::Style;
 use crate::output::{out, status};
+use crate::verbs::events;
 use crate::verbs::settling::{read_tenants, until_running};
 use crate::verbs::waiting::Waiting;
 
@@ -103,25 +104,7 @@ pub(super) async fn until_moved(
                     }
                     latest.insert(name, now);
                 }
-                // The migration has ended, perhaps between two reads.
-                None if is_in(client, &name, &known.source).await => failures.push(stayed(client, &known).await),
-                // As after `forget`. One of several tenants may be deleted while the others move.
-                None if !known.target.is_empty() && is_elsewhere(client, &name, &known.target, latest.len() == 1).await => {
-                    let failure =
-                        Failure::failed(format!("the migration of tenant/{name} has ended, but the tenant is not in {}", known.target));
-                    failures.push(failure.hint(format!("see why: roadstead events {name}")));
-                }
-                None if !is_done(&known) && event_message(client, &known, "forgotten").await.is_some() => {
-                    let failure =
-                        Failure::failed(format!("a cluster of tenant/{name} was forgotten during its move, so data may be missing"));
-                    failures.push(failure.hint(format!("see which volumes it has: roadstead events {name}")));
-                }
-                None if known.differences.is_empty() => {
-                    if let Some(message) = event_message(client, &known, "copy-differs").await {
-                        display.print(&format!("tenant/{name}: {message}\n"));
-                    }
-                }
-                None => {}
+                None => failures.extend(check_ended(client, &known, latest.len() == 1, display).await.err()),
             }
         }
         open = still_open;
@@ -156,7 +139,7 @@ pub(super) async fn until_moved(
         let left = if waiting.is_watch() { Waiting::within(patience) } else { waiting };
         failures.extend(until_running(client, &unready, left).await.err());
         for last in doubtful() {
-            if is_in(client, &last.tenant, &last.source).await {
+            if cluster_of(client, &last.tenant).await.is_ok_and(|cluster| cluster == last.source) {
                 failures.push(stayed(client, last).await);
             } else if let Some(now) = read(client, &last.tenant).await.ok().filter(|now| now.target != last.target) {
                 failures.push(went_on(&last.tenant, &last.target, &now.target));
@@ -175,34 +158,50 @@ fn went_on(name: &str, wanted: &str, other: &str) -> Failure {
 
 async fn stayed(client: &Client, migration: &v1::Migration) -> Failure {
     let (name, source) = (&migration.tenant, &migration.source);
-    let failure = match event_message(client, migration, "rolled-back").await {
+    let failure = match event_messages(client, migration).await.get("rolled-back") {
         Some(message) => Failure::failed(format!("tenant/{name} did not move; {message}")),
         None => Failure::failed(format!("tenant/{name} did not move; it stays in {source}")),
     };
     failure.hint(format!("see why: roadstead events {name}"))
 }
 
-/// The message of the latest event of a kind since a migration began; `None` if there is no such event, or the events cannot be read.
-async fn event_message(client: &Client, migration: &v1::Migration, kind: &str) -> Option<String> {
-    let request = v1::ListTenantEventsRequest { name: migration.tenant.clone() };
-    let answer = send!(client, &format!("read the events of tenant/{}", migration.tenant), placement, list_tenant_events, request).ok()?;
-    let position = |revision: Option<v1::Revision>| revision.map(|revision| (revision.incarnation, revision.index));
-    let event = answer.events.into_iter().rfind(|event| event.kind == kind && position(event.revision) >= position(migration.id))?;
-    Some(event.message)
-}
-
-/// Whether a tenant is in a cluster; `false` if the tenant cannot be read.
-async fn is_in(client: &Client, name: &str, cluster: &str) -> bool {
-    let tenant = client.tenant(name, false).await.ok();
-    tenant.and_then(|tenant| tenant.status?.binding).is_some_and(|binding| binding.cluster == cluster)
-}
-
-/// Whether a tenant is known not to be in a cluster. `if_removed` is the answer for a tenant that no longer exists.
-async fn is_elsewhere(client: &Client, name: &str, cluster: &str, if_removed: bool) -> bool {
-    match client.tenant(name, false).await.map_err(Failure::from) {
-        Ok(tenant) => tenant.status.and_then(|status| status.binding).is_none_or(|binding| binding.cluster != cluster),
-        Err(failure) => failure.exit == Exit::NotFound && if_removed,
+/// Checks that a migration that has ended, perhaps between two reads, has brought its tenant to the target. `last` is its last known state.
+/// Unless it `is_alone`, the tenant may be deleted while the others move.
+async fn check_ended(client: &Client, last: &v1::Migration, is_alone: bool, display: &Display) -> Result<(), Failure> {
+    let (name, target) = (&last.tenant, &last.target);
+    let place = match cluster_of(client, name).await {
+        Ok(cluster) if cluster == last.source => return Err(stayed(client, last).await),
+        Err(failure) if failure.exit == Exit::NotFound && is_alone => Some(String::new()),
+        Err(failure) if failure.exit == Exit::NotFound => None,
+        read => Some(read?),
+    };
+    // As after `forget`.
+    if !target.is_empty() && place.is_some_and(|cluster| cluster != *target) {
+        return Err(Failure::failed(format!("the migration of tenant/{name} has ended, but the tenant is not in {target}"))
+            .hint(format!("see why: roadstead events {name}")));
     }
+    let events = event_messages(client, last).await;
+    if !is_done(last) && events.contains_key("forgotten") {
+        return Err(Failure::failed(format!("a cluster of tenant/{name} was forgotten during its move, so data may be missing"))
+            .hint(format!("see which volumes it has: roadstead events {name}")));
+    }
+    if let Some(message) = events.get("copy-differs").filter(|_| last.differences.is_empty()) {
+        display.print(&format!("tenant/{name}: {message}\n"));
+    }
+    Ok(())
+}
+
+/// The message of the latest event of each kind since a migration began; empty if the events cannot be read.
+async fn event_messages(client: &Client, migration: &v1::Migration) -> BTreeMap<String, String> {
+    let answer = events::read(client, &migration.tenant).await;
+    let position = |revision: Option<v1::Revision>| revision.map(|revision| (revision.incarnation, revision.index));
+    let since = answer.unwrap_or_default().events.into_iter().filter(|event| position(event.revision) >= position(migration.id));
+    since.map(|event| (event.kind, event.message)).collect()
+}
+
+/// The cluster of a tenant; empty if it has none.
+async fn cluster_of(client: &Client, name: &str) -> Result<String, Failure> {
+    Ok(client.tenant(name, false).await?.status.and_then(|status| status.binding).unwrap_or_default().cluster)
 }
 
 /// The migrations of these tenants; `None` for a tenant that does not move.

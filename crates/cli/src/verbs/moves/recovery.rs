@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::failure::Failure;
 use crate::output::print_note;
 use crate::verbs::settling::read_tenants;
+use crate::verbs::waiting::Waiting;
 
 /// How long a moved tenant may take to become ready again. The service counts it as down after 20 s.
 pub(super) const TIME_TO_RECOVER: Duration = Duration::from_secs(25);
@@ -19,14 +20,15 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// Gives moved tenants that have a trouble, or whose cluster is silent, [`TIME_TO_RECOVER`]. `sources` has the cluster that each has left.
 ///
 /// # Errors
-/// One of them returns, or has not recovered and still has its old volumes.
-pub(crate) async fn check_moved_run(client: &Client, sources: BTreeMap<String, String>) -> Result<(), Failure> {
+/// One of them returns, or has not recovered and still has its old volumes, or the time limit is over.
+pub(crate) async fn check_moved_run(client: &Client, sources: BTreeMap<String, String>, waiting: Waiting) -> Result<(), Failure> {
     let (begun, doubtful) = (Instant::now(), in_doubt(client, &sources.keys().cloned().collect()).await?);
     if doubtful.is_empty() {
         return Ok(());
     }
     let mut left = doubtful.clone();
-    while !left.is_empty() && begun.elapsed() < TIME_TO_RECOVER {
+    while let Some(name) = left.first().filter(|_| begun.elapsed() < TIME_TO_RECOVER) {
+        waiting.check(&format!("tenant/{name} is not ready after its move"), &format!("`roadstead describe tenant {name}` shows why"))?;
         tokio::time::sleep(READ_EVERY).await;
         left = in_doubt(client, &left).await?;
     }

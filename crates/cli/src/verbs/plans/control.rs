@@ -5,7 +5,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 use roadstead_client::Client;
 
-use super::follow::until_done;
+use super::follow::{until_at_rest, until_done};
 use super::read::print;
 use super::{plan_name, text};
 use crate::connection::Connection;
@@ -40,7 +40,7 @@ impl Control {
     }
 }
 
-/// Arguments of `roadstead plan status` and `roadstead plan resume`.
+/// Arguments of `roadstead plan status`, `resume` and `abort`.
 #[derive(Debug, Args)]
 pub struct Followed {
     #[command(flatten)]
@@ -64,6 +64,14 @@ impl Followed {
         let client = self.control.connection.connect()?;
         client.control_plan(&self.control.plan, Action::Resume).await?;
         until_done(&client, &self.control.plan, self.control.output.format, waiting, false).await
+    }
+
+    pub(super) async fn abort(self) -> Result<(), Failure> {
+        let Some(waiting) = self.waiting.begin(&self.control.connection) else { return self.control.run(Action::Abort).await };
+        let client = self.control.connection.connect()?;
+        let aborted = client.control_plan(&self.control.plan, Action::Abort).await?;
+        self.control.report(&aborted)?;
+        until_at_rest(&client, &aborted, waiting).await
     }
 }
 

@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::flags::Output;
 use crate::output::objects::rounded;
-use crate::output::{Format, Table, colour, json, out, yaml};
+use crate::output::{Format, Table, colour, out};
 
 /// Arguments of `roadstead plan diff`.
 #[derive(Debug, Args)]
@@ -36,12 +36,9 @@ impl Diff {
         let client = self.connection.connect()?;
         let (a, b) = tokio::try_join!(client.plan(&self.first), client.plan(&self.second))?;
         let difference = Difference::between(&a, &b);
-        out(&match self.output.format {
-            Format::Table | Format::Wide => difference.text(),
-            Format::Json => json(&difference)?,
-            Format::Yaml => yaml(&[difference])?,
-            Format::Name => difference.tenants.iter().map(|row| format!("tenant/{}\n", row.name)).collect(),
-        });
+        let names = || difference.tenants.iter().map(|row| format!("tenant/{}\n", row.name)).collect();
+        let format = self.output.format;
+        out(&format.render(&difference, || if format == Format::Name { names() } else { difference.text() })?);
         Ok(())
     }
 }

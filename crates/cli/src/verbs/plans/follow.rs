@@ -1,20 +1,19 @@
 //! `--wait` and `--watch`: follow a plan until it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressStyle};
 use roadstead_api::v1;
 use roadstead_client::Client;
 use roadstead_wire::cluster::orphan_warning;
 
 use super::read::print;
 use super::text::{kind_of, state_of, status_line, tenants};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::{Format, bars, out, print_note};
 use crate::verbs::moves::recovery::check_moved_run;
-use crate::verbs::settling::{SETTLE_TIME, read_tenants};
+use crate::verbs::moves::stage_name;
+use crate::verbs::settling::{SETTLE_TIME, Unmet, check_state, read_tenants, until};
 use crate::verbs::waiting::Waiting;
 
 /// How often the plan is read. The service checks all waiting moves each time.
@@ -39,21 +38,35 @@ pub async fn until_done(client: &Client, name: &str, format: Format, waiting: Wa
     if !format.is_for_people() {
         print(&ended, format)?;
     }
-    let moved = check_moved(client, &ended).await;
+    let moved = check_moved(client, &ended, waiting).await;
     verdict(&ended)?;
     check_emptiness(&ended, require_empty).and(moved)
 }
 
+/// Waits until no migration of an aborted plan copies, stops, starts or is undone, and their tenants have their desired state.
+pub(super) async fn until_at_rest(client: &Client, plan: &v1::Plan, waiting: Waiting) -> Result<(), Failure> {
+    let is_busy = |stage| !matches!(stage, v1::MigrationStage::Soak | v1::MigrationStage::Cleanup);
+    let planned: BTreeSet<_> = plan.moves.iter().map(|planned| (&planned.tenant, &planned.source)).collect();
+    let migrations = client.migrations("", false).await?;
+    let busy = migrations.iter().filter(|it| is_busy(it.stage()) && planned.contains(&(&it.tenant, &it.source)));
+    let names: Vec<String> = busy.map(|it| it.tenant.clone()).collect();
+    until(client, &names, waiting, "at rest", |name, found| match found.and_then(|tenant| tenant.status.as_ref()?.r#move.as_ref()) {
+        Some(it) if is_busy(it.stage()) => Err(Unmet::Yet(format!("{name} has a migration in stage {}", stage_name(it.stage())))),
+        _ => check_state(name, found),
+    })
+    .await
+}
+
 /// Reads a plan until it has ended. Unless `is_silent`, prints a line for each change.
 async fn follow(client: &Client, name: &str, is_silent: bool, waiting: Waiting) -> Result<v1::Plan, Failure> {
-    let bar = (waiting.is_watch() && !is_silent && std::io::stderr().is_terminal())
-        .then(|| ProgressBar::new_spinner().with_style(ProgressStyle::with_template("{msg}").expect("a valid template")));
+    let bar = if is_silent { None } else { waiting.progress_bar() };
     let mut news = News::default();
     let go_on = format!("the plan goes on; follow it with `roadstead plan status {name} --watch`");
     let ended = loop {
         let plan = match client.plan(name).await.map_err(Failure::from) {
             Ok(plan) => plan,
-            Err(failure) => break Err(failure.hint(go_on)),
+            Err(failure) if failure.exit == Exit::Unavailable => break Err(failure.hint(go_on)),
+            Err(failure) => break Err(failure),
         };
         if state_of(&plan) == v1::PlanState::Proposed {
             break Err(Failure::failed(format!("plan/{name} is not applied")).hint(format!("`roadstead plan apply {name}` carries it out")));
@@ -149,20 +162,20 @@ async fn check_departures(client: &Client, plan: &v1::Plan, has_watched: bool) -
 }
 
 /// Names the moved tenants that are not ready in their targets, and fails if one stays down.
-async fn check_moved(client: &Client, plan: &v1::Plan) -> Result<(), Failure> {
+async fn check_moved(client: &Client, plan: &v1::Plan, waiting: Waiting) -> Result<(), Failure> {
     let done = || plan.moves.iter().filter(|planned| planned.state() == v1::PlanMoveState::Done);
     for v1::PlanMove { tenant, target, detail, .. } in done().filter(|planned| !planned.detail.is_empty()).take(MAX_LINES) {
         print_note!(
             "warning: tenant/{tenant} is not ready in {target}: {detail}; `roadstead describe migration {tenant}` shows what to do"
         );
     }
-    check_moved_run(client, done().map(|planned| (planned.tenant.clone(), planned.source.clone())).collect()).await
+    check_moved_run(client, done().map(|planned| (planned.tenant.clone(), planned.source.clone())).collect(), waiting).await
 }
 
 /// Fails unless the plan has carried out all its moves. A failover may skip moves, because tenants with data stay on purpose.
 fn verdict(plan: &v1::Plan) -> Result<(), Failure> {
     let (name, status) = (&plan.name, plan.status.clone().unwrap_or_default());
-    let is_failover = plan.spec.as_ref().is_some_and(|spec| spec.kind() == v1::PlanKind::Failover);
+    let is_failover = kind_of(plan) == v1::PlanKind::Failover;
     let is_meant_to_stay = |planned: &v1::PlanMove| is_failover && plan.staying.iter().any(|staying| staying.tenant == planned.tenant);
     let missed = plan.moves.iter().filter(|planned| planned.state() != v1::PlanMoveState::Done && !is_meant_to_stay(planned)).count();
     let message = match status.state() {

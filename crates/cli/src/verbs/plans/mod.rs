@@ -21,7 +21,7 @@ pub use document::PlanDocument;
 pub use follow::until_done;
 pub use read::list;
 pub use text::show;
-pub(super) use text::{state_name, state_of, uncordon_warning};
+pub(super) use text::{state_name, state_of, tenants, uncordon_warning};
 
 /// The examples of `roadstead plan --help`.
 pub const EXAMPLES: &str = "Examples:
@@ -68,9 +68,9 @@ pub enum PlanVerb {
     Resume(control::Followed),
     /// End a plan. Tenants that have moved stay in their targets.
     #[command(
-        after_help = "Examples:\n  roadstead plan abort drain-3f9a1c\n\nMigrations that have not stopped their tenants yet are aborted too."
+        after_help = "Examples:\n  roadstead plan abort drain-3f9a1c\n\nMigrations that have not stopped their tenants yet are aborted too. --wait returns when\nthe plan's migrations are undone or have switched, and their tenants are ready."
     )]
-    Abort(control::Control),
+    Abort(control::Followed),
     /// List the stored plans, newest first.
     List(read::List),
 }
@@ -93,7 +93,7 @@ impl PlanVerb {
             Self::Apply(verb) => verb.run().await,
             Self::Pause(verb) => verb.run(Action::Pause).await,
             Self::Resume(verb) => verb.resume().await,
-            Self::Abort(verb) => verb.run(Action::Abort).await,
+            Self::Abort(verb) => verb.abort().await,
             Self::List(verb) => verb.run().await,
         }
     }

@@ -224,7 +224,7 @@ fn staying(plan: &v1::Plan, max_rows: usize) -> String {
     lists.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-pub(super) fn tenants(count: usize) -> String {
+pub(crate) fn tenants(count: usize) -> String {
     if count == 1 { "1 tenant".to_owned() } else { format!("{count} tenants") }
 }
 

@@ -10,7 +10,7 @@ use roadstead_documents::tenant::timestamp_from_wire;
 use serde::Serialize;
 
 use super::kinds::{of_kind, one_of_kind};
-use super::plans::uncordon_warning;
+use super::plans::{tenants, uncordon_warning};
 use super::settling::{last_lines, until_settled};
 use super::waiting::WaitFlags;
 use crate::connection::Connection;
@@ -240,7 +240,6 @@ fn is_elsewhere(tenant: &v1::Tenant, cluster: &str) -> bool {
 
 /// What happens to the tenants of a cluster that is forgotten.
 fn fate_of_tenants(cluster: &str, verb: &str, remaining: &[v1::Tenant], deleted: usize) -> String {
-    let tenants = |count: usize| if count == 1 { "1 tenant".to_owned() } else { format!("{count} tenants") };
     if remaining.len() + deleted == 0 {
         return format!("cluster/{cluster} has no tenants\n");
     }

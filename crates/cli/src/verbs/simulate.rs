@@ -1,0 +1,75 @@
+//! `simulate`: where new tenants would be placed.
+
+use clap::Args;
+use roadstead_api::v1;
+use roadstead_client::send;
+use roadstead_documents::document::Spec;
+
+use super::apply::Input;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::explanation::explanation;
+use crate::output::{colour, out, status};
+
+/// Maximum length of a tenant's name, which is a DNS label.
+const MAX_NAME_LEN: usize = 63;
+
+/// Arguments of `roadstead simulate`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  roadstead simulate -f new-tenants.yaml         # where would they be placed?
+  roadstead simulate -f shop.yaml --count 200    # do 200 such tenants fit?")]
+pub struct Simulate {
+    #[command(flatten)]
+    input: Input,
+    /// Place each tenant this many times.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    count: u32,
+    /// List each cluster separately instead of grouping equal refusals.
+    #[arg(long)]
+    every_cluster: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Simulate {
+    /// Prints where the tenants in the input would be placed. Changes nothing.
+    ///
+    /// # Errors
+    /// A document is not valid, or the call fails.
+    pub async fn run(self) -> Result<(), Failure> {
+        let loaded = self.input.load()?;
+        let client = self.connection.connect()?;
+        let mut tenants = Vec::new();
+        for item in &loaded {
+            let Spec::Tenant(spec) = &item.document.spec else { continue };
+            for copy in 0..self.count {
+                let name = if copy == 0 { item.document.name.clone() } else { numbered(&item.document.name, copy) };
+                tenants.push(v1::PlaceTenantRequest { name, spec: Some((&**spec).into()), ..v1::PlaceTenantRequest::default() });
+            }
+        }
+        if tenants.is_empty() {
+            return Err(Failure::usage("the input has no document of kind Tenant, so there is nothing to place"));
+        }
+        let names: Vec<String> = tenants.iter().map(|tenant| tenant.name.clone()).collect();
+        let request = v1::SimulatePlacementRequest { tenants, every_cluster: self.every_cluster };
+        let answer = send!(client, "simulate", placement, simulate_placement, request)?;
+        let mut fitting = 0;
+        for (name, found) in names.iter().zip(&answer.explanations) {
+            fitting += usize::from(found.would_bind.is_some());
+            match &found.would_bind {
+                Some(binding) if names.len() > 1 => out(&format!("{name} would go to {} shard {}\n", binding.cluster, binding.shard)),
+                _ => out(&format!("{name}: {}", explanation(found, colour()))),
+            }
+        }
+        out(&format!("{fitting} of {} would fit, as of revision {}\n", names.len(), status::revision(answer.revision.as_ref())));
+        Ok(())
+    }
+}
+
+/// Appends a number to a name. Shortens the name if the result would be too long for a DNS label.
+fn numbered(name: &str, number: u32) -> String {
+    let tail = format!("-{number}");
+    let head: String = name.chars().take(MAX_NAME_LEN - tail.len()).collect();
+    head + &tail
+}
