@@ -267,6 +267,8 @@ fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
 fn with_processes(test: &mut Command) {
     test.env("ROADSTEAD_BIN", binary()).env("ROADSTEAD_TOOLS", tools::folder()).env("RUST_TEST_THREADS", PROCESS_TESTS);
     test.env("ROADSTEAD_XTASK", target().join("debug/xtask"));
+    // The programs of Kubernetes collect garbage less often, which saves a sixth of their processor time for 100 MiB each.
+    test.env("GOGC", "400").env("GOMEMLIMIT", "700MiB");
 }
 
 /// The binary under test, which is built together with the tests.

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::command::{answers, command, root, shown, target};
-use crate::dist::archive::{Compression, copy, empty_folder, entries, output, read, tar_gz, time_unix_s, write};
+use crate::command::{answers, command, output, root, shown, target};
+use crate::dist::archive::{Compression, copy, empty_folder, entries, read, tar_gz, time_unix_s, write};
 use crate::rust_tests;
 use crate::step::{Outcome, Step};
 use crate::summary::Summary;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// The root folder of the workspace.
 pub(crate) fn root() -> PathBuf {
@@ -52,13 +52,19 @@ fn has_incremental_data() -> bool {
 
 /// The workspace's packages, as `cargo metadata` describes them.
 pub(crate) fn packages() -> Result<Vec<serde_json::Value>> {
-    let output = cargo(&["metadata", "--format-version", "1", "--no-deps"]).output().context("failed to run cargo metadata")?;
-    anyhow::ensure!(output.status.success(), "cargo metadata failed: {}", String::from_utf8_lossy(&output.stderr));
-    let mut metadata: serde_json::Value = serde_json::from_slice(&output.stdout).context("the output of cargo metadata is not JSON")?;
+    let described = output(&mut cargo(&["metadata", "--format-version", "1", "--no-deps"]))?;
+    let mut metadata: serde_json::Value = serde_json::from_str(&described).context("the output of cargo metadata is not JSON")?;
     match metadata["packages"].take() {
         serde_json::Value::Array(packages) => Ok(packages),
         _ => anyhow::bail!("cargo metadata names no packages"),
     }
+}
+
+/// Runs a command that must succeed. Returns its standard output.
+pub(crate) fn output(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("failed to start {}; is it installed?", command.get_program().display()))?;
+    ensure!(output.status.success(), "`{}` failed: {}", shown(command), String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Whether a program runs and succeeds with this argument, such as `--version`.

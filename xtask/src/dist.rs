@@ -14,9 +14,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use self::archive::{Compression, empty_folder, output, write};
+use self::archive::{Compression, empty_folder, write};
 use self::program::Program;
-use crate::command::{command, target};
+use crate::command::{command, output, target};
 
 /// Arguments of `cargo xtask dist`.
 #[derive(clap::Args)]

@@ -7,8 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
 
-use crate::command::{cargo, command};
-use crate::dist::archive::output;
+use crate::command::{cargo, command, output};
 use crate::step::{Outcome, Step};
 
 /// Lines of output that the summary shows: for one failed test, and for all failed tests together.

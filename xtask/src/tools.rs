@@ -13,7 +13,7 @@ mod wordpress;
 mod npm;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
@@ -21,12 +21,12 @@ use anyhow::{Context, Result};
 pub(crate) use self::certificates::certificates;
 pub(crate) use self::cluster_api::cluster_api;
 pub(crate) use self::entry::entry;
-pub(crate) use self::generators::{go_command, go_generators};
+pub(crate) use self::generators::go_generators;
 pub(crate) use self::helm::helm;
 pub(crate) use self::npm::{chromium, typescript, ui_packages};
 pub(crate) use self::solver::solver;
 pub(crate) use self::wordpress::wordpress;
-use crate::command::{answers, cargo, command, root};
+use crate::command::{answers, cargo, command, output, root};
 use crate::step::{Outcome, Step};
 use crate::summary::Summary;
 
@@ -83,8 +83,16 @@ pub(crate) fn folder() -> PathBuf {
 
 /// The output of a command, if the command succeeds.
 fn output_of(command: &mut Command) -> Option<String> {
-    let output = command.stderr(Stdio::null()).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    Some(output(command).ok()?.trim().to_owned())
+}
+
+/// A command of Go for programs that hardly compute anything: no optimisation, no debug symbols and no C code. All such programs have the
+/// same flags, so Go compiles each version of a common package once.
+pub(crate) fn go_command(verb: &str) -> Command {
+    let mut go = command("go");
+    go.args([verb, "-trimpath", "-buildvcs=false", "-gcflags", "all=-N -l -dwarf=false", "-ldflags", "-s -w"]);
+    go.env("CGO_ENABLED", "0").env("GOGC", "400").env("GOMEMLIMIT", "2GiB");
+    go
 }
 
 fn is_root() -> bool {
@@ -250,11 +258,10 @@ pub(crate) fn storage(step: &Step) -> Result<Tool> {
     if !answers("go", "version") {
         return Ok(Err("Go is not installed (https://go.dev/dl/), which builds the CSI driver for tests".to_owned()));
     }
-    // Go does nothing if the sources have not changed. The programs hardly compute anything, so they are not optimised.
-    let mut build = command("go");
-    build.args(["build", "-trimpath", "-buildvcs=false", "-gcflags", "all=-N -l -dwarf=false", "-ldflags", "-s -w", "-o"]);
-    build.arg(folder().join("bin/")).args(["tool", "./testbed-csi"]).current_dir(root().join("xtask/tools/storage"));
-    let done = step.run(build.env("CGO_ENABLED", "0").env("GOGC", "400").env("GOMEMLIMIT", "2GiB"))?;
+    // Go does nothing if the sources have not changed.
+    let mut build = go_command("build");
+    build.arg("-o").arg(folder().join("bin/")).args(["tool", "./testbed-csi"]);
+    let done = step.run(build.current_dir(root().join("xtask/tools/storage")))?;
     Ok(if done { Ok(folder().join("bin/testbed-csi")) } else { Err("xtask/tools/storage could not be built with Go".to_owned()) })
 }
 

@@ -2,11 +2,10 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
-use crate::command::{command, shown};
+use crate::command::{command, output};
 
 /// Modification time of all files, unless `SOURCE_DATE_EPOCH` sets one: the start of 2020. Some tools warn of times before 1980.
 const DEFAULT_TIME_UNIX_S: &str = "1577836800";
@@ -31,13 +30,6 @@ impl Compression {
 /// The modification time of all files in archives, in seconds since 1970.
 pub(crate) fn time_unix_s() -> String {
     std::env::var("SOURCE_DATE_EPOCH").unwrap_or_else(|_| DEFAULT_TIME_UNIX_S.to_owned())
-}
-
-/// Runs a command that must succeed. Returns its standard output.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("failed to start {}; is it installed?", command.get_program().display()))?;
-    ensure!(output.status.success(), "`{}` failed: {}", shown(command), String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Creates a folder, or removes its content.

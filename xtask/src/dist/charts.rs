@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::Release;
-use super::archive::{Compression, copy, output, read, tar_gz, write};
-use crate::command::root;
+use super::archive::{Compression, copy, read, tar_gz, write};
+use crate::command::{output, root};
 
 const AGENT_CHART: &str = "roadstead-agent";
 /// The annotation of a role with the reasons of its rules, one line for each rule.

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::Release;
-use super::archive::{copy, gzip, output, tar, write};
-use crate::command::command;
+use super::archive::{copy, gzip, tar, write};
+use crate::command::{command, output};
 
 /// The public authorities, on this machine and in the image. The forwarder checks the certificates of other clusters' entries against them.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::archive::{copy, entries, output, read, write};
-use crate::command::cargo;
+use super::archive::{copy, entries, read, write};
+use crate::command::{cargo, output};
 
 /// The folder in which Debian keeps the texts of common licences.
 const COMMON: &str = "/usr/share/common-licenses";

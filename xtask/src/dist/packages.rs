@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::Release;
-use super::archive::{Compression, copy, entries, gzip, normalise_modes, output, read, set_mode, tar_gz, time_unix_s, write};
-use crate::command::{command, root};
+use super::archive::{Compression, copy, entries, gzip, normalise_modes, read, set_mode, tar_gz, time_unix_s, write};
+use crate::command::{command, output, root};
 
 /// The systemd unit of a replica.
 const UNIT: &str = "roadstead@.service";

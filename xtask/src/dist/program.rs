@@ -5,8 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::archive::{output, set_mode};
-use crate::command::{cargo, command, root, target};
+use super::archive::set_mode;
+use crate::command::{cargo, command, output, root, target};
 
 /// The program without symbols.
 pub(super) struct Program {

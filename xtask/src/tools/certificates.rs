@@ -2,11 +2,10 @@
 //! installs these programs.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::{Tool, folder, output_of};
+use super::{Tool, folder, go_command, output_of};
 use crate::command::{answers, command, root};
 use crate::dist::archive::{entries, read, write};
 use crate::step::Step;
@@ -19,11 +18,9 @@ pub(crate) fn certificates(step: &Step) -> Result<Tool> {
     if !answers("go", "version") {
         return Ok(Err("Go is not installed (https://go.dev/dl/), which builds cert-manager".to_owned()));
     }
-    // Go does nothing if the sources have not changed. The programs hardly compute anything, so they are not optimised.
-    let (mut build, bin) = (go(), folder().join("bin/"));
-    build.args(["build", "-trimpath", "-buildvcs=false", "-gcflags", "all=-N -l -dwarf=false", "-ldflags", "-s -w", "-o"]);
-    build.arg(&bin).args(["tool", "./..."]).env("CGO_ENABLED", "0").env("GOGC", "400").env("GOMEMLIMIT", "2GiB");
-    if !step.run(&mut build)? {
+    // Go does nothing if the sources have not changed.
+    let bin = folder().join("bin/");
+    if !step.run(go_command("build").arg("-o").arg(&bin).args(["tool", "./..."]).current_dir(root().join(MODULE)))? {
         return Ok(Err(format!("{MODULE} could not be built with Go")));
     }
     let mut files = entries(&sources_of("github.com/cert-manager/cert-manager")?.join("deploy/crds"))?;
@@ -36,14 +33,8 @@ pub(crate) fn certificates(step: &Step) -> Result<Tool> {
     Ok(Ok(bin.join("testbed-cert-manager")))
 }
 
-fn go() -> Command {
-    let mut go = command("go");
-    go.current_dir(root().join(MODULE));
-    go
-}
-
 /// The folder with the files of a module that [`MODULE`] requires.
 fn sources_of(module: &str) -> Result<PathBuf> {
-    let found = output_of(go().args(["list", "-m", "-f", "{{.Dir}}", module]));
+    let found = output_of(command("go").args(["list", "-m", "-f", "{{.Dir}}", module]).current_dir(root().join(MODULE)));
     found.map(PathBuf::from).with_context(|| format!("Go does not name the folder of {module}"))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::{Tool, debian, folder, output_of, python};
+use super::{Tool, debian, folder, go_command, output_of, python};
 use crate::command::{answers, command};
 use crate::step::Step;
 
@@ -28,11 +28,8 @@ pub(crate) fn entry(step: &Step) -> Result<Tool> {
     if !answers("go", "version") {
         return Ok(Err("Go is not installed (https://go.dev/dl/), which builds Contour".to_owned()));
     }
-    // Build without optimisation and debug symbols, because Contour only configures Envoy for a few routes.
-    let mut build = command("go");
-    build.args(["install", "-trimpath", "-gcflags", "all=-N -l -dwarf=false", "-ldflags", "-s -w"]);
-    build.arg(format!("{CONTOUR_MODULE}/cmd/contour@{CONTOUR}")).env("GOBIN", &bin).env("CGO_ENABLED", "0").env("GOGC", "400");
-    if !step.run(&mut build)? {
+    // Contour needs older libraries of Kubernetes and of the Gateway API than the CSI sidecars, so they cannot share a module.
+    if !step.run(go_command("install").arg(format!("{CONTOUR_MODULE}/cmd/contour@{CONTOUR}")).env("GOBIN", &bin))? {
         return Ok(Err(format!("Contour {CONTOUR} could not be built with Go")));
     }
     let modules = output_of(command("go").args(["env", "GOMODCACHE"])).context("Go does not name the folder of its modules")?;

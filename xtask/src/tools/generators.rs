@@ -2,16 +2,9 @@
 
 use anyhow::Result;
 
-use super::{Tool, folder};
-use crate::command::{answers, command, root};
+use super::{Tool, folder, go_command};
+use crate::command::{answers, root};
 use crate::step::Step;
-
-/// A command of Go for the client. The flags are those of the CSI driver for tests, so that Go compiles gRPC only once.
-pub(crate) fn go_command(verb: &str) -> std::process::Command {
-    let mut go = command("go");
-    go.args([verb, "-trimpath", "-buildvcs=false", "-gcflags", "all=-N -l -dwarf=false"]).env("CGO_ENABLED", "0").env("GOGC", "400");
-    go
-}
 
 /// protoc-gen-go and protoc-gen-go-grpc. Returns their folder.
 pub(crate) fn go_generators(step: &Step) -> Result<Tool> {

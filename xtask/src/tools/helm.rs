@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-use super::{Tool, folder};
+use super::{Tool, folder, go_command};
 use crate::command::{answers, command};
 use crate::step::Step;
 
@@ -22,11 +22,7 @@ pub(crate) fn helm(step: &Step) -> Result<Tool> {
     if answers("micromamba", "--version") && step.run(install.arg(format!("kubernetes-helm={HELM}")))? {
         std::fs::copy(prefix.join("bin/helm"), &program).with_context(|| format!("failed to write {}", program.display()))?;
     } else if answers("go", "version") {
-        // Build without optimisation and debug symbols, because Helm hardly computes anything.
-        let mut build = command("go");
-        build.args(["install", "-trimpath", "-gcflags", "all=-N -l -dwarf=false", "-ldflags", "-s -w"]);
-        build.arg(format!("helm.sh/helm/v4/cmd/helm@v{HELM}")).env("GOBIN", &bin).env("CGO_ENABLED", "0").env("GOGC", "400");
-        if !step.run(&mut build)? {
+        if !step.run(go_command("install").arg(format!("helm.sh/helm/v4/cmd/helm@v{HELM}")).env("GOBIN", &bin))? {
             return Ok(Err(format!("Helm {HELM} could not be built with Go")));
         }
     } else {
