@@ -1,4 +1,4 @@
-//! Settings of a replica, and deliberate faults for tests of the simulator.
+//! Settings of a replica, and deliberate faults for the simulator. The server overrides most defaults: see its `config.rs`.
 
 use roadstead_core::model::{FeatureLevel, SUPPORTED_LEVEL};
 

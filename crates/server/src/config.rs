@@ -1,4 +1,4 @@
-//! The configuration of a replica. Time-outs and limits cannot be configured: they are constants in the modules that use them.
+//! The configuration of a replica, Raft's heartbeat and election times, and the defaults in [`Tuning`], such as the snapshot interval.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;

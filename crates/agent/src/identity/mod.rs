@@ -1,4 +1,4 @@
-//! The agent's certificate: it is issued in exchange for a one-time token, stored in the cluster, and renewed before it expires.
+//! The agent's certificate, and the time at which it is renewed. It is issued in exchange for a one-time token, and stored in the cluster.
 //!
 //! The agent generates the private key, and the key never leaves the cluster. Modules in reading order: this module (validity of a
 //! certificate), [`store`] (where the certificate is stored), [`exchange`] (requests for a certificate), [`renewer`] (keeps the certificate

@@ -1,4 +1,4 @@
-//! The events in the history of a tenant.
+//! The events in the history of a tenant, and how many events a tenant keeps.
 
 use serde::{Deserialize, Serialize};
 

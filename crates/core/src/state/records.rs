@@ -1,4 +1,4 @@
-//! Small maps of the state: reported facts, join tokens, approvals.
+//! The list of the state's record maps: reported facts, migrations, drains, roll-outs, orders and others.
 //!
 //! To add a map, add one line to `records!`. The macro also adds the map to the state's digest, to snapshots and to the checks.
 //! `of` lists the parents with which a record is removed. Records without a parent are removed by the command that ends their purpose.

@@ -1,4 +1,4 @@
-//! The public API of one replica: six services, health and reflection, behind one gate.
+//! The public API of one replica: its services, health and reflection, behind one gate, and the size limits of messages.
 //!
 //! A service checks a request, converts it, submits it to the replica through the [`Handle`], and converts the answer. Services make no decisions.
 //! Modules in reading order:

@@ -1,4 +1,4 @@
-//! The settings of a pool that rents clusters. Money is in millionths of the fleet's currency.
+//! The settings of a pool that rents clusters, with their defaults and bounds. Money is in millionths of the fleet's currency.
 
 use serde::{Deserialize, Serialize};
 
