@@ -39,7 +39,7 @@ pub struct Config {
 }
 
 impl Default for Config {
-    /// Production settings: heartbeats every 40 ms, elections after 200 to 400 ms without a heartbeat.
+    /// Heartbeats every 40 ms, elections after 200 to 400 ms without a heartbeat.
     fn default() -> Self {
         Self {
             tick_ms: 20,

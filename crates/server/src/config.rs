@@ -42,11 +42,10 @@ pub struct ServerConfig {
     pub probes: Option<Listen>,
     /// The issuer of agents' certificates. Without an issuer, every client and agent needs a certificate to connect.
     pub issuer: Option<IssuerFiles>,
-    /// Settings that only tests change.
     pub tuning: Tuning,
 }
 
-/// Settings that only tests change.
+/// Settings whose defaults suit production. Tests change them, and `--snapshot-every` sets one.
 #[derive(Clone, Debug)]
 pub struct Tuning {
     /// The highest feature level to support.

@@ -55,9 +55,14 @@ async fn a_given_secret_follows_its_caller_and_outlives_a_lost_key() -> Result<(
     world.until_condition(&tenant(Role::Run, &values(5, &[("password", "one"), ("more", "")]))?, &Condition::Running).await?;
     assert_eq!(data().await?, json!({"password": "b25l", "more": ""}));
     let second = tenant(Role::Run, &values(6, &[("password", "two")]))?;
+    let diffs = world.kube.diff(&second).await?;
+    ensure!(diffs.iter().any(|diff| diff.object == "Secret/smtp"), "replaced values do not differ: {diffs:?}");
     world.until_condition(&second, &Condition::Running).await?;
     let diffs = world.kube.diff(&second).await?;
-    ensure!(diffs.iter().all(|diff| diff.object != "Secret/licence"), "an optional secret without values differs: {diffs:?}");
+    ensure!(
+        diffs.iter().all(|diff| !diff.object.starts_with("Secret/")),
+        "a written secret, or an optional one without values, differs: {diffs:?}"
+    );
     let written = json!({"password": "dHdv"});
     assert_eq!(data().await?, written);
 

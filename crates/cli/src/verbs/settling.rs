@@ -303,7 +303,7 @@ pub(super) async fn read_unless_gone(client: &Client, name: &str, waiting: Waiti
             None => return Ok(None),
             Some("fenced") => waiting.check(&error.to_string(), "`roadstead admin status` lists the missing reports")?,
             Some(_) => {
-                let hint = "save its data and delete that namespace by hand; `roadstead status` names the clusters with orphans";
+                let hint = "an operator must save its data and delete its namespace; `roadstead status` names the clusters with orphans";
                 return Err(Failure::failed(error.to_string()).hint(hint));
             }
         }
@@ -316,26 +316,33 @@ pub(super) async fn read_unless_gone(client: &Client, name: &str, waiting: Waiti
 /// # Errors
 /// A tenant is not deleted, or the time limit is over. The message lists tenants that are neither stopped nor removed.
 pub async fn until_released(client: &Client, names: &[String], waiting: Waiting) -> Result<BTreeMap<String, v1::Tenant>, Failure> {
-    until(client, names, waiting, "stopped or removed", |name, found| {
-        let Some(tenant) = found else { return Ok(()) };
-        let status = tenant.status.clone().unwrap_or_default();
-        let phase = status::phase(status.phase());
-        match status.phase() {
-            _ if status.restoring => Err(Unmet::Yet(format!("{name} is {phase}: {RESTORING}"))),
-            v1::Phase::Retained => Ok(()),
-            v1::Phase::Pending | v1::Phase::Placed | v1::Phase::Running => Err(Unmet::Never(format!("{name} is {phase}, and not deleted"))),
-            v1::Phase::Unspecified | v1::Phase::Releasing | v1::Phase::Purging => {
-                let why = status.trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
-                Err(Unmet::Yet(format!("{name} is {phase}{why}")))
+    let (mut stopped, mut open) = (BTreeMap::new(), names.to_vec());
+    while !open.is_empty() {
+        until(client, &open, waiting, "stopped or removed", check_released).await?;
+        for name in std::mem::take(&mut open) {
+            match read_unless_gone(client, &name, waiting).await? {
+                // The tenant was placed, undeleted or purged meanwhile.
+                Some(tenant) if check_released(&name, Some(&tenant)).is_err() => open.push(name),
+                found => stopped.extend(found.map(|tenant| (name, tenant))),
             }
         }
-    })
-    .await?;
-    let mut stopped = BTreeMap::new();
-    for name in names {
-        stopped.extend(read_unless_gone(client, name, waiting).await?.map(|tenant| (name.clone(), tenant)));
     }
     Ok(stopped)
+}
+
+fn check_released(name: &str, found: Option<&v1::Tenant>) -> Result<(), Unmet> {
+    let Some(tenant) = found else { return Ok(()) };
+    let status = tenant.status.clone().unwrap_or_default();
+    let phase = status::phase(status.phase());
+    match status.phase() {
+        _ if status.restoring => Err(Unmet::Yet(format!("{name} is {phase}: {RESTORING}"))),
+        v1::Phase::Retained => Ok(()),
+        v1::Phase::Pending | v1::Phase::Placed | v1::Phase::Running => Err(Unmet::Never(format!("{name} is {phase}, and not deleted"))),
+        v1::Phase::Unspecified | v1::Phase::Releasing | v1::Phase::Purging => {
+            let why = status.trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
+            Err(Unmet::Yet(format!("{name} is {phase}{why}")))
+        }
+    }
 }
 
 /// Waits until each tenant has `reached` a state once. `aim` describes that state in the message of a time-out.

@@ -30,16 +30,19 @@ const MAX_SIMULATED: usize = 1000;
 pub(super) async fn get(context: &Context, access: &Access, message: &v1::GetTenantRequest) -> Result<v1::GetTenantResponse, ApiError> {
     let name = checked_name(&message.name)?;
     let state = context.read(message.consistency).await?;
-    let tenant = access.find_tenant(&state, &name).map_err(|not_found| with_doubt(not_found, &state, &name))?;
+    let tenant = access.find_tenant(&state, &name).map_err(|not_found| with_doubt(not_found, access, &state, &name))?;
     let wire = tenant::wire_in(&state, &tenant);
     Ok(v1::GetTenantResponse { tenant: Some(wire), revision: Some(wire_revision(state.revision())) })
 }
 
 /// A restored backup lacks the tenants that were created after it. Tells the caller if the missing tenant may be one of them, and still run.
-fn with_doubt(not_found: ApiError, state: &State, name: &Name) -> ApiError {
+fn with_doubt(not_found: ApiError, access: &Access, state: &State, name: &Name) -> ApiError {
+    let is_limited = access.only_owners().is_some() || access.only_cluster().is_some();
     let (doubt, why) = match orphan_named(state, name.as_str()) {
-        Some((namespace, _)) => {
-            ("orphan", format!("it was created after the restored backup, and may still run as the orphan {namespace}"))
+        // The owner of an orphan is unknown.
+        Some(_) if is_limited => ("orphan", "after a restore, a tenant with this name may still run as an orphan".to_owned()),
+        Some((namespace, cluster)) => {
+            ("orphan", format!("it is newer than the restored backup, and may still run as the orphan {namespace} in {cluster}"))
         }
         None if state.fenced_count() > 0 => ("fenced", "after a restore, that is certain only when all clusters have reported".to_owned()),
         None => return not_found,

@@ -5,19 +5,21 @@
 use kube::api::{DynamicObject, Patch, PatchParams};
 use roadstead_api::v1::ObjectDiff;
 use roadstead_api::v1::object_diff::Change;
-use roadstead_class::{GivenContent, GivenSecret, Manifest, ObjectId, Rendered};
+use roadstead_class::{GivenContent, GivenSecret, Manifest, ObjectId, Rendered, SecretPlan};
 use roadstead_core::model::Name;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
 use super::work::TenantWork;
 use crate::diff::yaml;
+use crate::given_secrets;
 use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::observe::differences::{body_to_apply, check_object};
+use crate::kube::observe::given;
 use crate::kube::observe::namespace::namespace_body;
 use crate::kube::record::{api_group, core_object};
 use crate::kube::requests::{call, in_time};
@@ -52,6 +54,7 @@ impl TenantWork<'_> {
                     let is_known = exists && self.get(&plan.manifest.id).await?.is_some();
                     diffs.extend((!is_known).then(|| created(&plan.manifest.id, &plan.manifest.body)));
                 }
+                diffs.extend(rendered.secrets.iter().filter_map(|plan| self.given_change(plan)));
             }
         }
         for (id, live) in Part::ALL.into_iter().flat_map(|part| self.stale(part, rendered)) {
@@ -79,6 +82,18 @@ impl TenantWork<'_> {
             refusals.extend(tried.filter(|diff| diff.change() == Change::Refused).map(|diff| diff.note));
         }
         Ok(refusals)
+    }
+
+    /// The change of an existing secret whose values a caller has replaced or deleted.
+    fn given_change(&self, plan: &SecretPlan) -> Option<ObjectDiff> {
+        let id = &plan.manifest.id;
+        self.live(id)?;
+        let change = self.read(|cluster| given::change(cluster, cluster.namespaces.get(&self.namespace)?, self.desired.intent.role, plan));
+        let (change, note) = match change? {
+            given_secrets::Change::Write(_) => (Change::Changed, "a caller has set other values"),
+            given_secrets::Change::Delete => (Change::Deleted, "a caller has deleted the secret"),
+        };
+        Some(ObjectDiff { object: id.to_string(), change: change.into(), note: note.to_owned(), ..ObjectDiff::default() })
     }
 
     /// The body that `put` would apply. For a network policy, this is the body after its Service has switched.

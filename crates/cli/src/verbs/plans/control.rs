@@ -5,7 +5,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::control_plan_request::Action;
 use roadstead_client::Client;
 
-use super::follow::{until_at_rest, until_done};
+use super::follow::{until_done, until_tenants_stay};
 use super::read::print;
 use super::{plan_name, text};
 use crate::connection::Connection;
@@ -71,7 +71,7 @@ impl Followed {
         let client = self.control.connection.connect()?;
         let aborted = client.control_plan(&self.control.plan, Action::Abort).await?;
         self.control.report(&aborted)?;
-        until_at_rest(&client, &aborted, waiting).await
+        until_tenants_stay(&client, &aborted, waiting).await
     }
 }
 

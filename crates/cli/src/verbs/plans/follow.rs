@@ -10,7 +10,7 @@ use roadstead_wire::cluster::orphan_warning;
 use super::read::print;
 use super::text::{kind_of, state_of, status_line, tenants};
 use crate::failure::{Exit, Failure};
-use crate::output::{Format, bars, out, print_note};
+use crate::output::{Format, bars, out, print_note, status};
 use crate::verbs::moves::recovery::check_moved_run;
 use crate::verbs::moves::stage_name;
 use crate::verbs::settling::{SETTLE_TIME, Unmet, check_state, read_tenants, until};
@@ -43,16 +43,18 @@ pub async fn until_done(client: &Client, name: &str, format: Format, waiting: Wa
     check_emptiness(&ended, require_empty).and(moved)
 }
 
-/// Waits until no migration of an aborted plan copies, stops, starts or is undone, and their tenants have their desired state.
-pub(super) async fn until_at_rest(client: &Client, plan: &v1::Plan, waiting: Waiting) -> Result<(), Failure> {
-    let is_busy = |stage| !matches!(stage, v1::MigrationStage::Soak | v1::MigrationStage::Cleanup);
-    let planned: BTreeSet<_> = plan.moves.iter().map(|planned| (&planned.tenant, &planned.source)).collect();
-    let migrations = client.migrations("", false).await?;
-    let busy = migrations.iter().filter(|it| is_busy(it.stage()) && planned.contains(&(&it.tenant, &it.source)));
-    let names: Vec<String> = busy.map(|it| it.tenant.clone()).collect();
-    until(client, &names, waiting, "at rest", |name, found| match found.and_then(|tenant| tenant.status.as_ref()?.r#move.as_ref()) {
-        Some(it) if is_busy(it.stage()) => Err(Unmet::Yet(format!("{name} has a migration in stage {}", stage_name(it.stage())))),
-        _ => check_state(name, found),
+/// Waits until the tenants whose moves an aborted plan has begun stay in one cluster, and have their desired state or are deleted.
+pub(super) async fn until_tenants_stay(client: &Client, plan: &v1::Plan, waiting: Waiting) -> Result<(), Failure> {
+    let moving: BTreeSet<String> = client.migrations("", false).await?.into_iter().map(|migration| migration.tenant).collect();
+    let has_begun =
+        |it: &&v1::PlanMove| moving.contains(&it.tenant) || !matches!(it.state(), v1::PlanMoveState::Waiting | v1::PlanMoveState::Skipped);
+    let names: Vec<String> = plan.moves.iter().filter(has_begun).map(|planned| planned.tenant.clone()).collect();
+    until(client, &names, waiting, "ready in one cluster", |name, found| {
+        let Some(tenant) = found.filter(|tenant| status::deletion(tenant).is_none()) else { return Ok(()) };
+        match tenant.status.as_ref().and_then(|status| status.r#move.as_ref()).map(v1::TenantMove::stage) {
+            None | Some(v1::MigrationStage::Soak | v1::MigrationStage::Cleanup) => check_state(name, found),
+            Some(stage) => Err(Unmet::Yet(format!("{name} has a migration in stage {}", stage_name(stage)))),
+        }
     })
     .await
 }
