@@ -78,7 +78,7 @@ pub fn binary() -> Result<PathBuf> {
     }
     let built = cargo
         // Select the same packages as for the tests. With other packages, cargo would build all dependencies again with other features.
-        .args(["build", "--quiet", "--profile", "test", "--workspace", "--exclude", "roadstead-simulations", "--bin", "roadstead"])
+        .args(["build", "--quiet", "--profile", "test", "--workspace", "--bin", "roadstead"])
         .current_dir(workspace)
         .status()
         .context("failed to run cargo build")?;

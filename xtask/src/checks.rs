@@ -19,6 +19,8 @@ const PROCESS_TESTS: &str = "2";
 const KUBERNETES_SUITES: usize = 3;
 /// The test binary of `tests/`. Each of its modules is a suite.
 const PRODUCT: &str = "product";
+/// The simulator's suite, which only computes.
+const SIMULATIONS: &str = "simulations";
 /// Suites that need a control plane of Kubernetes, slowest first.
 const CONTROL_PLANE_TESTS: [&str; 6] = ["interpreter", "agent_certificates", "join", "testbed", "inventory", "cluster_profiles"];
 /// Suites that also need nodes with real pods, slowest first.
@@ -120,17 +122,9 @@ pub(crate) fn test(only: &[String], quick: bool, list: bool, verbose: bool) -> R
     Ok(summary.print())
 }
 
-/// All suites except the simulator's, built once in a run.
+/// All suites, built once in a run.
 #[derive(Default)]
 struct Built(Mutex<Option<Arc<[Suite]>>>);
-
-/// Arguments that select all packages except the simulator, whose build contains deliberate faults. All other steps use the same selection,
-/// so that cargo does not build dependencies again with other features.
-const SHIPPED: [&str; 4] = ["--workspace", "--exclude", SIMULATIONS, "--tests"];
-/// Arguments that select the simulator's tests. They name the whole workspace, so that dependencies have the same features as with
-/// [`SHIPPED`] and are not built again.
-const SIMULATOR: [&str; 3] = ["--workspace", "--test", "simulations"];
-const SIMULATIONS: &str = "roadstead-simulations";
 
 impl Built {
     /// The first call builds all test binaries. Other calls wait for this build.
@@ -138,7 +132,7 @@ impl Built {
         let mut built = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if built.is_none() {
             let mut suites = Vec::new();
-            for binary in rust_tests::build(step, &SHIPPED)?.context("the workspace does not build")? {
+            for binary in rust_tests::build(step, &["--tests"])?.context("the workspace does not build")? {
                 suites.extend(if binary.name == PRODUCT { binary.modules()? } else { vec![binary] });
             }
             *built = Some(suites.into());
@@ -169,7 +163,8 @@ fn clippy(step: &Step, _: &Built) -> Result<Outcome> {
 }
 
 fn rustdoc(step: &Step, _: &Built) -> Result<Outcome> {
-    let mut doc = cargo(&["doc", "--no-deps", "--workspace"]);
+    // With the examples, dependencies have the features of tests, and are not checked again after `clippy`.
+    let mut doc = cargo(&["doc", "--no-deps", "--workspace", "--lib", "--bins", "--examples"]);
     doc.env("RUSTDOCFLAGS", "-D warnings");
     step.all(&mut [doc])
 }
@@ -223,8 +218,8 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
 
 fn integration(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.suites(step)?;
-    let needs_kubernetes = |name: &str| CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name);
-    let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !needs_kubernetes(&binary.name)).cloned().collect();
+    let has_own_step = |name: &str| CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name) || name == SIMULATIONS;
+    let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
     rust_tests::run(step, others, 1, with_processes)
 }
 
@@ -286,18 +281,13 @@ fn ruff(step: &Step, _: &Built) -> Result<Outcome> {
     }
 }
 
-fn simulations(step: &Step, _: &Built) -> Result<Outcome> {
-    rust_tests::run(step, build_simulator(step)?, 1, |_| {})
-}
-
-/// Builds the simulator's program and its tests. Returns the tests.
-fn build_simulator(step: &Step) -> Result<Vec<Suite>> {
-    rust_tests::build(step, &SIMULATOR)?.ok_or_else(|| anyhow!("the simulator does not build"))
+fn simulations(step: &Step, built: &Built) -> Result<Outcome> {
+    rust_tests::run(step, built.named(step, &[SIMULATIONS])?, 1, |_| {})
 }
 
 /// `cargo xtask simulate`: runs these seeds, such as `0..4000`.
 pub(crate) fn simulate(seeds: &str) -> Result<bool> {
-    build_simulator(&Step::open("simulate", false)?)?;
+    rust_tests::build(&Step::open("simulate", false)?, &["--test", SIMULATIONS])?.context("the simulator does not build")?;
     let mut simulator = with(target().join("debug/roadstead-sim"), &["--seeds", seeds]);
     Ok(simulator.status().context("failed to run the simulator")?.success())
 }

@@ -60,9 +60,10 @@ fn by_module(listed: &str) -> BTreeMap<String, Vec<String>> {
     modules
 }
 
-/// Builds the test binaries that these arguments of `cargo test` select. Returns `None` if the build fails.
+/// Builds the test binaries that these arguments of `cargo test` select. Returns `None` if the build fails. Every build names the whole
+/// workspace, so that each crate has one set of features and is built once.
 pub(crate) fn build(step: &Step, arguments: &[&str]) -> Result<Option<Vec<Suite>>> {
-    let mut build = cargo(&["test", "--no-run", "--message-format", "json-render-diagnostics"]);
+    let mut build = cargo(&["test", "--no-run", "--workspace", "--message-format", "json-render-diagnostics"]);
     let mut binaries = Vec::new();
     let is_built = step.run_lines(build.args(arguments), |line| {
         // The output also contains cargo's progress and rustc's warnings, which are not JSON.
