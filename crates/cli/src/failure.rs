@@ -260,9 +260,8 @@ impl From<&roadstead_client::Error> for Failure {
                 Self { hints: Self::from_status(what, status).hints, ..failure }
             }
             Error::CallWithoutLeader { .. } | Error::NoLeader(_) => failure.hint(START_MAJORITY),
-            Error::Compacted(status) => {
-                Self { exit: failure.exit, ..Self::from_status("watch", status) }.hint("start again with --initial")
-            }
+            Error::Compacted(status) => Self { exit: failure.exit, ..Self::from_status("watch", status) }
+                .hint("start again; `roadstead watch` needs --initial for the present state"),
         }
     }
 }

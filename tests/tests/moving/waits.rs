@@ -30,7 +30,7 @@ async fn a_tenant_that_a_restored_backup_lacks_does_not_count_as_deleted() -> Re
     cut_off(&mut world, "later").await?;
     world.run(&["admin", "restore", &backup, "--i-know"])?;
     until("the wait names the missing reports", async || {
-        fails(&world, "wait tenant later --for deleted --timeout 2s", 5, "only when all clusters have reported")
+        fails(&world, "wait tenant later --for deleted --timeout 2s", 5, "until all clusters have reported")
     })
     .await?;
 
@@ -57,8 +57,8 @@ async fn a_move_whose_source_is_forgotten_has_not_succeeded() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_roll_out_that_has_ended_does_not_hold_while_its_tenant_crashes() -> Result<()> {
-    let world = World::start().await?;
+async fn a_roll_out_that_has_ended_does_not_hold_while_its_tenant_is_unreported_or_crashes() -> Result<()> {
+    let mut world = World::start().await?;
     let crash = world.path("crash");
     for version in [1, 2] {
         world.apply(&format!(
@@ -71,7 +71,13 @@ async fn a_roll_out_that_has_ended_does_not_hold_while_its_tenant_crashes() -> R
     world.run(&["place", "acme", "--owner", "acme", "--class", "job@1", "--wait"])?;
     world.run(&["rollout", "job@2", "--wait"])?;
     world.run(&["wait", "rollout", "job"])?;
+    cut_off(&mut world, "acme").await?;
+    for line in ["wait rollout job --timeout 2s", "rollout job@2 --wait --timeout 2s"] {
+        until("the wait names the missing report", async || fails(&world, line, 5, "acme may not run")).await?;
+    }
+    world.stop().await?;
     std::fs::write(crash, "")?;
+    world.resume(&[])?;
     for line in ["wait rollout job", "rollout status job --wait"] {
         until("the wait fails", async || fails(&world, line, 1, "tenant/acme is in trouble now")).await?;
     }

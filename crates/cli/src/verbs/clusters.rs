@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::kinds::{of_kind, one_of_kind};
 use super::plans::{tenants, uncordon_warning};
-use super::settling::{last_lines, until_settled};
+use super::settling::{last_lines, read_tenants, until_settled};
 use super::waiting::WaitFlags;
 use crate::connection::Connection;
 use crate::failure::{BatchResult, Failure};
@@ -209,7 +209,7 @@ impl Forget {
         if let Some(waiting) = waiting {
             let names: Vec<String> = remaining.into_iter().map(|tenant| tenant.name).collect();
             until_settled(&client, &names, &BTreeSet::new(), waiting).await?;
-            out(&last_lines(&client, &names).await);
+            out(&last_lines(&names, &read_tenants(&client, &names.iter().cloned().collect()).await?));
             return Ok(());
         }
         // Ignore a failed count, because the command has succeeded.

@@ -96,7 +96,11 @@ impl Logs {
         let listed = self.in_time(&format!("list the pods of {namespace}"), pods.list(&ListParams::default())).await?;
         let containers: Vec<(String, String)> = listed.iter().flat_map(|pod| self.containers(pod)).collect();
         if containers.is_empty() {
-            let what = if listed.items.is_empty() { "no pods" } else { "no such container with logs" };
+            let what = match listed.items.is_empty() {
+                true => "no pods",
+                false if self.previous => "no such container that has restarted",
+                false => "no such container with logs",
+            };
             return Err(Failure::new(Exit::NotFound, format!("tenant/{name} has {what} in {}; {state}", binding.cluster))
                 .hint(format!("`roadstead describe tenant {name}` shows details")));
         }

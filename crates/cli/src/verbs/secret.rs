@@ -9,6 +9,7 @@ use roadstead_api::v1;
 use roadstead_api::v1::secret::{State, Use};
 use roadstead_client::calls::consistency;
 use roadstead_client::{Client, request_id, send};
+use roadstead_controllers::join::needs::parsed;
 use roadstead_core::model::secret::{MAX_SECRET_BYTES, SecretValues};
 use serde::Serialize;
 
@@ -18,7 +19,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::flags::Output;
 use crate::output::listing::{Found, Listing, Row, Style};
-use crate::output::{Cells, dash_or, out, print_note};
+use crate::output::{Cells, dash_or, out, print_note, status};
 
 /// The file name that stands for standard input.
 const STDIN: &str = "-";
@@ -121,6 +122,12 @@ impl Set {
         if secret.class_use() == Use::None {
             let (tenant, name) = (&target.tenant, &target.name);
             print_note!("warning: the class of tenant/{tenant} does not ask for `{name}`, so the cluster gets no such Secret yet");
+        } else if keeps_pods(&client, target).await == Some(true) {
+            print_note!(
+                "warning: the class has no `onChange` for `{}`, so no pod restarts; pods that read it from their environment keep the old \
+                 values until they are deleted",
+                target.name
+            );
         }
         target.wait(&client).await
     }
@@ -145,6 +152,14 @@ impl Set {
         }
         SecretValues::new(values).map_err(|problem| Failure::usage(format!("the secret {problem}")))
     }
+}
+
+/// Whether the tenant runs, and its class does not say what a change of the secret needs. `None` if the certificate may not read classes.
+async fn keeps_pods(client: &Client, target: &Target) -> Option<bool> {
+    let tenant = client.tenant(&target.tenant, false).await.ok()?;
+    let spec = tenant.spec.as_ref()?;
+    let class = parsed(&client.class(&spec.class, &spec.version, false).await.ok()?).ok()?;
+    Some(status::shown_phase(&tenant) == status::RUNNING && !class.has_on_change(&target.name))
 }
 
 /// Parses `[KEY=]FILE`.

@@ -33,6 +33,7 @@ pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
 const UNSEEN_FOR: Duration = Duration::from_secs(75);
 /// Why a tenant's status proves nothing after a restore.
 const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
+const LISTS_MISSING_REPORTS: &str = "`roadstead admin status` lists the missing reports";
 /// Describes the desired state in the message of a time-out.
 const DESIRED_STATE: &str = "in their desired state";
 
@@ -83,19 +84,47 @@ pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet
 /// # Errors
 /// Also if another command has changed a tenant's version, values or desired state meanwhile.
 pub async fn until_settled_as_is(client: &Client, names: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
-    let specs = async || {
-        let found = read_tenants(client, &names.iter().cloned().collect()).await?.into_iter();
-        let essence = |spec: v1::TenantSpec| (spec.class, spec.version, spec.values_json, spec.desired);
-        Ok::<_, Failure>(found.map(|(name, tenant)| (name, tenant.and_then(|it| it.spec).map(essence))).collect::<Vec<_>>())
+    let all = names.iter().cloned().collect();
+    let essence = |tenant: &Option<v1::Tenant>| {
+        tenant.as_ref().and_then(|it| it.spec.clone()).map(|spec| (spec.class, spec.version, spec.values_json, spec.desired))
     };
-    let before = specs().await?;
-    until_settled(client, names, changed, waiting).await?;
-    if let Some(((name, _), _)) = before.into_iter().zip(specs().await?).find(|(before, after)| before != after) {
-        let hint = format!("`roadstead events {name}` shows how");
-        return Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(hint));
+    let before = read_tenants(client, &all).await?;
+    loop {
+        until_settled(client, names, changed, waiting).await?;
+        let after = read_tenants(client, &all).await?;
+        if let Some(((name, _), _)) = before.iter().zip(&after).find(|((_, before), (_, after))| essence(before) != essence(after)) {
+            let hint = format!("`roadstead events {name}` shows how");
+            return Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(hint));
+        }
+        // A tenant may have lost its state again while the wait went on for other tenants.
+        match after.iter().find_map(|(name, tenant)| Some(check_state(name, tenant.as_ref()).err()?.into_reason(name))) {
+            Some(reason) => waiting.check(&reason?, "to wait longer, add --timeout")?,
+            None => {
+                out(&last_lines(names, &after));
+                return Ok(());
+            }
+        }
     }
-    out(&last_lines(client, names).await);
+}
+
+/// After a restore, waits until all clusters have reported. Until then, the service answers from the backup.
+pub(super) async fn until_unfenced(client: &Client, waiting: Waiting) -> Result<(), Failure> {
+    // Not every role may read the status.
+    while client.status().await.is_ok_and(|it| !it.fenced_clusters.is_empty() || it.awaits_rented_clusters) {
+        waiting.check("after a restore, nothing is certain until all clusters have reported", LISTS_MISSING_REPORTS)?;
+        tokio::time::sleep(POLL).await;
+    }
     Ok(())
+}
+
+/// Waits until the status of each tenant comes from a present report of its cluster.
+pub(super) async fn until_reported(client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
+    until(client, names, waiting, "reported", |name, found| match found.and_then(|tenant| tenant.status.as_ref()) {
+        Some(status) if status.restoring => Err(Unmet::Yet(format!("{name} may not run: {RESTORING}"))),
+        Some(status) if status.cluster_silent => Err(Unmet::Yet(format!("{name} may not run: the agent of its cluster is silent"))),
+        Some(_) | None => Ok(()),
+    })
+    .await
 }
 
 /// Lets [`SETTLE_TIME`] pass if one of these tenants was told to stop just now, and may have been starting. Such a tenant has the phase of a
@@ -115,17 +144,12 @@ pub(super) fn should_stop(tenant: &v1::Tenant) -> bool {
 }
 
 /// The last lines of a successful wait: the state of each tenant, or one line for many tenants.
-pub(super) async fn last_lines(client: &Client, names: &[String]) -> String {
+pub(super) fn last_lines(names: &[String], tenants: &[(String, Option<v1::Tenant>)]) -> String {
     if names.len() > MANY {
         return format!("{} tenants are {DESIRED_STATE}\n", names.len());
     }
-    let mut lines = String::new();
-    for name in names {
-        // The wait has succeeded, so a failed read must not fail the command.
-        let state = client.tenant(name, false).await.map_or_else(|_| "in its desired state".to_owned(), |it| status::phase_column(&it));
-        lines += &format!("tenant/{name} is {state}\n");
-    }
-    lines
+    let found = names.iter().filter_map(|name| tenants.iter().find(|(known, _)| known == name)?.1.as_ref());
+    found.map(|tenant| format!("tenant/{} is {}\n", tenant.name, status::phase_column(tenant))).collect()
 }
 
 /// The running tenants that were changed too recently for their status to show a failure, for example by the same command before.
@@ -236,7 +260,18 @@ async fn until_steady(client: &Client, mut open: BTreeMap<String, Option<Instant
         let is_late = waiting.is_over();
         for (name, tenant) in tenants? {
             let runs = tenant.as_ref().is_some_and(|tenant| status::shown_phase(tenant) == status::RUNNING);
+            let has_warning = tenant.as_ref().and_then(|tenant| tenant.status.as_ref()).is_some_and(|status| status.trouble.is_some());
             match check_state(&name, tenant.as_ref()) {
+                // Kubernetes shows only some time after a change that it keeps the old pods.
+                Ok(())
+                    if runs
+                        && has_warning
+                        && !unsuspected.contains(&name)
+                        && settled.contains(&name)
+                        && check_carried_out(client, &name).await.is_err() =>
+                {
+                    open.insert(name, None);
+                }
                 Ok(()) if settled.contains(&name) || !runs || is_late && unsuspected.contains(&name) => {
                     why.remove(&name);
                     open.remove(&name);
@@ -284,6 +319,7 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
     };
     match &answer.objects[..] {
         [] => Ok(()),
+        [one] if !one.note.is_empty() => Err(format!("{}: {}", one.object, one.note)),
         [one] => Err(format!("{} still differs", one.object)),
         [first, more @ ..] => Err(format!("{} and {} more objects still differ", first.object, more.len())),
     }
@@ -301,7 +337,7 @@ pub(super) async fn read_unless_gone(client: &Client, name: &str, waiting: Waiti
         };
         match error.metadata("mayRun").as_deref() {
             None => return Ok(None),
-            Some("fenced") => waiting.check(&error.to_string(), "`roadstead admin status` lists the missing reports")?,
+            Some("fenced") => waiting.check(&error.to_string(), LISTS_MISSING_REPORTS)?,
             Some(_) => {
                 let hint = "an operator must save its data and delete its namespace; `roadstead status` names the clusters with orphans";
                 return Err(Failure::failed(error.to_string()).hint(hint));

@@ -13,7 +13,7 @@ use super::delete::Released;
 use super::kinds::{Readable, Target, Word, targets};
 use super::moves::follow::{Goal, follow_named};
 use super::moves::{drain, drains};
-use super::settling::{outlast_starts, should_stop, until_settled_as_is};
+use super::settling::{outlast_starts, should_stop, until_settled_as_is, until_unfenced};
 use super::waiting::Waiting;
 use super::{plans, rollout};
 use crate::connection::Connection;
@@ -122,6 +122,7 @@ impl Wait {
 
     async fn tenants(&self, client: &Client, names: &[String], waiting: Waiting) -> Result<(), Failure> {
         if self.condition == Some(Condition::Deleted) {
+            until_unfenced(client, waiting).await?;
             return Released::of(names).wait(client, waiting).await;
         }
         let mut tenants = Vec::new();
@@ -153,7 +154,7 @@ async fn one(client: &Client, kind: Readable, name: &str, waiting: Waiting) -> R
     match kind {
         Readable::Drain => drain::until_empty(client, drains::read_begun(client, name).await?, Report::default(), waiting).await,
         Readable::Plan => plans::until_done(client, name, Format::Table, waiting, false).await,
-        Readable::Rollout => rollout::follow::until_holds(client, rollout::read::read(client, name).await?, Format::Table, waiting).await,
+        Readable::Rollout => rollout::follow::until_holds(client, name, Format::Table, waiting).await,
         Readable::Order => poll(waiting, &format!("order {name}"), async || order_state(client, name).await).await,
         _ => poll(waiting, &format!("cluster {name}"), async || Ok(cluster_state(&client.cluster(name, false).await?))).await,
     }

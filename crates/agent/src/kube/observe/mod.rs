@@ -109,7 +109,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
         }
     }
     comparison.compare_sizes(&desired.intent.volumes, &mut seen);
-    seen.warning = rendered.and_then(|it| old_pods::warning(cluster, ns, it, true).or_else(|| unread::warning(cluster, ns, it)));
+    seen.warning = rendered.and_then(|rendered| untried_change(cluster, ns, rendered));
     seen.is_version_unproven =
         seen.warning.is_some() || rendered.is_some_and(|rendered| proof::has_open_job(cluster, ns, rendered, &desired.intent));
     seen.is_scaled_to_zero = rendered.is_some_and(|rendered| proof::is_scaled_to_zero(cluster, ns, rendered));
@@ -187,4 +187,9 @@ fn parts_without_namespace(desired: &DesiredTenant) -> BTreeMap<Part, PartSeen> 
             Part::ALL.into_iter().filter(is_empty).map(|part| (part, PartSeen::Ready)).collect()
         }
     }
+}
+
+/// Names a change of a template, ConfigMap or Secret with which no pod of some workload has started.
+pub(crate) fn untried_change(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    old_pods::warning(cluster, ns, rendered, true).or_else(|| unread::warning(cluster, ns, rendered))
 }

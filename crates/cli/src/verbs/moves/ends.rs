@@ -6,7 +6,7 @@ use roadstead_client::Client;
 
 use crate::failure::Failure;
 use crate::output::flags::Report;
-use crate::verbs::settling::{Unmet, check_state, last_lines, until};
+use crate::verbs::settling::{Unmet, check_state, last_lines, read_tenants, until};
 use crate::verbs::waiting::Waiting;
 
 /// Waits until the targets have deleted their copies, and the tenants have their desired state again.
@@ -20,7 +20,7 @@ pub(super) async fn until_rolled_back(client: &Client, names: &[String], report:
         }
     })
     .await?;
-    report.text(&last_lines(client, names).await);
+    report.text(&last_lines(names, &read_tenants(client, &names.iter().cloned().collect()).await?));
     Ok(())
 }
 

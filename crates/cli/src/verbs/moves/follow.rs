@@ -16,7 +16,7 @@ use crate::output::flags::Report;
 use crate::output::listing::Style;
 use crate::output::{out, status};
 use crate::verbs::events;
-use crate::verbs::settling::{read_tenants, until_running};
+use crate::verbs::settling::{read_tenants, until_reported, until_running};
 use crate::verbs::waiting::Waiting;
 
 /// How often moves are read.
@@ -127,6 +127,8 @@ pub(super) async fn until_moved(
         }
     }
     display.finish();
+    let held: Vec<String> = latest.values().filter(|last| is_held_ready(last)).map(|last| last.tenant.clone()).collect();
+    failures.extend(until_reported(client, &held, waiting).await.err());
     // A return ends even if the tenant never becomes ready, and a tenant may break after its move.
     let doubtful = || latest.values().filter(|last| !is_held_ready(last) && (last.unready || done.contains(&last.tenant)));
     let found = read_tenants(client, &doubtful().map(|last| last.tenant.clone()).collect()).await;

@@ -13,7 +13,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Format, bars, out, print_note, status};
 use crate::verbs::moves::recovery::check_moved_run;
 use crate::verbs::moves::stage_name;
-use crate::verbs::settling::{SETTLE_TIME, Unmet, check_state, read_tenants, until};
+use crate::verbs::settling::{SETTLE_TIME, Unmet, check_state, read_tenants, until, until_unfenced};
 use crate::verbs::waiting::Waiting;
 
 /// How often the plan is read. The service checks all waiting moves each time.
@@ -30,6 +30,7 @@ const DETAIL_IS_NEWS_AFTER: Duration = Duration::from_secs(30);
 /// # Errors
 /// The plan is not applied or has not done its work, the time limit is over, or a call fails.
 pub async fn until_done(client: &Client, name: &str, format: Format, waiting: Waiting, require_empty: bool) -> Result<(), Failure> {
+    until_unfenced(client, waiting).await?;
     let mut ended = follow(client, name, !format.is_for_people(), waiting).await?;
     ended = until_started(client, ended, waiting).await?;
     if require_empty {

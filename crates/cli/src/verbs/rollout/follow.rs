@@ -9,7 +9,8 @@ use roadstead_client::Client;
 use super::document::{headline, left_with};
 use super::read::{print, read};
 use crate::failure::Failure;
-use crate::output::{Format, print_line, print_note};
+use crate::output::{Format, print_line, print_note, status};
+use crate::verbs::settling::{should_stop, until_reported, until_unfenced};
 use crate::verbs::waiting::Waiting;
 
 /// How often the roll-out is read.
@@ -28,17 +29,31 @@ pub async fn until_done(client: &Client, rollout: v1::Rollout, format: Format, w
 /// Like [`until_done`], for a roll-out that another command has begun. If it has ended already, its tenants may have broken since.
 ///
 /// # Errors
-/// As for [`until_done`], or a tenant with the roll-out's version is in trouble now.
-pub async fn until_holds(client: &Client, rollout: v1::Rollout, format: Format, waiting: Waiting) -> Result<(), Failure> {
-    until_done(client, rollout.clone(), format, waiting).await?;
-    if rollout.state() != State::Done {
-        return Ok(());
-    }
-    let in_trouble = client.tenants("trouble = true", false, usize::MAX).await?;
-    let is_member = |spec: &v1::TenantSpec| spec.class == rollout.class && (rollout.undo || spec.version == rollout.version);
-    let Some(tenant) = in_trouble.iter().find(|tenant| tenant.spec.as_ref().is_some_and(is_member)) else { return Ok(()) };
-    Err(Failure::failed(format!("rollout/{} has ended, but tenant/{} is in trouble now", rollout.class, tenant.name))
-        .hint(format!("`roadstead get tenants --in-trouble --class {} -o wide` lists all such tenants", rollout.class)))
+/// As for [`until_done`], or a tenant with the roll-out's version is in trouble now, or its state stays unknown.
+pub async fn until_holds(client: &Client, class: &str, format: Format, waiting: Waiting) -> Result<(), Failure> {
+    until_unfenced(client, waiting).await?;
+    let rollout = read(client, class).await?;
+    let version = Some(rollout.version.as_str()).filter(|_| !rollout.undo);
+    let members = if rollout.state() == State::Done { members(client, class, version, waiting).await? } else { Vec::new() };
+    until_done(client, rollout, format, waiting).await?;
+    let is_in_trouble = |tenant: &&v1::Tenant| {
+        tenant.status.as_ref().and_then(|status| status.trouble.as_ref()).is_some_and(|it| it.kind() != v1::trouble::Kind::Warning)
+    };
+    let Some(tenant) = members.iter().find(is_in_trouble) else { return Ok(()) };
+    Err(Failure::failed(format!("rollout/{class} has ended, but tenant/{} is in trouble now", tenant.name))
+        .hint(format!("`roadstead get tenants --in-trouble --class {class} -o wide` lists all such tenants")))
+}
+
+/// The tenants with a class and version that should run, as soon as their clusters have reported them.
+pub(super) async fn members(client: &Client, class: &str, version: Option<&str>, waiting: Waiting) -> Result<Vec<v1::Tenant>, Failure> {
+    let filter = format!("class = \"{class}\"");
+    let is_member = |tenant: &v1::Tenant| {
+        let has_version = tenant.spec.as_ref().is_some_and(|spec| version.is_none_or(|version| spec.version == version));
+        has_version && !should_stop(tenant) && status::deletion(tenant).is_none()
+    };
+    let found = client.tenants_wanted(&filter, false, usize::MAX, is_member).await?;
+    until_reported(client, &Vec::from_iter(found.into_iter().map(|tenant| tenant.name)), waiting).await?;
+    Ok(client.tenants_wanted(&filter, false, usize::MAX, is_member).await?)
 }
 
 /// Prints a line for each change of a roll-out while it runs or is paused, and returns its last state. If `to_stderr`, stdout is left for

@@ -221,6 +221,11 @@ impl Rollout {
                 if !answer.warning.is_empty() {
                     print_note!("warning: {}", answer.warning);
                 }
+                // A repeated command relies on the tenants' status.
+                let is_repeated = answer.rollout.as_ref().is_none_or(|rollout| rollout.state() == State::Done);
+                if let Some(waiting) = self.begin.waiting.begin(&self.begin.common.connection).filter(|_| is_repeated) {
+                    follow::members(&client, &class.name, Some(&class.version), waiting).await?;
+                }
                 self.begin.go_on(&client, answer.rollout, &nothing).await
             }
             Err(failure) => {
@@ -240,10 +245,9 @@ impl RolloutVerb {
         match self {
             Self::Status(StatusArgs { waiting, of }) => {
                 let (client, waiting) = (of.common.connection.connect()?, waiting.begin(&of.common.connection));
-                let rollout = read::read(&client, &of.class).await?;
                 match waiting {
-                    Some(waiting) => follow::until_holds(&client, rollout, of.common.output.format, waiting).await,
-                    None => read::print(&rollout, of.common.output.format),
+                    Some(waiting) => follow::until_holds(&client, &of.class, of.common.output.format, waiting).await,
+                    None => read::print(&read::read(&client, &of.class).await?, of.common.output.format),
                 }
             }
             Self::List(common) => read::list(&common.connection.connect()?, &[], false, common.output.style()).await?.print(),
