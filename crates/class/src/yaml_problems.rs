@@ -1,4 +1,4 @@
-//! Limits of a YAML file, and messages for people. The parser's own messages name its counters, its options and types of Rust.
+//! Rewords the messages of the YAML parser for people. Its own messages name its counters, its options and types of Rust.
 
 /// Limits of one file.
 #[derive(Clone, Copy, Debug)]

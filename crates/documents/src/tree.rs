@@ -1,4 +1,4 @@
-//! Parses YAML to a tree. Each node contains its position, so that errors can name file, line and field.
+//! Parses YAML to a tree of limited size and depth. Each node contains its position, so that errors can name file, line and field.
 //!
 //! Scalars keep their text: `version: 3.10` stays `3.10`, and a quantity never becomes a float. The tree is independent of the kinds of
 //! documents; [`crate::read`] turns nodes into types.
