@@ -2,10 +2,10 @@
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Node, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{Node, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use kube::Api;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use roadstead_agent::interpreter::{DesiredTenant, Interpreter};
 use roadstead_core::model::Role;
 use roadstead_core::model::intent::VolumeIntent;
@@ -171,4 +171,43 @@ async fn a_route_leaves_a_renamed_service_only_when_the_new_pods_are_ready(world
         assert_eq!([backend().await?, opened().await?], [name; 2]);
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_change_differs_until_a_pod_has_started_with_it() -> Result<()> {
+    let world = World::start(Options { controllers: false, ..Options::default() }).await?;
+    let with_mode = |mode: &str| {
+        let (mut job, mut web) = (tenant(1, HOME, Role::Run), deployment(HOME, 1));
+        web.body["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "settings"}}]);
+        let settings = manifest(HOME, 1, "v1", "ConfigMap", "settings", json!({"data": {"MODE": mode}}));
+        world.change(&mut job, |rendered| {
+            rendered.digest.push_str(mode);
+            rendered.parts = [(Part::Workloads, vec![settings, web])].into();
+        });
+        job
+    };
+    let (old, new) = (with_mode("old"), with_mode("new"));
+    world.until_reason(&old, "Deployment/web: has not been processed by its controller yet").await?;
+
+    // The test stands in for the controllers and the kubelet.
+    let account = from_value(json!({"metadata": {"name": "default"}}))?;
+    Api::<ServiceAccount>::namespaced(world.client(), HOME).create(&PostParams::default(), &account).await?;
+    let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-a1", "uid": "a1", "controller": true});
+    let labels = json!({"pod-template-hash": "a1", "roadstead.dev/tenant": format!("{:016x}", 1)});
+    let spec = json!({"automountServiceAccountToken": false, "containers": [{"name": "web", "image": "shop:1"}]});
+    let pod = json!({"metadata": {"name": "web-a1-x", "labels": labels, "ownerReferences": [owner]}, "spec": spec});
+    let pods: Api<Pod> = Api::namespaced(world.client(), HOME);
+    pods.create(&PostParams::default(), &from_value(pod)?).await?;
+    let container = json!({"name": "web", "image": "shop:1", "imageID": "", "ready": true, "restartCount": 1, "state": {"running": {}}});
+    let status = json!({"status": {"phase": "Running", "containerStatuses": [container]}});
+    pods.patch_status("web-a1-x", &PatchParams::default(), &Patch::Merge(status)).await?;
+    world.step_until("the agent sees that the pod runs", &old, || async { Ok(!world.kube.observe(&old)?.restarts.is_empty()) }).await?;
+
+    let differs = async |is_expected: bool| {
+        let diffs = world.kube.diff(&new).await?;
+        Ok(diffs.iter().any(|diff| diff.note.contains("no pod of Deployment/web has started with it")) == is_expected)
+    };
+    world.step_until("the unread change differs", &new, || differs(true)).await?;
+    pods.delete("web-a1-x", &DeleteParams::default()).await?;
+    world.step_until("the change no longer differs", &new, || differs(false)).await
 }
