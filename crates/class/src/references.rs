@@ -38,14 +38,17 @@ pub(crate) struct Reference<'v> {
     pub(crate) is_optional: bool,
 }
 
-/// Whether the pods of a Deployment or StatefulSet get a key of a ConfigMap or Secret only when they start: in their environment, or as a
-/// file that is mounted with `subPath`.
+/// Whether the pods of a Deployment or StatefulSet get a key of a ConfigMap or Secret only when they start: in their environment, as a
+/// file that is mounted with `subPath`, or in an init container.
 #[must_use]
 pub fn reads_at_start(workload: &Manifest, object: &ObjectId, key: &str) -> bool {
     let pod = &workload.body["spec"]["template"]["spec"];
     let is_fixed = |volume: &&Value| {
-        let mut mounts = containers(pod).flat_map(|(_, container)| list(container, "volumeMounts"));
-        mounts.any(|mount| mount["name"] == volume["name"] && (mount["subPath"].is_string() || mount["subPathExpr"].is_string()))
+        let is_own = |mount: &&Value| mount["name"] == volume["name"];
+        let mut mounts = containers(pod).flat_map(|(_, container)| list(container, "volumeMounts")).filter(is_own);
+        let run_once = list(pod, "initContainers").filter(|container| container["restartPolicy"] != "Always");
+        mounts.any(|mount| mount["subPath"].is_string() || mount["subPathExpr"].is_string())
+            || run_once.flat_map(|container| list(container, "volumeMounts")).any(|mount| is_own(&mount))
     };
     let fixed = json!({"volumes": list(pod, "volumes").filter(is_fixed).collect::<Vec<_>>()});
     let mut used = of_pod(pod).into_iter().filter(|used| used.usage == Usage::Environment).chain(of_pod(&fixed));

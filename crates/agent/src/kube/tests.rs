@@ -473,9 +473,9 @@ fn a_changed_config_map_is_unread_until_each_workload_starts_a_pod_or_the_change
 }
 
 #[test]
-fn of_mounted_files_only_those_with_a_sub_path_are_read_at_the_start_alone() {
-    let reads = |mount: Value| {
-        let pod = json!({"containers": [{"volumeMounts": [mount]}], "volumes": [{"name": "files", "secret": {"secretName": "db"}}]});
+fn of_mounted_files_only_those_with_a_sub_path_or_of_an_init_container_are_read_at_the_start_alone() {
+    let reads = |list: &str, mount: Value| {
+        let pod = json!({list: [{"volumeMounts": [mount]}], "volumes": [{"name": "files", "secret": {"secretName": "db"}}]});
         let id = ObjectId { api_version: "apps/v1".to_owned(), kind: "StatefulSet".to_owned(), name: "db".to_owned() };
         roadstead_class::reads_at_start(
             &Manifest { id, body: json!({"spec": {"template": {"spec": pod}}}) },
@@ -483,7 +483,8 @@ fn of_mounted_files_only_those_with_a_sub_path_are_read_at_the_start_alone() {
             "url",
         )
     };
-    assert!(reads(json!({"name": "files", "subPath": "url"})) && !reads(json!({"name": "files"})));
+    assert!(reads("containers", json!({"name": "files", "subPath": "url"})) && !reads("containers", json!({"name": "files"})));
+    assert!(reads("initContainers", json!({"name": "files"})) && !reads("initContainers", json!({"name": "other"})));
 }
 
 #[test]

@@ -391,19 +391,20 @@ pub(super) async fn until(
 ) -> Result<(), Failure> {
     let mut open: BTreeSet<String> = names.iter().cloned().collect();
     let (mut warnings, mut progress) = (Warnings::default(), Progress::default());
-    let mut clusters = None;
+    let (mut clusters, mut awaits_report) = (Vec::new(), true);
     while !open.is_empty() {
-        if clusters.as_deref().is_none_or(|clusters: &[v1::Cluster]| clusters.iter().any(is_unheard)) {
+        if std::mem::take(&mut awaits_report) {
             // A certificate that may not list clusters relies on the tenant's status.
-            clusters = Some(client.clusters(false).await.unwrap_or_default());
+            clusters = client.clusters(false).await.unwrap_or_default();
         }
         let mut why = Vec::new();
         for (name, tenant) in read_tenants(client, &open).await? {
             if let Some(tenant) = &tenant {
                 warnings.print_new(client, tenant).await;
             }
-            let is_heard = || tenant.as_ref().map_or(Ok(()), |tenant| check_heard(tenant, clusters.as_deref().unwrap_or_default()));
-            match reached(&name, tenant.as_ref()).and_then(|()| is_heard().map_err(Unmet::Yet)) {
+            let heard = tenant.as_ref().map_or(Ok(()), |tenant| check_heard(tenant, &clusters));
+            awaits_report |= heard.is_err();
+            match reached(&name, tenant.as_ref()).and(heard.map_err(Unmet::Yet)) {
                 Ok(()) => drop(open.remove(&name)),
                 Err(unmet) => why.push(unmet.into_reason(&name)?),
             }
@@ -438,16 +439,17 @@ impl Progress {
     }
 }
 
+/// Whether a cluster's agent has not reported to the present leader, or since a restore. The cluster may be silent meanwhile.
 fn is_unheard(cluster: &v1::Cluster) -> bool {
-    cluster.status.as_ref().is_some_and(status::is_unheard)
+    cluster.status.as_ref().is_some_and(|status| status.has_agent && status.last_contact.is_none())
 }
 
-/// Checks that the phase `Running` of a tenant is not older than the leader's term.
+/// Checks that the phase of a tenant is not older than the leader's term, and does not come from a restored backup.
 fn check_heard(tenant: &v1::Tenant, clusters: &[v1::Cluster]) -> Result<(), String> {
-    let running = tenant.status.as_ref().filter(|status| status.phase() == v1::Phase::Running);
-    let Some(cluster) = running.and_then(|status| status.binding.as_ref()).map(|binding| &binding.cluster) else { return Ok(()) };
+    let Some(v1::TenantStatus { binding: Some(v1::Binding { cluster, .. }), .. }) = &tenant.status else { return Ok(()) };
     if clusters.iter().any(|known| known.name == *cluster && is_unheard(known)) {
-        return Err(format!("{} may not run: the agent of {cluster} has not reported to the present leader yet", tenant.name));
+        let doubt = if should_stop(tenant) || status::deletion(tenant).is_some() { "may still run" } else { "may not run" };
+        return Err(format!("{} {doubt}: the agent of {cluster} has not reported to the present leader yet", tenant.name));
     }
     Ok(())
 }
@@ -518,9 +520,9 @@ mod tests {
     }
 
     #[test]
-    fn a_running_tenant_ends_no_wait_until_its_agent_has_reported_to_the_leader() {
+    fn a_tenant_ends_no_wait_until_its_agent_has_reported_to_the_leader() {
         let binding = Some(v1::Binding { cluster: "b".to_owned(), ..Default::default() });
-        let status = Some(v1::TenantStatus { phase: v1::Phase::Running.into(), binding, ..Default::default() });
+        let status = Some(v1::TenantStatus { phase: v1::Phase::Retained.into(), binding, ..Default::default() });
         let tenant = v1::Tenant { status, ..Default::default() };
         let check = |name: &str, last_contact| {
             let status = Some(v1::ClusterStatus { has_agent: true, last_contact, ..Default::default() });

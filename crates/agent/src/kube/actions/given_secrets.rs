@@ -14,6 +14,9 @@ impl TenantWork<'_> {
     pub(super) async fn put_given(&self, plan: &SecretPlan) -> Result<bool, Failed> {
         let (id, role) = (&plan.manifest.id, self.desired.intent.role);
         let change = self.read(|cluster| given::change(cluster, cluster.namespaces.get(&self.namespace)?, role, plan));
+        if change.is_some() {
+            self.note_readers(self.rendered()?, id).await?;
+        }
         match (change, self.live(id)) {
             (Some(Change::Write(values)), live) => {
                 self.writer.apply(id, &self.namespace, &secrets::body(plan, secrets::data_of(values), None), MANAGER).await?;
