@@ -470,6 +470,10 @@ fn a_changed_config_map_is_unread_until_each_workload_starts_a_pod_or_the_change
     assert!(is_unread(&bad), "a further change keeps what the worker has read");
     start("Deployment/worker", "worker-2");
     assert!(!is_unread(&bad));
+
+    let absence = unread::note_of_absence(&store.read().namespaces[NAME], &rendered(&good), &good.id, &good.body);
+    store_map("9", &good, absence);
+    assert!(is_unread(&good), "the pods have started without the object");
 }
 
 #[test]

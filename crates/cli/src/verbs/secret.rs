@@ -287,7 +287,8 @@ fn listed(secret: v1::Secret) -> Listed {
   roadstead secret delete acme smtp --dry-run
   roadstead secret delete acme smtp
 
-Running pods keep the values that they have read.")]
+Running pods keep the values that they have read. So --wait fails for a running tenant, unless its class has
+`onChange` for the secret, and the certificate may read classes.")]
 pub struct Delete {
     #[command(flatten)]
     target: Target,
@@ -303,7 +304,14 @@ impl Delete {
         if answer.class_use() == Use::Required {
             print_note!("warning: the class of tenant/{tenant} requires `{name}`: without it, the tenant is blocked and cannot start pods");
         }
-        self.target.wait(&client).await
+        self.target.wait(&client).await?;
+        // The cluster keeps no trace of a deleted Secret, so the agent cannot tell which pods have read it.
+        let has_waited = self.target.waiting.begin(connection).is_some() && answer.class_use() != Use::None;
+        if has_waited && keeps_pods(&client, &self.target).await != Some(false) {
+            return Err(Failure::failed("the cluster has deleted the secret, but running pods may still have its values")
+                .hint("delete these pods, or give the secret `onChange` in the class"));
+        }
+        Ok(())
     }
 }
 

@@ -273,6 +273,9 @@ async fn until_steady(client: &Client, mut open: BTreeMap<String, Option<Instant
                     open.insert(name, None);
                 }
                 Ok(()) if settled.contains(&name) || !runs || is_late && unsuspected.contains(&name) => {
+                    if runs && !settled.contains(&name) {
+                        print_note!("warning: tenant/{name} runs, but --timeout was too short to see whether it keeps running for 8 s");
+                    }
                     why.remove(&name);
                     open.remove(&name);
                 }

@@ -23,6 +23,8 @@ use crate::output::{Format, out, print_note, status};
 
 /// Pause between two reads of a cluster or an order.
 const READ_EVERY: Duration = Duration::from_millis(500);
+/// Time limit of each call with `--timeout 0s`.
+const TIME_FOR_ONE_CHECK: Duration = Duration::from_secs(10);
 
 /// Arguments of `roadstead wait`.
 #[derive(Debug, Args)]
@@ -33,7 +35,8 @@ const READ_EVERY: Duration = Duration::from_millis(500);
   roadstead wait migration/acme rollout/shop --watch
 
 Exit codes: 0 if the condition holds, 1 as soon as it cannot hold without another command, 3 if an
-object does not exist (except with --for deleted), 5 after --timeout. The command changes nothing.")]
+object does not exist (except with --for deleted), 5 after --timeout; 0s checks once. The command
+changes nothing.")]
 pub struct Wait {
     /// Kind (tenant, cluster, migration, drain, plan, rollout, order) and names, or KIND/NAME.
     #[arg(required = true, value_name = "KIND NAME", value_parser = Word::Readable, hide_possible_values = true)]
@@ -84,11 +87,14 @@ fn conditions(kind: Readable) -> &'static [Condition] {
 impl Wait {
     /// # Errors
     /// An object does not exist or cannot meet the condition, or the time limit is over.
-    pub async fn run(self) -> Result<(), Failure> {
+    pub async fn run(mut self) -> Result<(), Failure> {
         let targets = targets(&self.what)?;
         targets.iter().try_for_each(|target| self.check(target))?;
-        let client = self.connection.connect()?;
         let waiting = if self.watch { Waiting::WATCH } else { Waiting::within(self.connection.timeout) };
+        if self.connection.timeout.is_zero() {
+            self.connection.timeout = TIME_FOR_ONE_CHECK;
+        }
+        let client = self.connection.connect()?;
         for group in targets.chunk_by(|a, b| a.kind == b.kind) {
             let names: Vec<String> = group.iter().filter_map(|target| target.name.clone()).collect();
             match group[0].kind {
@@ -151,6 +157,9 @@ impl Wait {
 }
 
 async fn one(client: &Client, kind: Readable, name: &str, waiting: Waiting) -> Result<(), Failure> {
+    if kind == Readable::Order {
+        until_unfenced(client, waiting).await?;
+    }
     match kind {
         Readable::Drain => drain::until_empty(client, drains::read_begun(client, name).await?, Report::default(), waiting).await,
         Readable::Plan => plans::until_done(client, name, Format::Table, waiting, false).await,
@@ -196,6 +205,10 @@ async fn order_state(client: &Client, name: &str) -> Result<(bool, String), Fail
     let order = found.missing.pop().map_or_else(|| Ok(found.items.pop().unwrap_or_default()), Err)?;
     match order.stage() {
         v1::OrderStage::Released | v1::OrderStage::Lost | v1::OrderStage::Found => Err(Failure::failed(orders::sentence(&order))),
-        stage => Ok((stage == v1::OrderStage::Ready, orders::sentence(&order))),
+        v1::OrderStage::Ready => {
+            let (is_ready, state) = cluster_state(&client.cluster(&order.name, false).await?);
+            Ok((is_ready, if is_ready { orders::sentence(&order) } else { state }))
+        }
+        v1::OrderStage::Unspecified | v1::OrderStage::Ordered => Ok((false, orders::sentence(&order))),
     }
 }

@@ -45,6 +45,7 @@ pub(super) async fn status_and_wait_show_what_does_not_come_true(service: &Servi
         .says("next: roadstead explain ");
     assert_eq!(service.json("status").await["healthy"], false);
     service.line("logs homeless").await.exits(1).says("is in no cluster");
+    service.line("wait tenant/homeless --timeout 0s").await.exits(5).says("homeless is Pending");
     service.time_out(&["wait", "tenant/homeless"], 1, &["homeless is Pending"], &[]).await.exits(5);
     service.line("wait tenant homeless --for stopped").await.exits(1).says("is set to run");
     service.line("wait tenant homeless --for delete").await.exits(1).says("not deleted");

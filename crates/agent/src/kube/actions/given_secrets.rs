@@ -8,18 +8,19 @@ use crate::interpreter::Failed;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::secrets;
 use crate::kube::observe::given;
+use crate::kube::observe::unread::note_of_absence;
 
 impl TenantWork<'_> {
     /// Writes or deletes a given secret if necessary. Returns whether the secret was changed.
     pub(super) async fn put_given(&self, plan: &SecretPlan) -> Result<bool, Failed> {
         let (id, role) = (&plan.manifest.id, self.desired.intent.role);
         let change = self.read(|cluster| given::change(cluster, cluster.namespaces.get(&self.namespace)?, role, plan));
-        if change.is_some() {
-            self.note_readers(self.rendered()?, id).await?;
-        }
         match (change, self.live(id)) {
             (Some(Change::Write(values)), live) => {
-                self.writer.apply(id, &self.namespace, &secrets::body(plan, secrets::data_of(values), None), MANAGER).await?;
+                let (rendered, body) = (self.rendered()?, secrets::body(plan, secrets::data_of(values), None));
+                self.note_readers(rendered, id).await?;
+                self.writer.apply(id, &self.namespace, &body, MANAGER).await?;
+                self.note(id, self.read_namespace(|_, ns| note_of_absence(ns, rendered, id, &body)).filter(|_| live.is_none())).await?;
                 self.report_if_repair(id, live.map(|_| "its data or labels"));
             }
             (Some(Change::Delete), Some(live)) => self.writer.delete(id, &self.namespace, &live).await?,

@@ -100,12 +100,14 @@ impl TenantWork<'_> {
         Ok(true)
     }
 
-    /// Notes which pods have started with the data of an object that is about to change. A repair restores the data that they have.
+    /// Notes which pods have started with the data of an object that is about to change.
     pub(super) async fn note_readers(&self, rendered: &Rendered, id: &ObjectId) -> Result<(), Failed> {
-        let note = self.read_namespace(|cluster, ns| {
-            note_before_change(ns, rendered, id, cluster.object(ns, id)?).filter(|_| !is_repair(cluster, &self.namespace, self.desired))
-        });
-        match note {
+        self.note(id, self.read_namespace(|cluster, ns| note_before_change(ns, rendered, id, cluster.object(ns, id)?))).await
+    }
+
+    /// Writes a note about the readers of an object, except in a repair, which restores the data that they have.
+    pub(super) async fn note(&self, id: &ObjectId, note: Option<String>) -> Result<(), Failed> {
+        match note.filter(|_| !self.read(|cluster| is_repair(cluster, &self.namespace, self.desired))) {
             Some(note) => self.merge(id, json!({"metadata": {"annotations": {READ_BY_ANNOTATION: note}}})).await,
             None => Ok(()),
         }

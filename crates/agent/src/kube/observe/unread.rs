@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use roadstead_class::{Manifest, ObjectId, Rendered, reads_at_start};
 use roadstead_core::reconcile::Part;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::kube::object::LiveObject;
 use crate::kube::object::pods::SlimPod;
@@ -28,10 +28,13 @@ struct Reading {
 impl Reading {
     /// One reading for each workload whose running pods have read the object at their start.
     fn all(ns: &NamespaceState, rendered: &Rendered, id: &ObjectId, live: &LiveObject) -> Vec<Self> {
-        let managed = live.managed.to_value();
+        Self::of_body(ns, rendered, id, &live.managed.to_value())
+    }
+
+    fn of_body(ns: &NamespaceState, rendered: &Rendered, id: &ObjectId, body: &Value) -> Vec<Self> {
         let of = |manifest: &Manifest| {
             let entries: BTreeMap<_, _> =
-                managed["data"].as_object().into_iter().flatten().filter(|(key, _)| reads_at_start(manifest, id, key)).collect();
+                body["data"].as_object().into_iter().flatten().filter(|(key, _)| reads_at_start(manifest, id, key)).collect();
             let workload = manifest.id.to_string();
             let pods = ns.pods.values().filter(|pod| (pod.has_running_containers() || pod.is_initializing()) && *pod.owner == *workload);
             let pods: Vec<String> = pods.map(reader).collect();
@@ -82,6 +85,12 @@ pub(crate) fn note_before_change(ns: &NamespaceState, rendered: &Rendered, id: &
     let readings = Reading::all(ns, rendered, id, live);
     let line = |it: &Reading| format!("{} {} {}\n", it.workload, it.noted_hash(live).unwrap_or(&it.hash), it.pods.join(" "));
     readings.iter().any(|reading| reading.noted_hash(live).is_none()).then(|| readings.iter().map(line).collect())
+}
+
+/// The annotation for an object with this body that running pods have started without; `None` if no such pod would have read it.
+pub(crate) fn note_of_absence(ns: &NamespaceState, rendered: &Rendered, id: &ObjectId, body: &Value) -> Option<String> {
+    let readings = Reading::of_body(ns, rendered, id, body);
+    (!readings.is_empty()).then(|| readings.iter().map(|it| format!("{} absent {}\n", it.workload, it.pods.join(" "))).collect())
 }
 
 /// Names an object whose present data no running pod of some workload has read.

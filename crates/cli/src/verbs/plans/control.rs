@@ -70,8 +70,9 @@ impl Followed {
         let Some(waiting) = self.waiting.begin(&self.control.connection) else { return self.control.run(Action::Abort).await };
         let client = self.control.connection.connect()?;
         let aborted = client.control_plan(&self.control.plan, Action::Abort).await?;
-        self.control.report(&aborted)?;
-        until_tenants_stay(&client, &aborted, waiting).await
+        let stayed = until_tenants_stay(&client, &aborted, waiting).await;
+        self.control.report(&client.plan(&self.control.plan).await.unwrap_or(aborted))?;
+        stayed
     }
 }
 
