@@ -85,10 +85,14 @@ impl Class {
         has_probes(workloads, !self.template.local.is_empty()) && self.objects.iter().all(|object| object.kind != "Job")
     }
 
-    /// Whether the class says what a change of this secret needs: a restart, or nothing.
+    /// Whether a change of this secret restarts its pods.
     #[must_use]
-    pub fn has_on_change(&self, secret: &str) -> bool {
-        self.template.secrets.written.iter().any(|it| it.name.as_str() == secret && it.on_change.is_some())
+    pub fn restarts_for(&self, secret: &str) -> bool {
+        self.template
+            .secrets
+            .written
+            .iter()
+            .any(|it| it.name.as_str() == secret && it.on_change == Some(crate::manifests::OnChange::Restart))
     }
 
     /// Whether each tenant has generated or given secrets, which a lost cluster takes with it.

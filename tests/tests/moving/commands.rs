@@ -208,6 +208,8 @@ async fn an_unready_tenant_returns_with_its_writes(world: &World, name: &str) ->
         Ok(())
     })
     .await?;
+    let failure = world.run(&["wait", "migration", name]).err().context("a later wait takes the return for the move")?;
+    says(&failure.to_string(), &["did not move; it did not become ready"])?;
     assert_eq!(world.volume(name)?.as_ref(), Some(&volume));
     assert_eq!(fs::read_to_string(volume.join("name"))?, name);
     says(&fs::read_to_string(volume.join("starts"))?, &[&format!("/clusters/{FIRST}/")])?;

@@ -34,6 +34,8 @@ async fn a_given_secret_moves_and_returns_with_its_tenant_and_is_stored_only_in_
     let away = until_started_with(&world, FIRST, Some(&home)).await?;
     world.run_with_input(&["secret", "set", "anvils", "smtp", "--from-env-file", "-", "--wait"], &format!("# new\npassword={SECOND}\n"))?;
     assert_eq!(fs::read_to_string(away.join("starts"))?.lines().last(), Some(SECOND));
+    let refusal = world.run(&["secret", "delete", "anvils", "licence", "--wait"]).err().context("a wait without a restart was accepted")?;
+    says(&refusal.to_string(), &["restarts no pod"])?;
     world.run_with_input(&["secret", "set", "anvils", "licence", "--from-file", "key=-"], "set-after-the-move")?;
     until_started_with(&world, SECOND, Some(&home)).await?;
 

@@ -471,6 +471,9 @@ fn a_changed_config_map_is_unread_until_each_workload_starts_a_pod_or_the_change
     start("Deployment/worker", "worker-2");
     assert!(!is_unread(&bad));
 
+    let outdated = unread::outdated_pod(&store.read(), &store.read().namespaces[NAME], &rendered(&bad));
+    assert!(outdated.is_some_and(|warning| warning.starts_with("pod worker-1 ")), "the first worker still runs with the old data");
+
     let absence = unread::note_of_absence(&store.read().namespaces[NAME], &rendered(&good), &good.id, &good.body);
     store_map("9", &good, absence);
     assert!(is_unread(&good), "the pods have started without the object");

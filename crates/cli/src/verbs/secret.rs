@@ -13,13 +13,13 @@ use roadstead_controllers::join::needs::parsed;
 use roadstead_core::model::secret::{MAX_SECRET_BYTES, SecretValues};
 use serde::Serialize;
 
-use super::settling::until_settled_as_is;
+use super::settling::{should_stop, until_settled_as_is};
 use super::waiting::{WAIT_FLAGS, WaitFlags};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::flags::Output;
 use crate::output::listing::{Found, Listing, Row, Style};
-use crate::output::{Cells, dash_or, out, print_note, status};
+use crate::output::{Cells, dash_or, out, print_note};
 
 /// The file name that stands for standard input.
 const STDIN: &str = "-";
@@ -75,6 +75,22 @@ impl Target {
         out(&format!("{} {done}{}\n", self.what(), if self.dry_run { " (dry run)" } else { "" }));
     }
 
+    /// Refuses `--wait` if pods may run that the change would not restart, because nothing shows when they have it.
+    async fn connect(&self) -> Result<Client, Failure> {
+        let client = self.connection.connect()?;
+        if self.waiting.begin(&self.connection).is_none() {
+            return Ok(client);
+        }
+        let tenant = client.tenant(&self.tenant, false).await?;
+        let spec = tenant.spec.clone().unwrap_or_default();
+        let class = client.class(&spec.class, &spec.version, false).await?;
+        if should_stop(&tenant) || parsed(&class).is_ok_and(|class| class.restarts_for(&self.name)) {
+            return Ok(client);
+        }
+        Err(Failure::usage(format!("a change of {} restarts no pod, so no wait can show that the pods have it", self.what()))
+            .hint("leave out --wait, or give the secret `onChange: restart` in the class; nothing was changed"))
+    }
+
     /// With `--wait`, waits until the cluster has carried out the change, and the tenant runs without trouble.
     async fn wait(&self, client: &Client) -> Result<(), Failure> {
         let Some(waiting) = self.waiting.begin(&self.connection) else { return Ok(()) };
@@ -91,7 +107,8 @@ impl Target {
   roadstead secret set acme smtp --from-env-file smtp.env --wait
 
 The service encrypts the values for the agent of the tenant's cluster, so the tenant must be placed.
-No command reads them again. A file is taken as it is, also with a line break at its end.")]
+No command reads them again. A file is taken as it is, also with a line break at its end.
+--wait needs `onChange: restart` in the class, unless the tenant is stopped.")]
 pub struct Set {
     #[command(flatten)]
     target: Target,
@@ -113,7 +130,7 @@ impl Set {
             values: values.expose().iter().map(|(key, value)| (key.clone(), value.clone().into())).collect(),
             dry_run: target.dry_run,
         };
-        let client = target.connection.connect()?;
+        let client = target.connect().await?;
         let secret = send!(client, &format!("set {}", target.what()), secret, put_secret, request)?.secret.unwrap_or_default();
         target.print(&format!("set with the keys {}", secret.keys.join(", ")));
         for (key, _) in values.expose().iter().filter(|(_, value)| is_one_ended_line(value)) {
@@ -122,12 +139,6 @@ impl Set {
         if secret.class_use() == Use::None {
             let (tenant, name) = (&target.tenant, &target.name);
             print_note!("warning: the class of tenant/{tenant} does not ask for `{name}`, so the cluster gets no such Secret yet");
-        } else if keeps_pods(&client, target).await == Some(true) {
-            print_note!(
-                "warning: the class has no `onChange` for `{}`, so no pod restarts; pods that read it from their environment keep the old \
-                 values until they are deleted",
-                target.name
-            );
         }
         target.wait(&client).await
     }
@@ -152,14 +163,6 @@ impl Set {
         }
         SecretValues::new(values).map_err(|problem| Failure::usage(format!("the secret {problem}")))
     }
-}
-
-/// Whether the tenant runs, and its class does not say what a change of the secret needs. `None` if the certificate may not read classes.
-async fn keeps_pods(client: &Client, target: &Target) -> Option<bool> {
-    let tenant = client.tenant(&target.tenant, false).await.ok()?;
-    let spec = tenant.spec.as_ref()?;
-    let class = parsed(&client.class(&spec.class, &spec.version, false).await.ok()?).ok()?;
-    Some(status::shown_phase(&tenant) == status::RUNNING && !class.has_on_change(&target.name))
 }
 
 /// Parses `[KEY=]FILE`.
@@ -287,8 +290,7 @@ fn listed(secret: v1::Secret) -> Listed {
   roadstead secret delete acme smtp --dry-run
   roadstead secret delete acme smtp
 
-Running pods keep the values that they have read. So --wait fails for a running tenant, unless its class has
-`onChange` for the secret, and the certificate may read classes.")]
+Running pods keep the values that they have read.")]
 pub struct Delete {
     #[command(flatten)]
     target: Target,
@@ -296,22 +298,15 @@ pub struct Delete {
 
 impl Delete {
     async fn run(self) -> Result<(), Failure> {
-        let Target { tenant, name, dry_run, connection, .. } = &self.target;
+        let Target { tenant, name, dry_run, .. } = &self.target;
         let request = v1::DeleteSecretRequest { request_id: request_id(), tenant: tenant.clone(), name: name.clone(), dry_run: *dry_run };
-        let client = connection.connect()?;
+        let client = self.target.connect().await?;
         let answer = send!(client, &format!("delete {}", self.target.what()), secret, delete_secret, request)?;
         self.target.print("deleted");
         if answer.class_use() == Use::Required {
             print_note!("warning: the class of tenant/{tenant} requires `{name}`: without it, the tenant is blocked and cannot start pods");
         }
-        self.target.wait(&client).await?;
-        // The cluster keeps no trace of a deleted Secret, so the agent cannot tell which pods have read it.
-        let has_waited = self.target.waiting.begin(connection).is_some() && answer.class_use() != Use::None;
-        if has_waited && keeps_pods(&client, &self.target).await != Some(false) {
-            return Err(Failure::failed("the cluster has deleted the secret, but running pods may still have its values")
-                .hint("delete these pods, or give the secret `onChange` in the class"));
-        }
-        Ok(())
+        self.target.wait(&client).await
     }
 }
 

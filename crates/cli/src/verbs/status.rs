@@ -53,6 +53,7 @@ struct Fleet {
     in_trouble: Vec<v1::Tenant>,
     misplaced: Vec<v1::Tenant>,
     migrations: Vec<v1::Migration>,
+    drains: Vec<v1::Drain>,
     plans: Vec<v1::Plan>,
     rollouts: Vec<v1::Rollout>,
 }
@@ -73,7 +74,11 @@ impl Fleet {
             client.plans(false),
         )?;
         let rollouts = rollout::read::read_all(client, false).await?;
-        Ok(Self { service, clusters, pending, in_trouble, misplaced, migrations, plans, rollouts })
+        let mut drains = Vec::new();
+        for cluster in clusters.iter().filter(|it| it.spec.as_ref().is_some_and(|spec| spec.draining)) {
+            drains.push(super::moves::drains::read(client, &cluster.name, None).await?);
+        }
+        Ok(Self { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts })
     }
 }
 
@@ -186,7 +191,7 @@ impl Health {
 
 /// The findings, the most urgent first. They depend on typed states, never on the text of a message.
 fn findings(fleet: &Fleet) -> Vec<Finding> {
-    let Fleet { service, clusters, pending, in_trouble, misplaced, migrations, plans, rollouts } = fleet;
+    let Fleet { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts } = fleet;
     let mut found = Vec::new();
     // In `next`, NAME stands for the first object.
     let mut add = |reason, message: &str, next: &str, objects: Vec<String>| {
@@ -216,6 +221,8 @@ fn findings(fleet: &Fleet) -> Vec<Finding> {
     add("RolloutHalted", "roll-outs that have stopped or are paused", "rollout status NAME", halted.map(|it| it.class.clone()).collect());
     let paused = plans.iter().filter(|it| super::plans::state_of(it) == v1::PlanState::Paused).map(|it| it.name.clone());
     add("PlanPaused", "paused plans", "plan status NAME", paused.collect());
+    let halted = drains.iter().filter(|it| it.stuck > 0 || it.stopped && it.movable > 0).map(|it| it.cluster.clone());
+    add("DrainHalted", "drains that are stopped, or leave tenants behind", "describe drain NAME", halted.collect());
     let paused = migrations.iter().filter(|it| it.paused).map(|it| it.tenant.clone());
     add("MigrationPaused", "paused migrations", "describe migration NAME", paused.collect());
     add("TenantPending", "tenants that wait for room", "explain NAME", names(pending));

@@ -157,7 +157,7 @@ impl Wait {
 }
 
 async fn one(client: &Client, kind: Readable, name: &str, waiting: Waiting) -> Result<(), Failure> {
-    if kind == Readable::Order {
+    if matches!(kind, Readable::Order | Readable::Drain) {
         until_unfenced(client, waiting).await?;
     }
     match kind {

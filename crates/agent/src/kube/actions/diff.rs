@@ -20,7 +20,7 @@ use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::strategy::ended_rolling_update;
 use crate::kube::observe::differences::{body_to_apply, check_object};
 use crate::kube::observe::namespace::namespace_body;
-use crate::kube::observe::{given, untried_change};
+use crate::kube::observe::{given, unread, untried_change};
 use crate::kube::record::{api_group, core_object};
 use crate::kube::requests::{call, in_time};
 
@@ -67,7 +67,9 @@ impl TenantWork<'_> {
             let note = "the commands of an unfinished stop must be undone".to_owned();
             diffs.push(ObjectDiff { object, change: Change::Changed.into(), note, ..ObjectDiff::default() });
         }
-        if let Some(note) = self.read_namespace(|cluster, ns| untried_change(cluster, ns, rendered)) {
+        if let Some(note) =
+            self.read_namespace(|cluster, ns| untried_change(cluster, ns, rendered).or_else(|| unread::outdated_pod(cluster, ns, rendered)))
+        {
             diffs.push(ObjectDiff { object: "Pods".to_owned(), change: Change::Changed.into(), note, ..ObjectDiff::default() });
         }
         Ok(diffs)

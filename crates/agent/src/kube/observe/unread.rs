@@ -104,3 +104,9 @@ pub(crate) fn warning(cluster: &ClusterState, ns: &NamespaceState, rendered: &Re
         ))
     })
 }
+
+/// Names a running pod that has started with data that has changed since, although other pods may have the present data.
+pub(crate) fn outdated_pod(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    let (name, _) = ns.pods.iter().find(|(_, pod)| pod.has_running_containers() && has_old_data(cluster, ns, rendered, pod))?;
+    Some(format!("pod {name} has started with a ConfigMap or Secret that has changed since; delete that pod"))
+}

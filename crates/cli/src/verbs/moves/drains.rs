@@ -17,7 +17,7 @@ use crate::output::listing::{Found, Listing, Row, Style};
 pub(super) const MAX_LISTED: usize = 50;
 
 /// What a drain of a cluster does, or would do.
-pub(super) async fn read(client: &Client, name: &str, way: Option<Way>) -> Result<v1::Drain, Failure> {
+pub(in crate::verbs) async fn read(client: &Client, name: &str, way: Option<Way>) -> Result<v1::Drain, Failure> {
     let request = v1::GetDrainRequest { name: name.to_owned(), volumes: ways::to_wire(way) };
     let answer = send!(client, &format!("read the tenants of cluster/{name}"), migration, get_drain, request)?;
     Ok(answer.drain.unwrap_or_default())

@@ -43,7 +43,12 @@ pub(in crate::verbs) async fn follow_named(
 ) -> Result<(), Failure> {
     let mut begun = Vec::new();
     for name in names {
-        begun.push(read(client, name).await?);
+        let migration = read(client, name).await?;
+        // A return that the leader has begun stands for the move that has failed.
+        if migration.reverse && event_messages(client, &migration).await.contains_key("rolled-back") {
+            return Err(stayed(client, &migration).await);
+        }
+        begun.push(migration);
     }
     let (latest, moved) = until_moved(client, begun, goal, &mut Display::new(Some(waiting), report), waiting).await;
     if !report.format.is_for_people() {

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 /// A value of `--volumes`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum Way {
+pub(in crate::verbs) enum Way {
     Auto,
     Copy,
     HandOver,
