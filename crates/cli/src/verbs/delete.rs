@@ -61,8 +61,8 @@ impl Delete {
     /// # Errors
     /// Some objects cannot be deleted. The message lists the reasons.
     pub async fn run(self) -> Result<(), Failure> {
-        let mut owners = BTreeMap::new();
-        let named = if self.files.is_empty() { named(&self.what)? } else { self.in_files(&mut owners)? };
+        let mut written = BTreeMap::new();
+        let named = if self.files.is_empty() { named(&self.what)? } else { self.in_files(&mut written)? };
         let client = self.connection.connect()?;
         let waiting = self.waiting.begin(&self.connection).filter(|_| !self.dry_run);
         let (mut released, mut all) = (Released::default(), BatchResult::default());
@@ -76,11 +76,8 @@ impl Delete {
             }
             // Read the tenant before the deletion, because a deleted pending tenant no longer exists.
             let before = if kind == Kind::Tenant { client.tenant(&name, false).await.ok() } else { None };
-            // The name may have gone to another customer since the file was written.
-            if let Some((written, spec)) = owners.get(&name).zip(before.as_ref().and_then(|tenant| tenant.spec.as_ref()))
-                && *written != spec.owner
-            {
-                let failure = Failure::failed(format!("tenant/{name} belongs to {}, but its document names {written}", spec.owner));
+            if let Some(difference) = written.get(&name).zip(before.as_ref()).and_then(|(written, tenant)| written.difference(tenant)) {
+                let failure = Failure::failed(format!("tenant/{name} {difference}"));
                 all.add(Err(failure.hint(format!("to delete it anyway: roadstead delete tenant {name}"))))?;
                 continue;
             }
@@ -125,12 +122,13 @@ impl Delete {
         all.finish()
     }
 
-    /// The objects of the documents, each before the objects that it uses. Adds the owner of each tenant to `owners`.
-    fn in_files(&self, owners: &mut BTreeMap<String, String>) -> Result<Vec<(Kind, String)>, Failure> {
+    /// The objects of the documents, each before the objects that it uses. Adds the identity of each tenant to `written`.
+    fn in_files(&self, written: &mut BTreeMap<String, Identity>) -> Result<Vec<(Kind, String)>, Failure> {
         let mut loaded = load(&self.files)?;
         for item in &loaded {
             if let Spec::Tenant(spec) = &item.document.spec {
-                owners.insert(item.document.name.clone(), spec.owner.0.clone());
+                let uid = item.node.get("metadata").and_then(|metadata| metadata.get("uid")?.text()).map(str::to_owned);
+                written.insert(item.document.name.clone(), Identity { owner: spec.owner.0.clone(), uid });
             }
         }
         loaded.sort_by_key(|item| std::cmp::Reverse(item.document.spec.kind()));
@@ -174,6 +172,23 @@ impl Delete {
             }
         }
         Ok(())
+    }
+}
+
+/// What a document says about its tenant. The name may have gone to another tenant since the file was written.
+struct Identity {
+    owner: String,
+    uid: Option<String>,
+}
+
+impl Identity {
+    fn difference(&self, tenant: &v1::Tenant) -> Option<String> {
+        let owner = &tenant.spec.as_ref()?.owner;
+        if *owner != self.owner {
+            return Some(format!("belongs to {owner}, but its document names {}", self.owner));
+        }
+        let uid = self.uid.as_ref().filter(|uid| **uid != tenant.uid)?;
+        Some(format!("has the uid {}, but its document names {uid}", tenant.uid))
     }
 }
 

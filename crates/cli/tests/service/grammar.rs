@@ -52,6 +52,8 @@ pub(super) async fn status_and_wait_show_what_does_not_come_true(service: &Servi
     service.line("wait tenant homeless --for done").await.exits(2).says("ready, stopped, deleted");
     let stale = "{apiVersion: roadstead.dev/v1, kind: Tenant, metadata: {name: homeless}, spec: {owner: other, class: shop-small@1.0.0}}";
     service.with_input("delete", stale).await.exits(1).says("belongs to me, but its document names other");
+    let earlier = stale.replace("other", "me").replace("homeless", "homeless, uid: '00000000000000ff'");
+    service.with_input("delete", &earlier).await.exits(1).says("but its document names 00000000000000ff");
     service.line("delete tenant homeless").await.exits(0);
     service.line("wait tenant homeless --for deleted").await.exits(0).says("tenant/homeless is deleted");
     service.line("wait tenant homeless").await.exits(3);

@@ -67,9 +67,8 @@ impl TenantWork<'_> {
             let note = "the commands of an unfinished stop must be undone".to_owned();
             diffs.push(ObjectDiff { object, change: Change::Changed.into(), note, ..ObjectDiff::default() });
         }
-        if let Some(note) =
-            self.read_namespace(|cluster, ns| untried_change(cluster, ns, rendered).or_else(|| unread::outdated_pod(cluster, ns, rendered)))
-        {
+        let checks = [untried_change, unread::outdated_pod, unread::ending_pod];
+        if let Some(note) = self.read_namespace(|cluster, ns| checks.iter().find_map(|check| check(cluster, ns, rendered))) {
             diffs.push(ObjectDiff { object: "Pods".to_owned(), change: Change::Changed.into(), note, ..ObjectDiff::default() });
         }
         Ok(diffs)

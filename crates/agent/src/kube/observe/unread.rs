@@ -110,3 +110,12 @@ pub(crate) fn outdated_pod(cluster: &ClusterState, ns: &NamespaceState, rendered
     let (name, _) = ns.pods.iter().find(|(_, pod)| pod.has_running_containers() && has_old_data(cluster, ns, rendered, pod))?;
     Some(format!("pod {name} has started with a ConfigMap or Secret that has changed since; delete that pod"))
 }
+
+/// Names a pod that is still ending, and has started before a caller's last change of a secret that restarts it.
+pub(crate) fn ending_pod(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> Option<String> {
+    let given = rendered.secrets.iter().filter(|plan| plan.given().is_some() && plan.restart_on_change);
+    let notes: Vec<&str> = given.filter_map(|plan| cluster.object(ns, &plan.manifest.id)?.read_by.as_deref()).collect();
+    let is_noted = |pod: &SlimPod| notes.iter().any(|note| note.contains(&format!(" {}/", pod.uid)));
+    let (name, _) = ns.pods.iter().find(|(_, pod)| pod.deleting && !pod.ended && is_noted(pod))?;
+    Some(format!("pod {name} has the earlier values of a secret, and has not ended yet"))
+}
