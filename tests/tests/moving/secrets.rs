@@ -4,7 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use roadstead_tests::process::until;
+use roadstead_tests::process::{Process, until};
+use rustix::process::Signal;
 
 use crate::moving::commands::{files_with, says};
 use crate::moving::world::World;
@@ -37,6 +38,19 @@ async fn a_given_secret_moves_and_returns_with_its_tenant_and_is_stored_only_in_
     let refusal = world.run(&["secret", "delete", "anvils", "licence", "--wait"]).err().context("a wait without a restart was accepted")?;
     says(&refusal.to_string(), &["restarts no pod"])?;
     world.run_with_input(&["secret", "set", "anvils", "licence", "--from-file", "key=-"], "set-after-the-move")?;
+    until_started_with(&world, SECOND, Some(&home)).await?;
+
+    // A wait fails if another command replaces its values.
+    let (log, value) = (world.path("wait.log"), world.path("password"));
+    fs::write(&value, "replaced at once")?;
+    let mut command = world.command(&["secret", "set", "anvils", "smtp", "--wait", "--from-file", &value.display().to_string()])?;
+    let mut replaced = Process::start("secret", &mut command, &log)?;
+    until("the first values are set", async || says(&fs::read_to_string(&log)?, &["set with the keys"])).await?;
+    replaced.signal(Signal::STOP)?;
+    world.run_with_input(&set, SECOND)?;
+    replaced.signal(Signal::CONT)?;
+    ensure!(replaced.wait()?.code() == Some(1), "{}", replaced.log_tail());
+    fs::remove_file(value)?;
     until_started_with(&world, SECOND, Some(&home)).await?;
 
     // The tenant could not start again without its secret, so a return does not stop it.

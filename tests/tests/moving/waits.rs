@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use roadstead_tests::cli::Finished;
 use roadstead_tests::process::{Process, until};
+use rustix::process::Signal;
 
 use crate::moving::commands::says;
 use crate::moving::world::World;
@@ -81,5 +82,22 @@ async fn a_roll_out_that_has_ended_does_not_hold_while_its_tenant_is_unreported_
     for line in ["wait rollout job", "rollout status job --wait"] {
         until("the wait fails", async || fails(&world, line, 1, "tenant/acme is in trouble now")).await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_wait_does_not_succeed_for_a_later_tenant_with_the_same_name() -> Result<()> {
+    let world = World::start().await?;
+    world.run(&["cordon", "own-fra-1", "own-fra-2"])?;
+    world.run(&["place", "acme", "--owner", "acme", "--class", "shop-small@1.0.0"])?;
+    let log = world.path("wait.log");
+    let mut wait = Process::start("wait", &mut world.command(&["wait", "tenant", "acme", "--watch"])?, &log)?;
+    until("the wait has read the tenant", async || says(&std::fs::read_to_string(&log)?, &["is Pending"])).await?;
+    wait.signal(Signal::STOP)?;
+    world.run(&["delete", "tenant", "acme"])?;
+    world.run(&["uncordon", "own-fra-1", "own-fra-2"])?;
+    world.place("acme").await?;
+    wait.signal(Signal::CONT)?;
+    ensure!(wait.wait()?.code() == Some(1), "{}", wait.log_tail());
     Ok(())
 }

@@ -48,6 +48,12 @@ pub(super) async fn read(client: &Client, name: &str) -> Result<v1::ListTenantEv
     Ok(send!(client, &format!("events of tenant/{name}"), placement, list_tenant_events, request)?)
 }
 
+/// The events of a tenant from a revision on, oldest first.
+pub(super) async fn since(client: &Client, name: &str, first: Option<v1::Revision>) -> Result<Vec<v1::TenantEvent>, Failure> {
+    let position = |revision: Option<v1::Revision>| revision.map(|revision| (revision.incarnation, revision.index));
+    Ok(read(client, name).await?.events.into_iter().filter(|event| position(event.revision) >= position(first)).collect())
+}
+
 /// The events of a tenant as a table, after an empty line.
 pub(super) async fn table(client: &Client, name: &str) -> Result<String, Failure> {
     let answer = read(client, name).await?;

@@ -185,6 +185,9 @@ impl Logs {
             let mut line = Vec::new();
             let read = tokio::time::timeout(patience, log.read_until(b'\n', &mut line)).await.map_err(|_| late(&what))?;
             let is_end = read.map_err(|error| Failure::new(Exit::Unavailable, format!("cannot {what}: {error}")))? == 0;
+            if is_end && self.follow {
+                print_note!("note: the log of {pod}/{container} has ended; run the command again to follow its successor");
+            }
             if is_end || !write_stdout(&format!("{prefix}{}\n", String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']))) {
                 return Ok(());
             }

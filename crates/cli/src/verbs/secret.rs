@@ -91,11 +91,18 @@ impl Target {
             .hint("leave out --wait, or give the secret `onChange: restart` in the class; nothing was changed"))
     }
 
-    /// With `--wait`, waits until the cluster has carried out the change, and the tenant runs without trouble.
-    async fn wait(&self, client: &Client) -> Result<(), Failure> {
+    /// With `--wait`, waits until the cluster has carried out the change, and the tenant runs without trouble. Fails if the
+    /// secret was changed again after the command's `revision`.
+    async fn wait(&self, client: &Client, revision: Option<v1::Revision>) -> Result<(), Failure> {
         let Some(waiting) = self.waiting.begin(&self.connection) else { return Ok(()) };
         let names = [self.tenant.clone()];
-        until_settled_as_is(client, &names, &names.clone().into(), waiting).await
+        until_settled_as_is(client, &names, &names.clone().into(), waiting).await?;
+        let (events, subject) = (super::events::since(client, &self.tenant, revision).await?, format!("the secret {} was ", self.name));
+        if !events.iter().any(|event| event.revision != revision && event.message.starts_with(&subject)) {
+            return Ok(());
+        }
+        Err(Failure::failed(format!("{} was changed again during the wait", self.what()))
+            .hint(format!("`roadstead events {}` shows by which caller", self.tenant)))
     }
 }
 
@@ -131,7 +138,8 @@ impl Set {
             dry_run: target.dry_run,
         };
         let client = target.connect().await?;
-        let secret = send!(client, &format!("set {}", target.what()), secret, put_secret, request)?.secret.unwrap_or_default();
+        let answer = send!(client, &format!("set {}", target.what()), secret, put_secret, request)?;
+        let secret = answer.secret.unwrap_or_default();
         target.print(&format!("set with the keys {}", secret.keys.join(", ")));
         for (key, _) in values.expose().iter().filter(|(_, value)| is_one_ended_line(value)) {
             print_note!("note: the value of `{key}` ends with a line break, which is kept; `printf %s` writes none");
@@ -140,7 +148,7 @@ impl Set {
             let (tenant, name) = (&target.tenant, &target.name);
             print_note!("warning: the class of tenant/{tenant} does not ask for `{name}`, so the cluster gets no such Secret yet");
         }
-        target.wait(&client).await
+        target.wait(&client, answer.revision).await
     }
 
     fn values(&self) -> Result<SecretValues, Failure> {
@@ -306,7 +314,7 @@ impl Delete {
         if answer.class_use() == Use::Required {
             print_note!("warning: the class of tenant/{tenant} requires `{name}`: without it, the tenant is blocked and cannot start pods");
         }
-        self.target.wait(&client).await
+        self.target.wait(&client, answer.revision).await
     }
 }
 

@@ -69,14 +69,23 @@ pub async fn until_running(client: &Client, names: &[String], waiting: Waiting) 
 /// tenants, and those that may be ready without working, must then run for [`SETTLE_TIME`].
 ///
 /// # Errors
-/// As for [`until_running`]. Both waits share the time limit.
+/// As for [`until_running`], or another tenant has taken one of the names. Both waits share the time limit.
 pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
+    let uids = async || {
+        let found = read_tenants(client, &names.iter().cloned().collect()).await?;
+        Ok::<_, Failure>(Vec::from_iter(found.into_iter().map(|(name, tenant)| (name, tenant.map(|tenant| tenant.uid)))))
+    };
+    let before = uids().await?;
     until_running(client, names, waiting).await?;
     let others = read_tenants(client, &names.iter().filter(|name| !changed.contains(*name)).cloned().collect()).await?;
     let others: Vec<v1::Tenant> = others.into_iter().filter_map(|(_, tenant)| tenant).collect();
     let unproven = unproven(client, &others).await.into_iter().map(|name| (name, Some(Instant::now())));
     let changed = changed.iter().cloned().chain(just_changed(client, others).await).map(|name| (name, None));
-    until_steady(client, unproven.chain(changed).collect(), waiting).await
+    until_steady(client, unproven.chain(changed).collect(), waiting).await?;
+    let Some((name, _)) = uids().await?.into_iter().zip(before).find_map(|(now, before)| (now != before).then_some(now)) else {
+        return Ok(());
+    };
+    Err(Failure::failed(format!("tenant/{name} was deleted during the wait; another tenant may have its name now")))
 }
 
 /// Like [`until_settled`], for the specs that the tenants have now. Then prints the state of the tenants.

@@ -192,6 +192,11 @@ async fn check_ended(client: &Client, last: &v1::Migration, is_alone: bool, disp
         return Err(Failure::failed(format!("a cluster of tenant/{name} was forgotten during its move, so data may be missing"))
             .hint(format!("see which volumes it has: roadstead events {name}")));
     }
+    if events.contains_key("placed") {
+        return Err(
+            Failure::failed(format!("tenant/{name} was placed again during its move")).hint(format!("see why: roadstead events {name}"))
+        );
+    }
     if let Some(message) = events.get("copy-differs").filter(|_| last.differences.is_empty()) {
         display.print(&format!("tenant/{name}: {message}\n"));
     }
@@ -200,10 +205,8 @@ async fn check_ended(client: &Client, last: &v1::Migration, is_alone: bool, disp
 
 /// The message of the latest event of each kind since a migration began; empty if the events cannot be read.
 async fn event_messages(client: &Client, migration: &v1::Migration) -> BTreeMap<String, String> {
-    let answer = events::read(client, &migration.tenant).await;
-    let position = |revision: Option<v1::Revision>| revision.map(|revision| (revision.incarnation, revision.index));
-    let since = answer.unwrap_or_default().events.into_iter().filter(|event| position(event.revision) >= position(migration.id));
-    since.map(|event| (event.kind, event.message)).collect()
+    let found = events::since(client, &migration.tenant, migration.id).await.unwrap_or_default();
+    found.into_iter().map(|event| (event.kind, event.message)).collect()
 }
 
 /// The cluster of a tenant; empty if it has none.
