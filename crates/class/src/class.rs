@@ -9,7 +9,7 @@ use crate::expression;
 use crate::finding::{Finding, Findings};
 use crate::given_secret::GivenSecret;
 use crate::kinds::scales;
-use crate::manifests::{self, Object};
+use crate::manifests::{self, Object, OnChange};
 use crate::rendered::{SecretSource, StopStep, has_probes};
 use crate::schema::Schema;
 use crate::template::Template;
@@ -88,11 +88,7 @@ impl Class {
     /// Whether a change of this secret restarts its pods.
     #[must_use]
     pub fn restarts_for(&self, secret: &str) -> bool {
-        self.template
-            .secrets
-            .written
-            .iter()
-            .any(|it| it.name.as_str() == secret && it.on_change == Some(crate::manifests::OnChange::Restart))
+        self.template.secrets.written.iter().any(|it| it.name.as_str() == secret && it.on_change == Some(OnChange::Restart))
     }
 
     /// Whether each tenant has generated or given secrets, which a lost cluster takes with it.

@@ -11,8 +11,9 @@ use roadstead_documents::quantity::{Span, duration_from_wire};
 use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 
+use super::deletions::{read_unless_gone, until_released};
 use super::kinds::{Word, connect_for_tenants, named};
-use super::settling::{read_unless_gone, until_released, until_settled_as_is};
+use super::settling::until_settled_as_is;
 use super::waiting::{WaitFlags, Waiting};
 use crate::apply::put::place_of;
 use crate::connection::Connection;

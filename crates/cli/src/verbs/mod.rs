@@ -16,6 +16,7 @@ pub mod routes;
 pub mod capacity;
 pub mod apply;
 pub mod settling;
+mod deletions;
 mod warnings;
 pub mod wait;
 pub mod delete;

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
 use roadstead_api::v1;
-use roadstead_client::{Client, ErrorKind, send};
+use roadstead_client::{Client, send};
 use roadstead_controllers::join::needs::parsed;
 use roadstead_documents::tenant::ClassRef;
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{out, print_note, status};
 
 /// Pause between reads of the tenants.
-const POLL: Duration = Duration::from_millis(250);
+pub(super) const POLL: Duration = Duration::from_millis(250);
 /// Maximum number of tenants in the message of a time-out.
 const MAX_NAMED: usize = 5;
 /// To check more tenants than this, the client lists all tenants instead of reading each tenant.
@@ -32,8 +32,8 @@ pub(super) const SETTLE_TIME: Duration = Duration::from_secs(8);
 /// How long a change may be unknown to an agent whose cluster does not count as silent yet, with the default policy.
 const UNSEEN_FOR: Duration = Duration::from_secs(75);
 /// Why a tenant's status proves nothing after a restore.
-const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
-const LISTS_MISSING_REPORTS: &str = "`roadstead admin status` lists the missing reports";
+pub(super) const RESTORING: &str = "this is the state of the restored backup; `roadstead admin status` lists the missing reports";
+pub(super) const LISTS_MISSING_REPORTS: &str = "`roadstead admin status` lists the missing reports";
 /// Describes the desired state in the message of a time-out.
 const DESIRED_STATE: &str = "in their desired state";
 
@@ -334,62 +334,6 @@ async fn check_carried_out(client: &Client, name: &str) -> Result<(), String> {
         [one] if !one.note.is_empty() => Err(format!("{}: {}", one.object, one.note)),
         [one] => Err(format!("{} still differs", one.object)),
         [first, more @ ..] => Err(format!("{} and {} more objects still differ", first.object, more.len())),
-    }
-}
-
-/// Reads a tenant; `None` if it does not exist. A restored backup lacks later tenants, so this waits until all clusters have reported.
-///
-/// # Errors
-/// The missing tenant may run as an orphan, or the time limit is over.
-pub(super) async fn read_unless_gone(client: &Client, name: &str, waiting: Waiting) -> Result<Option<v1::Tenant>, Failure> {
-    loop {
-        let error = match client.tenant(name, false).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => error,
-            read => return Ok(Some(read?)),
-        };
-        match error.metadata("mayRun").as_deref() {
-            None => return Ok(None),
-            Some("fenced") => waiting.check(&error.to_string(), LISTS_MISSING_REPORTS)?,
-            Some(_) => {
-                let hint = "an operator must save its data and delete its namespace; `roadstead status` names the clusters with orphans";
-                return Err(Failure::failed(error.to_string()).hint(hint));
-            }
-        }
-        tokio::time::sleep(POLL).await;
-    }
-}
-
-/// Waits until all deleted tenants are stopped or removed. Returns those that are only stopped.
-///
-/// # Errors
-/// A tenant is not deleted, or the time limit is over. The message lists tenants that are neither stopped nor removed.
-pub async fn until_released(client: &Client, names: &[String], waiting: Waiting) -> Result<BTreeMap<String, v1::Tenant>, Failure> {
-    let (mut stopped, mut open) = (BTreeMap::new(), names.to_vec());
-    while !open.is_empty() {
-        until(client, &open, waiting, "stopped or removed", check_released).await?;
-        for name in std::mem::take(&mut open) {
-            match read_unless_gone(client, &name, waiting).await? {
-                // The tenant was placed, undeleted or purged meanwhile.
-                Some(tenant) if check_released(&name, Some(&tenant)).is_err() => open.push(name),
-                found => stopped.extend(found.map(|tenant| (name, tenant))),
-            }
-        }
-    }
-    Ok(stopped)
-}
-
-fn check_released(name: &str, found: Option<&v1::Tenant>) -> Result<(), Unmet> {
-    let Some(tenant) = found else { return Ok(()) };
-    let status = tenant.status.clone().unwrap_or_default();
-    let phase = status::phase(status.phase());
-    match status.phase() {
-        _ if status.restoring => Err(Unmet::Yet(format!("{name} is {phase}: {RESTORING}"))),
-        v1::Phase::Retained => Ok(()),
-        v1::Phase::Pending | v1::Phase::Placed | v1::Phase::Running => Err(Unmet::Never(format!("{name} is {phase}, and not deleted"))),
-        v1::Phase::Unspecified | v1::Phase::Releasing | v1::Phase::Purging => {
-            let why = status.trouble.map(|trouble| format!(": {}", trouble.why)).unwrap_or_default();
-            Err(Unmet::Yet(format!("{name} is {phase}{why}")))
-        }
     }
 }
 
