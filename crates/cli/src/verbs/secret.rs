@@ -92,13 +92,21 @@ impl Target {
     }
 
     /// With `--wait`, waits until the cluster has carried out the change, and the tenant runs without trouble. Fails if the
-    /// secret was changed again after the command's `revision`.
-    async fn wait(&self, client: &Client, revision: Option<v1::Revision>) -> Result<(), Failure> {
+    /// secret was changed again. `set_in` is the revision in which the command has set the secret; `None` if it has deleted the secret.
+    async fn wait(&self, client: &Client, set_in: Option<v1::Revision>) -> Result<(), Failure> {
         let Some(waiting) = self.waiting.begin(&self.connection) else { return Ok(()) };
         let names = [self.tenant.clone()];
         until_settled_as_is(client, &names, &names.clone().into(), waiting).await?;
-        let (events, subject) = (super::events::since(client, &self.tenant, revision).await?, format!("the secret {} was ", self.name));
-        if !events.iter().any(|event| event.revision != revision && event.message.starts_with(&subject)) {
+        let stored = secrets(client, &self.tenant, false).await?.into_iter().find(|secret| secret.name == self.name);
+        // A secret has the time of the log entry that set it.
+        let is_unchanged = match (set_in, stored.and_then(|secret| secret.set_time)) {
+            (Some(_), Some(time)) => {
+                let events = super::events::since(client, &self.tenant, set_in).await?;
+                events.iter().find(|event| event.revision == set_in).is_none_or(|event| event.time == Some(time))
+            }
+            (set_in, time) => set_in.is_none() && time.is_none(),
+        };
+        if is_unchanged {
             return Ok(());
         }
         Err(Failure::failed(format!("{} was changed again during the wait", self.what()))
@@ -269,9 +277,13 @@ impl List {
 /// The secrets of a tenant. `tenants` must have one name.
 pub(super) async fn list(client: &Client, tenants: &[String], stale: bool, style: Style) -> Result<Listing, Failure> {
     let [tenant] = tenants else { return Err(Failure::usage("name one tenant, as in `roadstead get secrets acme`")) };
-    let request = v1::ListSecretsRequest { tenant: tenant.clone(), consistency: consistency(stale) };
-    let answer = send!(client, &format!("list the secrets of tenant/{tenant}"), secret, list_secrets, request)?;
-    Found::all(answer.secrets.into_iter().map(listed).collect()).listing(style, |secrets| style.rows(secrets, &secrets))
+    let found = secrets(client, tenant, stale).await?;
+    Found::all(found.into_iter().map(listed).collect()).listing(style, |secrets| style.rows(secrets, &secrets))
+}
+
+async fn secrets(client: &Client, tenant: &str, stale: bool) -> Result<Vec<v1::Secret>, Failure> {
+    let request = v1::ListSecretsRequest { tenant: tenant.to_owned(), consistency: consistency(stale) };
+    Ok(send!(client, &format!("list the secrets of tenant/{tenant}"), secret, list_secrets, request)?.secrets)
 }
 
 fn listed(secret: v1::Secret) -> Listed {
@@ -314,7 +326,7 @@ impl Delete {
         if answer.class_use() == Use::Required {
             print_note!("warning: the class of tenant/{tenant} requires `{name}`: without it, the tenant is blocked and cannot start pods");
         }
-        self.target.wait(&client, answer.revision).await
+        self.target.wait(&client, None).await
     }
 }
 

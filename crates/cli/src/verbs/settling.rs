@@ -71,21 +71,32 @@ pub async fn until_running(client: &Client, names: &[String], waiting: Waiting) 
 /// # Errors
 /// As for [`until_running`], or another tenant has taken one of the names. Both waits share the time limit.
 pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
-    let uids = async || {
-        let found = read_tenants(client, &names.iter().cloned().collect()).await?;
-        Ok::<_, Failure>(Vec::from_iter(found.into_iter().map(|(name, tenant)| (name, tenant.map(|tenant| tenant.uid)))))
-    };
-    let before = uids().await?;
+    let before = read_tenants(client, &names.iter().cloned().collect()).await?;
+    settle(client, names, &before, changed, waiting).await.map(drop)
+}
+
+/// Waits as [`until_settled`] does for the tenants that were read `before`, and reads them again.
+async fn settle(
+    client: &Client,
+    names: &[String],
+    before: &[(String, Option<v1::Tenant>)],
+    changed: &BTreeSet<String>,
+    waiting: Waiting,
+) -> Result<Vec<(String, Option<v1::Tenant>)>, Failure> {
     until_running(client, names, waiting).await?;
     let others = read_tenants(client, &names.iter().filter(|name| !changed.contains(*name)).cloned().collect()).await?;
     let others: Vec<v1::Tenant> = others.into_iter().filter_map(|(_, tenant)| tenant).collect();
     let unproven = unproven(client, &others).await.into_iter().map(|name| (name, Some(Instant::now())));
     let changed = changed.iter().cloned().chain(just_changed(client, others).await).map(|name| (name, None));
     until_steady(client, unproven.chain(changed).collect(), waiting).await?;
-    let Some((name, _)) = uids().await?.into_iter().zip(before).find_map(|(now, before)| (now != before).then_some(now)) else {
-        return Ok(());
-    };
-    Err(Failure::failed(format!("tenant/{name} was deleted during the wait; another tenant may have its name now")))
+    let after = read_tenants(client, &names.iter().cloned().collect()).await?;
+    let uid = |tenant: &Option<v1::Tenant>| tenant.as_ref().map(|tenant| tenant.uid.clone());
+    match before.iter().zip(&after).find(|((_, before), (_, after))| uid(before) != uid(after)) {
+        Some(((name, _), _)) => {
+            Err(Failure::failed(format!("tenant/{name} was deleted during the wait; another tenant may have its name now")))
+        }
+        None => Ok(after),
+    }
 }
 
 /// Like [`until_settled`], for the specs that the tenants have now. Then prints the state of the tenants.
@@ -93,14 +104,12 @@ pub async fn until_settled(client: &Client, names: &[String], changed: &BTreeSet
 /// # Errors
 /// Also if another command has changed a tenant's version, values or desired state meanwhile.
 pub async fn until_settled_as_is(client: &Client, names: &[String], changed: &BTreeSet<String>, waiting: Waiting) -> Result<(), Failure> {
-    let all = names.iter().cloned().collect();
     let essence = |tenant: &Option<v1::Tenant>| {
         tenant.as_ref().and_then(|it| it.spec.clone()).map(|spec| (spec.class, spec.version, spec.values_json, spec.desired))
     };
-    let before = read_tenants(client, &all).await?;
+    let before = read_tenants(client, &names.iter().cloned().collect()).await?;
     loop {
-        until_settled(client, names, changed, waiting).await?;
-        let after = read_tenants(client, &all).await?;
+        let after = settle(client, names, &before, changed, waiting).await?;
         if let Some(((name, _), _)) = before.iter().zip(&after).find(|((_, before), (_, after))| essence(before) != essence(after)) {
             let hint = format!("`roadstead events {name}` shows how");
             return Err(Failure::failed(format!("tenant/{name} was changed again during the wait")).hint(hint));
