@@ -20,18 +20,22 @@ const PURE: [(&str, &[&str]); 4] = [
 ];
 
 /// The crates of this workspace that each crate may depend on. Lower crates never depend on higher ones.
-const DIRECTION: [(&str, &[&str]); 17] = [
+const DIRECTION: [(&str, &[&str]); 18] = [
     ("roadstead-core", &[]),
     ("roadstead-consensus", &["roadstead-core"]),
     ("roadstead-forecast", &["roadstead-core"]),
     ("roadstead-api", &[]),
     ("roadstead-mover", &[]),
+    ("roadstead-gate", &[]),
     ("roadstead-class", &["roadstead-core"]),
     ("roadstead-seal", &["roadstead-core"]),
     ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core"]),
     ("roadstead-client", &["roadstead-api", "roadstead-wire"]),
     ("roadstead-documents", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-wire"]),
-    ("roadstead-agent", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-mover", "roadstead-seal", "roadstead-wire"]),
+    (
+        "roadstead-agent",
+        &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-gate", "roadstead-mover", "roadstead-seal", "roadstead-wire"],
+    ),
     (
         "roadstead-server",
         &[
@@ -67,6 +71,7 @@ const DIRECTION: [(&str, &[&str]); 17] = [
             "roadstead-controllers",
             "roadstead-core",
             "roadstead-documents",
+            "roadstead-gate",
             "roadstead-mover",
             "roadstead-server",
             "roadstead-wire",
@@ -86,6 +91,7 @@ const DIRECTION: [(&str, &[&str]); 17] = [
             "roadstead-core",
             "roadstead-documents",
             "roadstead-forecast",
+            "roadstead-gate",
             "roadstead-mover",
             "roadstead-server",
             "roadstead-wire",

@@ -6,7 +6,6 @@
 //! - [`copier`]: one side of a copy, for tenants that move to another cluster;
 //! - [`mod@interpreter`]: the trait that each kind of cluster implements;
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
-//! - [`forwarder`]: the program that forwards requests to the cluster that a tenant has moved to;
 //! - `diff`: the answer to `roadstead diff`;
 //! - `given_secrets`: the rules for secrets that callers give to tenants;
 //! - [`engine`]: the main loop;
@@ -26,7 +25,6 @@ mod failed;
 pub mod copier;
 pub mod interpreter;
 pub mod mover_pod;
-pub mod forwarder;
 mod diff;
 mod notices;
 mod given_secrets;

@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use clap::Args;
-use roadstead_agent::forwarder::{Destination, serve};
 use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT};
+use roadstead_gate::{Destination, forward};
 use tokio::net::TcpListener;
 use tracing::info;
 
@@ -31,6 +31,6 @@ impl Forward {
         let listener = TcpListener::bind(&addresses[..]).await.map_err(failed)?;
         info!(to = ?self.to, "forwarding requests");
         let to = Destination { addresses: self.to, http_port: 80, https_port: 443, certificates: FORWARDER_CERTIFICATES.into() };
-        serve(listener, to, super::dev::terminated()).await.map_err(failed)
+        forward(listener, to, super::dev::terminated()).await.map_err(failed)
     }
 }

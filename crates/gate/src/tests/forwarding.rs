@@ -1,28 +1,20 @@
-//! Tests of the forwarder on loopback. The tests simulate the entries of both clusters.
-#![allow(clippy::unwrap_used)] // a test that cannot continue should panic
+//! Requests are forwarded to the entry of another cluster. The tests play the entries of both clusters.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
+use crate::{Destination, forward};
 
 const PLAIN: &str = "host: shop.example\r\nx-forwarded-proto: http";
-const NO_CONTENT: &[u8] = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
-
-async fn listen() -> (TcpListener, u16) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    (listener, port)
-}
 
 fn start_on(listener: TcpListener, port: u16, certificates: &Path) {
     let to = Destination { addresses: vec!["localhost".to_owned()], http_port: port, https_port: port, certificates: certificates.into() };
-    tokio::spawn(serve(listener, to, std::future::pending()));
+    tokio::spawn(forward(listener, to, std::future::pending()));
 }
 
 /// Returns the port of a new forwarder, and its destination.
@@ -32,23 +24,18 @@ async fn start(certificates: &Path) -> (u16, TcpListener) {
     (port, entry)
 }
 
-async fn send(port: u16, request: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    stream.write_all(request.as_bytes()).await.unwrap();
-    stream
-}
-
-async fn read_to(stream: &mut (impl AsyncRead + Unpin), end: &str) -> String {
-    let mut text = String::new();
-    while !text.ends_with(end) {
-        text.push(stream.read_u8().await.unwrap().into());
-    }
-    text
+/// The TLS of an entry for `shop.example`, and its certificate.
+fn self_signed(protocols: Vec<Vec<u8>>) -> (TlsAcceptor, String) {
+    let own = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let config = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into()).with_safe_default_protocol_versions();
+    let mut config = config.unwrap().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    config.alpn_protocols = protocols;
+    (TlsAcceptor::from(Arc::new(config)), own.cert.pem())
 }
 
 async fn status(port: u16, headers: &str) -> u16 {
-    let line = read_to(&mut send(port, &format!("GET / HTTP/1.1\r\n{headers}\r\n\r\n")).await, "\r\n").await;
-    line.split(' ').nth(1).unwrap().parse().unwrap()
+    status_of(&mut send(port, &format!("GET / HTTP/1.1\r\n{headers}\r\n\r\n")).await).await
 }
 
 #[tokio::test]
@@ -86,7 +73,7 @@ async fn a_websocket_carries_bytes_in_both_directions() {
     let mut client = send(port, &format!("GET / HTTP/1.1\r\n{PLAIN}\r\n{upgrade}")).await;
     let (mut stream, _) = entry.accept().await.unwrap();
     assert!(read_to(&mut stream, "\r\n\r\n").await.contains("upgrade: websocket"));
-    stream.write_all(format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}ping").as_bytes()).await.unwrap();
+    stream.write_all(format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}\x01\x04ping").as_bytes()).await.unwrap();
     assert!(read_to(&mut client, "ping").await.starts_with("HTTP/1.1 101"));
     client.write_all(b"pong").await.unwrap();
     assert_eq!(read_to(&mut stream, "pong").await, "pong");
@@ -97,11 +84,7 @@ async fn encrypted_requests_reach_only_an_entry_with_a_trusted_certificate_for_t
     let folder = tempfile::tempdir().unwrap();
     let (port, entry) = start(folder.path()).await;
     let entry_port = entry.local_addr().unwrap().port();
-    let own = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
-    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into()).with_safe_default_protocol_versions();
-    let acceptor =
-        TlsAcceptor::from(Arc::new(config.unwrap().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap()));
+    let (acceptor, own) = self_signed(Vec::new());
     tokio::spawn(async move {
         loop {
             let Ok(mut stream) = acceptor.accept(entry.accept().await.unwrap().0).await else { continue };
@@ -111,7 +94,7 @@ async fn encrypted_requests_reach_only_an_entry_with_a_trusted_certificate_for_t
         }
     });
     assert_eq!(status(port, "host: shop.example").await, 502);
-    std::fs::write(folder.path().join("tls.crt"), own.cert.pem()).unwrap();
+    std::fs::write(folder.path().join("tls.crt"), own).unwrap();
     assert_eq!(status(port, "host: shop.example").await, 204);
     assert_eq!(status(port, "host: other.example").await, 502);
     // With a certificate for each hostname, the files have the names of their Secrets.
@@ -122,4 +105,18 @@ async fn encrypted_requests_reach_only_an_entry_with_a_trusted_certificate_for_t
     let (own_listener, new_port) = listen().await;
     start_on(own_listener, entry_port, folder.path());
     assert_eq!(status(new_port, "host: shop.example").await, 204);
+}
+
+#[tokio::test]
+async fn a_call_of_grpc_is_forwarded_with_tls_and_its_trailers() {
+    let (folder, (acceptor, certificate)) = (tempfile::tempdir().unwrap(), self_signed(vec![b"h2".to_vec()]));
+    std::fs::write(folder.path().join("tls.crt"), certificate).unwrap();
+    let (port, entry) = start(folder.path()).await;
+    tokio::spawn(async move {
+        let stream = acceptor.accept(entry.accept().await.unwrap().0).await.unwrap();
+        assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
+        http2::echo(stream).await;
+    });
+    let response = http2::call(http2::connect(port).await, "/unary", b"message".to_vec()).await;
+    assert_eq!(http2::outcome(response).await, (b"message".to_vec(), "0".to_owned()));
 }

@@ -13,7 +13,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 /// The TLS settings for a tenant whose certificates are in `folder`.
-pub(super) fn client_config(folder: PathBuf) -> Result<ClientConfig, Error> {
+pub(crate) fn client_config(folder: PathBuf) -> Result<ClientConfig, Error> {
     let provider = Arc::new(ring::default_provider());
     let mut public = RootCertStore::empty();
     public.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

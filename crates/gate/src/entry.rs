@@ -1,0 +1,116 @@
+//! The entry of another cluster as a backend, for a tenant that has moved there.
+//!
+//! Requests are encrypted between the clusters, except when the client used plain HTTP. `trust` decides which certificates the other entry
+//! may have.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::{HOST, HeaderValue};
+use hyper::http::uri::{Authority, PathAndQuery, Scheme};
+use hyper::{Request, StatusCode, Uri, Version};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use rustls::pki_types::ServerName;
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tower::ServiceExt;
+use tracing::warn;
+
+use crate::trust;
+
+/// The header that marks a request as already forwarded.
+const FORWARDED: &str = "roadstead-forwarded";
+/// Time limit for connecting to any of a backend's addresses, and again for the handshake of TLS. Answers have no time limit here: a request
+/// ends when its client gives up.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An answer that the gate gives itself.
+pub(crate) type OwnAnswer = (StatusCode, &'static str);
+
+/// The entry to which requests are forwarded.
+#[derive(Clone, Debug)]
+pub struct Destination {
+    /// IP addresses or hostnames, in the order in which they are tried.
+    pub addresses: Vec<String>,
+    /// The port for unencrypted requests.
+    pub http_port: u16,
+    /// The port for all other requests.
+    pub https_port: u16,
+    /// The folder with `tls.crt` and `ca.crt` of the tenant. Both files are optional.
+    pub certificates: PathBuf,
+}
+
+#[derive(Debug)]
+pub(crate) struct Entry {
+    to: Arc<Destination>,
+    http1: Arc<rustls::ClientConfig>,
+    http2: Arc<rustls::ClientConfig>,
+}
+
+impl Entry {
+    pub(crate) fn new(to: Destination) -> Result<Self, rustls::Error> {
+        let http1 = trust::client_config(to.certificates.clone())?;
+        let mut http2 = http1.clone();
+        http2.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(Self { to: Arc::new(to), http1: Arc::new(http1), http2: Arc::new(http2) })
+    }
+
+    pub(crate) async fn connect_plain(&self) -> io::Result<TcpStream> {
+        self.connect(self.to.http_port).await
+    }
+
+    pub(crate) async fn connect_encrypted(&self, name: ServerName<'static>, is_http2: bool) -> io::Result<TlsStream<TcpStream>> {
+        let tls = TlsConnector::from(if is_http2 { &self.http2 } else { &self.http1 }.clone());
+        tokio::time::timeout(CONNECT_TIMEOUT, tls.connect(name, self.connect(self.to.https_port).await?)).await?
+    }
+
+    async fn connect(&self, port: u16) -> io::Result<TcpStream> {
+        // The connector shares the time limit among the addresses, and tries IPv6 and IPv4 side by side.
+        let to = self.to.clone();
+        let mut tcp = HttpConnector::new_with_resolver(tower::service_fn(move |_: Name| resolve(to.clone())));
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let uri = Uri::try_from(format!("http://entry:{port}")).map_err(io::Error::other)?;
+        Ok(tcp.oneshot(uri).await.map_err(io::Error::other)?.into_inner())
+    }
+}
+
+async fn resolve(to: Arc<Destination>) -> io::Result<std::vec::IntoIter<SocketAddr>> {
+    let mut all = Vec::new();
+    for address in &to.addresses {
+        match lookup_host((address.as_str(), 0)).await {
+            Ok(found) => all.extend(found),
+            Err(error) => warn!(address, %error, "the address of the other cluster's entry cannot be resolved"),
+        }
+    }
+    Ok(all.into_iter())
+}
+
+/// Prepares a request for the other entry. Returns the name that the entry's certificate must have; `None` if the request is not encrypted.
+/// A request's hostname never decides where the connection goes.
+pub(crate) fn prepare<B>(request: &mut Request<B>) -> Result<Option<ServerName<'static>>, OwnAnswer> {
+    const NO_HOST: OwnAnswer = (StatusCode::BAD_REQUEST, "The request has no valid Host header.\n");
+    // Prevent a forwarding loop. When a tenant moves back and one agent is faster than the other, both clusters forward for a moment.
+    if request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1")).is_some() {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, "This site is moving. Try again.\n"));
+    }
+    let header = request.headers().get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let host = header.or_else(|| request.uri().authority().cloned()).ok_or(NO_HOST)?;
+    // The entry sends only requests for the tenant's hostnames, so a request for an IP address is a load balancer's health check.
+    if host.host().starts_with('[') || host.host().parse::<IpAddr>().is_ok() {
+        return Err((StatusCode::OK, "The forwarder is running.\n"));
+    }
+    let is_plain = request.headers().get("x-forwarded-proto").is_some_and(|scheme| scheme == "http" || scheme == "ws");
+    let name = if is_plain { None } else { Some(ServerName::try_from(host.host().to_owned()).map_err(|_| NO_HOST)?) };
+    let mut uri = Uri::builder().path_and_query(request.uri().path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/")));
+    if request.version() == Version::HTTP_2 {
+        uri = uri.scheme(if is_plain { Scheme::HTTP } else { Scheme::HTTPS }).authority(host);
+    }
+    *request.uri_mut() = uri.build().map_err(|_| (StatusCode::BAD_REQUEST, "The request has no valid path.\n"))?;
+    Ok(name)
+}

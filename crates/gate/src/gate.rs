@@ -1,0 +1,203 @@
+//! The gate of one tenant: whether its requests are passed on, held or refused.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use hyper::StatusCode;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::entry::OwnAnswer;
+use crate::flight::{Flight, Flights};
+use crate::held::{Held, Limits, Release, Ticket};
+use crate::upstream::{Backend, Upstream};
+
+/// The pause between two attempts to connect to an application that does not listen yet.
+const PROBE_EVERY: Duration = Duration::from_millis(10);
+
+const STOPPED: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, "This site is stopped.\n");
+const TOO_MANY: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, "This site is starting, and too many requests wait. Try again.\n");
+const TOO_LONG: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, "This site has not started in time. Try again.\n");
+
+/// What happens to a new request.
+#[derive(Debug)]
+enum Way {
+    Refuse,
+    Hold,
+    /// Requests are held until the backend accepts a connection.
+    Await(Arc<Upstream>),
+    Pass(Arc<Upstream>, Release),
+}
+
+#[derive(Debug)]
+struct State {
+    way: Way,
+    held: Held,
+    flights: Flights,
+}
+
+/// The backend of a request that may pass.
+pub(crate) type Admission = (Arc<Upstream>, Flight);
+
+impl State {
+    /// `None` if the request must wait.
+    fn admit(&self) -> Result<Option<Admission>, OwnAnswer> {
+        match &self.way {
+            Way::Refuse => Err(STOPPED),
+            Way::Hold | Way::Await(_) => Ok(None),
+            Way::Pass(upstream, _) => Ok(Some((upstream.clone(), self.flights.begin()))),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Shared {
+    limits: Limits,
+    state: Mutex<State>,
+    /// Wakes the held requests.
+    changed: Notify,
+}
+
+/// The gate of one tenant. Clones are the same gate.
+#[derive(Clone, Debug)]
+pub struct Gate(Arc<Shared>);
+
+impl Gate {
+    /// A gate that holds.
+    #[must_use]
+    pub fn new(limits: Limits) -> Self {
+        let state = Mutex::new(State { way: Way::Hold, held: Held::default(), flights: Flights::default() });
+        Self(Arc::new(Shared { limits, state, changed: Notify::new() }))
+    }
+
+    /// Passes requests to an application, and releases the held ones gradually. While the application accepts no connection, the gate holds.
+    pub fn pass(&self, application: SocketAddr) {
+        let mut state = self.lock();
+        if let Way::Await(upstream) | Way::Pass(upstream, _) = &state.way
+            && matches!(upstream.backend, Backend::Application(address) if address == application)
+        {
+            return;
+        }
+        self.open(&mut state, Upstream::new(Backend::Application(application)));
+    }
+
+    /// Holds new requests, without reading their bodies. Requests in flight go on.
+    pub fn hold(&self) {
+        self.lock().way = Way::Hold;
+    }
+
+    /// Answers held and new requests with 503. Requests in flight go on.
+    pub fn refuse(&self) {
+        self.lock().way = Way::Refuse;
+        self.0.changed.notify_waiters();
+    }
+
+    /// Holds new requests, and waits until those in flight have ended, so that the application can stop. Returns how many have not ended
+    /// `within` this time.
+    ///
+    /// WebSockets and event streams are closed at once, in a way that lets clients reconnect. Streams of gRPC end with `UNAVAILABLE` when the
+    /// time is over. Other requests go on for as long as the application serves them.
+    pub async fn drain(&self, within: Duration) -> usize {
+        let flights = {
+            let mut state = self.lock();
+            state.way = Way::Hold;
+            std::mem::take(&mut state.flights)
+        };
+        flights.drain(within).await
+    }
+
+    /// The number of held requests.
+    #[must_use]
+    pub fn held(&self) -> usize {
+        self.lock().held.len()
+    }
+
+    pub(crate) fn pass_to(&self, backend: Backend) {
+        self.open(&mut self.lock(), Upstream::new(backend));
+    }
+
+    /// Waits until a request may pass. `bytes` estimates its memory. `deadline` is set when the request is held for the first time.
+    pub(crate) async fn admit(&self, bytes: impl FnOnce() -> usize, deadline: &mut Option<Instant>) -> Result<Admission, OwnAnswer> {
+        let ticket = {
+            let mut state = self.lock();
+            if let Some(admission) = state.admit()? {
+                return Ok(admission);
+            }
+            state.held.add(bytes(), self.0.limits).ok_or(TOO_MANY)?
+        };
+        let place = Place { gate: self, ticket };
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.0.limits.time);
+        tokio::time::timeout_at(deadline, place.until_released()).await.unwrap_or(Err(TOO_LONG))
+    }
+
+    /// Holds requests until a backend that has refused a connection accepts one. Does nothing if the gate has another backend by now.
+    pub(crate) fn await_backend(&self, upstream: Arc<Upstream>) {
+        let mut state = self.lock();
+        if matches!(&state.way, Way::Pass(present, _) if Arc::ptr_eq(present, &upstream)) {
+            state.way = Way::Await(upstream.clone());
+            tokio::spawn(self.clone().probe(upstream));
+        }
+    }
+
+    /// Ends at the latest when no request is held. The next request then tries the backend itself.
+    async fn probe(self, upstream: Arc<Upstream>) {
+        loop {
+            tokio::time::sleep(PROBE_EVERY).await;
+            let accepts = upstream.dial().await.is_ok();
+            let mut state = self.lock();
+            if !matches!(&state.way, Way::Await(present) if Arc::ptr_eq(present, &upstream)) {
+                return;
+            }
+            if accepts || state.held.len() == 0 {
+                return self.open(&mut state, upstream);
+            }
+        }
+    }
+
+    fn open(&self, state: &mut State, upstream: Arc<Upstream>) {
+        state.way = Way::Pass(upstream, state.held.release(Instant::now()));
+        self.0.changed.notify_waiters();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The place of a held request. It is given up when the request is dropped, as when its client disconnects.
+struct Place<'a> {
+    gate: &'a Gate,
+    ticket: Ticket,
+}
+
+impl Place<'_> {
+    async fn until_released(&self) -> Result<Admission, OwnAnswer> {
+        loop {
+            // Created before the state is read, so that no change is missed.
+            let changed = self.gate.0.changed.notified();
+            let turn = match &self.gate.lock().way {
+                Way::Refuse => return Err(STOPPED),
+                Way::Hold | Way::Await(_) => None,
+                Way::Pass(_, release) => Some(release.turn_of(self.ticket)),
+            };
+            let Some(turn) = turn else {
+                changed.await;
+                continue;
+            };
+            tokio::select! {
+                () = changed => continue,
+                () = tokio::time::sleep_until(turn) => {}
+            }
+            if let Some(admission) = self.gate.lock().admit()? {
+                return Ok(admission);
+            }
+        }
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.gate.lock().held.remove(self.ticket);
+    }
+}

@@ -1,0 +1,27 @@
+//! The gate: a proxy in front of a tenant, which lets requests wait while the tenant is stopped.
+//!
+//! A request reaches a backend at most once: it is tried again only if none of its bytes was sent. The gate speaks to a backend in the
+//! protocol of the request, HTTP/1.1 or HTTP/2. It knows nothing of placement, agents or Kubernetes.
+//!
+//! Modules in reading order: `flight` (a request that has reached a backend), `held` (the requests that wait), `trust` and `entry` (another
+//! cluster as the backend), `upstream` (connections to a backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how
+//! the endless ones end), `proxy` (one request), `early` (a cheaper hold), `server`.
+
+mod flight;
+mod held;
+mod trust;
+mod entry;
+mod upstream;
+mod gate;
+mod body;
+mod tunnel;
+mod proxy;
+mod early;
+mod server;
+#[cfg(test)]
+mod tests;
+
+pub use entry::Destination;
+pub use gate::Gate;
+pub use held::Limits;
+pub use server::{forward, serve};

@@ -1,0 +1,103 @@
+//! The way of one request through a gate.
+
+use std::error::Error;
+
+use http_body_util::{Either, Full};
+use hyper::body::{Body, Bytes, Incoming};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::body::{Passed, Stream};
+use crate::entry::{self, OwnAnswer};
+use crate::gate::Gate;
+use crate::tunnel;
+use crate::upstream::{Backend, Failure};
+
+/// The largest head of a request, and the most that the gate reads ahead of a body at a time.
+pub(crate) const BUFFER_BYTES: usize = 64 << 10;
+/// The memory of a held request without its head and body: mostly the buffers of its connection.
+const REQUEST_BYTES: usize = 30 << 10;
+/// Headers that apply to one connection only.
+static HOP_HEADERS: [HeaderName; 6] =
+    [CONNECTION, HeaderName::from_static("keep-alive"), HeaderName::from_static("proxy-connection"), TE, TRANSFER_ENCODING, UPGRADE];
+
+const UNREACHABLE: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has moved, and its new location cannot be reached.\n");
+const UNANSWERED: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has not answered. It may have acted on the request.\n");
+
+pub(crate) type Answer = Response<Either<Passed, Full<Bytes>>>;
+
+pub(crate) fn own_answer((status, text): OwnAnswer) -> Answer {
+    let mut answer = Response::new(Either::Right(Full::from(text)));
+    *answer.status_mut() = status;
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    answer
+}
+
+/// Holds a request for as long as the gate says, and sends it to the gate's backend. A request that was held before has a `deadline`.
+pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadline: Option<Instant>) -> Result<Answer, OwnAnswer> {
+    let (version, is_get) = (request.version().max(Version::HTTP_11), request.method() == Method::GET);
+    *request.version_mut() = version;
+    remove_hop_headers(request.headers_mut());
+    let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
+    let (mut response, lease, flight) = loop {
+        let bytes = || memory_of(&request);
+        let (upstream, flight) = gate.admit(bytes, &mut deadline).await?;
+        let is_entry = matches!(upstream.backend, Backend::Entry(_));
+        let name = if is_entry { entry::prepare(&mut request)? } else { None };
+        request = match upstream.send(request, name).await {
+            Ok((response, lease)) => break (response, lease, flight),
+            Err(Failure::Unanswered(error)) => {
+                warn!(error = &error as &dyn Error, "a request was sent, but not answered");
+                return Err(UNANSWERED);
+            }
+            Err(Failure::Unsent(_, error)) if is_entry => {
+                warn!(error = &error as &dyn Error, "a request cannot be forwarded to the other cluster's entry");
+                return Err(UNREACHABLE);
+            }
+            Err(Failure::Unsent(request, _)) => *request,
+        };
+        gate.await_backend(upstream);
+    };
+    *response.version_mut() = version;
+    remove_hop_headers(response.headers_mut());
+    if let Some(client) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+        let is_websocket = response.headers().get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"));
+        tokio::spawn(tunnel::join(client, hyper::upgrade::on(&mut response), is_websocket, flight.clone()));
+    }
+    let stream = Stream::of(response.headers(), is_get, version == Version::HTTP_2);
+    Ok(response.map(|body| Either::Left(Passed::new(body, stream, lease, flight))))
+}
+
+/// The most memory that a request takes while it is held. Of a body, one buffer waits to be read, and another one may be filling.
+fn memory_of(request: &Request<Incoming>) -> usize {
+    let headers: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    let body = request.body().size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
+    REQUEST_BYTES + request.uri().path_and_query().map_or(0, |path| path.as_str().len()) + headers + body.min(2 * BUFFER_BYTES)
+}
+
+/// Removes the headers of the previous connection, except for an upgrade, and for the `te: trailers` that gRPC requires.
+fn remove_hop_headers(headers: &mut HeaderMap) {
+    if !headers.keys().any(|name| HOP_HEADERS.contains(name)) {
+        return;
+    }
+    // After an upgrade to HTTP/2, further requests would pass unseen.
+    let upgrade = headers.get(UPGRADE).filter(|protocol| *protocol != "h2c").cloned();
+    let trailers = headers.get(TE).filter(|accepted| *accepted == "trailers").cloned();
+    let named: Vec<HeaderValue> = headers.get_all(CONNECTION).iter().filter(|names| *names != "keep-alive").cloned().collect();
+    for name in named.iter().filter_map(|names| names.to_str().ok()).flat_map(|names| names.split(',')) {
+        headers.remove(name.trim());
+    }
+    for name in &HOP_HEADERS {
+        headers.remove(name);
+    }
+    headers.extend(trailers.map(|trailers| (TE, trailers)));
+    if let Some(protocol) = upgrade {
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        headers.insert(UPGRADE, protocol);
+    }
+}

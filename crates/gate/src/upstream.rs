@@ -1,0 +1,198 @@
+//! The connections to one backend. The pool is our own, because a request that could not be sent must come back whole, to be held.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
+use hyper::{Request, Response, Version};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+use crate::entry::{CONNECT_TIMEOUT, Entry};
+
+/// Maximum number of unused connections.
+const MAX_IDLE: usize = 256;
+/// How long an unused connection to an application is used again. A request fails if the backend closes its connection at that moment, and
+/// common web servers do so after two seconds or more.
+const APPLICATION_IDLE: Duration = Duration::from_secs(1);
+/// The same for an entry. Load balancers close unused connections after a minute.
+const ENTRY_IDLE: Duration = Duration::from_secs(30);
+
+/// Where requests go.
+#[derive(Debug)]
+pub(crate) enum Backend {
+    Application(SocketAddr),
+    Entry(Entry),
+}
+
+/// Requests with equal keys can share a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Key {
+    /// The name in the backend's certificate; `None` without TLS.
+    name: Option<ServerName<'static>>,
+    is_http2: bool,
+}
+
+#[derive(Debug)]
+enum Sender {
+    Http1(http1::SendRequest<Incoming>),
+    Http2(http2::SendRequest<Incoming>),
+}
+
+#[derive(Debug)]
+struct Idle {
+    key: Key,
+    sender: Sender,
+    since: Instant,
+}
+
+impl Idle {
+    fn is_usable(&self, now: Instant, limit: Duration) -> bool {
+        let is_closed = match &self.sender {
+            Sender::Http1(sender) => sender.is_closed(),
+            Sender::Http2(sender) => sender.is_closed(),
+        };
+        !is_closed && now.saturating_duration_since(self.since) < limit
+    }
+}
+
+/// Why a request has no answer.
+pub(crate) enum Failure {
+    /// No byte of the request was sent.
+    Unsent(Box<Request<Incoming>>, io::Error),
+    /// The backend may have acted on the request.
+    Unanswered(hyper::Error),
+}
+
+/// A backend with its unused connections, the newest last. The connections close when this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Upstream {
+    pub(crate) backend: Backend,
+    idle: Mutex<Vec<Idle>>,
+}
+
+/// A connection that carries an answer. It returns to the pool when this value is dropped.
+pub(crate) struct Lease(Option<(Arc<Upstream>, Key, Sender)>);
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if let Some((upstream, key, sender)) = self.0.take() {
+            upstream.put(key, sender);
+        }
+    }
+}
+
+impl Upstream {
+    pub(crate) fn new(backend: Backend) -> Arc<Self> {
+        Arc::new(Self { backend, idle: Mutex::default() })
+    }
+
+    /// Sends a request, encrypted if the backend's certificate has a `name` to check.
+    pub(crate) async fn send(
+        self: &Arc<Self>,
+        mut request: Request<Incoming>,
+        name: Option<ServerName<'static>>,
+    ) -> Result<(Response<Incoming>, Lease), Failure> {
+        let key = Key { name, is_http2: request.version() == Version::HTTP_2 };
+        loop {
+            let (mut sender, is_new) = match self.take(&key) {
+                Some(sender) => (sender, false),
+                // Boxed, because every held request would otherwise have room for a handshake.
+                None => match Box::pin(self.connect(&key)).await {
+                    Ok(sender) => (sender, true),
+                    Err(error) => return Err(Failure::Unsent(Box::new(request), error)),
+                },
+            };
+            let result = match &mut sender {
+                Sender::Http1(sender) => sender.try_send_request(request).await,
+                Sender::Http2(sender) => sender.try_send_request(request).await,
+            };
+            let mut error = match result {
+                Ok(response) => return Ok((response, Lease((!key.is_http2).then(|| (self.clone(), key, sender))))),
+                Err(error) => error,
+            };
+            request = match error.take_message() {
+                Some(unsent) if is_new => return Err(Failure::Unsent(Box::new(unsent), io::Error::other(error.into_error()))),
+                Some(unsent) => unsent,
+                None => return Err(Failure::Unanswered(error.into_error())),
+            };
+        }
+    }
+
+    /// Connects without TLS.
+    pub(crate) async fn dial(&self) -> io::Result<TcpStream> {
+        match &self.backend {
+            Backend::Application(address) => {
+                let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+                stream.set_nodelay(true).map(|()| stream)
+            }
+            Backend::Entry(entry) => entry.connect_plain().await,
+        }
+    }
+
+    async fn connect(&self, key: &Key) -> io::Result<Sender> {
+        let sender = match (&self.backend, &key.name) {
+            (Backend::Entry(entry), Some(name)) => handshake(entry.connect_encrypted(name.clone(), key.is_http2).await?, key).await,
+            (Backend::Entry(_), None) | (Backend::Application(_), _) => handshake(self.dial().await?, key).await,
+        };
+        let sender = sender.map_err(io::Error::other)?;
+        if let Sender::Http2(shared) = &sender {
+            self.put(key.clone(), Sender::Http2(shared.clone()));
+        }
+        Ok(sender)
+    }
+
+    /// A connection of HTTP/2 stays in the pool, because it carries many requests at a time.
+    fn take(&self, key: &Key) -> Option<Sender> {
+        let (mut idle, now) = (self.idle(), Instant::now());
+        // A connection of HTTP/1.1 is not ready while the upload of an answered request goes on.
+        let is_ready = |sender: &Sender| if let Sender::Http1(sender) = sender { sender.is_ready() } else { true };
+        let found = idle.iter().rposition(|it| it.key == *key && is_ready(&it.sender) && it.is_usable(now, self.idle_limit()));
+        let Some(found) = found else {
+            idle.retain(|it| it.is_usable(now, self.idle_limit()));
+            return None;
+        };
+        if let Idle { sender: Sender::Http2(shared), since, .. } = &mut idle[found] {
+            *since = now;
+            return Some(Sender::Http2(shared.clone()));
+        }
+        Some(idle.remove(found).sender)
+    }
+
+    fn put(&self, key: Key, sender: Sender) {
+        let mut idle = self.idle();
+        if idle.len() == MAX_IDLE {
+            idle.remove(0);
+        }
+        idle.push(Idle { key, sender, since: Instant::now() });
+    }
+
+    fn idle_limit(&self) -> Duration {
+        match self.backend {
+            Backend::Application(_) => APPLICATION_IDLE,
+            Backend::Entry(_) => ENTRY_IDLE,
+        }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The task of the connection ends when its senders are dropped and its answers have ended. Its errors reach the requests.
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, key: &Key) -> hyper::Result<Sender> {
+    if key.is_http2 {
+        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(Sender::Http2(sender))
+    } else {
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection.with_upgrades());
+        Ok(Sender::Http1(sender))
+    }
+}
