@@ -141,6 +141,13 @@ pub struct LocalProcess {
     pub run: Vec<String>,
     /// Additional environment variables.
     pub env: BTreeMap<String, String>,
+    /// Whether the process answers the tenant's requests. At most one process of a tenant does.
+    pub listens: bool,
+}
+
+impl LocalProcess {
+    /// The rendering of `{{ port }}`, which the interpreter replaces by a free port at each start of a process that listens.
+    pub const PORT: &str = "${port}";
 }
 
 /// All objects that one tenant should have.

@@ -65,6 +65,14 @@ pub(crate) struct Local {
     pub(crate) env: BTreeMap<String, String>,
 }
 
+impl Local {
+    /// Whether the process uses `{{ port }}`.
+    pub(crate) fn listens(&self) -> bool {
+        let mut pieces = self.run.iter().chain(self.env.values()).flat_map(|text| crate::expression::pieces(text).unwrap_or_default());
+        pieces.any(|piece| matches!(piece, crate::expression::Piece::Expression(expression) if expression.trim() == "port"))
+    }
+}
+
 /// All settings of a class that the placement service does not evaluate.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Template {
@@ -216,6 +224,9 @@ impl Template {
             let process: Local = read(&field, value, findings).unwrap_or_default();
             if process.run.is_empty() {
                 findings.add(format!("{field}.run"), "must name a program and its arguments");
+            }
+            if let Some((other, _)) = self.local.iter().find(|(_, other)| process.listens() && other.listens()) {
+                findings.add(&field, format!("uses {{{{ port }}}}, as {other} does: give it only to the process that answers requests"));
             }
             self.local.insert(name, process);
         }

@@ -50,6 +50,7 @@ fn all_checks_of_the_demo_pass_and_nothing_is_left_behind() {
         " bytes, verified",
         "Both clusters have the same hash over 100",
         "the tenant that moved has all of its ",
+        " HTTP requests during the move succeeded, each once",
         "model cloud: cluster/model-1: ready for tenants",
         "came home with their files",
         "the bill of the model cloud",

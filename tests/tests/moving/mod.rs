@@ -2,6 +2,7 @@
 
 mod world;
 mod dev;
+mod gate;
 mod failover;
 mod commands;
 mod secrets;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::folders::remove_folder;
+use super::gates::Gates;
 use super::process::READY_AFTER;
 use super::record::{self, write_whole};
 use super::tenant::{Findings, Tenant};
@@ -50,6 +51,7 @@ pub struct LocalInterpreter {
     pub(super) checks: Arc<Mutex<Checks>>,
     pub(super) notices: Arc<Notices>,
     pub(super) relay: Option<String>,
+    pub(super) gates: Gates,
 }
 
 /// The results of the last check.
@@ -120,6 +122,7 @@ impl LocalInterpreter {
             checks: Arc::new(Mutex::new(Checks::new())),
             notices: Arc::default(),
             relay: None,
+            gates: Gates::default(),
         })
     }
 
@@ -127,6 +130,12 @@ impl LocalInterpreter {
     #[must_use]
     pub fn with_relay(self, address: String) -> Self {
         Self { relay: Some(address), ..self }
+    }
+
+    /// Shares the gates of tenants with other clusters.
+    #[must_use]
+    pub fn with_gates(self, gates: Gates) -> Self {
+        Self { gates, ..self }
     }
 
     /// Identifies the cluster, like the UID of `kube-system` in Kubernetes. The text is set when the folder is created and never changes.
@@ -220,6 +229,10 @@ impl LocalInterpreter {
         self.check_generation()?;
         let tenant = self.tenant(desired);
         let mut tenant = lock(&tenant);
+        // The observation after the action tells the gate how to go on.
+        if tenant.is_interrupted_by(desired, action) {
+            self.gates.drain(desired.intent.name.as_str(), tenant.folder());
+        }
         match action {
             Action::Claim => tenant.claim(&desired.intent),
             Action::Put(part) => {

@@ -2,14 +2,16 @@
 //! folder contains a folder for each volume. A workload is a process that runs a `local` command of the class.
 //!
 //! Processes are not limited: there are no quotas, network policies or memory limits. Bounds and routes are recorded and have no effect.
-//! Modules in reading order: [`folders`], [`mark`], [`process`], [`record`] (the file that describes a tenant), [`secrets`], [`tenant`] (one
-//! tenant's folder), [`cluster`], [`copy`] (moves), this module (the [`Interpreter`]).
+//! Modules in reading order: [`folders`], [`mark`], [`ports`], [`process`], [`record`] (the file that describes a tenant), [`secrets`],
+//! [`gates`], [`tenant`] (one tenant's folder), [`cluster`], [`copy`] (moves), this module (the [`Interpreter`]).
 
 mod folders;
 mod mark;
+mod ports;
 mod process;
 mod record;
 mod secrets;
+mod gates;
 mod tenant;
 mod cluster;
 mod copy;
@@ -36,6 +38,7 @@ use secrets::KEY_FILE;
 pub use cluster::LocalInterpreter;
 pub use copy::FolderCopier;
 pub use folders::remove_folder;
+pub use gates::Gates;
 
 /// How often folders and processes are checked for changes.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -90,7 +93,11 @@ impl Interpreter for LocalInterpreter {
     }
 
     fn observe(&self, desired: &DesiredTenant) -> Result<TenantSeen, Failed> {
-        Ok(lock(&self.tenant(desired)).observe(Some(desired)))
+        let tenant = self.tenant(desired);
+        let mut tenant = lock(&tenant);
+        let seen = tenant.observe(Some(desired));
+        self.gates.wish(desired.intent.name.as_str(), tenant.folder(), tenant.wish(desired));
+        Ok(seen)
     }
 
     fn namespaces_of(&self, id: TenantId) -> Vec<String> {
@@ -103,6 +110,7 @@ impl Interpreter for LocalInterpreter {
             lock(&self.tenants).iter().filter(|(id, _)| !is_named(**id)).map(|(id, tenant)| (*id, Arc::clone(tenant))).collect();
         let orphans = tenants.into_iter().filter_map(|(id, tenant)| {
             let mut tenant = tenant.try_lock().ok()?;
+            self.gates.withdraw(tenant.folder());
             tenant.record().id()?;
             Some((id, tenant.observe(None)))
         });

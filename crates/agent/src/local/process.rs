@@ -5,21 +5,24 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use roadstead_class::LocalProcess;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::{Deserialize, Serialize};
 
 use super::mark::Mark;
+use super::ports::free_port;
 
 /// The pause before a process that has ended is restarted. Each restart doubles the pause.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause before a process is restarted.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A process that has run for this time counts as ready.
+/// A process that has run for this time counts as ready, unless its port accepts no connection yet.
 pub(super) const READY_AFTER: Duration = Duration::from_millis(200);
 /// How often the agent checks whether a process that is being stopped has ended.
 const POLL_EVERY: Duration = Duration::from_millis(20);
@@ -31,6 +34,9 @@ pub(super) struct Identity {
     pub(super) pid: i32,
     /// Start time in clock ticks since the machine has booted, as in `/proc/PID/stat`.
     pub(super) started: u64,
+    /// The port of a program that listens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) port: Option<u16>,
 }
 
 /// A program with its arguments and environment.
@@ -43,6 +49,9 @@ pub(super) struct Program {
     /// A hash of the secrets whose change must restart the process; empty if there are no such secrets.
     #[serde(default)]
     pub(super) secrets: String,
+    /// Whether [`LocalProcess::PORT`] in the arguments and variables is replaced by a port.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) listens: bool,
 }
 
 /// A process that should run.
@@ -54,6 +63,8 @@ pub(super) struct Process {
     child: Option<Child>,
     /// When the process was started or has ended.
     since: Instant,
+    /// Whether a check has found the process ready since its last start.
+    is_ready: bool,
     /// How often the process has ended since it last ran for longer than [`LONGEST_PAUSE`].
     ended: u32,
     /// How often this agent has restarted the process.
@@ -66,7 +77,7 @@ pub(super) struct Process {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Running,
-    /// The process was started less than [`READY_AFTER`] ago.
+    /// The process was started less than [`READY_AFTER`] ago, or has accepted no connection yet.
     Starting,
     /// The process has ended for this reason and will be restarted.
     Ended(String),
@@ -74,7 +85,7 @@ pub(super) enum Health {
 
 impl Process {
     fn new(program: Program, identity: Option<Identity>) -> Self {
-        Self { program, identity, child: None, since: Instant::now(), ended: 0, restarts: 0, cause: None }
+        Self { program, identity, child: None, since: Instant::now(), is_ready: false, ended: 0, restarts: 0, cause: None }
     }
 
     /// Starts a process that appends its output to `log`.
@@ -98,25 +109,38 @@ impl Process {
         self.identity
     }
 
+    pub(super) fn port(&self) -> Option<u16> {
+        self.identity?.port
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        self.identity.is_some() && !self.is_ready
+    }
+
     fn spawn(&mut self, folder: &Path, log: &Path) -> io::Result<()> {
         let [program, arguments @ ..] = self.program.run.as_slice() else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the class names no program to run"));
         };
         let out = File::options().create(true).append(true).open(log)?;
+        let port = self.program.listens.then(free_port).transpose()?;
+        let with_port = |text: &String| port.map_or_else(|| text.clone(), |port| text.replace(LocalProcess::PORT, &port.to_string()));
         let mut command = Command::new(program);
-        command.args(arguments).envs(&self.program.env).current_dir(folder).process_group(0);
+        command.args(arguments.iter().map(with_port)).envs(self.program.env.iter().map(|(name, value)| (name, with_port(value))));
+        command.current_dir(folder).process_group(0);
         Mark::of(log)?.put_on(&mut command);
         let child = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out).spawn()?;
         let pid = i32::try_from(child.id()).map_err(|_| io::Error::other("the process id is out of range"))?;
-        self.identity = start_time(pid).map(|started| Identity { pid, started });
-        (self.child, self.since) = (Some(child), Instant::now());
+        self.identity = start_time(pid).map(|started| Identity { pid, started, port });
+        (self.child, self.since, self.is_ready) = (Some(child), Instant::now(), false);
         Ok(())
     }
 
     /// Checks the process, and restarts it if it has ended and its pause is over.
     pub(super) fn check(&mut self, folder: &Path, log: &Path) -> Health {
         let is_running = self.is_running();
-        if is_running && self.since.elapsed() >= READY_AFTER {
+        let accepts = |port| TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), POLL_EVERY).is_ok();
+        self.is_ready = is_running && (self.is_ready || (self.since.elapsed() >= READY_AFTER && self.port().is_none_or(accepts)));
+        if self.is_ready {
             if self.since.elapsed() > LONGEST_PAUSE {
                 self.ended = 0;
             }
@@ -217,7 +241,9 @@ mod tests {
     /// Starts a shell script, and waits until it has created the file `ready`.
     fn started(folder: &Path, script: &str) -> Process {
         let run = ["sh", "-c", script].map(str::to_owned).to_vec();
-        let process = Process::start(Program { run, env: BTreeMap::new(), secrets: String::new() }, folder, &folder.join("log")).unwrap();
+        let process =
+            Process::start(Program { run, env: BTreeMap::new(), secrets: String::new(), listens: false }, folder, &folder.join("log"))
+                .unwrap();
         let began = Instant::now();
         while !folder.join("ready").exists() {
             assert!(began.elapsed() < LONGEST_PAUSE, "the script has not started");

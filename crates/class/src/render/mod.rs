@@ -42,6 +42,7 @@ use crate::names::{
 };
 use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
 use crate::site::Site;
+use crate::template::Local;
 use crate::units::bytes_text;
 use crate::volumes::VolumeMode;
 
@@ -119,6 +120,10 @@ fn values_of(class: &Class, tenant: &TenantIntent) -> Result<Value, RenderError>
 
 impl Renderer<'_> {
     fn context(&self, engine: &Engine, values: &Value, volume: impl Fn(&VolumeIntent) -> String) -> minijinja::Value {
+        engine.context(&self.names(values, volume))
+    }
+
+    fn names(&self, values: &Value, volume: impl Fn(&VolumeIntent) -> String) -> Map<String, Value> {
         let tenant = self.tenant;
         let volumes: Map<String, Value> = tenant.volumes.iter().map(|claim| (claim.name.to_string(), json!(volume(claim)))).collect();
         let names = [
@@ -135,7 +140,7 @@ impl Renderer<'_> {
             ("region", json!(self.site.region)),
             ("namespace", json!(self.namespace)),
         ];
-        engine.context(&names.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        names.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     fn objects(&self, engine: &Engine, context: &minijinja::Value) -> Result<Vec<RenderedObject>, RenderError> {
@@ -176,8 +181,13 @@ impl Renderer<'_> {
     }
 
     fn local(&self, engine: &Engine, values: &Value) -> Result<BTreeMap<String, LocalProcess>, RenderError> {
-        let context = self.context(engine, values, |volume| format!("${{volume:{}}}", volume.name));
-        let text = |name: &str, text: &str| match expression::evaluate(engine, text, &context) {
+        let mut names = self.names(values, |volume| format!("${{volume:{}}}", volume.name));
+        let without_port = engine.context(&names);
+        let with_port = self.class.template.local.values().any(Local::listens).then(|| {
+            names.insert("port".to_owned(), json!(LocalProcess::PORT));
+            engine.context(&names)
+        });
+        let text = |name: &str, text: &str, context| match expression::evaluate(engine, text, context) {
             Ok(Value::String(text)) => Ok(text),
             Ok(value @ (Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_))) => Ok(value.to_string()),
             Err(Failure::Expression(ExpressionError { expression, problem })) => {
@@ -186,9 +196,12 @@ impl Renderer<'_> {
             Err(Failure::Exceeded(exceeded)) => Err(too_much(exceeded, || format!("local.{name}"))),
         };
         let processes = self.class.template.local.iter().map(|(name, process)| {
+            let listens = process.listens();
+            let context = with_port.as_ref().filter(|_| listens).unwrap_or(&without_port);
+            let text = |name, part| text(name, part, context);
             let run = process.run.iter().map(|part| text(name, part)).collect::<Result<_, _>>()?;
             let env = process.env.iter().map(|(key, value)| Ok((key.clone(), text(name, value)?))).collect::<Result<_, RenderError>>()?;
-            Ok((name.clone(), LocalProcess { run, env }))
+            Ok((name.clone(), LocalProcess { run, env, listens }))
         });
         processes.collect()
     }

@@ -291,6 +291,7 @@ fn malformed_settings_are_refused_with_their_field() {
         ("quiesce", json!({"steps": [{"exec": {"in": "Deployment/web", "run": []}}]})),
         ("quiesce", json!({"steps": [{"wait": "5s"}]})),
         ("local", json!({"db": {"run": []}})),
+        ("local", json!({"db": {"run": ["db", "{{ port }}"]}, "web": {"run": ["web"], "env": {"PORT": "{{port}}"}}})),
         ("local", json!({"db": {"run": ["{{ values.x }}"]}})),
         ("local", json!({"db": {"run": ["{% raw %}"]}})),
     ]

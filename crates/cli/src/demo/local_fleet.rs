@@ -12,6 +12,7 @@ use super::checks::Check;
 use crate::failure::Failure;
 use crate::pki::Role;
 use crate::trial::agents::capacities;
+use crate::trial::entry::LocalEntry;
 use crate::trial::local::LocalClusters;
 use crate::trial::{Trial, declare, replicas, until_reported, until_voters};
 
@@ -29,7 +30,7 @@ pub(super) async fn run(
     folder: &Path,
     cluster_count: usize,
     adjust: impl FnMut(&mut Loaded),
-    part: impl AsyncFnOnce(&Trial, &Client) -> Result<Vec<Check>, Failure>,
+    part: impl AsyncFnOnce(&Trial, &Client, &LocalEntry) -> Result<Vec<Check>, Failure>,
 ) -> Result<Vec<Check>, Failure> {
     let mut trial = Trial::prepare(folder, 1)?;
     let servers = replicas::start_all_here(&trial).await?;
@@ -41,7 +42,8 @@ pub(super) async fn run(
     let mut clusters = LocalClusters::default();
     clusters.follow(&mut trial, &client, &capacities(&documents)).await?;
     until_reported(&client).await?;
-    let checks = part(&trial, &client).await;
+    let entry = LocalEntry::start(&trial.folder, clusters.gates()).await?;
+    let checks = part(&trial, &client, &entry).await;
     clusters.end().await;
     for server in servers {
         server.shutdown().await;

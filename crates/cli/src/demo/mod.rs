@@ -2,14 +2,15 @@
 //! killed while tenants are placed. Then moves a tenant between two local clusters. Exits with 1 if any check fails.
 //!
 //! In reading order: this module (the steps), [`mix`] (the tenants), [`load`] (places the tenants), [`tenant_watch`] (watches the tenants),
-//! [`checks`], `local_fleet` (clusters for the remaining parts), `moving` (a tenant moves between two clusters), `spilling` (tenants go to a
-//! model cloud and return), `planning` (a plan is shown, applied and checked).
+//! [`checks`], `local_fleet` (clusters for the remaining parts), [`shop`] (a web program and its clients), `moving` (a tenant moves between
+//! two clusters), `spilling` (tenants go to a model cloud and return), `planning` (a plan is shown, applied and checked).
 
 pub mod mix;
 pub mod load;
 pub mod tenant_watch;
 pub mod checks;
 mod local_fleet;
+pub mod shop;
 mod moving;
 mod spilling;
 mod planning;

@@ -1,5 +1,5 @@
 //! The part of the demo in which a tenant moves between two local clusters while it writes. The tenant's process writes numbered lines with the
-//! time, so the lines show whether something was lost, and how long the tenant was stopped.
+//! time, so the lines show whether something was lost, and how long the tenant was stopped. Meanwhile, clients send it HTTP requests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,12 @@ use serde_json::json;
 use super::checks::Check;
 use super::load::place;
 use super::local_fleet::{CLASS, shop};
+use super::shop::Customers;
 use super::{POLL, local_fleet, seconds, step};
 use crate::failure::Failure;
 use crate::output::out;
 use crate::trial::Trial;
+use crate::trial::entry::LocalEntry;
 use crate::verbs::settling::until_running;
 use crate::verbs::waiting::Waiting;
 
@@ -26,6 +28,8 @@ use crate::verbs::waiting::Waiting;
 const TENANT: &str = "shop";
 /// Process of the class that writes to the volume.
 const PROCESS: &str = "db";
+/// Process of the class that answers requests, and the file in the volume to which it writes them.
+const WEB: (&str, &str) = ("web", "orders");
 /// Writes a number and the time in milliseconds every 20 ms. Continues after the last number in the file.
 const WRITER: &str = "n=$(tail -n 1 {{ volumes.data }}/log 2>/dev/null | cut -d ' ' -f 1); \
                       while :; do n=$((n+1)); echo \"$n $(date +%s%3N)\" >> {{ volumes.data }}/log; sleep 0.02; done";
@@ -38,20 +42,22 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Moves a tenant between two clusters. Returns the checks.
 pub(super) async fn tour(folder: &Path) -> Result<Vec<Check>, Failure> {
+    let program = std::env::current_exe()?;
     let adjust = |loaded: &mut Loaded| {
-        write_numbered_lines(loaded);
+        replace_programs(loaded, &program);
         allow_longer_stop(loaded);
     };
     local_fleet::run(&folder.join("moving"), 2, adjust, move_tenant).await
 }
 
-/// Replaces the program of the class.
-fn write_numbered_lines(loaded: &mut Loaded) {
+/// Replaces the programs of the class. `program` is this binary.
+fn replace_programs(loaded: &mut Loaded, program: &Path) {
     if let Spec::Class(class) = &mut loaded.document.spec
         && loaded.document.name == CLASS
         && let Some(local) = &mut class.local
     {
         local[PROCESS] = json!({"run": ["sh", "-c", WRITER]});
+        local[WEB.0] = json!({"run": [program.to_string_lossy(), "demo-shop", "{{ port }}", format!("{{{{ volumes.data }}}}/{}", WEB.1)]});
     }
 }
 
@@ -63,7 +69,7 @@ fn allow_longer_stop(loaded: &mut Loaded) {
     }
 }
 
-async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failure> {
+async fn move_tenant(trial: &Trial, client: &Client, entry: &LocalEntry) -> Result<Vec<Check>, Failure> {
     place(client, "place the tenant", TENANT, shop("me")).await?;
     until_running(client, &[TENANT.to_owned()], Waiting::within(TIMEOUT)).await?;
     let old = volume(trial, client).await?;
@@ -72,13 +78,14 @@ async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failu
     }
     until_lines(&old, LINES).await?;
 
-    let begun = Instant::now();
+    let (customers, begun) = (Customers::start(&entry.authority(TENANT)), Instant::now());
     // The first round takes longer than the tenant may be stopped, so a second round follows.
     let options = Some(v1::MoveOptions { max_stop: Duration::from_millis(500).try_into().ok(), ..v1::MoveOptions::default() });
     let request = v1::MoveTenantRequest { request_id: request_id(), name: TENANT.to_owned(), options, ..Default::default() };
     let answer = send!(client, "move the tenant", migration, move_tenant, request)?;
     let migration = answer.migration.unwrap_or_default();
     step(&format!("moving {TENANT}, which writes 50 lines a second to its volume, from {} to {}", migration.source, migration.target));
+    out("    clients send it HTTP requests, which wait at its gate while it is stopped\n");
     let files = follow(client).await?;
     let new = volume(trial, client).await?;
     let before = lines(&old)?;
@@ -90,7 +97,7 @@ async fn move_tenant(trial: &Trial, client: &Client) -> Result<Vec<Check>, Failu
         migration.target,
         seconds(begun.elapsed())
     ));
-    Ok(vec![nothing_lost(&before, &after)])
+    Ok(vec![nothing_lost(&before, &after), customers.check(&new.join(WEB.1)).await?])
 }
 
 /// Prints each verified round until the tenant runs in its new cluster. Returns the number of files.

@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs this part of the demo. Returns the checks.
 pub(super) async fn tour(folder: &Path) -> Result<Vec<Check>, Failure> {
-    local_fleet::run(&folder.join("planning"), CLUSTERS, make_small, rebalance).await
+    local_fleet::run(&folder.join("planning"), CLUSTERS, make_small, async |trial, client, _| rebalance(trial, client).await).await
 }
 
 /// Lets a few tenants crowd a cluster, and closes all clusters.

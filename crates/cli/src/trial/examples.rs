@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::failure::Failure;
 
 /// Path of each file below `examples/`, and the file's content.
-const FILES: [(&str, &str); 30] = [
+const FILES: [(&str, &str); 31] = [
     ("README.md", include_str!("../../../../examples/README.md")),
     ("policy.yaml", include_str!("../../../../examples/policy.yaml")),
     ("pools.yaml", include_str!("../../../../examples/pools.yaml")),
@@ -35,6 +35,7 @@ const FILES: [(&str, &str); 30] = [
     ("spillover/gcp.yaml", include_str!("../../../../examples/spillover/gcp.yaml")),
     ("spillover/azure.yaml", include_str!("../../../../examples/spillover/azure.yaml")),
     ("spillover/docker.yaml", include_str!("../../../../examples/spillover/docker.yaml")),
+    ("website/site.yaml", include_str!("../../../../examples/website/site.yaml")),
     ("what-if/unplaceable.yaml", include_str!("../../../../examples/what-if/unplaceable.yaml")),
 ];
 

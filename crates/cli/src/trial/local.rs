@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use roadstead_agent::engine::Settings;
-use roadstead_agent::local::LocalInterpreter;
+use roadstead_agent::local::{Gates, LocalInterpreter};
 use roadstead_agent::session::Session;
 use roadstead_api::v1;
 use roadstead_class::Site;
@@ -33,6 +33,7 @@ pub struct LocalClusters {
     clusters: BTreeMap<String, LocalCluster>,
     /// Clusters whose agents are not started.
     down: BTreeSet<String>,
+    gates: Gates,
 }
 
 /// A cluster whose agent runs.
@@ -55,7 +56,13 @@ impl LocalClusters {
             let hint = format!("start once without --down; {} then has a folder for each cluster", folder.display());
             return Err(Failure::usage(format!("cluster {unknown:?} has never run in {}", trial_folder.display())).hint(hint));
         }
-        Ok(Self { clusters: BTreeMap::new(), down: down.iter().cloned().collect() })
+        Ok(Self { down: down.iter().cloned().collect(), ..Self::default() })
+    }
+
+    /// The gates of the tenants of all clusters.
+    #[must_use]
+    pub fn gates(&self) -> Gates {
+        self.gates.clone()
     }
 
     /// Stops the workloads that a killed `dev` has left running in the clusters that are down.
@@ -106,7 +113,8 @@ impl LocalClusters {
     fn start(&mut self, trial: &mut Trial, name: &str, uid: &str, capacity: &v1::Capacity) -> Result<(), Failure> {
         let folder = folder_of(trial, name);
         let local = LocalInterpreter::open(&folder, uid, capacity_unchecked(capacity))
-            .map_err(|error| Failure::failed(format!("cannot open {} as a cluster: {error}", folder.display())))?;
+            .map_err(|error| Failure::failed(format!("cannot open {} as a cluster: {error}", folder.display())))?
+            .with_gates(self.gates());
         let context = trial.context(&Subject::new(Role::Agent, name))?;
         let replicas = Arc::new(move || endpoints(&context).map_err(|error| Failure::from(error).to_string()));
         let site = Site { cluster: name.to_owned(), other_storage: Some("folder".to_owned()), ..Site::default() };

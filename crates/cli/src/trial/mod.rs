@@ -6,16 +6,18 @@
 //! DIR/r1/ ...      data of the replicas
 //! DIR/examples/    documents to try
 //! DIR/clusters/    local clusters of `dev`
+//! DIR/http-port    the port at which their tenants answer
 //! ```
 //! The replicas are real: they write logs to disk, and use mutual TLS on loopback addresses.
 //!
 //! In reading order: this module (the folder), [`replicas`] (starts replicas), [`agents`] (model clusters of `demo`), [`local`] (local
-//! clusters of `dev`), [`examples`] (example documents).
+//! clusters of `dev`), [`entry`] (their tenants' URLs), [`examples`] (example documents).
 
 pub mod examples;
 pub mod replicas;
 pub mod agents;
 pub mod local;
+pub mod entry;
 pub mod cloud;
 
 use std::path::{Path, PathBuf};

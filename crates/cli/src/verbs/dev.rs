@@ -14,10 +14,11 @@ use crate::output::out;
 use crate::pki::Role;
 use crate::trial::agents::capacities;
 use crate::trial::cloud::LocalCloud;
+use crate::trial::entry::LocalEntry;
 use crate::trial::local::LocalClusters;
 use crate::trial::{Trial, count, declare, replicas, until_reported, until_voters};
 
-/// Interval at which `dev` looks for new clusters and orders.
+/// Interval at which `dev` looks for new clusters, orders and URLs.
 const NEW_CLUSTERS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of clusters in the examples. The example tenants need clusters of several regions and providers.
@@ -79,6 +80,7 @@ impl Dev {
         let running = replicas::start_all_here(&trial).await?;
         // The replicas have started, so no other `dev` uses this folder.
         fleet.stop_leftovers(&trial)?;
+        let mut entry = LocalEntry::start(&trial.folder, fleet.gates()).await?;
         let client = trial.client(Role::Admin, "me")?;
         until_voters(&client, trial.plans.len()).await?;
         let documents = trial.fleet_documents(usize::try_from(self.clusters).unwrap_or(20))?;
@@ -109,6 +111,7 @@ impl Dev {
                         tracing::warn!(error = %failure, "failed to list clusters; retrying");
                     }
                     journal.news(&cloud.round(&mut trial, &mut fleet).await).into_iter().for_each(print_model_line);
+                    out(&entry.news());
                 }
             }
         }
@@ -140,6 +143,7 @@ Try in another terminal:
   roadstead explain acme
   roadstead simulate -f {examples}/what-if/unplaceable.yaml
   roadstead place first --owner me --class shop-small@1.0.0 --wait
+  roadstead apply -f {examples}/website   # a tenant with a URL, which is printed here
   roadstead watch tenants
   ls {clusters_folder}/*/tenants          # a cluster is a folder, a workload a process
   roadstead cordon own-fra-1

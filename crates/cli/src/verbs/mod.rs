@@ -185,6 +185,9 @@ enum Verb {
     Dev(dev::Dev),
     /// Check with 10,000 tenants that nothing is lost when the leader is killed.
     Demo(crate::demo::Demo),
+    /// Web program of the tenant that the demo moves.
+    #[command(hide = true)]
+    DemoShop(crate::demo::shop::Shop),
     /// Show and change contexts: addresses and certificates of placement services.
     #[command(subcommand, after_help = "Examples:\n  roadstead config get-contexts\n  roadstead config use-context production")]
     Config(config::ConfigVerb),
@@ -269,6 +272,7 @@ impl Verb {
             Self::Spill(verb) => verb.run().await,
             Self::Dev(verb) => verb.run().await,
             Self::Demo(verb) => verb.run().await,
+            Self::DemoShop(verb) => verb.run().await,
             Self::ManPages(verb) => verb.run(command()),
             Self::Schema(_) | Self::Completion(_) | Self::Config(_) | Self::Pki(_) => {
                 Err(Failure::failed("schema, completion, config and pki run without a runtime"))

@@ -165,8 +165,7 @@ impl Tenant {
 
     /// Ends processes that should not run, and starts missing processes. If one process cannot be started, the others are started anyway.
     fn change_processes(&mut self, programs: BTreeMap<String, Program>, rendered: &Rendered) -> Result<(), Failed> {
-        let old = self.processes.iter().filter(|(name, process)| programs.get(*name) != Some(&process.program));
-        for name in old.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        for name in self.outdated_processes(&programs) {
             self.end_process(&name, grace_period(rendered, &name))?;
         }
         self.killed.clear();

@@ -1,10 +1,11 @@
 //! One tenant's folder and its processes. Modules in reading order: this module (what exists), `kept_values` (generated and given secrets), `observe` (compares the existing files and
-//! processes with the intent), `execute` (actions), `diff` (what would change).
+//! processes with the intent), `execute` (actions), `diff` (what would change), `requests` (what the gate should do).
 
 mod kept_values;
 mod observe;
 mod execute;
 mod diff;
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -169,7 +170,16 @@ impl Tenant {
         let mut env: BTreeMap<String, String> = process.env.iter().map(|(key, value)| (key.clone(), insert_paths(value))).collect();
         env.insert("ROADSTEAD_TENANT".to_owned(), intent.name.to_string());
         env.insert("ROADSTEAD_SECRETS".to_owned(), self.folder.join("secrets").display().to_string());
-        Program { run: process.run.iter().map(insert_paths).collect(), env, secrets }
+        Program { run: process.run.iter().map(insert_paths).collect(), env, secrets, listens: process.listens }
+    }
+
+    /// The names of the processes that must end, because they do not run one of these programs.
+    fn outdated_processes(&self, programs: &BTreeMap<String, Program>) -> Vec<String> {
+        self.processes
+            .iter()
+            .filter(|(name, process)| programs.get(*name) != Some(&process.program))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 }
 

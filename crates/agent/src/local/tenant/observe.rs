@@ -167,9 +167,12 @@ impl Tenant {
         if started.len() != programs.len() || !programs.iter().all(is_started) {
             return PartSeen::Differs;
         }
-        for name in programs.keys() {
+        for (name, program) in &programs {
             match findings.health.get(name) {
                 Some(Health::Running) => {}
+                Some(Health::Starting) if program.listens => {
+                    return PartSeen::Waits(format!("process {name} does not accept connections at its port on 127.0.0.1 yet"));
+                }
                 Some(Health::Starting) => return PartSeen::Waits(format!("process {name} is starting")),
                 Some(Health::Ended(why)) => return PartSeen::Waits(format!("process {name}: {why}")),
                 None => return PartSeen::Missing,

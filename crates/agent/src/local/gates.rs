@@ -1,0 +1,95 @@
+//! The gates of local tenants. All clusters of one `roadstead dev` share them, so a tenant keeps its gate when it moves.
+//!
+//! Each cluster states what it wants for a tenant, and the strongest wish holds. So the order in which the agents act does not matter.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use roadstead_core::model::Epoch;
+use roadstead_gate::{Gate, Limits};
+use tracing::warn;
+
+/// How long a stop waits for the requests in flight. New requests are held meanwhile, so the time is a small part of their limit.
+const DRAIN_WITHIN: Duration = Duration::from_secs(10);
+
+/// What a cluster wants for a tenant's requests, weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Wish {
+    /// The tenant is not expected to run in the cluster.
+    Refuse,
+    /// The tenant is about to run, here or in the other cluster of its move.
+    Hold,
+    /// The tenant's process has this port.
+    Pass(Epoch, u16),
+}
+
+#[derive(Debug)]
+struct TenantGate {
+    gate: Gate,
+    /// By the tenant's folder in each cluster.
+    wishes: BTreeMap<PathBuf, Wish>,
+}
+
+/// The gates of all tenants that have a port, by the tenant's name. Clones share the gates.
+#[derive(Clone, Debug, Default)]
+pub struct Gates(Arc<Mutex<BTreeMap<String, TenantGate>>>);
+
+impl Gates {
+    #[must_use]
+    pub fn of(&self, tenant: &str) -> Option<Gate> {
+        self.lock().get(tenant).map(|it| it.gate.clone())
+    }
+
+    /// The names of the tenants that have a gate.
+    #[must_use]
+    pub fn tenants(&self) -> Vec<String> {
+        self.lock().keys().cloned().collect()
+    }
+
+    /// Replaces the wish of the tenant's `folder`. A gate without wishes is removed.
+    pub(super) fn wish(&self, tenant: &str, folder: &Path, wish: Option<Wish>) {
+        let mut gates = self.lock();
+        if wish.is_some() && !gates.contains_key(tenant) {
+            gates.insert(tenant.to_owned(), TenantGate { gate: Gate::new(Limits::default()), wishes: BTreeMap::new() });
+        }
+        let Some(TenantGate { gate, wishes }) = gates.get_mut(tenant) else { return };
+        match wish {
+            Some(wish) => wishes.insert(folder.to_owned(), wish),
+            None => wishes.remove(folder),
+        };
+        match wishes.values().max() {
+            Some(Wish::Pass(_, port)) => gate.pass((Ipv4Addr::LOCALHOST, *port).into()),
+            Some(Wish::Hold) => gate.hold(),
+            Some(Wish::Refuse) | None => gate.refuse(),
+        }
+        if wishes.is_empty() {
+            gates.remove(tenant);
+        }
+    }
+
+    /// Removes the wish of a folder that no intent names any more.
+    pub(super) fn withdraw(&self, folder: &Path) {
+        let tenant = self.lock().iter().find(|(_, it)| it.wishes.contains_key(folder)).map(|(tenant, _)| tenant.clone());
+        if let Some(tenant) = tenant {
+            self.wish(&tenant, folder, None);
+        }
+    }
+
+    /// Holds new requests and waits for those in flight, before processes in the tenant's `folder` are ended. Blocks the thread.
+    pub(super) fn drain(&self, tenant: &str, folder: &Path) {
+        let is_in_use = |it: &&TenantGate| it.wishes.get(folder).is_some_and(|own| it.wishes.values().all(|other| other <= own));
+        let Some(gate) = self.lock().get(tenant).filter(is_in_use).map(|it| it.gate.clone()) else { return };
+        self.wish(tenant, folder, Some(Wish::Hold));
+        let requests = tokio::runtime::Handle::current().block_on(gate.drain(DRAIN_WITHIN));
+        if requests > 0 {
+            warn!(tenant, requests, "the tenant is stopped although requests are still in flight");
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, TenantGate>> {
+        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+}

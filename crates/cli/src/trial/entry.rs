@@ -1,0 +1,66 @@
+//! The port at which local tenants answer. A request for `NAME.localhost` goes to the gate of the tenant with this name.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use roadstead_agent::local::Gates;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+use crate::failure::Failure;
+
+/// The file with the port of the last start, in the folder of a [`super::Trial`].
+const PORT_FILE: &str = "http-port";
+/// Browsers and curl resolve all names below this domain to loopback (RFC 6761).
+const DOMAIN: &str = ".localhost";
+
+/// Accepts requests until it is dropped.
+pub struct LocalEntry {
+    port: u16,
+    gates: Gates,
+    announced: BTreeSet<String>,
+    server: JoinHandle<()>,
+}
+
+impl LocalEntry {
+    /// Listens on the port of the last start in this folder, or on another port if that one is taken.
+    ///
+    /// # Errors
+    /// No port is free, or the folder cannot be written.
+    pub async fn start(folder: &Path, gates: Gates) -> Result<Self, Failure> {
+        let file = folder.join(PORT_FILE);
+        let last = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+        let addresses = [last, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        let listener = TcpListener::bind(&addresses[..]).await?;
+        let (port, served) = (listener.local_addr()?.port(), gates.clone());
+        if port != last {
+            std::fs::write(&file, format!("{port}\n"))
+                .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
+        }
+        let gate_of = move |host: &str| served.of(host.to_ascii_lowercase().strip_suffix(DOMAIN)?);
+        let server = tokio::spawn(roadstead_gate::serve(listener, gate_of, std::future::pending()));
+        Ok(Self { port, gates, announced: BTreeSet::new(), server })
+    }
+
+    /// The host and port in a tenant's URL.
+    #[must_use]
+    pub fn authority(&self, tenant: &str) -> (String, u16) {
+        (format!("{tenant}{DOMAIN}"), self.port)
+    }
+
+    /// A line for each tenant that has got a URL since the last call.
+    pub fn news(&mut self) -> String {
+        let before = std::mem::replace(&mut self.announced, self.gates.tenants().into_iter().collect());
+        self.announced
+            .difference(&before)
+            .map(|tenant| format!("tenant/{tenant} has the URL http://{tenant}{DOMAIN}:{}\n", self.port))
+            .collect()
+    }
+}
+
+impl Drop for LocalEntry {
+    fn drop(&mut self) {
+        self.server.abort();
+    }
+}
