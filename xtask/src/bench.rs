@@ -31,7 +31,8 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     }
     // Do not build the simulator with these packages. Cargo would unite their features, and the benchmarks would contain the simulator's
     // deliberate faults.
-    let mut build = cargo(&["build", "--release", "--bins", "--package", "roadstead-cli", "--package", "roadstead-tests"]);
+    let mut build = cargo(&["build", "--release", "--package", "roadstead-cli", "--package", "roadstead-tests"]);
+    build.args(["--bin", "roadstead", "--bin", "roadstead-bench"]);
     anyhow::ensure!(build.status().context("failed to run cargo build")?.success(), "the benchmarks do not build in release");
     let release = target().join("release");
     let mut bench = command(release.join("roadstead-bench"));
@@ -45,6 +46,9 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     }
     if WITH_SOLVER.contains(&name) {
         bench.env("ROADSTEAD_SOLVER", tools::solver(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?);
+    }
+    if name == "gate" {
+        tools::web_programs(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
     }
     if WITH_KUBERNETES.contains(&name) {
         let step = Step::open("bench-setup", false)?;

@@ -133,6 +133,13 @@ pub(crate) fn rsync(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("rsync", "--version"), "rsync")?.map(|()| PathBuf::from("rsync")))
 }
 
+/// nginx, with which a benchmark compares the gate, and wrk, which sends the requests.
+pub(crate) fn web_programs(step: &Step) -> Result<Result<(), String>> {
+    // wrk has no argument with which it exits with 0.
+    let wrk = debian(step, || command("wrk").output().is_ok(), "wrk")?;
+    Ok(wrk.and(debian(step, || answers("nginx", "-v"), "nginx-light")?))
+}
+
 /// The programs with which the mover's tests create file systems and compare copies.
 pub(crate) fn file_systems(step: &Step) -> Result<Tool> {
     for (program, package) in [("mkfs.ext4", "e2fsprogs"), ("mkfs.xfs", "xfsprogs"), ("mkfs.btrfs", "btrfs-progs"), ("bindfs", "bindfs")] {

@@ -21,6 +21,7 @@ mod inventory;
 mod place_beside_kube;
 mod agent;
 mod moving;
+mod gate;
 
 use std::process::ExitCode;
 
@@ -29,7 +30,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 21] = [
+const BENCHES: [(&str, &str); 22] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -54,6 +55,7 @@ const BENCHES: [(&str, &str); 21] = [
     ("bring-up", "writes per second of 1,000 new tenants on a real API server, against a bare client"),
     ("freeze", "how long a tenant is stopped that moves while its database writes 2 MB/s"),
     ("fleet-move", "time in which 500 tenants leave a cluster, against one copy of the same files"),
+    ("gate", "requests per second through a gate, against nginx, and the memory of 10,000 held requests"),
 ];
 
 fn main() -> ExitCode {
@@ -101,6 +103,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "bring-up" => runtime.block_on(agent::bring_up(arguments)).map(Some),
         "freeze" => runtime.block_on(moving::freeze::run(arguments)).map(Some),
         "fleet-move" => runtime.block_on(moving::fleet_move::run(arguments)).map(Some),
+        "gate" => runtime.block_on(gate::run(arguments)).map(Some),
         moving::WRITER => moving::write_forever(arguments).map(|()| None),
         inventory::WATCHER => runtime.block_on(inventory::watch(arguments)).map(|()| None),
         other => anyhow::bail!("no benchmark is called {other}; `cargo xtask bench list` names them"),
