@@ -1,10 +1,11 @@
 //! The way of one request through a gate.
 
 use std::error::Error;
+use std::time::Duration;
 
-use http_body_util::{Either, Full};
+use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Bytes, Incoming};
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE};
+use hyper::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, RETRY_AFTER, TE, TRANSFER_ENCODING, UPGRADE};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use tokio::time::Instant;
 use tracing::warn;
@@ -19,6 +20,8 @@ use crate::upstream::{Backend, Failure};
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 /// The memory of a held request without its head and body: mostly the buffers of its connection.
 const REQUEST_BYTES: usize = 30 << 10;
+/// How long the gate reads the body of a request that it refuses.
+const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// Headers that apply to one connection only.
 static HOP_HEADERS: [HeaderName; 6] =
     [CONNECTION, HeaderName::from_static("keep-alive"), HeaderName::from_static("proxy-connection"), TE, TRANSFER_ENCODING, UPGRADE];
@@ -28,36 +31,53 @@ const UNANSWERED: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has not answe
 
 pub(crate) type Answer = Response<Either<Passed, Full<Bytes>>>;
 
-pub(crate) fn own_answer((status, text): OwnAnswer) -> Answer {
+/// Answers a request that has reached no backend. Its body is read first, because many clients read no answer before they have sent it all.
+pub(crate) async fn refuse(mut request: Request<Incoming>, answer: OwnAnswer) -> Answer {
+    let awaits_answer = request.headers().contains_key(EXPECT);
+    let discard = async { while let Some(Ok(_)) = request.frame().await {} };
+    own_answer(answer, !awaits_answer && tokio::time::timeout(DISCARD_WITHIN, discard).await.is_ok())
+}
+
+/// A connection cannot be used again unless the request's body `is_read`.
+fn own_answer((status, text): OwnAnswer, is_read: bool) -> Answer {
     let mut answer = Response::new(Either::Right(Full::from(text)));
     *answer.status_mut() = status;
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     if status == StatusCode::SERVICE_UNAVAILABLE {
         answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     }
+    if !is_read {
+        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     answer
 }
 
 /// Holds a request for as long as the gate says, and sends it to the gate's backend. A request that was held before has a `deadline`.
-pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadline: Option<Instant>) -> Result<Answer, OwnAnswer> {
+pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadline: Option<Instant>) -> Answer {
     let (version, is_get) = (request.version().max(Version::HTTP_11), request.method() == Method::GET);
     *request.version_mut() = version;
     remove_hop_headers(request.headers_mut());
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (mut response, lease, flight) = loop {
         let bytes = || memory_of(&request);
-        let (upstream, flight) = gate.admit(bytes, &mut deadline).await?;
+        let (upstream, flight) = match gate.admit(bytes, &mut deadline).await {
+            Ok(admission) => admission,
+            Err(answer) => return refuse(request, answer).await,
+        };
         let is_entry = matches!(upstream.backend, Backend::Entry(_));
-        let name = if is_entry { entry::prepare(&mut request)? } else { None };
+        let name = match if is_entry { entry::prepare(&mut request) } else { Ok(None) } {
+            Ok(name) => name,
+            Err(answer) => return refuse(request, answer).await,
+        };
         request = match upstream.send(request, name).await {
             Ok((response, lease)) => break (response, lease, flight),
             Err(Failure::Unanswered(error)) => {
                 warn!(error = &error as &dyn Error, "a request was sent, but not answered");
-                return Err(UNANSWERED);
+                return own_answer(UNANSWERED, false);
             }
-            Err(Failure::Unsent(_, error)) if is_entry => {
+            Err(Failure::Unsent(request, error)) if is_entry => {
                 warn!(error = &error as &dyn Error, "a request cannot be forwarded to the other cluster's entry");
-                return Err(UNREACHABLE);
+                return refuse(*request, UNREACHABLE).await;
             }
             Err(Failure::Unsent(request, _)) => *request,
         };
@@ -70,7 +90,7 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
         tokio::spawn(tunnel::join(client, hyper::upgrade::on(&mut response), is_websocket, flight.clone()));
     }
     let stream = Stream::of(response.headers(), is_get, version == Version::HTTP_2);
-    Ok(response.map(|body| Either::Left(Passed::new(body, stream, lease, flight))))
+    response.map(|body| Either::Left(Passed::new(body, stream, lease, flight)))
 }
 
 /// The most memory that a request takes while it is held. Of a body, one buffer waits to be read, and another one may be filling.

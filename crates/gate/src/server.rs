@@ -23,7 +23,7 @@ use crate::entry::{Destination, Entry, OwnAnswer};
 use crate::flight::{Drain, Flight, Flights};
 use crate::gate::Gate;
 use crate::held::Limits;
-use crate::proxy::{BUFFER_BYTES, own_answer, proxy};
+use crate::proxy::{BUFFER_BYTES, proxy, refuse};
 use crate::upstream::Backend;
 
 /// Maximum number of requests at a time on one connection of HTTP/2.
@@ -95,8 +95,8 @@ where
         let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).map(without_port).or(request.uri().host());
         let (gate, deadline) = ((server.gate_of)(host.unwrap_or("")), deadline.filter(|_| is_first.swap(false, Ordering::Relaxed)));
         async move {
-            let Some(gate) = gate else { return Ok::<_, Infallible>(own_answer(UNKNOWN_HOST)) };
-            Ok(proxy(gate, request, deadline).await.unwrap_or_else(own_answer))
+            let Some(gate) = gate else { return Ok::<_, Infallible>(refuse(request, UNKNOWN_HOST).await) };
+            Ok(proxy(gate, request, deadline).await)
         }
     });
     let (from_client, to_client) = stream.into_split();

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use roadstead_agent::local::Gates;
+use roadstead_gate::{Gate, Limits};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::failure::Failure;
 
@@ -14,6 +17,10 @@ use crate::failure::Failure;
 const PORT_FILE: &str = "http-port";
 /// Browsers and curl resolve all names below this domain to loopback (RFC 6761).
 const DOMAIN: &str = ".localhost";
+/// After a start, the agents need some time to find their tenants. Meanwhile, an unknown name gets 503, because clients do not repeat a 404.
+const STARTS_WITHIN: Duration = Duration::from_secs(10);
+/// How long the last answers may take at the end.
+const STOPS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Accepts requests until it is dropped.
 pub struct LocalEntry {
@@ -21,6 +28,7 @@ pub struct LocalEntry {
     gates: Gates,
     announced: BTreeSet<String>,
     server: JoinHandle<()>,
+    stop: DropGuard,
 }
 
 impl LocalEntry {
@@ -38,9 +46,21 @@ impl LocalEntry {
             std::fs::write(&file, format!("{port}\n"))
                 .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
         }
-        let gate_of = move |host: &str| served.of(host.to_ascii_lowercase().strip_suffix(DOMAIN)?);
-        let server = tokio::spawn(roadstead_gate::serve(listener, gate_of, std::future::pending()));
-        Ok(Self { port, gates, announced: BTreeSet::new(), server })
+        let (started, unknown, stop) = (Instant::now(), Gate::new(Limits::default()), CancellationToken::new());
+        unknown.refuse();
+        let gate_of = move |host: &str| {
+            let known = served.of(host.to_ascii_lowercase().strip_suffix(DOMAIN)?);
+            known.or_else(|| (started.elapsed() < STARTS_WITHIN).then(|| unknown.clone()))
+        };
+        let server = tokio::spawn(roadstead_gate::serve(listener, gate_of, stop.clone().cancelled_owned()));
+        Ok(Self { port, gates, announced: BTreeSet::new(), server, stop: stop.drop_guard() })
+    }
+
+    /// Answers the held requests with 503. Call it after the agents have ended.
+    pub async fn end(self) {
+        self.gates.tenants().iter().filter_map(|tenant| self.gates.of(tenant)).for_each(|gate| gate.refuse());
+        drop(self.stop);
+        let _a_client_is_slow = tokio::time::timeout(STOPS_WITHIN, self.server).await;
     }
 
     /// The host and port in a tenant's URL.
@@ -56,11 +76,5 @@ impl LocalEntry {
             .difference(&before)
             .map(|tenant| format!("tenant/{tenant} has the URL http://{tenant}{DOMAIN}:{}\n", self.port))
             .collect()
-    }
-}
-
-impl Drop for LocalEntry {
-    fn drop(&mut self) {
-        self.server.abort();
     }
 }

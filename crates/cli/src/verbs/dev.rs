@@ -117,6 +117,7 @@ impl Dev {
         }
         out("\nstopping ...\n");
         fleet.end().await;
+        entry.end().await;
         for server in running {
             server.shutdown().await;
         }

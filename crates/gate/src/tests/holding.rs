@@ -141,7 +141,7 @@ async fn a_request_beyond_the_number_or_the_memory_is_refused_and_the_others_sta
     let (gate, port) = start_gate(Limits { requests: 2, bytes: 100 << 10, time: LONG }).await;
     let _first = get(port, "/").await;
     until_held(&gate, 1).await;
-    let upload = "PUT / HTTP/1.1\r\nhost: shop.example\r\ntransfer-encoding: chunked\r\n\r\n";
+    let upload = "PUT / HTTP/1.1\r\nhost: shop.example\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n";
     assert_may_retry(&mut send_second(port, upload).await, "too many requests wait").await;
     let _second = get(port, "/").await;
     until_held(&gate, 2).await;
@@ -167,4 +167,15 @@ async fn a_gate_that_refuses_answers_held_and_new_requests() {
     gate.refuse();
     assert_may_retry(&mut held, "is stopped").await;
     assert_may_retry(&mut get(port, "/").await, "is stopped").await;
+}
+
+#[tokio::test]
+async fn a_refused_upload_gets_its_answer_and_learns_whether_its_connection_stays_open() {
+    let (gate, port) = start_gate(Limits::default()).await;
+    gate.refuse();
+    let head = "PUT / HTTP/1.1\r\nhost: shop.example\r\ncontent-length: 8000000\r\n";
+    let mut client = send(port, &format!("{head}\r\n{}", "x".repeat(8_000_000))).await;
+    assert_may_retry(&mut client, "is stopped").await;
+    client.write_all(format!("{head}expect: 100-continue\r\n\r\n").as_bytes()).await.unwrap();
+    assert_may_retry(&mut client, "connection: close").await;
 }
