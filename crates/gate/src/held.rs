@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The pause between two released requests. An application that has just started must not get all of them at once.
-const RELEASE_STEP: Duration = Duration::from_millis(2);
+/// The pause between two released requests. An application that has just started must not get all of them at once: some web servers
+/// let only five connections wait, and the kernel may reset further ones.
+const RELEASE_STEP: Duration = Duration::from_millis(20);
 /// Many requests are released faster, so that the last one leaves within this time.
 const RELEASE_WITHIN: Duration = Duration::from_secs(1);
 

@@ -49,6 +49,16 @@ impl Gates {
         self.lock().keys().cloned().collect()
     }
 
+    /// Answers held and new requests with 503, and waits for those in flight. Call it after all agents have ended.
+    pub async fn close(&self) {
+        let gates: Vec<Gate> = self.lock().values().map(|it| it.gate.clone()).collect();
+        let drained = futures::future::join_all(gates.iter().map(|gate| async {
+            // A drain holds from its first poll on, so the refusal comes second.
+            futures::future::join(gate.drain(DRAIN_WITHIN), async { gate.refuse() }).await
+        }));
+        drained.await;
+    }
+
     /// Replaces the wish of the tenant's `folder`. A gate without wishes is removed.
     pub(super) fn wish(&self, tenant: &str, folder: &Path, wish: Option<Wish>) {
         let mut gates = self.lock();

@@ -56,9 +56,8 @@ impl LocalEntry {
         Ok(Self { port, gates, announced: BTreeSet::new(), server, stop: stop.drop_guard() })
     }
 
-    /// Answers the held requests with 503. Call it after the agents have ended.
+    /// Stops listening, and sends the last answers.
     pub async fn end(self) {
-        self.gates.tenants().iter().filter_map(|tenant| self.gates.of(tenant)).for_each(|gate| gate.refuse());
         drop(self.stop);
         let _a_client_is_slow = tokio::time::timeout(STOPS_WITHIN, self.server).await;
     }

@@ -135,7 +135,7 @@ impl LocalClusters {
     /// # Errors
     /// The folder cannot be deleted.
     pub async fn remove(&mut self, trial: &Trial, name: &str) -> Result<(), Failure> {
-        end(self.clusters.remove(name).into_iter().collect()).await;
+        end(self.clusters.remove(name).into_iter().collect(), async {}).await;
         let folder = folder_of(trial, name);
         match roadstead_agent::local::remove_folder(&folder) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -157,18 +157,19 @@ impl LocalClusters {
         self.clusters.is_empty()
     }
 
-    /// Stops the agents, then all workloads of their clusters. When `dev` starts again, its agents start the workloads again.
+    /// Stops the agents, drains the gates, and stops all workloads. When `dev` starts again, its agents start the workloads again.
     pub async fn end(self) {
-        end(self.clusters.into_values().collect()).await;
+        end(self.clusters.into_values().collect(), self.gates.close()).await;
     }
 }
 
-async fn end(mut clusters: Vec<LocalCluster>) {
+async fn end(mut clusters: Vec<LocalCluster>, before_workloads: impl Future<Output = ()>) {
     clusters.iter().for_each(|cluster| cluster.stop.cancel());
     for cluster in &mut clusters {
         // An agent that has panicked has printed the reason.
         let _ = (&mut cluster.agent).await;
     }
+    before_workloads.await;
     if let Err(error) = tokio::task::spawn_blocking(move || drop(clusters)).await {
         tracing::error!(%error, "failed to stop all workloads");
     }
