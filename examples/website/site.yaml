@@ -6,6 +6,7 @@ spec:
   version: 1.0.0
   requests: {cpu: 50m, memory: 64Mi, pods: 1, largestPod: {cpu: 50m, memory: 64Mi}}
   volumes: [{name: data, size: 1Gi}]
+  retain: 1d
   local:
     web: {run: [python3, -m, http.server, "{{ port }}", --bind, 127.0.0.1, --directory, "{{ volumes.data }}"]}
 ---
