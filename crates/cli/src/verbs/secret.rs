@@ -102,7 +102,8 @@ impl Target {
         let is_unchanged = match (set_in, stored.and_then(|secret| secret.set_time)) {
             (Some(_), Some(time)) => {
                 let events = super::events::since(client, &self.tenant, set_in).await?;
-                events.iter().find(|event| event.revision == set_in).is_none_or(|event| event.time == Some(time))
+                let setting = events.iter().find(|event| event.kind == "secret-set" && event.time == Some(time));
+                setting.is_none_or(|event| event.revision == set_in)
             }
             (set_in, time) => set_in.is_none() && time.is_none(),
         };
