@@ -8,6 +8,7 @@ use std::io;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use crate::entry::PROBE_PATH;
 use crate::gate::Gate;
 
 /// A request waits here only if it has at most this size, with its body.
@@ -27,8 +28,11 @@ pub(crate) async fn first_bytes(stream: &TcpStream) -> io::Result<Vec<u8>> {
     }
 }
 
-/// The header `Host` of HTTP/1.1, if these bytes seem to have one.
+/// The header `Host` of HTTP/1.1, if these bytes seem to have one. `None` for a probe, which is never held.
 pub(crate) fn host(bytes: &[u8]) -> Option<&str> {
+    if bytes.strip_prefix(b"GET ").is_some_and(|target| target.starts_with(PROBE_PATH.as_bytes())) {
+        return None;
+    }
     let mut lines = bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).take_while(|line| !line.is_empty());
     let value = lines.find_map(|line| line.split_at_checked(5).filter(|(name, _)| name.eq_ignore_ascii_case(b"host:")))?.1;
     std::str::from_utf8(value.trim_ascii()).ok()
@@ -42,7 +46,7 @@ pub(crate) async fn hold(stream: &TcpStream, gate: &Gate, bytes: usize) -> io::R
     let (mut deadline, mut next) = (None, [0]);
     tokio::select! {
         biased;
-        _asked_again_later = gate.admit(|| CONNECTION_BYTES + bytes, &mut deadline) => {}
+        _asked_again_later = gate.admit(false, || CONNECTION_BYTES + bytes, &mut deadline) => {}
         further = stream.peek(&mut next) => if further? == 0 {
             return Err(io::ErrorKind::ConnectionAborted.into());
         },

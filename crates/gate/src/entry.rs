@@ -9,12 +9,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http_body_util::Empty;
+use hyper::body::Bytes;
+use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{Request, StatusCode, Uri, Version};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -23,11 +28,17 @@ use tracing::warn;
 
 use crate::trust;
 
-/// The header that marks a request as already forwarded.
+/// The header that counts how often a request was forwarded.
 const FORWARDED: &str = "roadstead-forwarded";
+/// How often a request is forwarded at most. In a return, a request may go from an old copy to the source, and on to the target.
+const MAX_HOPS: u8 = 4;
+/// A gate answers a request for this path itself, with the header [`PROBED`].
+pub(crate) const PROBE_PATH: &str = "/.well-known/roadstead-gate";
+pub(crate) const PROBED: &str = "roadstead-gate";
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
 /// Time limit for connecting to any of a backend's addresses, and again for the handshake of TLS. Answers have no time limit here: a request
 /// ends when its client gives up.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An answer that the gate gives itself.
 pub(crate) type OwnAnswer = (StatusCode, &'static str);
@@ -45,8 +56,19 @@ pub struct Destination {
     pub certificates: PathBuf,
 }
 
+/// Which requests go to an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Takes {
+    All,
+    /// Those that no other gate has forwarded.
+    Direct,
+    /// All, as soon as a gate behind the entry has answered for this hostname.
+    AfterProbe(String),
+}
+
 #[derive(Debug)]
 pub(crate) struct Entry {
+    pub(crate) takes: Takes,
     to: Arc<Destination>,
     http1: Arc<rustls::ClientConfig>,
     http2: Arc<rustls::ClientConfig>,
@@ -57,7 +79,30 @@ impl Entry {
         let http1 = trust::client_config(to.certificates.clone())?;
         let mut http2 = http1.clone();
         http2.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self { to: Arc::new(to), http1: Arc::new(http1), http2: Arc::new(http2) })
+        Ok(Self { takes: Takes::All, to: Arc::new(to), http1: Arc::new(http1), http2: Arc::new(http2) })
+    }
+
+    /// Another entry with the same ports and certificates.
+    pub(crate) fn at(&self, addresses: Vec<String>, takes: Takes) -> Self {
+        let to = Arc::new(Destination { addresses, ..Destination::clone(&self.to) });
+        Self { takes, to, http1: self.http1.clone(), http2: self.http2.clone() }
+    }
+
+    /// Whether the entry leads a hostname to a gate. The entry may serve only one of its two ports, or redirect one to the other.
+    pub(crate) async fn reaches_gate(&self, hostname: &str) -> bool {
+        let plain = async { is_gate(self.connect_plain().await.ok()?, hostname).await };
+        let encrypted = async {
+            let name = ServerName::try_from(hostname.to_owned()).ok()?;
+            is_gate(self.connect_encrypted(name, false).await.ok()?, hostname).await
+        };
+        let either = async {
+            tokio::select! {
+                Some(()) = plain => true,
+                Some(()) = encrypted => true,
+                else => false,
+            }
+        };
+        tokio::time::timeout(PROBE_WITHIN, either).await.unwrap_or(false)
     }
 
     pub(crate) async fn connect_plain(&self) -> io::Result<TcpStream> {
@@ -80,6 +125,18 @@ impl Entry {
     }
 }
 
+async fn is_gate(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, hostname: &str) -> Option<()> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
+    tokio::spawn(connection);
+    let request = Request::get(PROBE_PATH).header(HOST, hostname).body(Empty::<Bytes>::new()).ok()?;
+    sender.send_request(request).await.ok()?.headers().contains_key(PROBED).then_some(())
+}
+
+/// How often a request has been forwarded.
+pub(crate) fn hops<B>(request: &Request<B>) -> u8 {
+    request.headers().get(FORWARDED).map_or(0, |hops| hops.to_str().ok().and_then(|hops| hops.parse().ok()).unwrap_or(MAX_HOPS))
+}
+
 async fn resolve(to: Arc<Destination>) -> io::Result<std::vec::IntoIter<SocketAddr>> {
     let mut all = Vec::new();
     for address in &to.addresses {
@@ -93,12 +150,13 @@ async fn resolve(to: Arc<Destination>) -> io::Result<std::vec::IntoIter<SocketAd
 
 /// Prepares a request for the other entry. Returns the name that the entry's certificate must have; `None` if the request is not encrypted.
 /// A request's hostname never decides where the connection goes.
-pub(crate) fn prepare<B>(request: &mut Request<B>) -> Result<Option<ServerName<'static>>, OwnAnswer> {
+pub(crate) fn prepare<B>(request: &mut Request<B>, hops: u8) -> Result<Option<ServerName<'static>>, OwnAnswer> {
     const NO_HOST: OwnAnswer = (StatusCode::BAD_REQUEST, "The request has no valid Host header.\n");
     // Prevent a forwarding loop. When a tenant moves back and one agent is faster than the other, both clusters forward for a moment.
-    if request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1")).is_some() {
+    if hops >= MAX_HOPS {
         return Err((StatusCode::SERVICE_UNAVAILABLE, "This site is moving. Try again.\n"));
     }
+    request.headers_mut().insert(FORWARDED, HeaderValue::from(u16::from(hops + 1)));
     let header = request.headers().get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let host = header.or_else(|| request.uri().authority().cloned()).ok_or(NO_HOST)?;
     // The entry sends only requests for the tenant's hostnames, so a request for an IP address is a load balancer's health check.

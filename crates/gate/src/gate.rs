@@ -1,6 +1,6 @@
 //! The gate of one tenant: whether its requests are passed on, held or refused.
 
-use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -8,13 +8,15 @@ use hyper::StatusCode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::entry::OwnAnswer;
+use crate::entry::{Entry, OwnAnswer, Takes};
 use crate::flight::{Flight, Flights};
 use crate::held::{Held, Limits, Release, Ticket};
 use crate::upstream::{Backend, Upstream};
 
 /// The pause between two attempts to connect to an application that does not listen yet.
 const PROBE_EVERY: Duration = Duration::from_millis(10);
+/// The same for a name, which takes DNS queries, and for another cluster.
+const REMOTE_PROBE_EVERY: Duration = Duration::from_millis(50);
 
 const STOPPED: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, "This site is stopped.\n");
 const TOO_MANY: OwnAnswer = (StatusCode::SERVICE_UNAVAILABLE, "This site is starting, and too many requests wait. Try again.\n");
@@ -42,11 +44,11 @@ pub(crate) type Admission = (Arc<Upstream>, Flight);
 
 impl State {
     /// `None` if the request must wait.
-    fn admit(&self) -> Result<Option<Admission>, OwnAnswer> {
+    fn admit(&self, is_forwarded: bool) -> Result<Option<Admission>, OwnAnswer> {
         match &self.way {
             Way::Refuse => Err(STOPPED),
             Way::Hold | Way::Await(_) => Ok(None),
-            Way::Pass(upstream, _) => Ok(Some((upstream.clone(), self.flights.begin()))),
+            Way::Pass(upstream, _) => Ok(upstream.takes(is_forwarded).then(|| (upstream.clone(), self.flights.begin()))),
         }
     }
 }
@@ -57,6 +59,8 @@ struct Shared {
     state: Mutex<State>,
     /// Wakes the held requests.
     changed: Notify,
+    /// Counts the requests that have come through an entry.
+    entered: AtomicU64,
 }
 
 /// The gate of one tenant. Clones are the same gate.
@@ -68,14 +72,15 @@ impl Gate {
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         let state = Mutex::new(State { way: Way::Hold, held: Held::default(), flights: Flights::default() });
-        Self(Arc::new(Shared { limits, state, changed: Notify::new() }))
+        Self(Arc::new(Shared { limits, state, changed: Notify::new(), entered: AtomicU64::new(0) }))
     }
 
-    /// Passes requests to an application, and releases the held ones gradually. While the application accepts no connection, the gate holds.
-    pub fn pass(&self, application: SocketAddr) {
-        let mut state = self.lock();
+    /// Passes requests to an application at `host:port`, and releases the held ones gradually. While the application accepts no connection,
+    /// the gate holds.
+    pub fn pass(&self, application: impl std::fmt::Display) {
+        let (application, mut state) = (application.to_string(), self.lock());
         if let Way::Await(upstream) | Way::Pass(upstream, _) = &state.way
-            && matches!(upstream.backend, Backend::Application(address) if address == application)
+            && matches!(&upstream.backend, Backend::Application(address) if *address == application)
         {
             return;
         }
@@ -94,17 +99,32 @@ impl Gate {
     }
 
     /// Holds new requests, and waits until those in flight have ended, so that the application can stop. Returns how many have not ended
-    /// `within` this time.
+    /// `within` this time. A gate that refuses goes on refusing.
     ///
     /// WebSockets and event streams are closed at once, in a way that lets clients reconnect. Streams of gRPC end with `UNAVAILABLE` when the
     /// time is over. Other requests go on for as long as the application serves them.
     pub async fn drain(&self, within: Duration) -> usize {
         let flights = {
             let mut state = self.lock();
-            state.way = Way::Hold;
+            if !matches!(state.way, Way::Refuse) {
+                state.way = Way::Hold;
+            }
             std::mem::take(&mut state.flights)
         };
         flights.drain(within).await
+    }
+
+    /// The requests that are in flight now, which no later drain waits for.
+    pub(crate) fn take_flights(&self) -> Flights {
+        std::mem::take(&mut self.lock().flights)
+    }
+
+    pub(crate) fn count_entered(&self) {
+        self.0.entered.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn entered(&self) -> u64 {
+        self.0.entered.load(Ordering::Relaxed)
     }
 
     /// The number of held requests.
@@ -113,20 +133,27 @@ impl Gate {
         self.lock().held.len()
     }
 
-    pub(crate) fn pass_to(&self, backend: Backend) {
-        self.open(&mut self.lock(), Upstream::new(backend));
+    pub(crate) fn forward(&self, entry: Entry) {
+        let (is_awaited, mut state) = (matches!(entry.takes, Takes::AfterProbe(_)), self.lock());
+        let upstream = Upstream::new(Backend::Entry(entry));
+        if is_awaited { self.begin_to_await(&mut state, upstream) } else { self.open(&mut state, upstream) }
     }
 
     /// Waits until a request may pass. `bytes` estimates its memory. `deadline` is set when the request is held for the first time.
-    pub(crate) async fn admit(&self, bytes: impl FnOnce() -> usize, deadline: &mut Option<Instant>) -> Result<Admission, OwnAnswer> {
+    pub(crate) async fn admit(
+        &self,
+        is_forwarded: bool,
+        bytes: impl FnOnce() -> usize,
+        deadline: &mut Option<Instant>,
+    ) -> Result<Admission, OwnAnswer> {
         let ticket = {
             let mut state = self.lock();
-            if let Some(admission) = state.admit()? {
+            if let Some(admission) = state.admit(is_forwarded)? {
                 return Ok(admission);
             }
             state.held.add(bytes(), self.0.limits).ok_or(TOO_MANY)?
         };
-        let place = Place { gate: self, ticket };
+        let place = Place { gate: self, ticket, is_forwarded };
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.0.limits.time);
         tokio::time::timeout_at(deadline, place.until_released()).await.unwrap_or(Err(TOO_LONG))
     }
@@ -135,21 +162,28 @@ impl Gate {
     pub(crate) fn await_backend(&self, upstream: Arc<Upstream>) {
         let mut state = self.lock();
         if matches!(&state.way, Way::Pass(present, _) if Arc::ptr_eq(present, &upstream)) {
-            state.way = Way::Await(upstream.clone());
-            tokio::spawn(self.clone().probe(upstream));
+            self.begin_to_await(&mut state, upstream);
         }
     }
 
-    /// Ends at the latest when no request is held. The next request then tries the backend itself.
+    fn begin_to_await(&self, state: &mut State, upstream: Arc<Upstream>) {
+        state.way = Way::Await(upstream.clone());
+        tokio::spawn(self.clone().probe(upstream));
+    }
+
+    /// The probes of an application end when no request is held: the next request then tries to connect itself. An entry accepts connections
+    /// whether or not it has a route, so its probes go on.
     async fn probe(self, upstream: Arc<Upstream>) {
+        let is_application = matches!(upstream.backend, Backend::Application(_));
+        let is_address = matches!(&upstream.backend, Backend::Application(address) if address.parse::<std::net::SocketAddr>().is_ok());
         loop {
-            tokio::time::sleep(PROBE_EVERY).await;
-            let accepts = upstream.dial().await.is_ok();
+            tokio::time::sleep(if is_address { PROBE_EVERY } else { REMOTE_PROBE_EVERY }).await;
+            let answers = upstream.answers().await;
             let mut state = self.lock();
             if !matches!(&state.way, Way::Await(present) if Arc::ptr_eq(present, &upstream)) {
                 return;
             }
-            if accepts || state.held.len() == 0 {
+            if answers || is_application && state.held.len() == 0 {
                 return self.open(&mut state, upstream);
             }
         }
@@ -169,6 +203,7 @@ impl Gate {
 struct Place<'a> {
     gate: &'a Gate,
     ticket: Ticket,
+    is_forwarded: bool,
 }
 
 impl Place<'_> {
@@ -179,7 +214,7 @@ impl Place<'_> {
             let turn = match &self.gate.lock().way {
                 Way::Refuse => return Err(STOPPED),
                 Way::Hold | Way::Await(_) => None,
-                Way::Pass(_, release) => Some(release.turn_of(self.ticket)),
+                Way::Pass(upstream, release) => upstream.takes(self.is_forwarded).then(|| release.turn_of(self.ticket)),
             };
             let Some(turn) = turn else {
                 changed.await;
@@ -189,7 +224,7 @@ impl Place<'_> {
                 () = changed => continue,
                 () = tokio::time::sleep_until(turn) => {}
             }
-            if let Some(admission) = self.gate.lock().admit()? {
+            if let Some(admission) = self.gate.lock().admit(self.is_forwarded)? {
                 return Ok(admission);
             }
         }

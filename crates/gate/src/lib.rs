@@ -5,7 +5,7 @@
 //!
 //! Modules in reading order: `flight` (a request that has reached a backend), `held` (the requests that wait), `trust` and `entry` (another
 //! cluster as the backend), `upstream` (connections to a backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how
-//! the endless ones end), `proxy` (one request), `early` (a cheaper hold), `server`.
+//! the endless ones end), `proxy` (one request), `early` (a cheaper hold), `server`, `order` (what an agent asks of a gate in a pod), `pod`.
 
 mod flight;
 mod held;
@@ -18,10 +18,14 @@ mod tunnel;
 mod proxy;
 mod early;
 mod server;
+mod order;
+mod pod;
 #[cfg(test)]
 mod tests;
 
 pub use entry::Destination;
 pub use gate::Gate;
 pub use held::Limits;
+pub use order::{Call, Order, Probe, Status};
+pub use pod::Pod;
 pub use server::{forward, serve};

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::body::{Passed, Stream};
-use crate::entry::{self, OwnAnswer};
+use crate::entry::{self, OwnAnswer, PROBE_PATH, PROBED};
 use crate::gate::Gate;
 use crate::tunnel;
 use crate::upstream::{Backend, Failure};
@@ -22,10 +22,15 @@ pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 const REQUEST_BYTES: usize = 30 << 10;
 /// How long the gate reads the body of a request that it refuses.
 const DISCARD_WITHIN: Duration = Duration::from_secs(5);
+/// The pause before a request that was held tries another cluster's entry again.
+const ENTRY_PAUSE: Duration = Duration::from_millis(250);
+/// Every entry sets this header.
+const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Headers that apply to one connection only.
 static HOP_HEADERS: [HeaderName; 6] =
     [CONNECTION, HeaderName::from_static("keep-alive"), HeaderName::from_static("proxy-connection"), TE, TRANSFER_ENCODING, UPGRADE];
 
+const IN_PATH: OwnAnswer = (StatusCode::OK, "Requests for this site pass through its gate.\n");
 const UNREACHABLE: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has moved, and its new location cannot be reached.\n");
 const UNANSWERED: OwnAnswer = (StatusCode::BAD_GATEWAY, "This site has not answered. It may have acted on the request.\n");
 
@@ -54,18 +59,28 @@ fn own_answer((status, text): OwnAnswer, is_read: bool) -> Answer {
 
 /// Holds a request for as long as the gate says, and sends it to the gate's backend. A request that was held before has a `deadline`.
 pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadline: Option<Instant>) -> Answer {
+    let (hops, is_probe) = (entry::hops(&request), request.uri().path() == PROBE_PATH);
+    if is_probe || request.headers().contains_key(FORWARDED_FOR) {
+        gate.count_entered();
+    }
+    if is_probe {
+        let mut answer = refuse(request, IN_PATH).await;
+        // An older forwarder in the other cluster sends a probe back to the gate that asks.
+        answer.headers_mut().extend((hops == 0).then(|| (HeaderName::from_static(PROBED), HeaderValue::from_static("1"))));
+        return answer;
+    }
     let (version, is_get) = (request.version().max(Version::HTTP_11), request.method() == Method::GET);
     *request.version_mut() = version;
     remove_hop_headers(request.headers_mut());
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (mut response, lease, flight) = loop {
         let bytes = || memory_of(&request);
-        let (upstream, flight) = match gate.admit(bytes, &mut deadline).await {
+        let (upstream, flight) = match gate.admit(hops > 0, bytes, &mut deadline).await {
             Ok(admission) => admission,
             Err(answer) => return refuse(request, answer).await,
         };
         let is_entry = matches!(upstream.backend, Backend::Entry(_));
-        let name = match if is_entry { entry::prepare(&mut request) } else { Ok(None) } {
+        let name = match if is_entry { entry::prepare(&mut request, hops) } else { Ok(None) } {
             Ok(name) => name,
             Err(answer) => return refuse(request, answer).await,
         };
@@ -74,6 +89,13 @@ pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadli
             Err(Failure::Unanswered(error)) => {
                 warn!(error = &error as &dyn Error, "a request was sent, but not answered");
                 return own_answer(UNANSWERED, false);
+            }
+            // The other entry may get the tenant's certificate a moment after the switch.
+            Err(Failure::Unsent(unsent, _)) if is_entry && deadline.is_some_and(|deadline| Instant::now() < deadline) => {
+                drop(flight);
+                tokio::time::sleep(ENTRY_PAUSE).await;
+                request = *unsent;
+                continue;
             }
             Err(Failure::Unsent(request, error)) if is_entry => {
                 warn!(error = &error as &dyn Error, "a request cannot be forwarded to the other cluster's entry");

@@ -24,12 +24,11 @@ use crate::flight::{Drain, Flight, Flights};
 use crate::gate::Gate;
 use crate::held::Limits;
 use crate::proxy::{BUFFER_BYTES, proxy, refuse};
-use crate::upstream::Backend;
 
 /// Maximum number of requests at a time on one connection of HTTP/2.
 const MAX_STREAMS: u32 = 256;
 /// The pause after a connection could not be accepted, which usually means that too many files are open.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a forwarder that stops waits for the clients of WebSockets. Shorter than the grace period of its pod.
 const LAST_DRAIN: Duration = Duration::from_secs(2);
 
@@ -120,7 +119,7 @@ fn without_port(host: &str) -> &str {
 /// TLS cannot be set up.
 pub async fn forward(listener: TcpListener, to: Destination, stop: impl Future<Output = ()>) -> io::Result<()> {
     let gate = Gate::new(Limits::default());
-    gate.pass_to(Backend::Entry(Entry::new(to).map_err(io::Error::other)?));
+    gate.forward(Entry::new(to).map_err(io::Error::other)?);
     let for_all = gate.clone();
     serve(listener, move |_| Some(for_all.clone()), stop).await;
     gate.drain(LAST_DRAIN).await;

@@ -13,8 +13,10 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::entry::{CONNECT_TIMEOUT, Entry};
+use crate::entry::{Entry, Takes};
 
+/// Some networks drop a connection to a Service without ready pods, instead of refusing it. The next attempt begins after this time.
+const APPLICATION_CONNECT: Duration = Duration::from_secs(1);
 /// Maximum number of unused connections.
 const MAX_IDLE: usize = 256;
 /// How long an unused connection to an application is used again. A request fails if the backend closes its connection at that moment, and
@@ -26,7 +28,8 @@ const ENTRY_IDLE: Duration = Duration::from_secs(30);
 /// Where requests go.
 #[derive(Debug)]
 pub(crate) enum Backend {
-    Application(SocketAddr),
+    /// As `host:port`.
+    Application(String),
     Entry(Entry),
 }
 
@@ -74,6 +77,8 @@ pub(crate) enum Failure {
 pub(crate) struct Upstream {
     pub(crate) backend: Backend,
     idle: Mutex<Vec<Idle>>,
+    /// The address at which an application has accepted the last connection, which spares a DNS query.
+    resolved: Mutex<Option<SocketAddr>>,
 }
 
 /// A connection that carries an answer. It returns to the pool when this value is dropped.
@@ -89,7 +94,19 @@ impl Drop for Lease {
 
 impl Upstream {
     pub(crate) fn new(backend: Backend) -> Arc<Self> {
-        Arc::new(Self { backend, idle: Mutex::default() })
+        Arc::new(Self { backend, idle: Mutex::default(), resolved: Mutex::default() })
+    }
+
+    pub(crate) fn takes(&self, is_forwarded: bool) -> bool {
+        !(is_forwarded && matches!(&self.backend, Backend::Entry(entry) if entry.takes == Takes::Direct))
+    }
+
+    /// Whether held requests can go to this backend.
+    pub(crate) async fn answers(&self) -> bool {
+        match &self.backend {
+            Backend::Entry(entry @ Entry { takes: Takes::AfterProbe(hostname), .. }) => entry.reaches_gate(hostname).await,
+            Backend::Entry(_) | Backend::Application(_) => self.dial().await.is_ok(),
+        }
     }
 
     /// Sends a request, encrypted if the backend's certificate has a `name` to check.
@@ -128,8 +145,12 @@ impl Upstream {
     pub(crate) async fn dial(&self) -> io::Result<TcpStream> {
         match &self.backend {
             Backend::Application(address) => {
-                let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
-                stream.set_nodelay(true).map(|()| stream)
+                let resolved = || self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+                let address = resolved().map_or_else(|| address.clone(), |known| known.to_string());
+                let stream =
+                    tokio::time::timeout(APPLICATION_CONNECT, TcpStream::connect(address)).await.unwrap_or_else(|late| Err(late.into()));
+                *resolved() = stream.as_ref().ok().and_then(|stream| stream.peer_addr().ok());
+                stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream))
             }
             Backend::Entry(entry) => entry.connect_plain().await,
         }

@@ -5,6 +5,7 @@ mod holding;
 mod streams;
 mod http2;
 mod forwarding;
+mod pods;
 
 use std::net::SocketAddr;
 use std::time::Duration;

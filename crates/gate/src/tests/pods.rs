@@ -1,0 +1,135 @@
+//! Gates in pods follow the orders of their agents. The tests play the agents, and each gate is the entry of its cluster.
+
+use std::path::Path;
+
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use super::*;
+use crate::{Call, Destination, Order, Pod, Status};
+
+const REQUEST: &str = "POST / HTTP/1.1\r\nhost: shop.example\r\nx-forwarded-proto: http\r\ncontent-length: 0\r\n\r\n";
+
+struct Cluster {
+    port: u16,
+    application: TcpListener,
+    control: u16,
+    agent: BufReader<TcpStream>,
+}
+
+impl Cluster {
+    async fn start((requests, port): (TcpListener, u16), other_entry: u16, order_file: &Path) -> Self {
+        let ((application, application_port), (listener, control)) = (listen().await, listen().await);
+        let entries = Destination { addresses: Vec::new(), http_port: other_entry, https_port: other_entry, certificates: "none".into() };
+        let (address, order_file) = (format!("127.0.0.1:{application_port}"), order_file.to_owned());
+        let pod = Pod { requests, application: address, other_ports: Vec::new(), control: listener, order_file, entries };
+        tokio::spawn(pod.run(std::future::pending()));
+        Self { port, application, control, agent: BufReader::new(send(control, "").await) }
+    }
+
+    async fn order(&mut self, order: &Order) -> Status {
+        let call = serde_json::to_string(&Call { order: order.clone(), given_at_ms: 2, probe: None }).unwrap();
+        self.agent.write_all(format!("{call}\n").as_bytes()).await.unwrap();
+        let mut line = String::new();
+        self.agent.read_line(&mut line).await.unwrap();
+        serde_json::from_str(&line).unwrap()
+    }
+
+    async fn until(&mut self, order: &Order, is_reached: impl Fn(Status) -> bool) {
+        let reached = async { while !is_reached(self.order(order).await) {} };
+        tokio::time::timeout(Duration::from_secs(60), reached).await.unwrap();
+    }
+
+    async fn answer_one(&self) -> String {
+        let (mut stream, head) = next_request(&self.application).await;
+        stream.write_all(NO_CONTENT).await.unwrap();
+        head
+    }
+}
+
+async fn two_clusters() -> (Cluster, Cluster) {
+    let (one, other, none) = (listen().await, listen().await, Path::new("none"));
+    let ports = (one.1, other.1);
+    (Cluster::start(one, ports.1, none).await, Cluster::start(other, ports.0, none).await)
+}
+
+fn local() -> Vec<String> {
+    vec!["127.0.0.1".to_owned()]
+}
+
+#[tokio::test]
+async fn a_request_that_the_target_has_forwarded_comes_back_and_waits_for_the_targets_order() {
+    let ((mut source, mut target), expect) = (two_clusters().await, Order::Expect { to: local() });
+    source.order(&Order::Hold).await;
+    target.order(&expect).await;
+    let mut client = send(target.port, REQUEST).await;
+    source.until(&Order::Hold, |status| status.held == 1).await;
+    source.order(&Order::Follow { to: local(), hostname: "shop.example".to_owned() }).await;
+    target.until(&expect, |status| status.held == 1).await;
+    target.order(&Order::Pass).await;
+    assert!(target.answer_one().await.contains("roadstead-forwarded: 2"));
+    assert_eq!(status_of(&mut client).await, 204);
+}
+
+#[tokio::test]
+async fn requests_follow_only_when_a_gate_answers_behind_the_other_entry() {
+    let (entry, entry_port) = listen().await;
+    let (mut source, follow) = (
+        Cluster::start(listen().await, entry_port, Path::new("none")).await,
+        Order::Follow { to: local(), hostname: "shop.example".to_owned() },
+    );
+    source.order(&follow).await;
+    let mut client = send(source.port, REQUEST).await;
+    source.until(&follow, |status| status.held == 1).await;
+    let mut probes = 0;
+    loop {
+        let (mut stream, mut first) = (entry.accept().await.unwrap().0, [0]);
+        // The probes with TLS get no answer.
+        if stream.peek(&mut first).await.unwrap_or(0) == 0 || !first[0].is_ascii_uppercase() {
+            continue;
+        }
+        if read_to(&mut stream, "\r\n\r\n").await.starts_with("POST") {
+            stream.write_all(NO_CONTENT).await.unwrap();
+            break;
+        }
+        probes += 1;
+        let answer = if probes < 3 { "404 Not Found" } else { "200 OK\r\nroadstead-gate: 1" };
+        stream.write_all(format!("HTTP/1.1 {answer}\r\ncontent-length: 0\r\n\r\n").as_bytes()).await.unwrap();
+    }
+    assert!(probes >= 3, "the request was sent after {probes} probes");
+    assert_eq!(status_of(&mut client).await, 204);
+}
+
+#[tokio::test]
+async fn a_drain_is_reported_when_its_requests_have_ended() {
+    let (mut source, _target) = two_clusters().await;
+    let mut client = send(source.port, REQUEST).await;
+    let (mut in_flight, _) = next_request(&source.application).await;
+    // On a very slow machine, the drain may have given up on the request.
+    assert_ne!(source.order(&Order::Hold).await.drained, Some(0));
+    in_flight.write_all(NO_CONTENT).await.unwrap();
+    assert_eq!(status_of(&mut client).await, 204);
+    source.until(&Order::Hold, |status| status.drained.is_some()).await;
+}
+
+#[tokio::test]
+async fn a_hold_ends_with_the_connection_of_its_agent() {
+    let (mut source, _target) = two_clusters().await;
+    source.order(&Order::Hold).await;
+    let mut client = send(source.port, REQUEST).await;
+    source.until(&Order::Hold, |status| status.held == 1).await;
+    source.agent.shutdown().await.unwrap();
+    source.answer_one().await;
+    assert_eq!(status_of(&mut client).await, 204);
+    source.agent = BufReader::new(send(source.control, "").await);
+    source.until(&Order::Hold, |status| status.drained.is_some()).await;
+}
+
+#[tokio::test]
+async fn a_gate_that_starts_without_an_agent_follows_its_file() {
+    let (file, (entry, entry_port)) = (tempfile::NamedTempFile::new().unwrap(), listen().await);
+    let call = Call { order: Order::Forward { to: local() }, given_at_ms: 1, probe: None };
+    std::fs::write(&file, serde_json::to_vec(&call).unwrap()).unwrap();
+    let source = Cluster::start(listen().await, entry_port, file.path()).await;
+    let _client = send(source.port, REQUEST).await;
+    assert!(next_request(&entry).await.1.contains("roadstead-forwarded: 1"));
+}
