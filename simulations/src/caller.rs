@@ -206,7 +206,10 @@ fn draw_move(rng: &mut Rng, moving: &[(Name, Stage)]) -> Ask {
         let to = rng.percent(40).then(|| fleet::cluster_name(rng.below(4) as usize));
         let longest_soak = if rng.percent(50) { 500 } else { 8_000 };
         let (max_stop, soak) = (Some(Millis(rng.between(50, 1_000))), Millis(rng.below(longest_soak)));
-        return Ask::MoveTenant { name, to, options: MoveOptions { max_stop, hold: rng.percent(20), soak, ..MoveOptions::default() } };
+        // One move in four has a deadline.
+        let deadline = max_stop.filter(|limit| limit.0 % 4 == 0);
+        let options = MoveOptions { max_stop, deadline, hold: rng.percent(20), soak, ..MoveOptions::default() };
+        return Ask::MoveTenant { name, to, options };
     };
     if stage == Stage::Soak && rng.percent(50) {
         return Ask::MoveTenant { name, to: None, options: MoveOptions { soak: Millis(rng.below(8_000)), ..MoveOptions::default() } };

@@ -12,6 +12,7 @@ mod plans;
 mod rollouts;
 mod secrets;
 mod shared_storage;
+mod stops;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -165,6 +166,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     if level >= FeatureLevel(12) {
         old_copies::move_on(&mut fleet);
+        if level >= FeatureLevel::BOUNDED_STOPS {
+            stops::bound_stops(&mut fleet);
+        }
         drains::drain_and_move_together(&mut fleet);
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });

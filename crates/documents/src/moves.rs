@@ -19,9 +19,15 @@ pub struct MovePolicy {
     /// How fast volumes may be copied, over all moves together.
     #[serde(skip_serializing_if = "is_default")]
     pub bandwidth: MoveBandwidth,
-    /// Longest time that a tenant may be stopped for the last copy, unless `roadstead move --max-stop` says otherwise.
+    /// A tenant is stopped only if the last copy is predicted to take no longer than this, unless its class or `roadstead move` says otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_stop: Option<Span>,
+    /// A move is aborted if its tenant has been stopped for this long before the switch, unless its class or `roadstead move` says otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Span>,
+    /// Whether a tenant keeps running while one of its gates has failed. Otherwise it is stopped, and its requests fail meanwhile.
+    #[serde(skip_serializing_if = "is_default")]
+    pub needs_gate: bool,
     /// Maximum number of rounds of copying that should make the last copy shorter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_rounds: Option<u32>,
@@ -94,6 +100,8 @@ impl MovePolicy {
                 link: given.link.or(Some(defaults.link)),
             }),
             max_stop: Some(duration_to_wire(self.max_stop.unwrap_or(Span(CorePolicy::DEFAULT.max_stop.0)))),
+            deadline: self.deadline.map(duration_to_wire),
+            needs_gate: self.needs_gate,
             max_rounds: Some(self.max_rounds.unwrap_or(CorePolicy::DEFAULT.max_rounds)),
             if_too_long: match self.if_too_long {
                 Some(IfTooLong::GoOn) => WireIfTooLong::GoOn,
@@ -115,6 +123,8 @@ impl From<&v1::MovePolicy> for MovePolicy {
             at_once: MovesAtOnce { fleet, cluster, shard, link },
             bandwidth,
             max_stop: wire.max_stop.as_ref().map(duration_from_wire),
+            deadline: wire.deadline.as_ref().map(duration_from_wire),
+            needs_gate: wire.needs_gate,
             max_rounds: wire.max_rounds,
             if_too_long: match wire.if_too_long() {
                 WireIfTooLong::Unspecified => None,

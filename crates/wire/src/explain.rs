@@ -202,6 +202,10 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::RolledBack { from, to, cause } => {
             ("rolled-back", format!("its migration to {} was aborted, and it stays in {}: {cause}", name(*to), name(*from)))
         }
+        EventKind::StopMeasured { stop, predicted } => {
+            let how = if predicted.is_guess { "guessed" } else { "predicted" };
+            ("stop-measured", format!("its move stopped it for {stop}; {} to {} was {how}", predicted.least, predicted.most))
+        }
         EventKind::MoveEnded { cluster } => ("move-ended", format!("its migration has ended; it is in {}", name(*cluster))),
         EventKind::MoveQueued => {
             ("move-queued", "waits for its move: too many tenants move at once, or a maintenance window is closed".to_owned())

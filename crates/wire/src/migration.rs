@@ -3,7 +3,9 @@
 use roadstead_api::v1;
 use roadstead_api::v1::control_migration_request::Action;
 use roadstead_core::decide::PlannedMove;
-use roadstead_core::model::migration::{Control, CopyProgress, MAX_LEFT_CLAIMS, Migration, MoveOptions, Moving, Stage, Step};
+use roadstead_core::model::migration::{
+    Control, CopyProgress, GateState, MAX_LEFT_CLAIMS, Migration, MoveOptions, Moving, Prediction, Stage, Step, StopLimits,
+};
 use roadstead_core::model::shared_storage::Way;
 use roadstead_core::model::{ClusterId, Desired, Millis, Phase, Tenant, Timestamp, TroubleKind};
 use roadstead_core::rules::migration::{abort_time, differences, is_migration_in_trouble, next_step, predicted_stop, troubles};
@@ -26,11 +28,20 @@ pub fn options(check: &mut Check, at: At<'_>, wire: Option<&v1::MoveOptions>) ->
     let defaults = MoveOptions::default();
     let Some(wire) = wire else { return Some(defaults) };
     let max_stop = check.optional_duration(at.field("max_stop"), wire.max_stop.as_ref(), MAX_STOP);
+    let deadline = deadline(check, at.field("deadline"), wire.deadline.as_ref());
     let soak = check.optional_duration(at.field("soak"), wire.soak.as_ref(), MAX_SOAK);
     let window = window::window(check, at.field("window"), &wire.window);
     let leave = check.texts(at.field("leave"), &wire.leave, MAX_LEFT_CLAIMS, MAX_CLAIM_BYTES);
     let (max_stop, soak) = (max_stop?, soak?.unwrap_or(defaults.soak));
-    Some(MoveOptions { max_stop, hold: wire.hold, soak, window: window?, accepts_loss: false, leave: leave? })
+    Some(MoveOptions { max_stop, deadline: deadline?, hold: wire.hold, soak, window: window?, accepts_loss: false, leave: leave? })
+}
+
+/// The deadline of a stop; `Some(None)` if there is none.
+pub(crate) fn deadline(check: &mut Check, at: At<'_>, wire: Option<&prost_types::Duration>) -> Option<Option<Millis>> {
+    match check.optional_duration(at, wire, MAX_STOP)? {
+        Some(Millis(0)) => check.refuse(at, "must be more than 0; leave it out for no deadline"),
+        deadline => Some(deadline),
+    }
 }
 
 /// What an operator changes about a migration.
@@ -67,7 +78,12 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
     };
     let is_copied = matches!(moving.stage, Stage::PreCopy | Stage::FinalCopy);
     let progress = state.copy_progress(tenant.id).filter(|_| is_copied);
-    let (stop, max_stop) = (predicted_stop(state, tenant), Some(record.max_stop(state.move_policy())));
+    let (predicted, StopLimits { max_stop, deadline }) = (predicted_stop(state, tenant), record.limits(state.move_policy()));
+    let (stop, deadline) = (predicted.map(|predicted| predicted.expected), deadline.filter(|_| !moving.is_return));
+    let gate_problem = [(&record.source, moving.source), (&record.target, moving.target)].into_iter().find_map(|(mover, place)| {
+        let GateState::Failed(why) = &mover.check.gate else { return None };
+        Some(format!("in {}: {why}", cluster_name(place.cluster)))
+    });
     let troubles = troubles(state, tenant.id, &moving);
     let waits_since = troubles.iter().map(|trouble| trouble.since).min().unwrap_or(record.stage_since);
     Some(v1::Migration {
@@ -77,7 +93,7 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         target: cluster_name(moving.target.cluster),
         stage: wire_stage(moving.stage).into(),
         options: Some(wire_options(
-            &MoveOptions { max_stop, soak: record.soak(), ..record.options.clone() },
+            &MoveOptions { max_stop: Some(max_stop), deadline, soak: record.soak(), ..record.options.clone() },
             way_of_migration(state, tenant.id),
         )),
         volumes: wire_choices(choices_of(state, tenant.id)),
@@ -90,6 +106,12 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         reverses_return: record.reverses_return(&moving),
         verified_round: record.verified_round().map(|round| wire_round(&round)),
         predicted_stop: stop.map(wire_duration),
+        predicted_range: predicted.map(|Prediction { least, most, is_guess, .. }| v1::StopRange {
+            least: Some(wire_duration(least)),
+            most: Some(wire_duration(most)),
+            guess: is_guess,
+        }),
+        gate_problem: gate_problem.unwrap_or_default(),
         measured_stop: record.measured_stop(&moving).map(wire_duration),
         copied_until: record.copied_until.map(wire_timestamp),
         predicted_copy: record.predicted_copy().map(wire_duration),
@@ -160,10 +182,11 @@ pub fn wire_queued(
 /// How a tenant should move.
 #[must_use]
 pub fn wire_options(options: &MoveOptions, way: Option<Way>) -> v1::MoveOptions {
-    let MoveOptions { max_stop, hold, soak, window, accepts_loss: _, leave } = options;
+    let MoveOptions { max_stop, deadline, hold, soak, window, accepts_loss: _, leave } = options;
     let window = window.as_ref().map(ToString::to_string).unwrap_or_default();
     v1::MoveOptions {
         max_stop: max_stop.map(wire_duration),
+        deadline: deadline.map(wire_duration),
         hold: *hold,
         soak: Some(wire_duration(*soak)),
         window,

@@ -3,7 +3,7 @@
 use roadstead_api::v1;
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{
-    CopyProgress, CopyReport, Findings, MAX_ADDRESS_BYTES, MAX_OBSTACLES, MoveCheck, MoverState, MoverSupport, ObservedFindings,
+    CopyProgress, CopyReport, Findings, GateState, MAX_ADDRESS_BYTES, MAX_OBSTACLES, MoveCheck, MoverState, MoverSupport, ObservedFindings,
     ObservedMover, ObservedProgress, Outlook, ProgressReport, Round, bounded_differences,
 };
 use roadstead_core::model::shared_storage::{Backing, DiskReach, MAX_DISK_ZONES, MAX_DRIVER_BYTES, ObservedVolumes, VolumeFacts};
@@ -137,7 +137,20 @@ pub fn move_check(wire: &v1::MoveCheck) -> MoveCheck {
         Some(Millis(u64::try_from(length.as_millis()).ok()?).min(MAX_STOP))
     };
     let obstacles = wire.obstacles.iter().take(MAX_OBSTACLES).map(|obstacle| one_line(obstacle, MAX_WHY_BYTES)).collect();
-    MoveCheck { obstacles, max_stop: length(wire.max_stop), ready_within: length(wire.ready_within), stop_within: length(wire.stop_within) }
+    let gate = match (wire.gate_problem.is_empty(), wire.gate_starting) {
+        (false, _) => GateState::Failed(one_line(&wire.gate_problem, MAX_WHY_BYTES)),
+        (true, true) => GateState::Starting,
+        (true, false) => GateState::Ready,
+    };
+    MoveCheck {
+        obstacles,
+        max_stop: length(wire.max_stop),
+        ready_within: length(wire.ready_within),
+        stop_within: length(wire.stop_within),
+        deadline: length(wire.deadline),
+        time_to_prove: length(wire.time_to_prove).unwrap_or_default(),
+        gate,
+    }
 }
 
 #[must_use]
@@ -147,6 +160,10 @@ pub fn wire_move_check(check: &MoveCheck, volumes: Option<&[VolumeFacts]>) -> v1
         max_stop: check.max_stop.map(wire_duration),
         ready_within: check.ready_within.map(wire_duration),
         stop_within: check.stop_within.map(wire_duration),
+        deadline: check.deadline.map(wire_duration),
+        time_to_prove: (check.time_to_prove > Millis(0)).then(|| wire_duration(check.time_to_prove)),
+        gate_starting: check.gate == GateState::Starting,
+        gate_problem: if let GateState::Failed(why) = &check.gate { why.clone() } else { String::new() },
         volumes: volumes.map(|volumes| v1::SeenVolumes { items: volumes.iter().map(wire_volume).collect() }),
     }
 }

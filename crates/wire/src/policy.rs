@@ -80,6 +80,7 @@ pub fn moves(check: &mut Check, wire: Option<&v1::Policy>) -> Option<Option<Move
     let link = limit("link", given.link, default.link);
     let at_once = MovesAtOnce { fleet: fleet?, cluster: cluster?, shard: shard?, link: link? };
     let max_stop = check.optional_duration(top.field("max_stop"), wire.max_stop.as_ref(), MAX_STOP);
+    let deadline = crate::migration::deadline(check, top.field("deadline"), wire.deadline.as_ref());
     let rounds = wire.max_rounds.unwrap_or(MovePolicy::DEFAULT.max_rounds);
     let max_rounds = check.within(top.field("max_rounds"), rounds, 1, MAX_ROUNDS);
     let window = window::window(check, top.field("window"), &wire.window);
@@ -95,6 +96,8 @@ pub fn moves(check: &mut Check, wire: Option<&v1::Policy>) -> Option<Option<Move
         max_rounds: max_rounds?,
         if_too_long,
         window: window?,
+        deadline: deadline?,
+        needs_gate: wire.needs_gate,
     }))
 }
 
@@ -164,6 +167,8 @@ fn wire_moves(policy: &MovePolicy) -> v1::MovePolicy {
         }
         .into(),
         window: policy.window.as_ref().map(ToString::to_string).unwrap_or_default(),
+        deadline: policy.deadline.map(wire_duration),
+        needs_gate: policy.needs_gate,
     }
 }
 

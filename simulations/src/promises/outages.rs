@@ -1,9 +1,10 @@
-//! A stopped tenant is an emergency: once a mover reports an error that will not pass, the stop ends at once, and no stop begins.
+//! A stopped tenant is an emergency: once a mover reports an error that will not pass, the stop ends at once, and no stop begins. A stop
+//! also ends at its deadline, and with it the hold of the tenant's requests.
 
 use std::collections::BTreeMap;
 
 use roadstead_core::model::migration::{FindingsReport, Moving, Outlook, Side, Stage};
-use roadstead_core::model::{Command, Phase, Revision, TenantId, TroubleKind};
+use roadstead_core::model::{Command, Desired, Phase, Revision, TenantId, TroubleKind};
 use roadstead_core::state::State;
 
 use super::clock::{IdleTime, Stopwatches};
@@ -53,10 +54,13 @@ impl Outages {
     }
 
     pub(super) fn check_leader(&mut self, state: &State, idle: IdleTime) -> Result<(), String> {
-        let doomed = state.migrations().filter(|(id, _)| self.is_hopeless(state, *id) && would_abort_help(state, *id));
+        let doomed =
+            state.migrations().filter(|(id, _)| (self.is_hopeless(state, *id) || is_late(state, *id)) && would_abort_help(state, *id));
         let doomed: Vec<_> = doomed.map(|(id, migration)| (id, migration.id)).collect();
         match self.stopped.overdue(doomed, idle, DEADLINE_MS) {
-            Some((id, _)) => Err(format!("tenant {id} stays stopped for more than {DEADLINE_MS} ms after an error that will not pass")),
+            Some((id, _)) => {
+                Err(format!("tenant {id} stays stopped for more than {DEADLINE_MS} ms after an error that will not pass, or its deadline"))
+            }
             None => Ok(()),
         }
     }
@@ -64,6 +68,14 @@ impl Outages {
 
 fn moving(state: &State, id: TenantId) -> Option<Moving> {
     if let Phase::Moving(moving) = state.tenant_by_id(id)?.phase { Some(moving) } else { None }
+}
+
+/// Whether the deadline that a move's request has named has passed.
+fn is_late(state: &State, id: TenantId) -> bool {
+    let (Some(tenant), Some(migration)) = (state.tenant_by_id(id), state.migration_of(id)) else { return false };
+    let is_bound = tenant.spec.desired == Desired::Running && moving(state, id).is_some_and(|moving| !moving.is_return);
+    let end = migration.stop_began.zip(migration.options.deadline).map(|(began, deadline)| began.after(deadline));
+    is_bound && end.is_some_and(|end| end <= state.time())
 }
 
 /// Whether a move has stopped a tenant that could run in its source again. It could not if the source is silent or has lost data, or if

@@ -83,6 +83,8 @@ impl World {
             let has_trouble = !migration.source.trouble.is_empty() || !migration.target.trouble.is_empty();
             let control = match next_step(&state, &tenant, state.time())? {
                 Err(Waits::Paused) => Control::Resume,
+                Err(Waits::FailedGate(_)) => Control::Switch,
+                Err(Waits::StartingGate) => return None,
                 Err(Waits::Switch | Waits::ShorterStop { .. } | Waits::TooLong { .. } | Waits::Window { .. } | Waits::Confirmation) => {
                     Control::Switch
                 }

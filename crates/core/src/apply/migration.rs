@@ -115,6 +115,7 @@ impl Applier<'_> {
         }
         if step == Step::Quiesce {
             (record.stop_began, record.accepted_copy) = (Some(self.time()), record.predicted_copy());
+            self.keep_prediction(&tenant, &record);
         }
         let is_target_silent = self.state.cluster_by_id(moving.target.cluster).is_some_and(|cluster| cluster.silent);
         let for_repair = || {
@@ -127,7 +128,13 @@ impl Applier<'_> {
             };
             Some(AbortCause::Obstacle { side: Side::Target, what: refutation(&canary) })
         };
-        let lasting = || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair).or_else(for_canary);
+        // An obstacle, so that a drain or a plan does not stop the tenant again and again.
+        let for_deadline = || {
+            let deadline = record.missed_deadline(&moving, tenant.spec.desired, self.state.move_policy(), self.time())?;
+            Some(AbortCause::Obstacle { side: Side::Source, what: format!("its stop has reached the deadline of {deadline}") })
+        };
+        let lasting =
+            || forbidden.or_else(|| self.lasting_cause(id, &moving)).or_else(for_repair).or_else(for_canary).or_else(for_deadline);
         let cause = (step == Step::RollBack).then(|| record.abort_cause(moving.stage, is_target_silent, lasting()));
         if step == Step::Return && moving.stage == Stage::Activate && self.state.level() >= FeatureLevel::MOVER_FINDINGS {
             let cause = AbortCause::not_ready();
@@ -178,12 +185,10 @@ impl Applier<'_> {
         if step == Step::Finish {
             self.record_vacated(tenant.id, &moving);
         }
+        let mut measured = None;
         if step == Step::Soak && moving.is_running() {
             self.record_start(&tenant, &moving, &record);
-            if let Some(restart) = record.measured_restart(self.time()) {
-                let known = self.state.records.restarts.shared(&tenant.spec.class).unwrap_or_default();
-                self.state.records.restarts.insert(tenant.spec.class.clone(), known.with(restart));
-            }
+            measured = self.keep_measured_stop(&tenant, &moving, &record);
         }
         match after {
             After::Moving(after) => {
@@ -194,7 +199,8 @@ impl Applier<'_> {
                         cause.map(|cause| EventKind::RolledBack { from: moving.source.cluster, to: moving.target.cluster, cause })
                     }
                     Step::Return => Some(EventKind::MoveStarted { from, to }),
-                    Step::Copy | Step::Quiesce | Step::CopyFinally | Step::Soak | Step::CleanUp | Step::Finish => None,
+                    Step::Soak => measured,
+                    Step::Copy | Step::Quiesce | Step::CopyFinally | Step::CleanUp | Step::Finish => None,
                 };
                 // A reversal resets the record: the earlier rounds copied in the other direction, and a confirmed stop applied to the
                 // previous source.

@@ -9,7 +9,7 @@
 //!
 //! - Tenants: `tenant`, `misplaced` (constraints that no longer hold), `events` (their histories).
 //! - Reports of agents: `report`, `restored` and `restored_orders` (after a restore), `observed`, `notices`.
-//! - Moves: `migration`, `old_copies`, `failed_starts`, `control` (what operators change about
+//! - Moves: `stops` (their predictions and durations), `migration`, `old_copies`, `failed_starts`, `control` (what operators change about
 //!   migrations), `shared_storage`, `group` (tenants that move together).
 //! - Roll-outs and plans: `rollout`, `rollout_start`, `rollout_steps`, `plan`, `planned_move`, `plan_settings`, `plan_cordon`, `precedence`
 //!   (operators' orders end automatic work).
@@ -30,6 +30,7 @@ mod restored;
 mod restored_orders;
 mod observed;
 mod notices;
+mod stops;
 mod migration;
 mod findings;
 mod old_copies;

@@ -52,7 +52,7 @@ impl WorkingCopy {
 /// The choice for a migration out of `cluster`; `None` if the migration does not wait for this report.
 fn choose_for(state: &State, cluster: ClusterId, seen: &ObservedVolumes) -> Option<Chosen> {
     let (_, moving, record, way) = awaits_choice(state, seen.id)?;
-    let (clusters, max_stop) = ((moving.source.cluster, moving.target.cluster), record.max_stop(state.move_policy()));
+    let (clusters, max_stop) = ((moving.source.cluster, moving.target.cluster), record.limits(state.move_policy()).last_copy());
     let is_from_source = (moving.source.cluster, moving.source.epoch) == (cluster, seen.epoch);
     is_from_source.then(|| Chosen { id: seen.id, migration: record.id, choices: choose(state, clusters, way, max_stop, &seen.volumes) })
 }

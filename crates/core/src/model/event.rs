@@ -151,6 +151,13 @@ pub enum EventKind {
         /// What happened.
         event: OldCopyEvent,
     },
+    /// The tenant runs in its target. Requires [`super::FeatureLevel::BOUNDED_STOPS`].
+    StopMeasured {
+        /// How long the tenant was stopped.
+        stop: super::Millis,
+        /// What was predicted when the stop began.
+        predicted: super::migration::Prediction,
+    },
 }
 
 impl EventKind {

@@ -153,9 +153,12 @@ impl FeatureLevel {
 
     /// A restore does not hibernate a tenant whose volume is being deleted, and forgets no failure of a version.
     pub const KEPT_BY_RESTORES: Self = Self(12);
+
+    /// The stop of a move has a deadline, and waits for gates. Its prediction and its duration are recorded for each tenant.
+    pub const BOUNDED_STOPS: Self = Self(13);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(12);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(13);

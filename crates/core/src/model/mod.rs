@@ -6,6 +6,7 @@
 //! Most of these types are stored or sent between replicas. [`crate::codec`] has the rules for changing them.
 
 mod text;
+mod grown;
 mod id;
 mod time;
 mod window;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::grown::Grown;
 use super::{Millis, Owner, RESOURCE_COUNT, Resources, Revision, Window};
 
 /// Limits for the tenants of one owner. `None` means unlimited.
@@ -93,6 +94,7 @@ pub enum IfTooLong {
 /// The policy's settings for moves. They are stored separately from [`PolicySpec`], because earlier versions do not know these settings. Requires
 /// [`super::FeatureLevel::MIGRATION`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredMovePolicy", into = "StoredMovePolicy")]
 pub struct MovePolicy {
     /// How many tenants may move at once. Further moves wait in a queue.
     pub at_once: MovesAtOnce,
@@ -106,6 +108,25 @@ pub struct MovePolicy {
     pub if_too_long: IfTooLong,
     /// When tenants may be stopped, unless the request says otherwise. `None` means at any time.
     pub window: Option<Window>,
+    /// See [`super::migration::MoveOptions::deadline`]. This field and the next require [`super::FeatureLevel::BOUNDED_STOPS`].
+    pub deadline: Option<Millis>,
+    /// Whether a tenant keeps running while one of its gates has failed. Otherwise it is stopped, and its requests fail meanwhile.
+    pub needs_gate: bool,
+}
+
+type StoredMovePolicy = (MovesAtOnce, MoveBandwidth, Millis, u32, IfTooLong, Grown<Window, (Option<Millis>, bool)>);
+
+impl From<MovePolicy> for StoredMovePolicy {
+    fn from(MovePolicy { at_once, bandwidth, max_stop, max_rounds, if_too_long, window, deadline, needs_gate }: MovePolicy) -> Self {
+        (at_once, bandwidth, max_stop, max_rounds, if_too_long, Grown::of(window, (deadline, needs_gate)))
+    }
+}
+
+impl From<StoredMovePolicy> for MovePolicy {
+    fn from((at_once, bandwidth, max_stop, max_rounds, if_too_long, grown): StoredMovePolicy) -> Self {
+        let (window, (deadline, needs_gate)) = grown.split();
+        Self { at_once, bandwidth, max_stop, max_rounds, if_too_long, window, deadline, needs_gate }
+    }
 }
 
 impl MovePolicy {
@@ -118,6 +139,8 @@ impl MovePolicy {
         max_rounds: 20,
         if_too_long: IfTooLong::Wait,
         window: None,
+        deadline: None,
+        needs_gate: false,
     };
 }
 

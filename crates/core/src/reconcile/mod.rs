@@ -3,7 +3,7 @@
 //! The same code decides for all interpreters of [`Action`]: a Kubernetes cluster, folders and processes, the simulator's model. An
 //! interpreter compares the rendered objects with the existing ones, [`Part`] by part, and carries actions out. Interpreters decide
 //! nothing. Modules in reading order: `disks` (disks that clusters share), `seen` (what exists), `restore_guard` (outdated intents),
-//! `action`, `step` (one tenant), `phase` (what is reported), `limits`, `backoff`, `removal_limit` and `rollout_limit` (actions that must
+//! `action`, `step` (one tenant), `requests` (its gate), `phase` (what is reported), `limits`, `backoff`, `removal_limit` and `rollout_limit` (actions that must
 //! wait), `memory` (the data that these three modules keep between calls), and `round` (a whole cluster).
 //!
 //! These rules hold for every state of the cluster. Each has a property test:
@@ -20,6 +20,7 @@ mod seen;
 mod restore_guard;
 mod action;
 mod step;
+mod requests;
 mod phase;
 mod limits;
 mod backoff;
@@ -35,6 +36,7 @@ pub use disks::{DiskSeen, DiskStep, DisksSeen, Sharers, disk_step, may_bind_disk
 pub use limits::Limits;
 pub use memory::{DEFAULT_READY_WITHIN, Memory};
 pub use phase::{observed_phase, presence, stopped_phase};
+pub use requests::{GateJob, gate_job};
 pub use restore_guard::undone_class_change;
 pub use round::{Round, reconcile};
 pub use seen::{ClassMark, ClusterSeen, NamespaceSeen, Part, PartSeen, TenantSeen, VolumeSeen};

@@ -27,7 +27,9 @@ pub fn forward_to(state: &State, tenant: &Tenant, side: Side) -> Option<Vec<Stri
         (Side::Source, Stage::Quiesce | Stage::FinalCopy) => Some(Vec::new()),
         (Side::Source, Stage::Activate | Stage::Soak) => Some(entry),
         // If the tenant returns, the target keeps forwarding: clients may still use the target's address from before the first move.
-        (Side::Target, Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy) => was_here.then_some(entry),
+        (Side::Target, Stage::Reserve) => was_here.then_some(entry),
+        // The target's routes must work from the first moment after the switch.
+        (Side::Target, Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy) => Some(entry),
         (Side::Source, Stage::Reserve | Stage::PreCopy)
         | (Side::Target, Stage::Activate | Stage::Soak)
         | (Side::Source | Side::Target, Stage::Cleanup | Stage::RollBack) => None,

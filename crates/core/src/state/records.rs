@@ -15,7 +15,7 @@ use crate::model::drain::DrainSettings;
 use crate::model::group::MoveGroup;
 use crate::model::join::JoinToken;
 use crate::model::maintenance::{ClockLag, MaintenanceWindow};
-use crate::model::migration::{CopyProgress, FailedStarts, Migration, MoverSupport, QueuedMove, Restarts, StoredFindings};
+use crate::model::migration::{CopyProgress, FailedStarts, Migration, MoverSupport, QueuedMove, Restarts, Stops, StoredFindings};
 use crate::model::notice::ShortVolumes;
 use crate::model::orphans::Orphans;
 use crate::model::plan::{PlanPolicy, PlannedMove, Run, StoredPlan};
@@ -222,6 +222,10 @@ records! {
     failed_starts: (ClusterId, Name) => FailedStarts, tag 123, section 123, of [];
     /// The orphans that a restore has removed from the state, as the agents of clusters reported them last.
     orphans: ClusterId => Orphans, tag 124, section 124, of [Cluster];
+    /// The predicted and measured stops of tenants that have moved.
+    tenant_stops: TenantId => Stops, tag 140, section 140, of [Tenant];
+    /// The measured stops of recent moves, by the names of their classes.
+    class_stops: Name => Stops, tag 141, section 141, of [];
 }
 
 impl Records {

@@ -1,6 +1,7 @@
 //! Tests that tenants move between clusters, and run in only one cluster at a time.
 
 mod forwarding;
+mod stops;
 
 use super::moving_fleet::*;
 use crate::common::*;

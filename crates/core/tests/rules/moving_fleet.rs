@@ -11,8 +11,15 @@ use roadstead_core::model::notice::NoticeKind;
 use roadstead_core::model::{Ask, Epoch, EventKind, Millis, ObservedPhase, ObservedTenant, Phase, Report, Role};
 use roadstead_core::rules::intent::for_cluster;
 
-pub(super) const OPTIONS: MoveOptions =
-    MoveOptions { max_stop: Some(Millis(1000)), hold: false, soak: Millis(60_000), window: None, accepts_loss: false, leave: Vec::new() };
+pub(super) const OPTIONS: MoveOptions = MoveOptions {
+    max_stop: Some(Millis(1000)),
+    deadline: None,
+    hold: false,
+    soak: Millis(60_000),
+    window: None,
+    accepts_loss: false,
+    leave: Vec::new(),
+};
 
 /// Two clusters between which tenants can move.
 pub(super) fn fleet_with_movers() -> Fleet {

@@ -15,6 +15,7 @@ use crate::agent_questions::QuestionError;
 
 /// One message to the driver.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most messages are requests, so a box would add an allocation to each")]
 pub enum ToDriver {
     /// A request of a caller.
     Request(Submission),

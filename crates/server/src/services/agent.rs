@@ -163,7 +163,10 @@ impl AgentService for Agents {
             self.context.submit(by, None, Ask::ReportFindings(Box::new(report))).await?;
         }
         // Below this feature level, the leader may not know these requests. The agent repeats its reports.
-        if let Some(copies) = copies.filter(|_| state.level() >= FeatureLevel::MIGRATION) {
+        if let Some(mut copies) = copies.filter(|_| state.level() >= FeatureLevel::MIGRATION) {
+            if state.level() < FeatureLevel::BOUNDED_STOPS {
+                copies.movers.iter_mut().for_each(|mover| mover.state.check.drop_newer_fields());
+            }
             self.context.submit(by, None, Ask::ReportCopies(Box::new(copies))).await?;
         }
         // Submit the volumes after the movers: the choice depends on the longest stop of the class, which the source's mover reports.

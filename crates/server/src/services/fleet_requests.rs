@@ -9,6 +9,7 @@ use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::{cloud, cluster, maintenance, plan_policy, policy, pool, shared_storage};
 
+pub(super) const NO_BOUNDED_STOPS: &str = "not every replica knows deadlines and gates yet; upgrade all replicas first";
 /// The problem of a field that needs the feature level at which tenants can move.
 const NOT_UPGRADED: &str = "not every replica can move tenants yet; upgrade all replicas first";
 /// The problem of a field that needs the feature level at which volumes are handed over.
@@ -62,6 +63,9 @@ pub(super) fn put_policy(check: &mut Check, message: &v1::PutPolicyRequest, leve
     let (spec, moves) = (policy::policy(check, message.policy.as_ref()), policy::moves(check, message.policy.as_ref()));
     let plans = plan_policy::plans(check, message.policy.as_ref());
     let (expected, spec, moves) = (expected?, Box::new(spec?), moves?);
+    if level < FeatureLevel::BOUNDED_STOPS && moves.as_ref().is_some_and(|moves| moves.deadline.is_some() || moves.needs_gate) {
+        return check.refuse(At::Top("policy.spec.moves"), NO_BOUNDED_STOPS);
+    }
     match plans? {
         Some(plans) if level >= FeatureLevel::PLANS => {
             return Some(Ask::Plan(PlanRequest::PutPolicy { spec, moves: moves.map(Box::new), plans: Box::new(plans), expected }));

@@ -13,7 +13,6 @@ use roadstead_core::model::group::GroupRequest;
 use roadstead_core::model::migration::{Control, MoveOptions};
 use roadstead_core::model::shared_storage::{StorageAsk, Way};
 use roadstead_core::model::{Ask, ClusterId, FeatureLevel, Kind, Name, Tenant, TenantId, Timestamp, place_in};
-use roadstead_core::rules::capacity::egress_warnings;
 use roadstead_core::rules::maintenance::Closed;
 use roadstead_core::rules::migration::return_warnings;
 use roadstead_core::rules::shared_storage::drain_way;
@@ -31,6 +30,7 @@ use super::context::Context;
 use super::fleet_requests::NO_HAND_OVER;
 use super::listing::PageRequest;
 use super::move_checks::{self, WantedMove, class_obstacle};
+use super::move_warnings::move_warnings;
 use crate::auth::Access;
 
 /// The error reason for a tenant that is not moving.
@@ -101,7 +101,7 @@ fn drain_of(state: &State, name: &Name, way: Option<Way>, now: Timestamp) -> Res
         stuck: u32::try_from(forecast.stuck.len()).unwrap_or(u32::MAX),
         stuck_tenants: forecast.stuck.iter().take(MAX_STUCK).map(stuck_tenant).collect(),
         window_wait: window_wait(state, cluster, &forecast, now),
-        warnings: [egress_warnings(state, forecast.targets, now), plans_before_drain(state, cluster), orphaned].concat(),
+        warnings: [move_warnings(state, forecast.targets, now), plans_before_drain(state, cluster), orphaned].concat(),
         awaiting_room: forecast.awaiting_room,
         renting: forecast.renting,
         soak: Some(wire_duration(state.drain_soak(cluster))),
@@ -189,6 +189,9 @@ impl MigrationService for Migrations {
             Some((name?, with?, to?, options?, way?))
         })?;
         let way = self.supported_way(way).await?;
+        if options.deadline.is_some() && self.context.state(true).await?.level() < FeatureLevel::BOUNDED_STOPS {
+            return Err(ApiError::invalid("options.deadline", super::fleet_requests::NO_BOUNDED_STOPS).into());
+        }
         let wanted = WantedMove { name: &name, with: &with, to: to.as_ref(), way };
         if call.message.dry_run {
             let options = MoveOptions { accepts_loss: call.message.i_know, ..options };
@@ -199,7 +202,7 @@ impl MigrationService for Migrations {
         for member in &group {
             let wanted = WantedMove { name: member, with: &group, ..wanted };
             move_checks::refuse_obstacles(&self.context, wanted, &options).await?;
-            warnings.extend(move_checks::spending_warnings(&self.context, wanted).await?);
+            warnings.extend(move_checks::warnings(&self.context, wanted).await?);
         }
         let is_group = !with.is_empty() && self.context.state(true).await?.level() >= FeatureLevel::GROUP_MOVES;
         let ask = match way {
@@ -314,7 +317,7 @@ impl MigrationService for Migrations {
         let plan = self.context.heavy(move || Ok(plan_rebalance(&state))).await?;
         let targets: Vec<_> = plan.iter().map(|planned| (planned.id, planned.target)).collect();
         let now = self.context.now(&names, v1::Consistency::Linearizable.into()).await?;
-        let warnings = egress_warnings(&names, targets.iter().copied(), now);
+        let warnings = move_warnings(&names, targets.iter().copied(), now);
         if !call.message.dry_run && !plan.is_empty() {
             let ask = Ask::QueueMoves { moves: targets };
             self.context.submit(&call.access.caller().principal, Some(retry), ask).await?;

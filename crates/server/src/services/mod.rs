@@ -8,7 +8,7 @@
 //! - `SecretService`: [`secret`],
 //! - `FleetService`: [`fleet`], `fleet_requests`, `cluster_facts`, `try_changes`,
 //! - `AgentService`: `reported_versions`, [`agent`], `intents`,
-//! - `MigrationService`: [`migration`], `move_checks` (obstacles before a move),
+//! - `MigrationService`: [`migration`], `move_warnings`, `move_checks` (obstacles before a move),
 //! - `RolloutService`: [`rollout`],
 //! - `SpillService`: [`spill`],
 //! - `PlanService`: [`plan`], `automatic_plans` (the plans that the leader makes by itself),
@@ -42,6 +42,7 @@ mod reported_versions;
 pub mod agent;
 mod intents;
 
+mod move_warnings;
 mod move_checks;
 pub mod migration;
 

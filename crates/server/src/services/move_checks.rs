@@ -8,10 +8,9 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_class::Class;
 use roadstead_core::decide::{MoveForecast, forecast_move};
-use roadstead_core::model::migration::{MoveOptions, Side};
+use roadstead_core::model::migration::{MoveCheck, MoveOptions, Side, StopLimits};
 use roadstead_core::model::shared_storage::{Choice, ReattachIntent, Way};
-use roadstead_core::model::{ClusterId, Kind, Millis, Name, Rejection, Tenant};
-use roadstead_core::rules::capacity::egress_warnings;
+use roadstead_core::model::{ClusterId, Kind, Name, Rejection, Tenant};
 use roadstead_core::rules::intent;
 use roadstead_core::rules::maintenance::Schedule;
 use roadstead_core::rules::migration::predicted_restart;
@@ -25,6 +24,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::context::Context;
+use super::move_warnings::move_warnings;
 
 /// How long a request waits for the agents. This time is shorter than the time limits of clients, so that a slow agent does not make the
 /// request fail.
@@ -45,7 +45,8 @@ pub(super) struct WantedMove<'a> {
 struct Answers {
     obstacles: Vec<String>,
     unchecked: Vec<String>,
-    max_stop: Option<Millis>,
+    /// The limits that the class names.
+    class: MoveCheck,
     /// The way of each volume; empty if neither cluster names a shared storage.
     choices: Vec<Choice>,
 }
@@ -55,7 +56,8 @@ impl Answers {
         match answer.as_ref().map(movers::move_check) {
             Ok(check) => {
                 self.obstacles.extend(check.obstacles.iter().map(|obstacle| format!("cluster {cluster}: {obstacle}")));
-                self.max_stop = self.max_stop.or(check.max_stop);
+                self.class.max_stop = self.class.max_stop.or(check.max_stop);
+                self.class.deadline = self.class.deadline.or(check.deadline);
             }
             Err(why) => self.unchecked.push(format!("cluster {cluster}: {why}")),
         }
@@ -77,19 +79,19 @@ pub(super) async fn forecast(context: &Context, wanted: WantedMove<'_>, options:
     let tenant = state.tenant(name.as_str()).ok_or_else(|| ApiError::not_found(Kind::Tenant, name.as_str()))?;
     refuse(name, class_obstacle(&state, &tenant))?;
     let mut found = find_target(context, &state, wanted).await?;
-    let Answers { obstacles, unchecked, max_stop, choices } = ask_both(context, &state, &tenant, &found, options, way).await;
+    let Answers { obstacles, unchecked, class, choices } = ask_both(context, &state, &tenant, &found, options, way).await;
     found.leave_out_reattached(&state, &tenant, &choices);
     let MoveForecast { source, target, bytes, price_micros, mut lacks, loses_volume, limit, companions } = found;
     if loses_volume && !options.accepts_loss {
         lacks.push("one of its volumes is being deleted, and is lost when the tenant stops; confirm with --i-know".to_owned());
     }
-    let max_stop = options.max_stop.or(max_stop).or(Some(state.move_policy().max_stop));
+    let StopLimits { max_stop, deadline } = options.limits(&class, state.move_policy());
     let cluster_name = cluster_names(&state);
     let migration = v1::Migration {
         tenant: name.to_string(),
         source: cluster_name(source),
         target: target.map(&cluster_name).unwrap_or_default(),
-        options: Some(migration::wire_options(&MoveOptions { max_stop, ..options.clone() }, way)),
+        options: Some(migration::wire_options(&MoveOptions { max_stop: Some(max_stop), deadline, ..options.clone() }, way)),
         ..v1::Migration::default()
     };
     let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
@@ -105,19 +107,20 @@ pub(super) async fn forecast(context: &Context, wanted: WantedMove<'_>, options:
     let restart = predicted_restart(&state, &tenant).map(wire_duration);
     let volumes = shared_storage::wire_choices(&choices);
     let forecast = v1::MoveForecast { bytes, price_micros, lacks: [lacks, obstacles].concat(), waits_for, restart, unchecked, volumes };
-    let mut warnings = egress_warnings(&state, target.map(|target| (tenant.id, target)), now);
+    let mut warnings = move_warnings(&state, target.map(|target| (tenant.id, target)), now);
     let trouble = state.trouble_of(tenant.id);
     warnings.extend(trouble.map(|trouble| format!("the move waits before the stop if this trouble may prevent a start: {}", trouble.why)));
     Ok(v1::MoveTenantResponse { migration: Some(migration), forecast: Some(forecast), warnings, companions: Vec::new() })
 }
 
-/// The spending limits that a move would cross, as messages for people; none if the tenant cannot move.
-pub(super) async fn spending_warnings(context: &Context, wanted: WantedMove<'_>) -> Result<Vec<String>, ApiError> {
+/// The warnings for a move, as messages for people; none if the tenant cannot move.
+pub(super) async fn warnings(context: &Context, wanted: WantedMove<'_>) -> Result<Vec<String>, ApiError> {
     let state = context.state(true).await?;
-    let Some(tenant) = state.tenant(wanted.name.as_str()).filter(|_| state.orders().next().is_some()) else { return Ok(Vec::new()) };
+    let may_warn = |tenant: &Tenant| state.orders().next().is_some() || !tenant.spec.hostnames.is_empty();
+    let Some(tenant) = state.tenant(wanted.name.as_str()).filter(may_warn) else { return Ok(Vec::new()) };
     let target = find_target(context, &state, wanted).await.ok().and_then(|found| found.target);
     let now = context.now(&state, v1::Consistency::Linearizable.into()).await?;
-    Ok(egress_warnings(&state, target.map(|target| (tenant.id, target)), now))
+    Ok(move_warnings(&state, target.map(|target| (tenant.id, target)), now))
 }
 
 /// Refuses a move if the class prevents it or an agent reports an obstacle. All other checks are left to the leader, because the leader can
@@ -183,7 +186,7 @@ async fn ask_both(
     let of_source = questions.ask(Side::Source, name_of(target).map(|peer| ReattachIntent { peer, volumes: None })).await;
     answers.add(&names(source), &of_source);
     let Some(volumes) = of_source.ok().as_ref().and_then(movers::volumes) else { return answers };
-    let max_stop = options.max_stop.or(answers.max_stop).unwrap_or(state.move_policy().max_stop);
+    let max_stop = options.limits(&answers.class, state.move_policy()).last_copy();
     match choose(state, (source, target), way, max_stop, &volumes) {
         Ok(choices) => answers.choices = choices,
         Err(obstacle) => answers.obstacles.push(obstacle),

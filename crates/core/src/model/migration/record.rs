@@ -2,52 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Moving, Side, Stage};
+use super::{MoveCheck, MoveOptions, Moving, Side, Stage, StopLimits};
 use crate::model::join::Digest;
-use crate::model::{Epoch, Millis, MovePolicy, Name, Revision, TenantFacts, TenantId, Timestamp, TroubleKind, Window};
+use crate::model::{Epoch, Millis, MovePolicy, Name, Revision, TenantFacts, TenantId, Timestamp, TroubleKind};
 
 /// The longest address of a mover, in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 256;
 
-/// The maximum number of obstacles that one side reports.
-pub const MAX_OBSTACLES: usize = 16;
-/// The maximum number of claims that a move leaves behind.
-pub const MAX_LEFT_CLAIMS: usize = 64;
-
 /// The time in which a tenant is expected to become ready, unless its class names another time.
 const READY_LIMIT: Millis = Millis::from_secs(600);
-
-/// How a tenant should move.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MoveOptions {
-    /// The longest time that the last copy may take, during which the tenant is stopped. If `None`, the class or the policy decides.
-    pub max_stop: Option<Millis>,
-    /// Whether the switch waits for an operator.
-    pub hold: bool,
-    /// How long the source keeps its volumes after the switch.
-    pub soak: Millis,
-    /// When the tenant may be stopped. If `None`, the policy's window applies.
-    pub window: Option<Window>,
-    /// Whether the caller accepts the loss of a volume that is being deleted.
-    pub accepts_loss: bool,
-    /// Claims in the tenant's namespace that other controllers created, and that the caller agrees to leave behind. At most
-    /// [`MAX_LEFT_CLAIMS`].
-    pub leave: Vec<String>,
-}
-
-impl MoveOptions {
-    /// Whether maintenance windows apply to the move. They do not if the caller decides when the tenant is stopped.
-    #[must_use]
-    pub fn needs_maintenance_window(&self) -> bool {
-        !self.hold && self.window.is_none()
-    }
-}
-
-impl Default for MoveOptions {
-    fn default() -> Self {
-        Self { max_stop: None, hold: false, soak: Millis::from_secs(24 * 3600), window: None, accepts_loss: false, leave: Vec::new() }
-    }
-}
 
 /// A round of copying, as one side completed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,20 +29,6 @@ pub struct Round {
     pub sent: u64,
     /// How long the round took.
     pub duration: Millis,
-}
-
-/// What an agent finds out about a move before the first byte is copied.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MoveCheck {
-    /// What prevents the move in this cluster, as messages for people. At most [`MAX_OBSTACLES`] messages of
-    /// [`crate::model::MAX_WHY_BYTES`].
-    pub obstacles: Vec<String>,
-    /// The longest last copy that the class allows for this tenant.
-    pub max_stop: Option<Millis>,
-    /// The time in which the class expects the tenant to become ready.
-    pub ready_within: Option<Millis>,
-    /// The time that the class allows for the steps that stop the tenant.
-    pub stop_within: Option<Millis>,
 }
 
 /// The mover of one side, as its agent reports it.
@@ -278,10 +227,10 @@ impl Migration {
         }
     }
 
-    /// The longest time that the last copy may take: from the request, else from the class, else from the policy.
+    /// The limits of this migration's stop.
     #[must_use]
-    pub fn max_stop(&self, policy: &MovePolicy) -> Millis {
-        self.options.max_stop.or(self.source.check.max_stop).unwrap_or(policy.max_stop)
+    pub fn limits(&self, policy: &MovePolicy) -> StopLimits {
+        self.options.limits(&self.source.check, policy)
     }
 
     /// The first obstacle that an agent has found, and the side that has it.

@@ -3,12 +3,20 @@
 use super::has_lost_data;
 use crate::ledger::{Neighbours, Refusal};
 use crate::model::migration::{AbortCause, Migration, Moving, OBSTACLE_LASTS, Side, Stage};
-use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Tenant, TenantId, places};
+use crate::model::{Binding, ClusterId, Desired, EventKind, FeatureLevel, Millis, MovePolicy, Tenant, TenantId, Timestamp, places};
 use crate::rules::group::left_behind;
 use crate::schedule::{Cause, describe_refusal};
 use crate::state::State;
 
 impl Migration {
+    /// The deadline of a stop, if it has passed before the switch. A return has none, because an abort would start the tenant where it may
+    /// fail. Neither has a tenant that should not run.
+    pub(crate) fn missed_deadline(&self, moving: &Moving, desired: Desired, policy: &MovePolicy, now: Timestamp) -> Option<Millis> {
+        let has_deadline = matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy) && !moving.is_return && desired == Desired::Running;
+        let began = self.stop_began.filter(|_| has_deadline)?;
+        self.limits(policy).deadline.filter(|deadline| now.since(began) >= *deadline)
+    }
+
     /// Why the leader aborts this migration in a stage. `lasting` describes the migration's lasting trouble, if it has one.
     pub(crate) fn abort_cause(&self, stage: Stage, is_target_silent: bool, lasting: Option<AbortCause>) -> AbortCause {
         if let Some((side, what)) = self.obstacle() {

@@ -2,7 +2,7 @@
 
 use super::evidence::is_as_desired;
 use super::{Missing, MoveTrouble, Waits, check};
-use crate::model::migration::{Migration, Moving, Side, Stage, Step};
+use crate::model::migration::{GateState, Migration, Moving, Side, Stage, Step};
 use crate::model::shared_storage::VolumePlan;
 use crate::model::{Desired, IfTooLong, Millis, MovePolicy, Timestamp, Trouble, TroubleKind};
 
@@ -74,7 +74,8 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
     let silent = silent.filter(|side| !(*side == Side::Source && migration.is_stop_confirmed));
     let lasts_longer_than = |limit: Millis| now.since(migration.stage_since) > limit;
     let is_stuck = migration.trouble().is_some() && !migration.has_begun_to_copy() && lasts_longer_than(FIRST_BYTE_LIMIT);
-    let is_given_up = troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now));
+    let is_given_up = troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now))
+        || migration.missed_deadline(moving, desired, policy, now).is_some();
     let has_lost_volume = trouble.is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost);
     let is_rescue = migration.is_rescue(moving);
     match moving.stage {
@@ -86,7 +87,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         // Roll back, so that the tenant does not stay stopped while it waits for a target that may never answer.
         Stage::Quiesce | Stage::FinalCopy if silent == Some(Side::Target) => Ok(Step::RollBack),
         Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy if migration.has_lost_copy() => Ok(Step::RollBack),
-        // A verified last copy makes a later trouble of a mover irrelevant.
+        // A verified last copy makes a later trouble of a mover irrelevant, and the switch then ends the stop as soon as an abort would.
         Stage::FinalCopy if is_given_up => Ok(has_evidence(Step::Activate).unwrap_or(Step::RollBack)),
         Stage::Reserve | Stage::PreCopy | Stage::Quiesce if is_given_up => Ok(Step::RollBack),
         Stage::Reserve | Stage::PreCopy if is_stuck => Ok(Step::RollBack),
@@ -104,8 +105,9 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
                 return Err(Waits::StalledCopy);
             }
             // Windows and the longest stop protect a tenant that serves. They must not prolong the outage that a return should end.
-            let is_urgent = migration.is_switch_requested || (moving.is_return && trouble.is_some());
-            let timing = if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(migration, volumes, wall_clock, policy) };
+            let is_down = moving.is_return && trouble.is_some();
+            let is_urgent = migration.is_switch_requested || is_down;
+            let timing = if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(moving, migration, volumes, wall_clock, policy) };
             has_evidence(Step::Quiesce).map_err(|in_round| match &timing {
                 Err(longer @ (Waits::Switch | Waits::Window { .. })) if migration.has_complete_copy() => longer.clone(),
                 Ok(_) | Err(_) => in_round,
@@ -115,6 +117,9 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             }
             if !troubles.is_empty() || is_round_overdue(migration, now) {
                 return Err(Waits::StalledCopy);
+            }
+            if timing == Ok(Step::Quiesce) && !is_down {
+                check_gates(migration, policy.needs_gate && !is_urgent)?;
             }
             timing
         }
@@ -147,6 +152,15 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
     }
 }
 
+/// Checks that both gates can hold the tenant's requests. A gate that has failed holds the stop back only if it `is_needed`.
+fn check_gates(migration: &Migration, is_needed: bool) -> Result<(), Waits> {
+    [Side::Source, Side::Target].into_iter().try_for_each(|side| match &migration.mover(side).check.gate {
+        GateState::Starting => Err(Waits::StartingGate),
+        GateState::Failed(why) if is_needed => Err(Waits::FailedGate(why.clone())),
+        GateState::Ready | GateState::Failed(_) => Ok(()),
+    })
+}
+
 /// Whether the round after the last verified round should have ended by now.
 fn is_round_overdue(migration: &Migration, now: Timestamp) -> bool {
     let (Some(began), Some(took)) = (migration.copied_until, migration.predicted_copy()) else { return false };
@@ -156,7 +170,7 @@ fn is_round_overdue(migration: &Migration, now: Timestamp) -> bool {
 /// How long the stage `Quiesce` or `FinalCopy` may last.
 fn stop_limit(stage: Stage, migration: &Migration, policy: &MovePolicy) -> Millis {
     let with_margin = |expected: Millis| Millis(expected.0.saturating_mul(STOP_LIMIT_FACTOR)).max(MIN_STOP_LIMIT);
-    let max_stop = migration.max_stop(policy);
+    let max_stop = migration.limits(policy).max_stop;
     if stage == Stage::Quiesce {
         Millis(with_margin(max_stop).0.saturating_add(migration.source.check.stop_within.unwrap_or_default().0))
     } else {
@@ -165,7 +179,13 @@ fn stop_limit(stage: Stage, migration: &Migration, policy: &MovePolicy) -> Milli
 }
 
 /// Decides whether to stop the tenant now, abort the migration, or keep waiting. `now` is the time of a wall clock.
-fn stop_or_abort(migration: &Migration, volumes: VolumePlan, wall_clock: Timestamp, policy: &MovePolicy) -> Result<Step, Waits> {
+fn stop_or_abort(
+    moving: &Moving,
+    migration: &Migration,
+    volumes: VolumePlan,
+    wall_clock: Timestamp,
+    policy: &MovePolicy,
+) -> Result<Step, Waits> {
     if migration.options.hold {
         return Err(Waits::Switch);
     }
@@ -180,12 +200,18 @@ fn stop_or_abort(migration: &Migration, volumes: VolumePlan, wall_clock: Timesta
     if volumes == VolumePlan::AllReattached {
         return in_window();
     }
-    let (allowed, round) = (migration.max_stop(policy), migration.verified_round().map_or(0, |round| round.number));
+    let mut limits = migration.limits(policy);
+    limits.deadline.take_if(|_| moving.is_return);
+    let (allowed, round) = (limits.last_copy(), migration.verified_round().map_or(0, |round| round.number));
     let Some(predicted) = migration.predicted_copy().filter(|predicted| *predicted > allowed) else { return in_window() };
     if migration.useless_rounds < MAX_USELESS_ROUNDS && round < policy.max_rounds {
         return Err(Waits::ShorterStop { predicted, allowed });
     }
     match policy.if_too_long {
+        // The stop would only end in an abort.
+        IfTooLong::GoOn | IfTooLong::Wait if limits.deadline.is_some_and(|deadline| predicted > deadline) => {
+            Err(Waits::TooLong { predicted, allowed })
+        }
         IfTooLong::GoOn => in_window(),
         IfTooLong::Wait if window.is_some() => in_window(),
         IfTooLong::Wait => Err(Waits::TooLong { predicted, allowed }),

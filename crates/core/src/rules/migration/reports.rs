@@ -1,7 +1,7 @@
 //! Checks the reports of movers, and finds out what is new in them.
 
 use crate::model::migration::{
-    CopyReport, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoverState, Moving, ObservedMover, ObservedProgress, Side, Stage,
+    CopyReport, GateState, MAX_ADDRESS_BYTES, MAX_OBSTACLES, Migration, MoverState, Moving, ObservedMover, ObservedProgress, Side, Stage,
 };
 use crate::model::shared_storage::{VolumePlan, Way};
 use crate::model::{Cluster, ClusterId, MAX_WHY_BYTES, Phase, Rejection, Tenant, TenantId, check_bytes, invalid};
@@ -41,6 +41,9 @@ pub(crate) fn check_copies(report: &CopyReport) -> Result<(), Rejection> {
         if check.obstacles.len() > MAX_OBSTACLES || check.obstacles.iter().any(|obstacle| obstacle.len() > MAX_WHY_BYTES) {
             let problem = format!("may contain {MAX_OBSTACLES} texts of {MAX_WHY_BYTES} bytes");
             return Err(invalid(&format!("movers[{index}].check.obstacles"), problem));
+        }
+        if let GateState::Failed(why) = &check.gate {
+            check_bytes(format_args!("movers[{index}].check.gate_problem"), why.len(), MAX_WHY_BYTES)?;
         }
         check_bytes(format_args!("movers[{index}].address"), address.len(), MAX_ADDRESS_BYTES)?;
         check_bytes(format_args!("movers[{index}].trouble"), trouble.len(), MAX_WHY_BYTES)?;

@@ -1,25 +1,39 @@
 //! Predicts how long a move stops a tenant.
 //!
-//! A stop consists of the last copy, which the rounds predict, and the restart: ending the pods in the source, and starting them in the target.
-//! The restart depends mostly on the application, so the service measures it at every move and keeps the results by class.
+//! A stop consists of the last copy and the restart: ending the pods in the source, and starting them in the target. Both depend mostly on the
+//! application, so the service measures them at every move. A tenant's first move can only be guessed, from its rounds and its class.
+//!
+//! `apply` stores the prediction when the stop begins, so a change of these formulas needs a feature level.
 
-use crate::model::migration::{Migration, Moving, Stage};
-use crate::model::{Desired, EventKind, Millis, Tenant, Timestamp};
+use crate::model::migration::{MeasuredStop, Migration, Moving, Prediction, Stage};
+use crate::model::{ClusterId, Desired, EventKind, Millis, Phase, Tenant, Timestamp};
 use crate::state::State;
+
+/// Added to the upper end of a prediction: reports and log entries take about this much longer at times, however short a stop is.
+const JITTER: Millis = Millis(300);
+/// The same for a guess, which may know nothing of the restart.
+const GUESS_MARGIN: Millis = Millis::from_secs(5);
+/// A round counts as longer than an earlier one if it takes twice as long, and this time more.
+const ROUND_JITTER: Millis = Millis::from_secs(1);
 
 impl Migration {
     /// How long the tenant was stopped, until it was ready in the target. Known only in the soak time, which begins at that moment.
     #[must_use]
     pub fn measured_stop(&self, moving: &Moving) -> Option<Millis> {
         let began = self.stop_began.filter(|_| moving.stage == Stage::Soak && moving.is_running())?;
-        Some(self.stage_since.since(began))
+        Some(self.stop_until(began, self.stage_since))
     }
 
-    /// The duration of a stop that ends at `now`, without the last copy; `None` without a verified last copy or a recorded start of the
-    /// stop.
-    pub(crate) fn measured_restart(&self, now: Timestamp) -> Option<Millis> {
-        let copy = self.verified_round().filter(|round| round.is_final)?.duration;
-        Some(Millis(now.since(self.stop_began?).0.saturating_sub(copy.0)))
+    /// A tenant without probes has served for some time when it is reported as running.
+    fn stop_until(&self, began: Timestamp, reported: Timestamp) -> Millis {
+        Millis(reported.since(began).0.saturating_sub(self.target.check.time_to_prove.0))
+    }
+
+    /// The parts of a stop that ends at `now`; `None` without a verified last copy or a recorded start of the stop.
+    pub(crate) fn measure(&self, target: ClusterId, now: Timestamp) -> Option<MeasuredStop> {
+        let last_copy = self.verified_round().filter(|round| round.is_final)?.duration;
+        let restart = Millis(self.stop_until(self.stop_began?, now).0.saturating_sub(last_copy.0));
+        Some(MeasuredStop { target, round: self.accepted_copy.unwrap_or_default(), last_copy, restart })
     }
 }
 
@@ -39,9 +53,32 @@ fn first_start(state: &State, tenant: &Tenant) -> Option<Millis> {
     Some(events.find(|event| event.kind == EventKind::Running)?.time.since(placed.time))
 }
 
-/// The predicted time from stopping a moving tenant until the tenant is ready again; `None` before the first round is complete.
+/// The predicted time from stopping a moving tenant until the tenant is ready again; `None` before the first round is complete. The
+/// prediction does not change once the stop has begun.
 #[must_use]
-pub fn predicted_stop(state: &State, tenant: &Tenant) -> Option<Millis> {
-    let copy = state.migration_of(tenant.id)?.predicted_copy()?;
-    Some(Millis(copy.0.saturating_add(predicted_restart(state, tenant).unwrap_or_default().0)))
+pub fn predicted_stop(state: &State, tenant: &Tenant) -> Option<Prediction> {
+    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
+    let own = state.records.tenant_stops.get(&tenant.id).filter(|_| tenant.spec.desired == Desired::Running);
+    if let Some(kept) = own.and_then(|stops| stops.prediction_of(record.id)) {
+        return Some(kept);
+    }
+    let (round, target) = (record.predicted_copy()?.0, moving.target.cluster);
+    let grown = |stop: &MeasuredStop| round.saturating_sub(stop.round.0.saturating_mul(2).saturating_add(ROUND_JITTER.0));
+    let total = |stop: &MeasuredStop| stop.last_copy.0.saturating_add(stop.restart.0).saturating_add(grown(stop));
+    if let Some((shortest, median)) = shortest_and_median(own.into_iter().flat_map(|stops| stops.like(target)).map(total)) {
+        let most = Millis(median.saturating_add(median / 4).saturating_add(JITTER.0));
+        return Some(Prediction { least: Millis(shortest - shortest / 4), expected: Millis(median), most, is_guess: false });
+    }
+    let of_class = state.records.class_stops.get(&tenant.spec.class).filter(|_| tenant.spec.desired == Desired::Running);
+    let restart = shortest_and_median(of_class.into_iter().flat_map(|stops| stops.like(target)).map(|stop| stop.restart.0));
+    let restart = restart.map_or_else(|| predicted_restart(state, tenant).unwrap_or_default().0, |(_, median)| median);
+    let expected = round.saturating_add(restart);
+    let most = Millis(expected.saturating_mul(2).saturating_add(GUESS_MARGIN.0));
+    Some(Prediction { least: Millis(restart / 2), expected: Millis(expected), most, is_guess: true })
+}
+
+fn shortest_and_median(times_ms: impl Iterator<Item = u64>) -> Option<(u64, u64)> {
+    let mut sorted: Vec<u64> = times_ms.collect();
+    sorted.sort_unstable();
+    Some((*sorted.first()?, sorted[sorted.len() / 2]))
 }

@@ -53,6 +53,12 @@ pub enum Waits {
     /// The last copy would probably fail, so the tenant is not stopped.
     #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]
     StalledCopy,
+    /// Requests would fail during the stop.
+    #[error("it is ready, and waits until its requests pass through the gates that hold them during the stop")]
+    StartingGate,
+    /// The policy forbids a stop without gates. The text is the cause.
+    #[error("it is not stopped, because its requests would fail meanwhile: {0}; `roadstead migration switch` stops it anyway")]
+    FailedGate(String),
     /// Rounds go on until the last copy fits into the longest stop.
     #[error("the last copy would take {predicted}, longer than the allowed {allowed}; copying goes on")]
     ShorterStop {
@@ -110,10 +116,12 @@ impl Waits {
             | Self::OnlyCopy
             | Self::CannotStart(_)
             | Self::StalledCopy
+            | Self::FailedGate(_)
             | Self::TooLong { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),
             Self::Paused
             | Self::Secrets
+            | Self::StartingGate
             | Self::Switch
             | Self::ShorterStop { .. }
             | Self::Window { .. }

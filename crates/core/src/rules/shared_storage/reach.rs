@@ -20,7 +20,12 @@ pub fn permitted_drivers(state: &State, cluster: ClusterId) -> &[String] {
 /// reattachment.
 #[must_use]
 pub fn usable_storage(state: &State, cluster: ClusterId) -> &[SharedStorage] {
-    if state.move_policy().max_stop < REATTACH_TIME { &[] } else { permitted_storage(state, cluster) }
+    let policy = state.move_policy();
+    if policy.deadline.into_iter().chain([policy.max_stop]).any(|limit| limit < REATTACH_TIME) {
+        &[]
+    } else {
+        permitted_storage(state, cluster)
+    }
 }
 
 /// Whether a move between two clusters is expected to copy no data. The choice for each volume is made when the move begins: a volume

@@ -39,8 +39,8 @@ fn step_of(fleet: &Fleet, side: Side, stopped: bool, routes: PartSeen) -> reconc
 #[test]
 fn only_the_cluster_without_the_tenant_forwards_until_the_soak_ends() {
     let mut fleet = fleet_with_hostname();
-    expect_at(&mut fleet, Stage::PreCopy, [None, None]);
-    expect_at(&mut fleet, Stage::Quiesce, [Some(""), None]);
+    expect_at(&mut fleet, Stage::PreCopy, [None, Some("c0.example")]);
+    expect_at(&mut fleet, Stage::Quiesce, [Some(""), Some("c0.example")]);
     expect_at(&mut fleet, Stage::Activate, [Some("c1.example"), None]);
     expect_at(&mut fleet, Stage::Soak, [Some("c1.example"), None]);
     fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
@@ -48,6 +48,23 @@ fn only_the_cluster_without_the_tenant_forwards_until_the_soak_ends() {
     expect_at(&mut fleet, Stage::FinalCopy, [Some(""), Some("c1.example")]);
     expect_at(&mut fleet, Stage::Activate, [Some("c0.example"), None]);
     expect_at(&mut fleet, Stage::Cleanup, [None, None]);
+}
+
+#[test]
+fn requests_are_held_only_between_the_stop_and_the_start() {
+    use reconcile::GateJob::{Enter, Expect, Follow, Forward, Hold, Release};
+    let (mut fleet, c0, c1) = (fleet_with_hostname(), ["c0.example".to_owned()], ["c1.example".to_owned()]);
+    for (stage, expected) in [
+        (Stage::PreCopy, [Some(Enter), Some(Expect(&c0))]),
+        (Stage::FinalCopy, [Some(Hold), Some(Expect(&c0))]),
+        (Stage::Activate, [Some(Follow(&c1)), Some(Release)]),
+        (Stage::Soak, [Some(Forward(&c1)), None]),
+        (Stage::Cleanup, [None, None]),
+    ] {
+        advance_to(&mut fleet, stage);
+        let intents = [Side::Source, Side::Target].map(|side| intent(&fleet, side));
+        assert_eq!(intents.each_ref().map(reconcile::gate_job), expected, "{stage:?}");
+    }
 }
 
 #[test]

@@ -1,0 +1,42 @@
+//! Lets a stored struct gain fields, although postcard has no optional fields.
+
+use serde::{Deserialize, Serialize};
+
+/// Takes the place of one `Option<Old>` in the stored shape of a struct, and carries the struct's `New` fields. The first two variants have
+/// the bytes of the option. So a value whose new fields have their defaults keeps its bytes and its digest, and older releases read it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Grown<Old, New> {
+    None,
+    Some(Old),
+    /// Must be written only from the feature level of the new fields on.
+    V2(Option<Old>, New),
+}
+
+impl<Old, New: Default + PartialEq> Grown<Old, New> {
+    pub(super) fn of(old: Option<Old>, new: New) -> Self {
+        if new == New::default() { old.map_or(Self::None, Self::Some) } else { Self::V2(old, new) }
+    }
+
+    pub(super) fn split(self) -> (Option<Old>, New) {
+        match self {
+            Self::None => (None, New::default()),
+            Self::Some(old) => (Some(old), New::default()),
+            Self::V2(old, new) => (old, new),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_values_change_the_bytes_and_older_releases_refuse_them() {
+        let bytes = |old: Option<u64>, new: u8| postcard::to_slice(&Grown::of(old, new), &mut [0; 16]).expect("encodes").to_vec();
+        for old in [None, Some(0), Some(300)] {
+            assert_eq!(postcard::from_bytes::<Option<u64>>(&bytes(old, 0)), Ok(old));
+            assert!(postcard::from_bytes::<Option<u64>>(&bytes(old, 7)).is_err());
+            assert_eq!(postcard::from_bytes::<Grown<u64, u8>>(&bytes(old, 7)).map(Grown::split), Ok((old, 7)));
+        }
+    }
+}

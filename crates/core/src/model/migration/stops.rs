@@ -1,0 +1,73 @@
+//! How long moves were predicted to stop tenants, and how long they did. Requires [`crate::model::FeatureLevel::BOUNDED_STOPS`].
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{ClusterId, Millis, Revision};
+
+/// Number of measured stops that are kept for a tenant, and for a class.
+const KEPT: usize = 16;
+/// Number of stops that a prediction goes by. With five, two moves that a fault has delayed do not distort the median.
+const USED: usize = 5;
+
+/// How long a tenant will probably be stopped, until it is ready in its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prediction {
+    pub least: Millis,
+    pub expected: Millis,
+    pub most: Millis,
+    /// Whether no stop of this tenant has been measured yet.
+    pub is_guess: bool,
+}
+
+/// The stop of one move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MeasuredStop {
+    pub(crate) target: ClusterId,
+    /// The last round before the stop.
+    pub(crate) round: Millis,
+    /// The last copy. It includes what the tenant wrote at its shutdown, and the files that had to be read again.
+    pub(crate) last_copy: Millis,
+    /// The rest of the stop.
+    pub(crate) restart: Millis,
+}
+
+/// The stops of a tenant or of a class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stops {
+    V1 {
+        /// Oldest first.
+        measured: Vec<MeasuredStop>,
+        /// For a tenant: its latest migration that has reached the stop, with the prediction of that moment.
+        predicted: Option<(Revision, Prediction)>,
+    },
+}
+
+impl Default for Stops {
+    fn default() -> Self {
+        Self::V1 { measured: Vec::new(), predicted: None }
+    }
+}
+
+impl Stops {
+    pub(crate) fn with_prediction(self, migration: Revision, prediction: Prediction) -> Self {
+        let Self::V1 { measured, .. } = self;
+        Self::V1 { measured, predicted: Some((migration, prediction)) }
+    }
+
+    pub(crate) fn with(self, stop: MeasuredStop) -> Self {
+        let Self::V1 { measured, predicted } = self;
+        Self::V1 { measured: [&measured[measured.len().saturating_sub(KEPT - 1)..], &[stop]].concat(), predicted }
+    }
+
+    pub(crate) fn prediction_of(&self, migration: Revision) -> Option<Prediction> {
+        let Self::V1 { predicted, .. } = self;
+        predicted.filter(|(id, _)| *id == migration).map(|(_, prediction)| prediction)
+    }
+
+    /// The latest stops of moves to `target`, or of any moves if none went there.
+    pub(crate) fn like(&self, target: ClusterId) -> impl Iterator<Item = &MeasuredStop> {
+        let Self::V1 { measured, .. } = self;
+        let is_known = measured.iter().any(|stop| stop.target == target);
+        measured.iter().rev().filter(move |stop| stop.target == target || !is_known).take(USED)
+    }
+}
