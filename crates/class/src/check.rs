@@ -166,7 +166,7 @@ fn field_of(error: &RenderError) -> &'static str {
         RenderError::Values { .. } => "spec.values",
         RenderError::Local { .. } => "spec.local",
         RenderError::Setting { field, .. } => field,
-        RenderError::MaxStop(_) => "spec.quiesce",
+        RenderError::StopLimit(..) => "spec.quiesce",
         RenderError::Expression { .. } | RenderError::Object { .. } | RenderError::TooLarge { .. } | RenderError::TooMuchWork { .. } => {
             "spec.manifests"
         }

@@ -46,8 +46,10 @@ impl Class {
             findings.add("spec.volumes", format!("{name} has settings, but the class has no such volume"));
         }
         let engine = expression::engine(1);
-        if let Some(Err(wrong)) = template.max_stop.as_ref().map(|text| expression::check(&engine, text)) {
-            findings.add("spec.quiesce.maxStop", format!("{}: {}", wrong.expression, wrong.problem));
+        for (field, text) in [("spec.quiesce.maxStop", &template.max_stop), ("spec.quiesce.deadline", &template.deadline)] {
+            if let Some(Err(wrong)) = text.as_ref().map(|text| expression::check(&engine, text)) {
+                findings.add(field, format!("{}: {}", wrong.expression, wrong.problem));
+            }
         }
         for (name, process) in &template.local {
             for text in process.run.iter().chain(process.env.values()) {

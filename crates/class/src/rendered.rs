@@ -150,6 +150,18 @@ impl LocalProcess {
     pub const PORT: &str = "${port}";
 }
 
+/// The pod that stands in for the tenant's pods behind the exposed Service, and what it needs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GatePlan {
+    /// The exposed Service.
+    pub service: ObjectId,
+    /// A hostname that the routes lead to this Service.
+    pub hostname: String,
+    /// In the order in which they are created. The last one is the Deployment.
+    pub objects: Vec<Manifest>,
+    pub(crate) denied: Vec<crate::cidr::Cidr>,
+}
+
 /// All objects that one tenant should have.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rendered {
@@ -184,6 +196,11 @@ pub struct Rendered {
     pub stop_within: Option<Millis>,
     /// The longest time that the last copy of a move may take. This limit changes no object, so it is not part of the digest.
     pub max_stop: Option<Millis>,
+    /// How long a move may keep the tenant stopped before the switch. Not part of the digest either.
+    pub deadline: Option<Millis>,
+    /// The gate, or why the tenant's Service allows none; `None` if the tenant has no routes. The agent creates a gate only for a move or a
+    /// restart, so it is not part of the digest.
+    pub gate: Option<Result<GatePlan, String>>,
     /// Processes of the local interpreter by workload.
     pub local: BTreeMap<String, LocalProcess>,
 }
@@ -213,9 +230,13 @@ impl Rendered {
         self.time_without_probe()
     }
 
-    /// [`Self::time_to_prove`] where a probe is missing, or is not run.
+    /// [`Self::time_to_prove`] for local processes, whose probes are not run.
     #[must_use]
-    pub fn time_without_probe(&self) -> Millis {
+    pub fn time_to_prove_locally(&self) -> Millis {
+        if self.local.is_empty() { self.time_to_prove() } else { self.time_without_probe() }
+    }
+
+    fn time_without_probe(&self) -> Millis {
         self.ready_within.map_or(TIME_WITHOUT_PROBE, |within| TIME_WITHOUT_PROBE.min(Millis(within.0 / 2)))
     }
 

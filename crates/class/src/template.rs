@@ -91,6 +91,8 @@ pub(crate) struct Template {
     pub(crate) stop_within: Option<Millis>,
     /// A duration, or an expression that evaluates to a duration.
     pub(crate) max_stop: Option<String>,
+    /// Like `max_stop`.
+    pub(crate) deadline: Option<String>,
     pub(crate) local: BTreeMap<String, Local>,
 }
 
@@ -126,6 +128,7 @@ struct QuiesceDoc {
     steps: Vec<Value>,
     #[serde(rename = "maxStop")]
     max_stop: Option<String>,
+    deadline: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -206,7 +209,7 @@ impl Template {
 
     fn quiesce(&mut self, field: &str, value: Value, findings: &mut Findings) {
         let quiesce: QuiesceDoc = read(field, value, findings).unwrap_or_default();
-        self.max_stop = quiesce.max_stop;
+        (self.max_stop, self.deadline) = (quiesce.max_stop, quiesce.deadline);
         self.stop_within = within(field, quiesce.within, findings);
         self.stop_steps = each(&format!("{field}.steps"), Value::Array(quiesce.steps), findings, step);
     }

@@ -41,8 +41,8 @@ pub enum RenderError {
         problem: String,
     },
     /// The class's limit for how long a move may stop the tenant is not a valid duration.
-    #[error("quiesce.maxStop: {0}")]
-    MaxStop(String),
+    #[error("{0}: {1}")]
+    StopLimit(&'static str, String),
     /// A setting of the class is not valid for this tenant.
     #[error("{problem}")]
     Setting {

@@ -1,4 +1,5 @@
 //! The forwarder: a pod that sends the requests for a tenant's hostnames to the entry of the cluster that the tenant has moved to.
+//! It serves tenants whose Service allows no [gate](super::gate), so their routes must change their backend.
 //!
 //! The pod runs while the tenant counts as stopped, so it must never mount a volume of the tenant.
 
@@ -37,9 +38,7 @@ impl Renderer<'_> {
         let ports = json!([{"name": "http", "protocol": "TCP", "port": FORWARDER_PORT, "targetPort": FORWARDER_PORT}]);
         let mut objects = vec![self.own("v1", "Service", FORWARDER, json!({"spec": {"selector": {LABEL: "true"}, "ports": ports}}))];
         let denied = self.denied()?;
-        let is_denied = |address: &str| block_of(address).is_some_and(|block| denied.iter().any(|denied| denied.contains(block)));
-        let usable: Vec<&str> =
-            addresses.iter().map(String::as_str).filter(|address| is_entry_address(address) && !is_denied(address)).collect();
+        let usable = usable(addresses, &denied);
         if let Some(image) = self.site.forwarder_image.as_ref().filter(|_| !usable.is_empty()) {
             objects.extend([self.forwarder_policy(&usable, &denied)?, self.forwarder_deployment(image, &usable)]);
         }
@@ -48,16 +47,12 @@ impl Renderer<'_> {
 
     fn forwarder_policy(&self, addresses: &[&str], denied: &[Cidr]) -> Result<Manifest, RenderError> {
         // If any address is a hostname, allow all addresses: a policy cannot name a host, and the addresses of a hostname change.
-        let anywhere = || Cidr::ALL.to_vec();
-        let mut blocks = addresses.iter().map(|address| block_of(address)).collect::<Option<Vec<_>>>().unwrap_or_else(anywhere);
-        blocks.retain(|block| !denied.contains(block));
-        let ports = json!([{"protocol": "TCP", "port": 80}, {"protocol": "TCP", "port": 443}]);
-        let rule = |block: &Cidr| json!({"to": [block_except(*block, denied)], "ports": ports});
+        let blocks = addresses.iter().map(|address| block_of(address)).collect::<Option<Vec<_>>>();
         let spec = json!({
             "podSelector": {"matchLabels": {LABEL: "true"}},
             "policyTypes": ["Ingress", "Egress"],
             "ingress": [{"from": self.entry_peers()?, "ports": [{"protocol": "TCP", "port": FORWARDER_PORT}]}],
-            "egress": blocks.iter().map(rule).collect::<Value>(),
+            "egress": egress_to_entries(blocks.as_deref().unwrap_or(&Cidr::ALL), denied),
         });
         Ok(self.own("networking.k8s.io/v1", "NetworkPolicy", FORWARDER, json!({"spec": spec})))
     }
@@ -77,17 +72,24 @@ impl Renderer<'_> {
         // Request no more than the tenant's largest pod, because the quota has room for one additional pod of that size.
         let (largest, (cpu, memory)) = (self.tenant.requests.largest_pod, REQUEST);
         let requests = json!({"cpu": format!("{}m", cpu.min(largest.cpu.0)), "memory": bytes_text(memory.min(largest.memory.0))});
+        let args = addresses.iter().map(|address| format!("--to={address}")).collect();
+        let pod = self.proxy_pod(image, ("forwarder", "forward"), args, &requests, GRACE_S);
+        self.proxy_deployment(FORWARDER, LABEL, &pod)
+    }
+
+    /// A pod without rights that runs `roadstead VERB`.
+    pub(super) fn proxy_pod(&self, image: &str, (name, verb): (&str, &str), args: Vec<String>, requests: &Value, grace_s: u32) -> Value {
         let mut pod = json!({
             "serviceAccountName": ACCOUNT,
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
-            "terminationGracePeriodSeconds": GRACE_S,
+            "terminationGracePeriodSeconds": grace_s,
             "securityContext": {"runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER, "seccompProfile": {"type": "RuntimeDefault"}},
             "containers": [{
-                "name": "forwarder",
+                "name": name,
                 "image": image,
-                "command": ["roadstead", "forward"],
-                "args": addresses.iter().map(|address| format!("--to={address}")).collect::<Value>(),
+                "command": ["roadstead", verb],
+                "args": Value::from(args),
                 "resources": {"requests": requests, "limits": {"memory": "256Mi"}},
                 "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
             }],
@@ -96,10 +98,30 @@ impl Renderer<'_> {
             pod["volumes"] = json!([volume]);
             pod["containers"][0]["volumeMounts"] = json!([{"name": "certificates", "mountPath": FORWARDER_CERTIFICATES, "readOnly": true}]);
         }
-        let template = json!({"metadata": {"labels": {LABEL: "true", TENANT_LABEL: self.uid}}, "spec": pod});
-        let spec = json!({"replicas": 1, "selector": {"matchLabels": {LABEL: "true"}}, "template": template});
-        self.own("apps/v1", "Deployment", FORWARDER, json!({"spec": spec}))
+        pod
     }
+
+    pub(super) fn proxy_deployment(&self, name: &str, label: &str, pod: &Value) -> Manifest {
+        let template = json!({"metadata": {"labels": {label: "true", TENANT_LABEL: self.uid}}, "spec": pod});
+        let spec = json!({"replicas": 1, "selector": {"matchLabels": {label: "true"}}, "template": template});
+        self.own("apps/v1", "Deployment", name, json!({"spec": spec}))
+    }
+}
+
+/// The addresses of an entry that are valid, and that the cluster does not deny.
+pub(super) fn usable<'a>(addresses: &'a [String], denied: &[Cidr]) -> Vec<&'a str> {
+    let is_denied = |address: &str| block_of(address).is_some_and(|block| denied.iter().any(|denied| denied.contains(block)));
+    addresses.iter().map(String::as_str).filter(|address| is_entry_address(address) && !is_denied(address)).collect()
+}
+
+/// The rules of a network policy that allow HTTP and HTTPS to these blocks.
+pub(super) fn egress_to_entries(blocks: &[Cidr], denied: &[Cidr]) -> Value {
+    let ports = json!([{"protocol": "TCP", "port": 80}, {"protocol": "TCP", "port": 443}]);
+    blocks
+        .iter()
+        .filter(|block| !denied.contains(block))
+        .map(|block| json!({"to": [block_except(*block, denied)], "ports": ports}))
+        .collect()
 }
 
 /// The block with only this address; `None` for a hostname.

@@ -2,7 +2,8 @@
 //!
 //! Modules in reading order: `error`, `escapes` (values stay text), `evaluation` (expressions), `renderer` (the input), `restarts` (after a
 //! change of a ConfigMap), `workloads` (settings that Roadstead adds to a class's objects), `peers`, `certificates`, `secrets`, `bounds`
-//! (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved), `route_settings`, `routes`
+//! (quota, limits, network policies), `open_ports`, `forwarder` (requests for a tenant that has moved), `gate` (holds requests, too),
+//! `route_settings`, `routes`
 //! (hostnames), this module (namespace, volumes, and the whole tenant).
 
 mod error;
@@ -17,6 +18,7 @@ mod secrets;
 mod bounds;
 mod open_ports;
 pub(crate) mod forwarder;
+pub(crate) mod gate;
 mod route_settings;
 mod routes;
 
@@ -86,11 +88,15 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         ready_within: class.template.ready_within,
         stop_steps: class.template.stop_steps.clone(),
         stop_within: class.template.stop_within,
-        max_stop: renderer.max_stop(&engine, &values)?,
+        max_stop: stop_limit("quiesce.maxStop", class.template.max_stop.as_deref(), &engine, &context)?,
+        // A deadline of 0 would abort every move.
+        deadline: stop_limit("quiesce.deadline", class.template.deadline.as_deref(), &engine, &context)?.filter(|time| time.0 > 0),
+        gate: None,
         local: renderer.local(&engine, &values)?,
     };
     rendered.parts.insert(Part::Bounds, [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat());
-    rendered.parts.insert(Part::Routes, renderer.routes(&objects)?);
+    rendered.gate = renderer.gate(&objects, &rendered.parts[&Part::Bounds])?;
+    rendered.parts.insert(Part::Routes, renderer.routes(&objects, matches!(rendered.gate, Some(Ok(_))))?);
     let insertions: Vec<Insertions> = objects.iter_mut().map(|object| std::mem::take(&mut object.insertions)).collect();
     let mut workloads = renderer.workloads(objects);
     // The class's objects come first, in their order.
@@ -206,20 +212,6 @@ impl Renderer<'_> {
         processes.collect()
     }
 
-    fn max_stop(&self, engine: &Engine, values: &Value) -> Result<Option<Millis>, RenderError> {
-        let Some(text) = &self.class.template.max_stop else { return Ok(None) };
-        match expression::evaluate(engine, text, &self.context(engine, values, |volume| volume.name.to_string())) {
-            Ok(value) => {
-                let wrong = || RenderError::MaxStop(format!("{value} is not a duration: write a number with a unit, as in 5s"));
-                value.as_str().and_then(crate::units::duration).map(Some).ok_or_else(wrong)
-            }
-            Err(Failure::Expression(ExpressionError { expression, problem })) => {
-                Err(RenderError::MaxStop(format!("{expression}: {problem}")))
-            }
-            Err(Failure::Exceeded(exceeded)) => Err(too_much(exceeded, || "quiesce.maxStop".to_owned())),
-        }
-    }
-
     fn namespace(&self) -> Manifest {
         let tenant = self.tenant;
         let level = self.class.template.pod_security.name();
@@ -267,6 +259,20 @@ impl Renderer<'_> {
             Ok((volume.name.clone(), manifest))
         };
         self.tenant.volumes.iter().map(claim).collect()
+    }
+}
+
+fn stop_limit(field: &'static str, text: Option<&str>, engine: &Engine, context: &minijinja::Value) -> Result<Option<Millis>, RenderError> {
+    let Some(text) = text else { return Ok(None) };
+    match expression::evaluate(engine, text, context) {
+        Ok(value) => {
+            let wrong = || RenderError::StopLimit(field, format!("{value} is not a duration: write a number with a unit, as in 5s"));
+            value.as_str().and_then(crate::units::duration).map(Some).ok_or_else(wrong)
+        }
+        Err(Failure::Expression(ExpressionError { expression, problem })) => {
+            Err(RenderError::StopLimit(field, format!("{expression}: {problem}")))
+        }
+        Err(Failure::Exceeded(exceeded)) => Err(too_much(exceeded, || field.to_owned())),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Body size and time-out of routes. An Ingress has no fields for them, so each controller reads its own annotations. An HTTPRoute has a
+//! Body size, time-out and WebSockets of routes. An Ingress has no fields for them, so each controller reads its own annotations. An HTTPRoute has a
 //! field for the time-out only.
 
 use super::renderer::Renderer;
@@ -10,9 +10,12 @@ const INGRESS_NGINX: &str = "k8s.io/ingress-nginx";
 const F5_NGINX: &str = "nginx.org/ingress-controller";
 /// A prefix: Contour appends its namespace or its own name.
 const CONTOUR: &str = "projectcontour.io/";
+const CONTOUR_TIMEOUT: &str = "projectcontour.io/response-timeout";
+/// Contour ends a request after 15 s by default, which a gate's hold of up to 60 s must not reach.
+const HOLD_TIMEOUT_S: u64 = 75;
 
 /// The annotations for all known controllers. A controller ignores the annotations of the others.
-pub(super) fn ingress_annotations(expose: &Expose) -> Vec<(&'static str, String)> {
+fn limit_annotations(expose: &Expose) -> Vec<(&'static str, String)> {
     let mut annotations = Vec::new();
     if let Some(bytes) = expose.max_body_bytes {
         let names = ["nginx.ingress.kubernetes.io/proxy-body-size", "nginx.org/client-max-body-size"];
@@ -22,13 +25,34 @@ pub(super) fn ingress_annotations(expose: &Expose) -> Vec<(&'static str, String)
         // ingress-nginx ignores a value with a unit.
         let without_unit = ["nginx.ingress.kubernetes.io/proxy-read-timeout", "nginx.ingress.kubernetes.io/proxy-send-timeout"];
         annotations.extend(without_unit.map(|name| (name, seconds.to_string())));
-        let with_unit = ["nginx.org/proxy-read-timeout", "nginx.org/proxy-send-timeout", "projectcontour.io/response-timeout"];
+        let with_unit = ["nginx.org/proxy-read-timeout", "nginx.org/proxy-send-timeout", CONTOUR_TIMEOUT];
         annotations.extend(with_unit.map(|name| (name, format!("{seconds}s"))));
     }
     annotations
 }
 
 impl Renderer<'_> {
+    /// The annotations of an Ingress that leads to `service`.
+    pub(super) fn ingress_annotations(&self, expose: &Expose, service: &str) -> Vec<(&'static str, String)> {
+        let (mut annotations, controller) = (limit_annotations(expose), self.controller());
+        // Other controllers pass WebSockets by default.
+        if controller == F5_NGINX {
+            annotations.push(("nginx.org/websocket-services", service.to_owned()));
+        }
+        if controller.starts_with(CONTOUR) {
+            annotations.push(("projectcontour.io/websocket-routes", "/".to_owned()));
+            annotations.extend(expose.timeout_s.is_none().then(|| (CONTOUR_TIMEOUT, format!("{HOLD_TIMEOUT_S}s"))));
+        }
+        annotations
+    }
+
+    /// The name of the Ingress controller; empty if it is unknown.
+    fn controller(&self) -> &str {
+        let TrafficEntry::Ingress { class, .. } = &self.site.entry else { return "" };
+        let by_name = [("nginx", INGRESS_NGINX), ("contour", CONTOUR)].into_iter().find(|(name, _)| class.contains(name));
+        self.site.ingress_controller.as_deref().or(by_name.map(|(_, controller)| controller)).unwrap_or_default()
+    }
+
     /// The settings of `network.expose` that have no effect in this cluster.
     pub(super) fn ignored_settings(&self) -> Vec<String> {
         let Some(expose) = self.class.template.expose.as_ref().filter(|_| !self.tenant.hostnames.is_empty()) else { return Vec::new() };
@@ -42,8 +66,7 @@ impl Renderer<'_> {
             TrafficEntry::None => return Vec::new(),
             TrafficEntry::Gateway { .. } => ("the Gateway API".to_owned(), false, true),
             TrafficEntry::Ingress { class, .. } => {
-                let by_name = [("nginx", INGRESS_NGINX), ("contour", CONTOUR)].into_iter().find(|(name, _)| class.contains(name));
-                let controller = self.site.ingress_controller.as_deref().or(by_name.map(|(_, controller)| controller)).unwrap_or_default();
+                let controller = self.controller();
                 let is_nginx = [INGRESS_NGINX, F5_NGINX].contains(&controller);
                 (format!("the controller of IngressClass {class}"), is_nginx, is_nginx || controller.starts_with(CONTOUR))
             }

@@ -1,7 +1,7 @@
 //! Routes for a tenant's hostnames: an Ingress or HTTPRoutes, depending on the cluster.
 //!
-//! When the tenant moves away, the same objects lead to the forwarder. The routes keep their names, because some clouds would create new
-//! load balancers for renamed routes.
+//! When the tenant moves away, the same objects lead to its gate, through the same Service. Only without a gate do they lead to the
+//! forwarder. The routes keep their names, because some clouds would create new load balancers for renamed routes.
 
 use roadstead_core::model::migration::Side;
 use serde_json::{Value, json};
@@ -10,7 +10,6 @@ use super::certificates::{LISTENERS, certificate_name};
 use super::error::RenderError;
 use super::forwarder::{FORWARDER, FORWARDER_PORT};
 use super::renderer::{RenderedObject, Renderer};
-use super::route_settings::ingress_annotations;
 use crate::expose::Expose;
 use crate::rendered::Manifest;
 use crate::site::{LISTENER_SET, TrafficEntry};
@@ -23,13 +22,14 @@ const HOSTNAMES_OF_ROUTE: usize = 16;
 const DNS_PREFIXES: [&str; 2] = ["external-dns.alpha.kubernetes.io", "external-dns.kubernetes.io"];
 
 impl Renderer<'_> {
-    pub(super) fn routes(&self, objects: &[RenderedObject]) -> Result<Vec<Manifest>, RenderError> {
+    pub(super) fn routes(&self, objects: &[RenderedObject], has_gate: bool) -> Result<Vec<Manifest>, RenderError> {
         let Some(expose) = &self.class.template.expose else { return Ok(Vec::new()) };
         if self.tenant.hostnames.is_empty() || self.site.entry == TrafficEntry::None {
             return Ok(Vec::new());
         }
         Ok(match self.tenant.forward_to() {
             None => [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)].concat(),
+            Some(_) if has_gate => self.routes_to(expose, &expose.service, expose.port),
             // Do not forward if an object of the class has the forwarder's name, because the forwarder would overwrite this object.
             Some(_) if objects.iter().any(|object| object.id.name == FORWARDER) => Vec::new(),
             Some(addresses) => [self.forwarder(addresses)?, self.routes_to(expose, FORWARDER, FORWARDER_PORT)].concat(),
@@ -51,7 +51,7 @@ impl Renderer<'_> {
                     spec["tls"] = hostnames.iter().map(|host| json!({"hosts": [host], "secretName": certificate_name(host)})).collect();
                 }
                 let mut ingress = self.own("networking.k8s.io/v1", "Ingress", NAME, json!({"spec": spec}));
-                for (name, value) in ingress_annotations(expose) {
+                for (name, value) in self.ingress_annotations(expose, service) {
                     ingress.body["metadata"]["annotations"][name] = json!(value);
                 }
                 vec![ingress]

@@ -190,13 +190,14 @@ fn ambiguous_settings_are_refused() {
 }
 
 #[test]
-fn the_forwarder_gets_the_certificates_of_all_hostnames_without_their_keys() {
+fn the_gate_gets_the_certificates_of_all_hostnames_without_their_keys() {
     let site = Site { forwarder_image: Some("roadstead:1".to_owned()), ..ingress() };
     let moved = rendered_with(json!({}), &site, Some(vec!["203.0.113.7".to_owned()]));
     let source = |name: &String| {
         let items = ["tls.crt", "ca.crt"].map(|key| json!({"key": key, "path": format!("{name}.{key}")}));
         json!({"secret": {"name": name, "optional": true, "items": items}})
     };
-    let volume = &of_kind(&moved, "Deployment")[0]["spec"]["template"]["spec"]["volumes"][0];
+    let gate = moved.gate.clone().unwrap().unwrap().objects.pop().unwrap();
+    let volume = &gate.body["spec"]["template"]["spec"]["volumes"][0];
     assert_eq!(volume["projected"]["sources"], moved.certificates.iter().map(source).collect::<Value>());
 }

@@ -12,6 +12,7 @@ mod operator_volumes;
 mod restarts;
 mod escapes;
 mod routes;
+mod gates;
 mod given_secrets;
 mod https;
 mod budgets;

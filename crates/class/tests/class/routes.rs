@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 
 use crate::fixtures::{self, class_of};
 
-const SERVICE: &str = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}";
+/// A headless Service allows no gate, so its tenant gets a forwarder.
+const SERVICE: &str =
+    "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {clusterIP: None, selector: {app: web}, ports: [{port: 80}]}}";
 const DEPLOYMENT: &str = "Deployment/roadstead-forwarder";
 const POLICY: &str = "NetworkPolicy/roadstead-forwarder";
 
