@@ -7,10 +7,12 @@ use std::future::Future;
 use std::time::Duration;
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
+use roadstead_class::Rendered;
 use roadstead_core::model::intent::VolumeIntent;
+use roadstead_core::model::migration::GateState;
 use roadstead_core::model::shared_storage::VolumeFacts;
 use roadstead_core::model::static_volumes::StaticVolumes;
-use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, GrowthRoom, Name, Revision, TenantId, Timestamp};
+use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, GrowthRoom, Millis, Name, Revision, TenantId, Timestamp};
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_seal::ClusterKey;
 
@@ -187,6 +189,21 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// Called after every change of the intent with the tenants whose volumes are being copied, and their migrations. The interpreter may
     /// remove everything that it has created for other copies.
     fn set_copies(&self, _copies: BTreeMap<TenantId, Revision>) {}
+
+    /// Called in each round with all tenants, before any action for their intent begins. The interpreter starts and removes the gates of
+    /// tenants that move.
+    fn follow_gates(&self, _tenants: &BTreeMap<TenantId, DesiredTenant>) {}
+
+    /// Whether the requests of a moving tenant would be held in this cluster.
+    fn gate_state(&self, _tenant: &DesiredTenant) -> GateState {
+        GateState::Ready
+    }
+
+    /// See [`TenantSeen::time_to_prove`].
+    #[must_use]
+    fn time_to_prove(rendered: &Rendered) -> Millis {
+        rendered.time_to_prove()
+    }
 
     /// Waits until something has changed in the cluster.
     fn next_changes(&self) -> impl Future<Output = Changes> + Send;

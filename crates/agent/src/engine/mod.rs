@@ -42,6 +42,7 @@ use std::time::Duration;
 use roadstead_api::v1;
 use roadstead_class::Site;
 use roadstead_core::model::TenantId;
+use roadstead_core::model::migration::Stage;
 use roadstead_core::reconcile::Limits;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -197,6 +198,7 @@ impl<I: Interpreter> Engine<I> {
             while let Ok(event) = events.try_recv() {
                 self.receive(event);
             }
+            self.follow_settled_moves();
             if self.is_round_due() {
                 self.run_round().await;
             }
@@ -272,6 +274,16 @@ impl<I: Interpreter> Engine<I> {
         self.observations.retry_unknown();
     }
 
+    /// Clients wait for the steps of a stop and a start, so these steps do not wait for the next [`Self::check`].
+    fn follow_settled_moves(&mut self) {
+        let tenants = self.intent.tenants();
+        let stage_of = |id| Some(tenants.get(&id)?.intent.copy.as_ref()?.stage);
+        let is_awaited = |id| matches!(stage_of(id), Some(Stage::Quiesce | Stage::Activate | Stage::RollBack));
+        if self.workers.next_settled(is_awaited).is_some_and(|at| self.wake_up.check_or_schedule(at)) {
+            self.check();
+        }
+    }
+
     /// Whether a round is necessary and may begin: the intent or the cluster has changed, a worker has finished, or a tenant can be
     /// retried.
     fn is_round_due(&mut self) -> bool {
@@ -311,6 +323,7 @@ impl<I: Interpreter> Engine<I> {
         if !self.planner.decide(intent, self.observations.cluster(self.fence.generation()), self.clock.now()) {
             return;
         }
+        self.interpreter.follow_gates(tenants);
         self.interpreter.set_oversized_volumes(&oversized_volumes(&intent.tenants, &self.observations));
         self.orphans.update(&self.interpreter, self.planner.orphans(), &detached_volumes(&intent.tenants, &self.observations));
         self.store_removals().await;
@@ -353,7 +366,7 @@ impl<I: Interpreter> Engine<I> {
         };
         self.reporter.add_notices(self.interpreter.take_notices());
         let name_of = |id| self.intent.tenants().get(&id).map(|tenant| &tenant.intent.name);
-        self.reporter.send(&sources.collect(&facts), name_of, reports)
+        self.reporter.send(&sources.collect(&facts, |tenant| self.interpreter.gate_state(tenant)), name_of, reports)
     }
 
     /// Observes all tenants and runs a round at once. Returns how many tenants need no action. Only used by benchmarks.

@@ -1,7 +1,7 @@
 //! Checks a move before the first byte is copied. The same checks answer a dry run and guard the stage `Reserve`.
 
 use roadstead_core::model::UNFINISHED_COPY;
-use roadstead_core::model::migration::{MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
+use roadstead_core::model::migration::{GateState, MAX_OBSTACLES, MoveCheck, MoverSupport, Side, Stage};
 use roadstead_core::model::shared_storage::VolumeFacts;
 use roadstead_core::reconcile::{self, Part, PartSeen, TenantSeen, VolumeSeen};
 use roadstead_wire::observation::truncate_why;
@@ -20,7 +20,7 @@ pub(super) fn support(interpreter: &impl Interpreter) -> MoverSupport {
 }
 
 /// Returns the time limits of the tenant's class. In the stage `Reserve`, also finds what prevents the move in this cluster.
-pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant) -> Result<MoveCheck, Failed> {
+pub(super) async fn check<I: Interpreter>(interpreter: &I, tenant: &DesiredTenant) -> Result<MoveCheck, Failed> {
     let is_before_copy = tenant.intent.copy.as_ref().is_some_and(|copy| copy.stage == Stage::Reserve);
     let obstacles = match &tenant.rendered {
         _ if !is_before_copy => Vec::new(),
@@ -49,6 +49,9 @@ pub(super) async fn check(interpreter: &impl Interpreter, tenant: &DesiredTenant
         max_stop: rendered.and_then(|rendered| rendered.max_stop),
         ready_within: rendered.and_then(|rendered| rendered.ready_within),
         stop_within: rendered.and_then(|rendered| rendered.longest_stop()),
+        deadline: rendered.and_then(|rendered| rendered.deadline),
+        time_to_prove: rendered.map(|rendered| I::time_to_prove(rendered)).unwrap_or_default(),
+        gate: GateState::Ready,
     })
 }
 

@@ -7,7 +7,7 @@ mod task;
 
 use std::collections::BTreeMap;
 
-use roadstead_core::model::migration::{CopyProgress, ObservedMover, ObservedProgress, Outlook, Side, Stage};
+use roadstead_core::model::migration::{CopyProgress, GateState, ObservedMover, ObservedProgress, Outlook, Side, Stage};
 use roadstead_core::model::shared_storage::VolumeFacts;
 use roadstead_core::model::{Revision, TenantId};
 use roadstead_core::reconcile::TenantSeen;
@@ -106,11 +106,16 @@ impl Movers {
     /// The state of every mover, with the epoch in the tenant's current intent. `seen` returns a tenant's observation for this intent.
     ///
     /// A source's report permits the stop, so it is left out while the tenant has no such observation.
-    pub(super) fn states<'a>(&self, seen: impl Fn(TenantId) -> Option<&'a TenantSeen>) -> impl Iterator<Item = MoverReport> {
+    pub(super) fn states<'a>(
+        &self,
+        seen: impl Fn(TenantId) -> Option<&'a TenantSeen>,
+        gate: impl Fn(&DesiredTenant) -> GateState,
+    ) -> impl Iterator<Item = MoverReport> {
         self.tasks.iter().filter_map(move |(id, task)| {
             let tenant = task.tenant.borrow();
             let intent = &tenant.intent;
             let mut mover = ObservedMover { id: *id, epoch: intent.epoch, state: task.status.state.clone() };
+            mover.state.check.gate = gate(&tenant);
             if task.side == Side::Source && intent.copy.as_ref().is_some_and(|copy| copy.stage == Stage::PreCopy) {
                 mover.state.check.obstacles = Vec::from_iter(move_check::source_obstacle(&tenant, seen(*id)?));
             }

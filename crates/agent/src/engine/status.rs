@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use roadstead_api::v1;
 use roadstead_core::model::intent::TenantIntent;
-use roadstead_core::model::migration::{MoverSupport, ObservedProgress};
+use roadstead_core::model::migration::{GateState, MoverSupport, ObservedProgress};
 use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
@@ -16,7 +16,7 @@ use super::observations::Observations;
 use super::orphans::Orphans;
 use super::planner::Planner;
 use super::workers::Workers;
-use crate::interpreter::ClusterFacts;
+use crate::interpreter::{ClusterFacts, DesiredTenant};
 
 /// Replaces the observation of every tenant while the cluster cannot be observed.
 static UNOBSERVED: LazyLock<TenantSeen> = LazyLock::new(TenantSeen::default);
@@ -89,7 +89,7 @@ pub(super) struct Sources<'a> {
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn collect(&self, facts: &'a ClusterFacts) -> ClusterStatus<'a> {
+    pub(super) fn collect(&self, facts: &'a ClusterFacts, gate: impl Fn(&DesiredTenant) -> GateState) -> ClusterStatus<'a> {
         let Self { generation, intent, observations, planner, orphans, workers, movers, ref mover_support, shared_drivers, time } = *self;
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let orphans_seen: Vec<_> = orphans.tenants().iter().filter_map(|id| Some((*id, self.seen(*id)?))).collect();
@@ -119,7 +119,9 @@ impl<'a> Sources<'a> {
             static_volumes: &facts.static_volumes,
             mover_support: mover_support.clone(),
             shared_drivers,
-            movers: movers.states(|id| self.seen(id).filter(|_| is_decided && observations.is_known(id) && !workers.has(id))).collect(),
+            movers: movers
+                .states(|id| self.seen(id).filter(|_| is_decided && observations.is_known(id) && !workers.has(id)), gate)
+                .collect(),
             copies: movers.progress().collect(),
             time,
         }

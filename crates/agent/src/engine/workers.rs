@@ -125,6 +125,11 @@ impl Workers {
         self.in_work.remove(&id).map(|worker| worker.slot.shard)
     }
 
+    /// When the next waiting time of one of these tenants is over.
+    pub(super) fn next_settled(&self, is_selected: impl Fn(TenantId) -> bool) -> Option<Instant> {
+        self.settling.iter().filter(|(id, _)| is_selected(**id)).map(|(_, until)| *until).min()
+    }
+
     /// Removes and returns the tenants whose waiting time is over.
     pub(super) fn take_settled(&mut self) -> Vec<TenantId> {
         let now = Instant::now();

@@ -17,6 +17,7 @@ use super::errors;
 use super::feed::lookups::{self, LookupQueue};
 use super::feed::{cluster_objects, pod_errors, tenant_objects};
 use super::fence::Fence;
+use super::gates::Gates;
 use super::kind::{Kind, REQUIRED_KINDS};
 use super::observe::namespace::namespace_of;
 use super::observe::{self, kinds};
@@ -63,6 +64,7 @@ pub(super) struct Shared {
     pub(super) facts: Receiver<Option<ClusterFacts>>,
     pub(super) on_uncounted: OnUncounted,
     pub(super) copies: Option<Arc<Copies>>,
+    pub(super) gates: Gates,
     /// The tenants with several labelled namespaces, as last logged.
     copied: Mutex<HashMap<TenantId, BTreeSet<String>>>,
     /// The tasks for watches and lookups. They are aborted when the last clone of the interpreter is dropped.
@@ -90,8 +92,18 @@ impl KubeInterpreter {
         if let Some(copies) = &copies {
             tasks.spawn(copies::keep(writer.clone(), copies.clone()));
         }
-        let shared =
-            Shared { lookups, fence, own_namespace, facts, on_uncounted, copies, copied: Mutex::default(), tasks: Mutex::new(tasks) };
+        let gates = Gates::new(writer.clone(), facts.clone());
+        let shared = Shared {
+            lookups,
+            fence,
+            own_namespace,
+            facts,
+            on_uncounted,
+            copies,
+            gates,
+            copied: Mutex::default(),
+            tasks: Mutex::new(tasks),
+        };
         Self { writer, shared: Arc::new(shared) }
     }
 

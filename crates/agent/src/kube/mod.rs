@@ -15,6 +15,7 @@
 //! | `fence` | stops this agent if another agent has acted on a newer intent |
 //! | `secret_key` | stores the key for the secrets that callers give to tenants |
 //! | `actions` | creates, changes, stops and deletes a tenant's objects |
+//! | `gates` | lets requests wait while a move or an update stops the tenant's pods |
 //! | `cluster` | starts the watches, and caches comparisons |
 //! | `copies` | copies the volumes of tenants that move to another cluster |
 //! | `custom_kinds` | finds the custom kinds that a namespace can hold |
@@ -35,6 +36,7 @@ mod preflight;
 mod fence;
 mod secret_key;
 mod actions;
+mod gates;
 mod cluster;
 pub mod copies;
 mod custom_kinds;
@@ -42,14 +44,15 @@ mod obstacles;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ::kube::Api;
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
 use roadstead_core::model::intent::VolumeIntent;
+use roadstead_core::model::migration::GateState;
 use roadstead_core::model::shared_storage::VolumeFacts;
 use roadstead_core::model::{Name, Revision, TenantId};
-use roadstead_core::reconcile::{Action, TenantSeen};
+use roadstead_core::reconcile::{Action, Part, TenantSeen};
 use roadstead_seal::ClusterKey;
 
 use self::actions::{TenantWork, is_stop_over};
@@ -192,7 +195,29 @@ impl Interpreter for KubeInterpreter {
             return Ok(());
         }
         self.shared.fence.allows(action).await?;
+        if *action == Action::Stop {
+            self.shared.gates.drain(desired).await?;
+        }
+        if *action == Action::Put(Part::Routes) && work.still_needs_forwarder() {
+            return Err(errors::retry("its forwarder stays until its gate runs"));
+        }
+        if *action == Action::Put(Part::Workloads) && gates::may_restart(desired) && Box::pin(work.ends_only_pod()).await? {
+            if !self.shared.gates.prepares_restart(desired.intent.id) {
+                Box::pin(work.check_successors()).await?;
+            }
+            // The engine repeats the action while the workloads differ. Waiting here would keep other tenants' changes from their slots.
+            let Some(_held) = self.shared.gates.hold_for_restart(desired).await else { return Ok(()) };
+            return Box::pin(work.act(action)).await;
+        }
         work.act(action).await
+    }
+
+    fn follow_gates(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) {
+        self.shared.gates.follow(tenants);
+    }
+
+    fn gate_state(&self, desired: &DesiredTenant) -> GateState {
+        self.shared.gates.state(desired)
     }
 
     async fn diff(&self, desired: &DesiredTenant) -> Result<Vec<ObjectDiff>, Failed> {

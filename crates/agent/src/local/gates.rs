@@ -3,7 +3,7 @@
 //! Each cluster states what it wants for a tenant, and the strongest wish holds. So the order in which the agents act does not matter.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -52,11 +52,8 @@ impl Gates {
     /// Answers held and new requests with 503, and waits for those in flight. Call it after all agents have ended.
     pub async fn close(&self) {
         let gates: Vec<Gate> = self.lock().values().map(|it| it.gate.clone()).collect();
-        let drained = futures::future::join_all(gates.iter().map(|gate| async {
-            // A drain holds from its first poll on, so the refusal comes second.
-            futures::future::join(gate.drain(DRAIN_WITHIN), async { gate.refuse() }).await
-        }));
-        drained.await;
+        gates.iter().for_each(Gate::refuse);
+        futures::future::join_all(gates.iter().map(|gate| gate.drain(DRAIN_WITHIN))).await;
     }
 
     /// Replaces the wish of the tenant's `folder`. A gate without wishes is removed.
@@ -71,7 +68,7 @@ impl Gates {
             None => wishes.remove(folder),
         };
         match wishes.values().max() {
-            Some(Wish::Pass(_, port)) => gate.pass((Ipv4Addr::LOCALHOST, *port).into()),
+            Some(Wish::Pass(_, port)) => gate.pass(SocketAddr::from((Ipv4Addr::LOCALHOST, *port))),
             Some(Wish::Hold) => gate.hold(),
             Some(Wish::Refuse) | None => gate.refuse(),
         }

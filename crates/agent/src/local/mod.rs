@@ -142,6 +142,10 @@ impl Interpreter for LocalInterpreter {
 
     type Copier = FolderCopier;
 
+    fn time_to_prove(rendered: &roadstead_class::Rendered) -> roadstead_core::model::Millis {
+        rendered.time_to_prove_locally()
+    }
+
     fn move_problem(&self) -> String {
         String::new()
     }

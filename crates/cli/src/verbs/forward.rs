@@ -1,10 +1,11 @@
-//! `forward`: the program in the pod that forwards the requests of a tenant that has moved. The agent starts this program; users do not.
+//! `gate` and `forward`: the programs in the pods that hold and forward a tenant's requests. The agent starts them; users do not.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 
 use clap::Args;
-use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT};
-use roadstead_gate::{Destination, forward};
+use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT, GATE_CONTROL_PORT, GATE_ORDER, GATE_ORIGIN};
+use roadstead_gate::{Destination, Pod, forward};
 use tokio::net::TcpListener;
 use tracing::info;
 
@@ -26,11 +27,56 @@ impl Forward {
     pub async fn run(self) -> Result<(), Failure> {
         super::server::log_to_stderr("info", false)?;
         let failed = |error| Failure::failed(format!("cannot forward requests from port {FORWARDER_PORT}: {error}"));
-        // The first address also accepts IPv4. The second address is for nodes without IPv6.
-        let addresses: [SocketAddr; 2] = [(Ipv6Addr::UNSPECIFIED, FORWARDER_PORT).into(), (Ipv4Addr::UNSPECIFIED, FORWARDER_PORT).into()];
-        let listener = TcpListener::bind(&addresses[..]).await.map_err(failed)?;
+        let listener = listen(FORWARDER_PORT).await.map_err(failed)?;
         info!(to = ?self.to, "forwarding requests");
-        let to = Destination { addresses: self.to, http_port: 80, https_port: 443, certificates: FORWARDER_CERTIFICATES.into() };
-        forward(listener, to, super::dev::terminated()).await.map_err(failed)
+        forward(listener, entry(self.to), super::dev::terminated()).await.map_err(failed)
     }
+}
+
+/// Arguments of `roadstead gate`.
+#[derive(Debug, Args)]
+pub struct Gate {
+    /// The port of the tenant's requests.
+    #[arg(long)]
+    port: u16,
+    /// A further port whose connections are passed to the tenant; repeatable.
+    #[arg(long, value_name = "PORT")]
+    other_port: Vec<u16>,
+}
+
+impl Gate {
+    /// Serves until SIGTERM.
+    ///
+    /// # Errors
+    /// A port is in use.
+    pub async fn run(self) -> Result<(), Failure> {
+        super::server::log_to_stderr("info", false)?;
+        self.serve().await.map_err(|error| Failure::failed(format!("the gate cannot serve port {}: {error}", self.port)))
+    }
+
+    async fn serve(&self) -> std::io::Result<()> {
+        let mut other_ports = Vec::new();
+        for port in &self.other_port {
+            other_ports.push((listen(*port).await?, format!("{GATE_ORIGIN}:{port}")));
+        }
+        let pod = Pod {
+            requests: listen(self.port).await?,
+            application: format!("{GATE_ORIGIN}:{}", self.port),
+            other_ports,
+            control: TcpListener::bind((Ipv4Addr::LOCALHOST, GATE_CONTROL_PORT)).await?,
+            order_file: Path::new(GATE_ORDER.0).join(GATE_ORDER.1),
+            entries: entry(Vec::new()),
+        };
+        pod.run(super::dev::terminated()).await
+    }
+}
+
+async fn listen(port: u16) -> std::io::Result<TcpListener> {
+    // The first address also accepts IPv4. The second address is for nodes without IPv6.
+    let addresses: [SocketAddr; 2] = [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
+    TcpListener::bind(&addresses[..]).await
+}
+
+fn entry(addresses: Vec<String>) -> Destination {
+    Destination { addresses, http_port: 80, https_port: 443, certificates: FORWARDER_CERTIFICATES.into() }
 }

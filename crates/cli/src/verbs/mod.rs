@@ -172,6 +172,9 @@ enum Verb {
     /// Program of the pod that forwards requests to the cluster that a tenant has moved to.
     #[command(hide = true)]
     Forward(forward::Forward),
+    /// Program of the pod that holds the requests of a tenant while the tenant is stopped.
+    #[command(hide = true)]
+    Gate(forward::Gate),
     /// Join the connections of clusters between which tenants move.
     Relay(mover::Relay),
     /// Join a Kubernetes cluster: print the manifests of its agent, or apply them.
@@ -266,6 +269,7 @@ impl Verb {
             Self::Probe(verb) => verb.run().await,
             Self::Mover(verb) => verb.run().await,
             Self::Forward(verb) => verb.run().await,
+            Self::Gate(verb) => verb.run().await,
             Self::Relay(verb) => verb.run().await,
             Self::Join(verb) => verb.run().await,
             Self::Export(verb) => verb.run().await,

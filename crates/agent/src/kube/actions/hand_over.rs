@@ -18,7 +18,7 @@ use crate::kube::object::labels::{HANDED_OVER, HOLDER_ANNOTATION};
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::object::secret_texts::{Generated, completed_body};
-use crate::kube::object::secrets;
+use crate::kube::object::{forwarder, secrets};
 use crate::kube::observe::stop_blockers::stop_blocker;
 use crate::kube::record::{Record, core_object};
 use crate::kube::requests::call;
@@ -121,14 +121,14 @@ impl TenantWork<'_> {
         if namespace.labels().get(TENANT_LABEL) != Some(&tenant) || namespace.labels().get(EPOCH_LABEL) != Some(&epoch) {
             return Err(errors::retry(format!("{what} is not claimed for tenant {tenant} in epoch {epoch}")));
         }
-        // The watch may be behind, so the API server must confirm that only holders and lingering pods exist.
+        // The watch may be behind, so the API server must confirm that only holders, gates and lingering pods exist.
         let holders = namespace.annotations().get(HOLDER_ANNOTATION);
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let pods = call("pods", pods.list(&ListParams::default())).await?;
         if let Some(pod) = pods
             .items
             .iter()
-            .filter(|pod| !SlimPod::of(pod).lingers)
+            .filter(|pod| !SlimPod::of(pod).lingers && !forwarder::is_pod(pod))
             .find(|pod| !holders.is_some_and(|holders| holders.split(',').any(|uid| pod.metadata.uid.as_deref() == Some(uid))))
         {
             return Err(errors::retry(format!("the tenant is not stopped: pod {} exists", pod.name_any())));

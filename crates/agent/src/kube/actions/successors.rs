@@ -24,7 +24,7 @@ use crate::kube::requests::{call, call_opt};
 
 impl TenantWork<'_> {
     /// Fails if applying the workloads would end a serving pod for one that cannot start.
-    pub(super) async fn check_successors(&self) -> Result<(), Failed> {
+    pub(crate) async fn check_successors(&self) -> Result<(), Failed> {
         for (manifest, body) in self.replacing_workloads()? {
             let (id, client) = (&manifest.id, &self.writer.client);
             let admission = admission::of_workload(client, &self.namespace, &body).await;
@@ -49,11 +49,29 @@ impl TenantWork<'_> {
         Ok(())
     }
 
+    /// Whether applying the workloads would leave a Service without a pod for a while. It need not be the exposed Service: requests also fail
+    /// while their database restarts.
+    pub(crate) async fn ends_only_pod(&self) -> Result<bool, Failed> {
+        let services = || self.desired.rendered.iter().flat_map(|it| it.part(Part::Workloads)).filter(|it| it.id.kind == "Service");
+        for (manifest, body) in self.replacing_workloads()? {
+            let ends_all = body["spec"]["replicas"].as_u64().unwrap_or(1) == 1 || body["spec"]["strategy"]["type"] == "Recreate";
+            let is_served = services().any(|service| selects(&service.body, &body));
+            if ends_all && is_served && self.replaced_workload(&manifest.id, body).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Why a Service must not be applied yet: it would leave serving pods for pods that are not ready. Pods may need a headless Service to
     /// become ready, so such a Service never waits.
     pub(super) fn early_switch(&self, rendered: &Rendered, service: &Manifest) -> Option<String> {
         let Manifest { id, body } = service;
-        let old = self.live(id).filter(|_| id.kind == "Service" && body["spec"]["clusterIP"] != "None")?.managed.to_value();
+        let old = self
+            .live(id)
+            .filter(|live| id.kind == "Service" && body["spec"]["clusterIP"] != "None" && !live.leads_to_gate)?
+            .managed
+            .to_value();
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
         let stale = self.stale(Part::Workloads, rendered);
         let serves = |id: &ObjectId, live: &LiveObject| {
@@ -149,14 +167,17 @@ impl TenantWork<'_> {
     /// Whether the apply would change the pod template. A refusal counts only if admission accepts the old pod: a policy may treat the agent
     /// differently from the workload's controller.
     async fn is_caused_by_change(&self, id: &ObjectId, body: Value, admission: &Admission) -> Result<bool, Failed> {
-        let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
-        let Some(old) = call_opt(&what, api.get(&id.name)).await?.map(|old| json!(old)) else { return Ok(true) };
-        let new = call(&what, api.patch(&id.name, &PatchParams::apply(MANAGER).force().dry_run(), &Patch::Apply(body))).await?;
-        if new.data["spec"]["template"] == old["spec"]["template"] {
-            return Ok(false);
-        }
-        let Admission::Refused(_) = admission else { return Ok(true) };
+        let Some(old) = self.replaced_workload(id, body).await? else { return Ok(false) };
+        let (Admission::Refused(_), false) = (admission, old.is_null()) else { return Ok(true) };
         Ok(!matches!(admission::of_workload(&self.writer.client, &self.namespace, &old).await, Admission::Refused(_)))
+    }
+
+    /// The existing workload, or null if there is none. `None` if the apply would keep its pod template.
+    async fn replaced_workload(&self, id: &ObjectId, body: Value) -> Result<Option<Value>, Failed> {
+        let (what, (_, api)) = (id.to_string(), self.writer.api(id, &self.namespace)?);
+        let Some(old) = call_opt(&what, api.get(&id.name)).await?.map(|old| json!(old)) else { return Ok(Some(Value::Null)) };
+        let new = call(&what, api.patch(&id.name, &PatchParams::apply(MANAGER).force().dry_run(), &Patch::Apply(body))).await?;
+        Ok((new.data["spec"]["template"] != old["spec"]["template"]).then_some(old))
     }
 }
 

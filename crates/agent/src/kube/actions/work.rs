@@ -30,17 +30,17 @@ impl<'a> TenantWork<'a> {
     }
 
     /// Reads from the store.
-    pub(super) fn read<T>(&self, read: impl FnOnce(&ClusterState) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&ClusterState) -> T) -> T {
         read(&self.writer.store.read())
     }
 
     /// Like [`Self::read`], but returns `None` if the store knows nothing of the tenant's namespace.
-    pub(super) fn read_namespace<T>(&self, read: impl FnOnce(&ClusterState, &NamespaceState) -> Option<T>) -> Option<T> {
+    pub(crate) fn read_namespace<T>(&self, read: impl FnOnce(&ClusterState, &NamespaceState) -> Option<T>) -> Option<T> {
         self.read(|cluster| read(cluster, cluster.namespaces.get(&self.namespace)?))
     }
 
     /// Returns an object of the tenant from the store.
-    pub(super) fn live(&self, id: &ObjectId) -> Option<LiveObject> {
+    pub(crate) fn live(&self, id: &ObjectId) -> Option<LiveObject> {
         self.read_namespace(|cluster, ns| cluster.object(ns, id).cloned())
     }
 
@@ -85,7 +85,7 @@ impl<'a> TenantWork<'a> {
     }
 
     /// Deletes a pod if it still has this UID. The pod gets its usual time to end.
-    pub(super) async fn delete_pod(&self, name: &str, uid: String) -> Result<(), Failed> {
+    pub(crate) async fn delete_pod(&self, name: &str, uid: String) -> Result<(), Failed> {
         let pods: Api<Pod> = Api::namespaced(self.writer.client.clone(), &self.namespace);
         let same = Preconditions { uid: Some(uid), resource_version: None };
         let params = DeleteParams { preconditions: Some(same), ..DeleteParams::default() };

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt};
 use serde_json::{Map, Value, json};
 
-use crate::kube::object::labels::CORDON_TAINT;
+use crate::kube::object::labels::{CORDON_TAINT, holder_key, holder_labels};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -49,7 +49,7 @@ fn both_terms(first: &Value, second: &Value) -> Value {
 
 /// Copies the rules about other pods from a pod template to a holder. `held` contains the templates of all pods that have a holder.
 pub(super) fn copy_pod_rules(template: &Value, held: &[&Value], holder: &mut Value) {
-    for (key, value) in renamed(&template["metadata"]["labels"]) {
+    for (key, value) in holder_labels(&template["metadata"]["labels"]) {
         holder["metadata"]["labels"][key] = value;
     }
     let (from, to) = (&template["spec"], &mut holder["spec"]);
@@ -84,7 +84,7 @@ fn translated(term: &Value) -> Value {
         return term;
     }
     if let Some(labels) = term.pointer_mut("/labelSelector/matchLabels") {
-        *labels = renamed(labels).into();
+        *labels = holder_labels(labels).into();
     }
     for (list, key) in [("/labelSelector/matchExpressions", "/key"), ("/matchLabelKeys", ""), ("/mismatchLabelKeys", "")] {
         for key in term.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(|entry| entry.pointer_mut(key)) {
@@ -92,13 +92,4 @@ fn translated(term: &Value) -> Value {
         }
     }
     term
-}
-
-fn renamed(labels: &Value) -> Map<String, Value> {
-    labels.as_object().into_iter().flatten().map(|(key, value)| (holder_key(key), value.clone())).collect()
-}
-
-/// The key that replaces a label's key on a holder. The original key is hashed, because it may already have a prefix and the maximum length.
-fn holder_key(key: &str) -> String {
-    format!("holder.roadstead.dev/{}", &blake3::hash(key.as_bytes()).to_hex()[..16])
 }

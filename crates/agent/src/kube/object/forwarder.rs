@@ -1,27 +1,36 @@
-//! Recognises the forwarder, which runs in the namespace of a stopped tenant. The name alone is not enough: a pod that runs another program,
+//! Recognises gates and forwarders, which run in the namespace of a stopped tenant. The name alone is not enough: a pod that runs another program,
 //! or mounts a claim, always keeps the tenant from counting as stopped.
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Volume};
-use roadstead_class::FORWARDER;
+use roadstead_class::{FORWARDER, GATE, ObjectId};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::pods::owner;
 
-/// Whether a pod is a forwarder.
-pub(crate) fn is_pod(pod: &Pod) -> bool {
-    pod.spec.as_ref().is_some_and(only_forwards) && owner(pod).strip_prefix("Deployment/") == Some(FORWARDER)
+/// The name of each Deployment, and the verb that its pod runs.
+const PROXIES: [(&str, &str); 2] = [(GATE, "gate"), (FORWARDER, "forward")];
+
+pub(crate) fn gate_deployment() -> ObjectId {
+    ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: GATE.to_owned() }
 }
 
-/// Whether an object is the Deployment of a forwarder.
+/// Whether a pod is a gate or a forwarder.
+pub(crate) fn is_pod(pod: &Pod) -> bool {
+    let runs = |verb| pod.spec.as_ref().is_some_and(|spec| only_forwards(spec, verb));
+    PROXIES.into_iter().any(|(name, verb)| runs(verb) && owner(pod).strip_prefix("Deployment/") == Some(name))
+}
+
+/// Whether an object is the Deployment of a gate or a forwarder.
 pub(super) fn is_deployment(kind: &str, live: &Value) -> bool {
     let spec = || PodSpec::deserialize(&live["spec"]["template"]["spec"]);
-    kind == "Deployment" && live["metadata"]["name"] == FORWARDER && spec().is_ok_and(|spec| only_forwards(&spec))
+    let is_proxy = |(name, verb): (&str, &str)| live["metadata"]["name"] == name && spec().is_ok_and(|spec| only_forwards(&spec, verb));
+    kind == "Deployment" && PROXIES.into_iter().any(is_proxy)
 }
 
 /// Whether a pod only forwards requests. Additional containers are allowed, because service meshes add containers to every pod.
-fn only_forwards(spec: &PodSpec) -> bool {
-    let forwards = |container: &Container| container.command.as_ref().is_some_and(|command| *command == ["roadstead", "forward"]);
+fn only_forwards(spec: &PodSpec, verb: &str) -> bool {
+    let forwards = |container: &Container| container.command.as_ref().is_some_and(|command| *command == ["roadstead", verb]);
     let has_data = |volume: &Volume| volume.persistent_volume_claim.is_some() || volume.host_path.is_some();
     spec.containers.iter().any(forwards) && !spec.volumes.iter().flatten().any(has_data)
 }
@@ -47,6 +56,7 @@ mod tests {
             (false, false)
         );
         assert_eq!(is_forwarder(FORWARDER, "server", json!([])), (false, false));
+        assert_eq!(is_forwarder(GATE, "gate", json!([])), (true, true));
         assert_eq!(is_forwarder("web", "forward", json!([])), (false, false));
     }
 }

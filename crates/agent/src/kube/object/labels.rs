@@ -1,6 +1,7 @@
 //! The labels, annotations and names by which the agent recognises objects, and the values of its labels.
 
 use roadstead_core::model::{Incarnation, Revision, TenantId};
+use serde_json::{Map, Value};
 
 /// The annotation of a namespace whose volumes receive data from another cluster. The tenant has never run with these volumes.
 pub(crate) const RECEIVING: &str = "roadstead.dev/receiving";
@@ -12,6 +13,8 @@ pub(crate) const CLASS_MARK: &str = "roadstead.dev/class-changed";
 pub const HOLDER: &str = "roadstead-holder";
 /// The label that names the tenant of a holder or mover. This label does not make a pod a part of the tenant.
 pub(crate) const MOVES_LABEL: &str = "roadstead.dev/moves";
+/// The start of the keys under which a holder has the labels of the tenant's pod.
+pub(super) const HOLDER_LABELS: &str = "holder.roadstead.dev/";
 /// Annotation with UIDs of pods, separated by commas. A namespace lists its holders. A mover lists the pods whose volumes it mounts.
 pub(crate) const HOLDER_ANNOTATION: &str = "roadstead.dev/holder";
 /// The key of the taint that a cordoned node has.
@@ -28,4 +31,14 @@ pub(crate) fn parse_tenant(label: &str) -> Option<TenantId> {
 pub(crate) fn parse_epoch(label: &str) -> Option<Revision> {
     let (incarnation, index) = label.split_once('.')?;
     Some(Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? })
+}
+
+/// The labels that stand for a pod's labels on its holder.
+pub(crate) fn holder_labels(labels: &Value) -> Map<String, Value> {
+    labels.as_object().into_iter().flatten().map(|(key, value)| (holder_key(key), value.clone())).collect()
+}
+
+/// The key that replaces a label's key on a holder. The original key is hashed, because it may already have a prefix and the maximum length.
+pub(crate) fn holder_key(key: &str) -> String {
+    format!("{HOLDER_LABELS}{}", &blake3::hash(key.as_bytes()).to_hex()[..16])
 }

@@ -1,8 +1,8 @@
 //! One Kubernetes object: the few facts that the agent keeps in memory.
 //!
 //! Modules in reading order: `labels`, `managed_fields` (the fields that Roadstead manages), `compare` (whether these fields match the
-//! rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `forwarder` (the pod that may run
-//! while a tenant is stopped), this module, `strategy`, `claim_size`.
+//! rendered object), `ready` (readiness by kind), `secrets`, `secret_texts`, `pods`, `rolling_update`, `forwarder` (the pods that may run
+//! while a tenant is stopped), `holder_node` (where a moved pod starts), this module, `strategy`, `claim_size`.
 
 pub(crate) mod labels;
 pub(crate) mod managed_fields;
@@ -13,11 +13,12 @@ pub(crate) mod secret_texts;
 pub(crate) mod pods;
 pub(crate) mod rolling_update;
 pub(crate) mod forwarder;
+pub(crate) mod holder_node;
 pub(crate) mod strategy;
 pub(crate) mod claim_size;
 
 use kube::api::DynamicObject;
-use roadstead_class::{EPOCH_LABEL, TENANT_LABEL, pod_size, scales};
+use roadstead_class::{EPOCH_LABEL, GATE_LABEL, TENANT_LABEL, pod_size, scales};
 use roadstead_core::model::{Epoch, PodSize, TenantId};
 use serde_json::Value;
 
@@ -76,6 +77,10 @@ pub(crate) struct LiveObject {
     pub(crate) has_other_strategy: bool,
     /// See [`ready::is_replacing_pods`].
     pub(crate) is_replacing_pods: bool,
+    /// Whether a Service selects the tenant's gate instead of the tenant's pods.
+    pub(crate) leads_to_gate: bool,
+    /// Whether the pods of a workload prefer the node of their holder.
+    pub(crate) prefers_holder: bool,
     /// The value of [`READ_BY_ANNOTATION`].
     pub(crate) read_by: Option<Box<str>>,
     /// Facts that only some kinds have.
@@ -173,6 +178,8 @@ impl LiveObject {
             },
             has_other_strategy: rolling_update::has_other_strategy(&kind.kind, &live),
             is_replacing_pods: ready::is_replacing_pods(&kind.kind, &live),
+            leads_to_gate: kind.kind == "Service" && live["spec"]["selector"][GATE_LABEL].is_string(),
+            prefers_holder: holder_node::is_preferred(&live),
             read_by: live["metadata"]["annotations"][READ_BY_ANNOTATION].as_str().map(Box::from),
             extra,
         }

@@ -3,21 +3,24 @@
 
 use std::borrow::Cow;
 
-use roadstead_class::{CededField, Manifest, Rendered, adjusted_paths, has_field};
+use roadstead_class::{CededField, Manifest, Rendered, adjusted_paths, has_field, scales, uses_claim};
 use serde_json::Value;
 
 use super::quota_fit::must_shrink;
 use super::unescaped::{kept_body, secret_hashes};
 use crate::kube::object::compare::{Ceded, matches_rendering};
-use crate::kube::object::{LiveObject, secrets, strategy};
+use crate::kube::object::{LiveObject, holder_node, secrets, strategy};
 use crate::kube::store::{ClusterState, NamespaceState};
 
-/// The rendered body, adapted to the existing object, to the secrets that restart its pods, and to the record of skipped Jobs.
+/// The rendered body, adapted to the existing object, to the secrets that restart its pods, to holders, and to the record of skipped Jobs.
 pub(super) fn own_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Rendered, manifest: &'a Manifest) -> Cow<'a, Value> {
     let hashes = |name: &str| secret_hashes(cluster, ns, name);
     let mut body = secrets::with_restarts(kept_body(cluster, ns, rendered, manifest).unwrap_or(&manifest.body), rendered, &hashes);
     if let Some(field) = cluster.object(ns, &manifest.id).and_then(|live| strategy::dropped(manifest, live)) {
         body.to_mut()["spec"][field]["type"] = "RollingUpdate".into();
+    }
+    if scales(&manifest.id.kind) && follows_holder(cluster, ns, manifest) {
+        holder_node::prefer(body.to_mut());
     }
     if manifest.id.kind == "Job"
         && is_skipped(cluster, ns, manifest)
@@ -28,6 +31,14 @@ pub(super) fn own_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered
         spec.retain(|field, _| field != "successPolicy" && field != "maxFailedIndexes");
     }
     body
+}
+
+/// Whether a workload has the preference for its holder's node, or is about to start in a cluster with several nodes while a holder has
+/// one of its volumes.
+fn follows_holder(cluster: &ClusterState, ns: &NamespaceState, workload: &Manifest) -> bool {
+    let is_held = || ns.holders().flat_map(|holder| &holder.claims).any(|claim| uses_claim(workload, claim));
+    let live = cluster.object(ns, &workload.id);
+    live.is_some_and(|live| live.prefers_holder) || live.is_none_or(|live| live.held_stopped) && cluster.nodes.len() > 1 && is_held()
 }
 
 /// Whether a Job must not run. If the record was deleted, only the Job itself shows this. The completions of an `Indexed` Job can change, so

@@ -4,9 +4,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use roadstead_class::{Manifest, Rendered};
+use roadstead_class::{GATE, GATE_LABEL, GATE_REQUEST, Manifest, Rendered};
 use roadstead_core::reconcile::Part;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::body::{check_body, own_body};
 use super::switching::{keep_backend, keep_open_for_service};
@@ -14,7 +14,9 @@ use super::{old_pods, quota_fit};
 use crate::kube::copies::room::Room;
 use crate::kube::object::claim_size::ClaimSize;
 use crate::kube::object::compare::nano;
+use crate::kube::object::forwarder::gate_deployment;
 use crate::kube::object::{Extra, LiveObject};
+use crate::kube::record::core_object;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The number of billionths in a whole unit.
@@ -34,16 +36,24 @@ pub(crate) fn desired_body<'a>(
         let (claims, bytes) = detached(cluster, ns, rendered);
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
+        if cluster.object(ns, &core_object("ConfigMap", GATE)).is_some() {
+            raise_quota(&mut body, Room { pods: 1, millicores: GATE_REQUEST.0, memory_bytes: GATE_REQUEST.1, ..Room::default() });
+        }
         keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
     }
     body
 }
 
-/// The [`own_body`], in which routes and network policies still lead to the pods that serve.
+/// The [`own_body`], in which routes, Services and network policies still lead to the pods that serve.
 fn routed_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Rendered, manifest: &'a Manifest) -> Cow<'a, Value> {
     let mut body = own_body(cluster, ns, rendered, manifest);
     if manifest.id.kind == "NetworkPolicy" {
         keep_open_for_service(&mut body, cluster, ns, rendered, manifest);
+    }
+    // `gates` leads the Service to the gate and back. Without a gate, the Service is repaired.
+    let is_gated = manifest.id.kind == "Service" && cluster.object(ns, &manifest.id).is_some_and(|live| live.leads_to_gate);
+    if is_gated && cluster.object(ns, &gate_deployment()).is_some() {
+        body.to_mut()["spec"]["selector"] = json!({GATE_LABEL: "true"});
     }
     if matches!(manifest.id.kind.as_str(), "Ingress" | "HTTPRoute") {
         keep_backend(&mut body, cluster, ns, rendered, &manifest.id);

@@ -62,9 +62,7 @@ impl Tenant {
             warning,
             restarts,
             rendering: rendered.map(|rendered| BuildHasherDefault::<DefaultHasher>::default().hash_one(&rendered.digest)),
-            time_to_prove: rendered
-                .map(|it| if it.local.is_empty() { it.time_to_prove() } else { it.time_without_probe() })
-                .unwrap_or_default(),
+            time_to_prove: rendered.map(|it| it.time_to_prove_locally()).unwrap_or_default(),
             ..TenantSeen::default()
         }
     }

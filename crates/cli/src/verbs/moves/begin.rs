@@ -26,6 +26,7 @@ use crate::verbs::waiting::WaitFlags;
   roadstead move acme                       # to the cluster that fits best
   roadstead move acme globex --to eu-2 --watch
   roadstead move acme --dry-run             # target, bytes, stop and price
+  roadstead move acme --deadline 10s        # or else it stays
   roadstead move acme --volumes hand-over   # attaches the same disks
   roadstead move acme --hold                # copies, then waits for:
   roadstead migration switch acme
@@ -45,9 +46,12 @@ pub struct Move {
     /// Target cluster; if omitted, the cluster that fits best.
     #[arg(long, value_name = "CLUSTER")]
     to: Option<String>,
-    /// Longest time that the last copy may take, during which the tenant is stopped; if omitted, as the class or the policy says.
+    /// Stop the tenant only if the last copy is predicted to take no longer than this; if omitted, as the class or the policy says.
     #[arg(long, value_parser = parse_span)]
     max_stop: Option<Duration>,
+    /// Abort the move if the tenant has been stopped for this long before the switch; if omitted, as the class or the policy says.
+    #[arg(long, value_parser = parse_span)]
+    deadline: Option<Duration>,
     /// When the tenant may be stopped, as in '22:00-04:00 Europe/Berlin'; if omitted, as the policy says.
     #[arg(long)]
     window: Option<String>,
@@ -146,6 +150,7 @@ impl Move {
     async fn begin(&self, client: &Client, name: &str, along: &[String]) -> Result<v1::MoveTenantResponse, Failure> {
         let options = v1::MoveOptions {
             max_stop: self.max_stop.and_then(|stop| stop.try_into().ok()),
+            deadline: self.deadline.and_then(|deadline| deadline.try_into().ok()),
             hold: self.hold,
             soak: self.soak.try_into().ok(),
             window: self.window.clone().unwrap_or_default(),

@@ -57,6 +57,8 @@ struct MigrationSpec {
     #[serde(skip_serializing_if = "String::is_empty")]
     to: String,
     max_stop: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deadline: Option<String>,
     soak: String,
     hold: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -87,6 +89,10 @@ struct MigrationStatus {
     progress: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     predicted_stop: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    predicted_range: Option<StopRange>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    gate_problem: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     predicted_copy: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,6 +128,13 @@ struct Progress {
 }
 
 #[derive(Serialize)]
+struct StopRange {
+    least: String,
+    most: String,
+    guess: bool,
+}
+
+#[derive(Serialize)]
 struct Verified {
     round: u32,
     files: u64,
@@ -152,6 +165,7 @@ impl From<&v1::Migration> for MigrationDocument {
             spec: MigrationSpec {
                 to: migration.target.clone(),
                 max_stop: span(&options.max_stop).unwrap_or_default(),
+                deadline: span(&options.deadline),
                 soak: span(&options.soak).unwrap_or_default(),
                 hold: options.hold,
                 volumes: ways::word(options.volumes()),
@@ -169,6 +183,12 @@ impl From<&v1::Migration> for MigrationDocument {
                 stage_time: time(&migration.stage_time),
                 progress,
                 predicted_stop: span(&migration.predicted_stop),
+                predicted_range: migration.predicted_range.map(|range| StopRange {
+                    least: span(&range.least).unwrap_or_default(),
+                    most: span(&range.most).unwrap_or_default(),
+                    guess: range.guess,
+                }),
+                gate_problem: migration.gate_problem.clone(),
                 predicted_copy: span(&migration.predicted_copy),
                 measured_stop: span(&migration.measured_stop),
                 predicted_end: time(&migration.predicted_end),
@@ -252,7 +272,10 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
     let since = status.stage_time.map(|time| format!("{} since {time}", status.stage));
     let copies = matches!(migration.stage(), v1::MigrationStage::PreCopy | v1::MigrationStage::FinalCopy);
     let allowed_rate = if copies && migration.max_rate > 0 { rate(migration.max_rate) } else { String::new() };
-    let stop = status.predicted_stop.zip(status.predicted_copy).map(|(stop, copy)| format!("{stop}, including {copy} for the last copy"));
+    let range = status.predicted_range.map(|StopRange { least, most, guess }| {
+        format!(" ({least} to {most}{})", if guess { ", a guess: no stop of this tenant has been measured" } else { "" })
+    });
+    let stop = status.predicted_stop.map(|stop| stop + &range.unwrap_or_default());
     let lines = [
         ("Tenant", migration.tenant.clone()),
         ("From", status.source),
@@ -267,6 +290,8 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
         ("Dirty rate", progress.dirty_per_second.map(rate).unwrap_or_default()),
         ("Verified", verified.unwrap_or_default()),
         ("Longest stop", spec.max_stop),
+        ("Deadline", spec.deadline.unwrap_or_default()),
+        ("No gate", status.gate_problem),
         ("Window", spec.window),
         ("Soak time", spec.soak),
         ("Predicted stop", stop.unwrap_or_default()),
@@ -274,7 +299,10 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
         ("Measured stop", status.measured_stop.unwrap_or_default()),
     ];
     let differences = status.differences.into_iter().map(|difference| ("Difference", difference));
-    let lines = lines.into_iter().filter(|(heading, value)| *heading != "Abort" || !value.is_empty()).chain(differences);
+    let lines = lines
+        .into_iter()
+        .filter(|(heading, value)| !["Abort", "Deadline", "No gate"].contains(heading) || !value.is_empty())
+        .chain(differences);
     let text: String = lines.map(|(heading, value)| format!("{heading:<16}{}\n", dash_or(&value))).collect();
     text + &ways::lines(&format!("{:<16}", "Volume"), &migration.volumes)
         + &old_copies::lines(&format!("{:<16}", "Old copy"), &migration.old_copies)
@@ -379,7 +407,8 @@ pub(super) fn forecast(migration: &v1::Migration, forecast: &v1::MoveForecast) -
     let restart = restart.unwrap_or_else(|| "not measured yet".to_owned());
     let unchecked: String = forecast.unchecked.iter().map(|why| format!("  checked only when the move begins: {why}\n")).collect();
     let queue = if forecast.waits_for.is_empty() { String::new() } else { format!("  begins later: {}\n", forecast.waits_for) };
-    let volumes = ways::lines("  volume ", &forecast.volumes);
+    let deadline = options.deadline.map(|time| format!("  stays if it is not switched after a stop of {}\n", duration_from_wire(&time)));
+    let (volumes, deadline) = (ways::lines("  volume ", &forecast.volumes), deadline.unwrap_or_default());
     let (copies, last_copy) = if ways::are_all_handed_over(&forecast.volumes) {
         ("no data".to_owned(), String::new())
     } else {
@@ -391,7 +420,7 @@ pub(super) fn forecast(migration: &v1::Migration, forecast: &v1::MoveForecast) -
     };
     let disks = if ways::is_any_handed_over(&forecast.volumes) { ", plus the time to detach and attach its disks" } else { "" };
     format!(
-        "tenant/{tenant} would move from {} to {}\n{volumes}  copies {copies}\n  stops for a restart ({restart}){disks}{last_copy}\n{queue}{unchecked}",
+        "tenant/{tenant} would move from {} to {}\n{volumes}  copies {copies}\n  stops for a restart ({restart}){disks}{last_copy}\n{deadline}{queue}{unchecked}",
         migration.source, migration.target,
     )
 }

@@ -73,7 +73,8 @@ export function migrationTable(all) {
 
 /** @param {T.Migration} migration */
 export function migrationCard(migration) {
-  const { verifiedRound: round, predictedStop, predictedEnd } = migration;
+  const { verifiedRound: round, predictedStop, predictedRange: range, predictedEnd } = migration;
+  const between = range?.least && range.most ? ` (${duration(range.least)} to ${duration(range.most)}${range.guess ? ", a guess" : ""})` : "";
   const reached = STAGES.findIndex(([stage]) => stage === migration.stage);
   const steps = STAGES.map(([, title], index) =>
     h(`li.${index < reached ? "done" : ""}`, { "aria-current": index === reached && "step" }, title),
@@ -88,7 +89,8 @@ export function migrationCard(migration) {
       ["Volumes", volumeWays(migration.volumes)],
       ["Copy", copyBar(migration)],
       ["Verified", round && `Round ${round.number}: ${count(round.files, "file")}, ${bytes(round.bytes)}`],
-      ["Predicted stop", !!predictedStop && duration(predictedStop)],
+      ["No gate", migration.gateProblem],
+      ["Predicted stop", !!predictedStop && duration(predictedStop) + between],
       ["Predicted end", !!predictedEnd && time(predictedEnd)],
     ]),
   ];

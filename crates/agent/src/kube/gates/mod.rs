@@ -1,0 +1,153 @@
+//! Lets a tenant's requests wait while a move or an update stops its pods. A gate stands in for the pods behind the exposed Service meanwhile.
+//!
+//! Modules in reading order: `control` (orders for a gate), `objects` (its objects, and the Service), `wish` (what is wanted of it), `task`
+//! (looks after one gate), this module (all gates of the cluster).
+
+mod control;
+mod objects;
+mod wish;
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use roadstead_class::GATE;
+use roadstead_core::model::TenantId;
+use roadstead_core::model::migration::GateState;
+use roadstead_core::reconcile::{GateJob, gate_job};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use self::task::Task;
+pub(super) use self::wish::may_restart;
+use self::wish::{Progress, Restart, Wish, plan_of};
+use super::actions::Writer;
+use super::errors;
+use crate::interpreter::{ClusterFacts, DesiredTenant, Failed};
+
+/// How long a stop waits for a drain. A gate ends its drain sooner.
+const DRAIN_WITHIN: Duration = Duration::from_secs(15);
+
+/// The task of one gate. Dropping this value aborts the task.
+struct Running {
+    wish: watch::Sender<Wish>,
+    progress: watch::Receiver<Progress>,
+    handle: JoinHandle<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.handle.abort();
+    }
+}
+
+/// The gates of a cluster.
+pub(super) struct Gates {
+    writer: Arc<Writer>,
+    facts: watch::Receiver<Option<ClusterFacts>>,
+    tasks: Mutex<BTreeMap<TenantId, Running>>,
+}
+
+/// Keeps a tenant's requests held. When this value is dropped, they go on as soon as the tenant's workloads are ready.
+pub(super) struct Held(watch::Sender<Wish>);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.send_modify(|wish| wish.restart = Some((Restart::Release, Instant::now())));
+    }
+}
+
+impl Gates {
+    pub(super) fn new(writer: Arc<Writer>, facts: watch::Receiver<Option<ClusterFacts>>) -> Self {
+        Self { writer, facts, tasks: Mutex::default() }
+    }
+
+    /// Starts, updates and aborts tasks, so that each tenant that has or needs a gate has one task.
+    pub(super) fn follow(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) {
+        let (mut tasks, cluster) = (self.tasks(), self.writer.store.read());
+        let config_maps = cluster.kind_of("v1", "ConfigMap");
+        let has_gate = |id: &TenantId| {
+            let mut namespaces = cluster.by_tenant.get(id).into_iter().flatten().filter_map(|name| cluster.namespaces.get(name));
+            namespaces.any(|ns| config_maps.and_then(|kind| ns.objects.get(&kind)).is_some_and(|maps| maps.contains_key(GATE)))
+        };
+        let is_idle = |task: &Running| task.progress.borrow().is_removed && task.wish.borrow().job().is_none();
+        tasks.retain(|id, task| tenants.contains_key(id) && (!is_idle(task) || has_gate(id)));
+        for (id, tenant) in tenants {
+            if let Some(task) = tasks.get(id) {
+                task.wish.send_if_modified(|wish| !is_same(&std::mem::replace(&mut wish.tenant, tenant.clone()), tenant));
+            } else if gate_job(&tenant.intent).is_some_and(|job| job != GateJob::Release) && plan_of(tenant).is_some() || has_gate(id) {
+                tasks.insert(*id, self.start(tenant));
+            }
+        }
+    }
+
+    /// Whether the gate in this cluster is ready for the stop of a moving tenant.
+    pub(super) fn state(&self, tenant: &DesiredTenant) -> GateState {
+        let is_needed = matches!(gate_job(&tenant.intent), Some(GateJob::Enter | GateJob::Expect(_) | GateJob::Hold));
+        match tenant.rendered.as_ref().ok().and_then(|rendered| rendered.gate.as_ref()).filter(|_| is_needed) {
+            None => GateState::Ready,
+            Some(Err(why)) => GateState::Failed(roadstead_wire::observation::truncate_why(why)),
+            Some(Ok(_)) => self.tasks().get(&tenant.intent.id).map_or(GateState::Starting, |task| task.progress.borrow().state.clone()),
+        }
+    }
+
+    /// Waits until the requests of a tenant that a move stops are held, and those in flight have ended.
+    ///
+    /// # Errors
+    /// The move was aborted meanwhile, so the tenant must not be stopped.
+    pub(super) async fn drain(&self, tenant: &DesiredTenant) -> Result<(), Failed> {
+        let channels = self.tasks().get(&tenant.intent.id).map(|task| (task.wish.subscribe(), task.progress.clone()));
+        let is_held = gate_job(&tenant.intent) == Some(GateJob::Hold) && plan_of(tenant).is_some();
+        let Some((mut wish, progress)) = channels.filter(|_| is_held) else { return Ok(()) };
+        tokio::select! {
+            biased;
+            _ = async { wish.wait_for(|wish| wish.tenant.intent.epoch != tenant.intent.epoch).await.map(drop) } => {
+                Err(errors::retry("its stop has ended before its requests were drained"))
+            }
+            () = until_drained(progress, tenant) => Ok(()),
+        }
+    }
+
+    /// Whether [`Self::hold_for_restart`] was called for the present update.
+    pub(super) fn prepares_restart(&self, id: TenantId) -> bool {
+        self.tasks().get(&id).is_some_and(|task| task.wish.borrow().restart().is_some())
+    }
+
+    /// Holds and drains the requests of a tenant whose only pod will be restarted. `None` while the gate starts: the caller asks again. If the
+    /// gate has failed, nothing is held.
+    pub(super) async fn hold_for_restart(&self, tenant: &DesiredTenant) -> Option<Held> {
+        let (wish, progress) = {
+            let mut tasks = self.tasks();
+            let task = tasks.entry(tenant.intent.id).or_insert_with(|| self.start(tenant));
+            let step = if task.progress.borrow().state == GateState::Starting { Restart::Enter } else { Restart::Hold };
+            task.wish.send_modify(|wish| wish.restart = Some((step, Instant::now())));
+            (step == Restart::Hold).then(|| (task.wish.clone(), task.progress.clone()))?
+        };
+        let held = Held(wish);
+        until_drained(progress, tenant).await;
+        Some(held)
+    }
+
+    fn start(&self, tenant: &DesiredTenant) -> Running {
+        let (wish, (sender, progress)) =
+            (watch::Sender::new(Wish { tenant: tenant.clone(), restart: None }), watch::channel(Progress::default()));
+        let handle = tokio::spawn(Task::new(self.writer.clone(), self.facts.clone(), wish.clone(), sender).run());
+        Running { wish, progress, handle }
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, BTreeMap<TenantId, Running>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn until_drained(mut progress: watch::Receiver<Progress>, tenant: &DesiredTenant) {
+    let drained = progress.wait_for(|progress| progress.may_stop_in == Some(tenant.intent.epoch));
+    let _stops_anyway = tokio::time::timeout(DRAIN_WITHIN, drained).await.map(drop);
+}
+
+fn is_same(one: &DesiredTenant, other: &DesiredTenant) -> bool {
+    let address = |tenant: &DesiredTenant| tenant.rendered.as_ref().ok().map(Arc::as_ptr);
+    one.intent == other.intent && address(one) == address(other)
+}

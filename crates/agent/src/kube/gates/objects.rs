@@ -1,0 +1,168 @@
+//! Creates and deletes the objects of a tenant's gate, and leads the exposed Service to the gate and back. Every method can be repeated.
+//!
+//! The objects are not in the tenant's record. The ConfigMap is created first and deleted last, so a restarted agent finds every gate by it.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::ListParams;
+use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, TENANT_LABEL, scales};
+use roadstead_core::model::Role;
+use roadstead_core::reconcile::{NamespaceSeen, Part};
+use roadstead_gate::Call;
+use serde_json::{Value, json};
+
+use super::wish::plan_of;
+use crate::interpreter::Failed;
+use crate::kube::actions::TenantWork;
+use crate::kube::errors;
+use crate::kube::object::forwarder::gate_deployment;
+use crate::kube::object::managed_fields::MANAGER;
+use crate::kube::object::pods::SlimPod;
+use crate::kube::observe::differences::{body_to_apply, check_object};
+use crate::kube::observe::namespace::observe_namespace;
+use crate::kube::observe::old_pods::is_serving;
+use crate::kube::observe::switching::selects;
+use crate::kube::record::core_object;
+use crate::kube::requests::call;
+
+/// How far the start of a tenant has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    /// The agent keeps a workload stopped, or has yet to undo a step of the stop.
+    NotBegun,
+    /// No pod behind the exposed Service is ready.
+    Begun,
+    /// A pod behind the exposed Service is ready, but another workload is not. It may be the database.
+    Partly,
+    Complete,
+}
+
+impl TenantWork<'_> {
+    /// Whether the namespace exists with its limits and its account.
+    pub(super) fn can_have_gate(&self) -> bool {
+        let is_ours = self.read(|cluster| observe_namespace(cluster.namespaces.get(&self.namespace), self.desired.intent.id));
+        let has_bounds = self.rendered().is_ok_and(|rendered| rendered.part(Part::Bounds).all(|it| self.live(&it.id).is_some()));
+        matches!(is_ours, NamespaceSeen::Ours(epoch) if epoch <= self.desired.intent.epoch) && has_bounds
+    }
+
+    /// The call in the gate's ConfigMap.
+    pub(super) fn filed_call(&self) -> Option<Call> {
+        serde_json::from_str(self.live(&core_object("ConfigMap", GATE))?.managed.to_value()["data"][GATE_ORDER.1].as_str()?).ok()
+    }
+
+    pub(super) async fn file_call(&self, call: &Call) -> Result<(), Failed> {
+        let metadata = json!({"name": GATE, "labels": {TENANT_LABEL: self.desired.intent.id.to_string()}});
+        let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {GATE_ORDER.1: json!(call).to_string()}});
+        self.writer.apply(&core_object("ConfigMap", GATE), &self.namespace, &body, MANAGER).await.map(drop)
+    }
+
+    /// Applies these objects of a gate.
+    pub(super) async fn put_gate<'m>(&self, objects: impl Iterator<Item = &'m Manifest>) -> Result<(), Failed> {
+        for manifest in objects {
+            self.writer.apply(&manifest.id, &self.namespace, &manifest.body, MANAGER).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn gate_pods(&self) -> Result<Vec<(String, SlimPod)>, Failed> {
+        let pods = call("the gate's pods", self.pods_api().list(&ListParams::default().labels(GATE_LABEL))).await?;
+        Ok(pods.iter().map(|pod| (pod.metadata.name.clone().unwrap_or_default(), SlimPod::of(pod))).collect())
+    }
+
+    pub(super) fn pods_api(&self) -> Api<Pod> {
+        Api::namespaced(self.writer.client.clone(), &self.namespace)
+    }
+
+    /// The Services that lead to the gate.
+    pub(super) fn gated_services(&self) -> Vec<ObjectId> {
+        let found = self.read_namespace(|cluster, ns| {
+            let services = ns.objects.get(&cluster.kind_of("v1", "Service")?)?.iter();
+            Some(services.filter(|(_, live)| live.leads_to_gate).map(|(name, _)| core_object("Service", name)).collect())
+        });
+        found.unwrap_or_default()
+    }
+
+    /// Whether the routes must still lead to a forwarder from an earlier agent, because the gate that replaces it is not in the path yet.
+    pub(crate) fn still_needs_forwarder(&self) -> bool {
+        let forwarder = ObjectId { name: FORWARDER.to_owned(), ..gate_deployment() };
+        let plan = plan_of(self.desired).filter(|_| self.desired.intent.forward_to().is_some_and(|to| !to.is_empty()));
+        plan.is_some_and(|plan| self.live(&forwarder).is_some() && !self.gated_services().contains(&plan.service))
+    }
+
+    /// Leads the exposed Service to the gate. In the target of a move, this creates the Service.
+    pub(super) async fn lead_to_gate(&self, plan: &GatePlan) -> Result<(), Failed> {
+        let (rendered, id) = (self.rendered()?, &plan.service);
+        let body = self.read_namespace(|cluster, ns| {
+            let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
+            let is_current = || cluster.object(ns, id).is_some_and(|live| check_object(cluster, ns, manifest, rendered, live).is_ok());
+            // An update decides itself when the Service of a running tenant changes.
+            (self.desired.intent.role != Role::Run || is_current()).then(|| body_to_apply(cluster, ns, rendered, manifest))
+        });
+        let mut body = body.ok_or_else(|| errors::retry(format!("{id} is being changed")))?;
+        body["spec"]["selector"] = json!({GATE_LABEL: "true"});
+        self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
+    }
+
+    /// Leads a Service to the tenant's pods again.
+    pub(super) async fn lead_to_tenant(&self, id: &ObjectId) -> Result<(), Failed> {
+        let rendered = self.read_namespace(|cluster, ns| {
+            let rendered = self.rendered().ok()?;
+            let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
+            let mut body = body_to_apply(cluster, ns, rendered, manifest);
+            body["spec"]["selector"] = manifest.body["spec"]["selector"].clone();
+            Some(body)
+        });
+        if let Some(body) = rendered {
+            return self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop);
+        }
+        let origin = self.live(&core_object("Service", GATE_ORIGIN)).map(|live| live.managed.to_value());
+        let mut selector = origin.map_or(Value::Null, |mut origin| origin["spec"]["selector"].take());
+        selector[GATE_LABEL] = Value::Null;
+        self.writer.merge(id, &self.namespace, json!({"spec": {"selector": selector}}), MANAGER).await
+    }
+
+    /// Deletes the gate's objects. Returns false while its pod still finishes requests, for which it needs the other objects.
+    pub(super) async fn remove_gate(&self) -> Result<bool, Failed> {
+        self.delete_if_present(&gate_deployment()).await?;
+        if self.gate_pods().await?.iter().any(|(_, pod)| !pod.ended) {
+            return Ok(false);
+        }
+        let policy = ObjectId { api_version: "networking.k8s.io/v1".to_owned(), kind: "NetworkPolicy".to_owned(), name: GATE.to_owned() };
+        for id in [core_object("Service", GATE_ORIGIN), policy, core_object("ConfigMap", GATE)] {
+            self.delete_if_present(&id).await?;
+        }
+        Ok(true)
+    }
+
+    async fn delete_if_present(&self, id: &ObjectId) -> Result<(), Failed> {
+        // A class may have an object with one of these names, and then has no gate.
+        let is_of_class = self.rendered().is_ok_and(|rendered| rendered.part(Part::Workloads).any(|manifest| manifest.id == *id));
+        match self.live(id).filter(|_| !is_of_class) {
+            Some(live) => self.writer.delete(id, &self.namespace, &live).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn start(&self, plan: &GatePlan) -> Start {
+        let found = self.read_namespace(|cluster, ns| {
+            let rendered = self.rendered().ok()?;
+            let service = rendered.part(Part::Workloads).find(|manifest| manifest.id == plan.service)?;
+            let workloads = rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
+            let workloads: Vec<_> = workloads.map(|manifest| Some((manifest, cluster.object(ns, &manifest.id)?))).collect::<Option<_>>()?;
+            if workloads.iter().any(|(_, live)| live.held_stopped) || ns.recorded().is_some_and(|record| !record.stopping.is_empty()) {
+                return None;
+            }
+            // The status of a StatefulSet counts a pod that is ending as ready.
+            let is_ending = ns.pods.values().any(|pod| pod.deleting && !pod.ended && pod.owner.starts_with("StatefulSet/"));
+            Some(if workloads.iter().all(|(_, live)| live.not_ready.is_none()) && !is_ending {
+                Start::Complete
+            } else if workloads.iter().any(|(manifest, live)| selects(&service.body, &manifest.body) && is_serving(ns, &manifest.id, live))
+            {
+                Start::Partly
+            } else {
+                Start::Begun
+            })
+        });
+        found.unwrap_or(Start::NotBegun)
+    }
+}

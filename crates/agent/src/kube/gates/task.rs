@@ -1,0 +1,363 @@
+//! The task that looks after one tenant's gate: starts it, leads the Service to it, gives it orders, and removes it.
+//!
+//! The task keeps nothing that a restarted agent would need. While the tenant runs, the Service leads to the gate only as long as the gate
+//! answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use roadstead_class::{GatePlan, Manifest};
+use roadstead_core::model::Role;
+use roadstead_core::model::migration::GateState;
+use roadstead_core::reconcile::GateJob;
+use roadstead_gate::{Call, Order, Probe, Status};
+use roadstead_wire::observation::truncate_why;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+use super::control::Control;
+use super::objects::Start;
+use super::wish::{Progress, Restart, Wish};
+use crate::interpreter::{ClusterFacts, Failed};
+use crate::kube::actions::{TenantWork, Writer};
+use crate::kube::errors;
+use crate::kube::object::forwarder::gate_deployment;
+
+/// How often the store is read while requests are held, at other times, and while the gate only forwards. Reading sends no request.
+const TICKS: [Duration; 3] = [Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(5)];
+/// How often a connected gate is called, and how often a failed request is repeated.
+const CALL_EVERY: Duration = Duration::from_secs(1);
+/// How long a change of the Service is given to reach all proxies of the entry, and requests on the old path to end.
+const SETTLE: Duration = Duration::from_secs(5);
+/// A gate that is not ready after this time has failed. It may have to pull its image.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+/// The same once an error shows why it is not ready, or once it is in the path, and only lacks a request through the entry.
+const ERROR_LASTS: Duration = Duration::from_secs(15);
+/// How long requests wait for the tenant's other workloads when a pod behind the exposed Service is ready.
+const OTHERS_WITHIN: Duration = Duration::from_secs(10);
+/// A gate that has ended this often in the path of a running tenant stays out, because each end fails the requests in flight.
+const MAX_ENDS: u32 = 3;
+
+pub(super) struct Task {
+    writer: Arc<Writer>,
+    facts: watch::Receiver<Option<ClusterFacts>>,
+    wish: watch::Sender<Wish>,
+    progress: watch::Sender<Progress>,
+    gate: Known,
+}
+
+/// What the task knows of the present gate.
+#[derive(Default)]
+struct Known {
+    /// The objects as they were last applied.
+    applied: Vec<Manifest>,
+    /// The present order, and when it was first given.
+    call: Option<Call>,
+    control: Option<Control>,
+    /// The gate's last answer to the present order, and when it came.
+    answer: Option<(Status, Instant)>,
+    /// When the gate was last found unable to take orders, and why.
+    unreached: Option<(Instant, String)>,
+    /// When the gate entered the path, and how many requests had come through the entry before.
+    entered: Option<(Instant, u64)>,
+    /// Since when the gate has not been ready, and since when an error has shown why.
+    unready: Option<Instant>,
+    failing: Option<Instant>,
+    /// When the gate left the path for good.
+    left: Option<Instant>,
+    partly_started: Option<Instant>,
+    ends: u32,
+}
+
+impl Task {
+    pub(super) fn new(
+        writer: Arc<Writer>,
+        facts: watch::Receiver<Option<ClusterFacts>>,
+        wish: watch::Sender<Wish>,
+        progress: watch::Sender<Progress>,
+    ) -> Self {
+        Self { writer, facts, wish, progress, gate: Known::default() }
+    }
+
+    /// Runs until it is aborted.
+    pub(super) async fn run(mut self) {
+        let (mut wishes, writer) = (self.wish.subscribe(), self.writer.clone());
+        loop {
+            let wish = wishes.borrow_and_update().clone();
+            let work = TenantWork::new(&writer, &wish.tenant);
+            let pause = self.step(&work, &wish).await.unwrap_or_else(|error| {
+                debug!(tenant = %wish.tenant.intent.name, %error, "a change of the gate has failed; trying again");
+                self.judge(&work, Some(error.to_string()));
+                CALL_EVERY
+            });
+            let ended = async {
+                match &mut self.gate.control {
+                    Some(control) => control.ended().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                _ = wishes.changed() => {}
+                () = ended => self.disconnect(),
+            }
+        }
+    }
+
+    /// Returns the pause before the next step.
+    async fn step(&mut self, work: &TenantWork<'_>, wish: &Wish) -> Result<Duration, Failed> {
+        let (job, gated) = (wish.job(), work.gated_services());
+        let is_in_path = job.is_some_and(|(_, plan)| gated.contains(&plan.service));
+        let holds = job.is_some_and(|(job, _)| job == GateJob::Hold);
+        if !holds || !is_in_path {
+            self.allow_stop(work, holds);
+        }
+        // A gate that has left is not used again: it may lack a certificate that has arrived since its start.
+        let is_leaving = self.gate.left.is_some() && work.live(&gate_deployment()).is_some();
+        let Some((job, plan)) = job.filter(|(job, _)| !is_leaving && (is_in_path || *job != GateJob::Release)) else {
+            self.end_restart();
+            return self.remove(work).await;
+        };
+        if self.gate.left.is_some() {
+            self.gate = Known::default();
+        }
+        self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
+        // The order comes first, because requests wait for it.
+        let order = self.order_for(work, job, plan);
+        let probe = self.probe(plan).filter(|_| is_in_path && !holds);
+        self.give(work, order, probe).await;
+        if holds {
+            let drained = self.gate.answer.map(|(status, _)| status.drained);
+            self.allow_stop(work, !is_in_path || drained != Some(None));
+        }
+        if work.can_have_gate() {
+            self.put(work, job, plan).await?;
+            self.lead(work, job, plan, is_in_path).await?;
+        }
+        self.judge(work, self.gate.unreached.as_ref().map(|(_, why)| why.clone()).filter(|why| !why.is_empty()));
+        Ok(match self.gate.call.as_ref().map(|call| &call.order) {
+            Some(Order::Hold) => TICKS[0],
+            Some(Order::Forward { .. }) if is_in_path && self.gate.answer.is_some() => TICKS[2],
+            _ => TICKS[1],
+        })
+    }
+
+    fn order_for(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Order {
+        let known = |addresses: &[String]| Some(plan.usable(addresses)).filter(|usable| !usable.is_empty());
+        match job {
+            GateJob::Enter => Order::Pass,
+            GateJob::Hold => Order::Hold,
+            GateJob::Release if self.has_started(work, plan) => {
+                self.end_restart();
+                Order::Pass
+            }
+            GateJob::Release => Order::Hold,
+            GateJob::Expect(to) => known(to).map_or(Order::Hold, |to| Order::Expect { to }),
+            GateJob::Follow(to) => known(to).map_or(Order::Hold, |to| Order::Follow { to, hostname: plan.hostname.clone() }),
+            GateJob::Forward(to) => known(to).map_or(Order::Refuse, |to| Order::Forward { to }),
+        }
+    }
+
+    fn has_started(&mut self, work: &TenantWork<'_>, plan: &GatePlan) -> bool {
+        let (start, passes) = (work.start(plan), self.gate.call.as_ref().is_some_and(|call| call.order == Order::Pass));
+        self.gate.partly_started.take_if(|_| start != Start::Partly || passes);
+        match start {
+            Start::NotBegun => false,
+            Start::Begun => passes,
+            Start::Partly => passes || self.gate.partly_started.get_or_insert_with(Instant::now).elapsed() >= OTHERS_WITHIN,
+            Start::Complete => true,
+        }
+    }
+
+    /// Ends a restart whose requests are released, or were never held.
+    fn end_restart(&self) {
+        self.wish.send_if_modified(|wish| wish.restart.take_if(|(step, _)| *step == Restart::Release).is_some());
+    }
+
+    fn has_request_from_entry(&self) -> bool {
+        self.gate.answer.zip(self.gate.entered).is_some_and(|((status, _), (_, before))| status.entered > before)
+    }
+
+    fn probe(&self, plan: &GatePlan) -> Option<Probe> {
+        let addresses = plan.usable(&self.facts.borrow().as_ref()?.entry.addresses);
+        (!self.has_request_from_entry() && !addresses.is_empty()).then(|| Probe { addresses, hostname: plan.hostname.clone() })
+    }
+
+    /// Gives the gate an order if it is new, or if a call is due.
+    async fn give(&mut self, work: &TenantWork<'_>, order: Order, probe: Option<Probe>) {
+        let given_at_ms = match self.gate.call.take() {
+            Some(call) if call.order == order => call.given_at_ms,
+            earlier => {
+                info!(tenant = %work.desired.intent.name, ?order, "the tenant's gate gets an order");
+                // Nothing was checked while the gate had no connection, and its pod may be another one.
+                if earlier.is_some_and(|call| is_final(&call.order)) {
+                    (self.gate.entered, self.gate.unready, self.gate.failing, self.gate.unreached) = (None, None, None, None);
+                }
+                self.gate.answer = None;
+                jiff::Timestamp::now().as_millisecond()
+            }
+        };
+        let call = self.gate.call.insert(Call { order, given_at_ms, probe }).clone();
+        let is_final = is_final(&call.order);
+        let drains = |status: Status| call.order == Order::Hold && status.drained.is_none();
+        if self.gate.answer.is_some_and(|(status, at)| is_final || !drains(status) && at.elapsed() < CALL_EVERY) {
+            return;
+        }
+        // A broken connection is replaced at once, and a failed attempt is repeated after a pause. A gate may fail for a whole soak.
+        let pause = |why: &str| match self.gate.unready {
+            Some(since) if since.elapsed() >= READY_WITHIN && call.order != Order::Hold => ERROR_LASTS,
+            _ if why.is_empty() => TICKS[1],
+            _ => CALL_EVERY,
+        };
+        let may_connect = self.gate.unreached.as_ref().is_none_or(|(at, why)| at.elapsed() >= pause(why));
+        let mut answer = match &mut self.gate.control {
+            Some(control) => control.call(&call).await.map(Some),
+            None if may_connect => Ok(None),
+            None => return,
+        };
+        if !matches!(answer, Ok(Some(_))) {
+            answer = self.connect(work, &call).await;
+        }
+        match answer {
+            Ok(Some(status)) => (self.gate.answer, self.gate.unreached) = (Some((status, Instant::now())), None),
+            failed => {
+                self.disconnect();
+                self.gate.unreached = Some((Instant::now(), failed.err().map(|why| why.to_string()).unwrap_or_default()));
+            }
+        }
+        self.gate.control.take_if(|_| is_final);
+    }
+
+    /// `None` while the gate's pod starts without an error.
+    async fn connect(&mut self, work: &TenantWork<'_>, call: &Call) -> Result<Option<Status>, Failed> {
+        if work.live(&gate_deployment()).is_none() {
+            return Ok(None);
+        }
+        let pods = work.gate_pods().await?.into_iter().filter(|(_, pod)| !pod.deleting && !pod.ended);
+        match pods.max_by_key(|(_, pod)| pod.created_at) {
+            Some((name, pod)) if pod.trouble.is_none() => {
+                self.gate.control.insert(Control::connect(&work.pods_api(), &name).await?).call(call).await.map(Some)
+            }
+            Some((_, pod)) if pod.cannot_start => Err(errors::retry(pod.trouble.unwrap_or_default())),
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    fn disconnect(&mut self) {
+        (self.gate.control, self.gate.answer) = (None, None);
+    }
+
+    async fn put(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Result<(), Failed> {
+        let (filed, call) = (work.filed_call(), self.gate.call.as_ref().expect("the order is given first"));
+        let call = Call { order: call.order.unattended(), given_at_ms: call.given_at_ms, probe: None };
+        if filed.as_ref().is_none_or(|filed| filed.order != call.order) {
+            work.file_call(&call).await?;
+            // The kubelet may take a minute to update the file of a running pod.
+            if filed.is_some() && matches!(call.order, Order::Forward { .. }) && self.gate.failing.is_some() {
+                for (name, pod) in work.gate_pods().await? {
+                    work.delete_pod(&name, pod.uid.into()).await?;
+                }
+            }
+        }
+        // A changed Deployment replaces the pod, so it waits while requests may be held.
+        let may_change = matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_));
+        let is_due = |manifest: &&Manifest| {
+            work.live(&manifest.id).is_none() || !self.gate.applied.contains(manifest) && (may_change || manifest.id.kind != "Deployment")
+        };
+        let due: Vec<Manifest> = plan.objects.iter().filter(is_due).cloned().collect();
+        work.put_gate(due.iter()).await?;
+        self.gate.applied.retain(|applied| due.iter().all(|new| new.id != applied.id));
+        self.gate.applied.extend(due);
+        Ok(())
+    }
+
+    /// Leads the exposed Service to the gate, or, while the tenant should run, away from a gate that has failed.
+    async fn lead(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan, is_in_path: bool) -> Result<(), Failed> {
+        let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.role == Role::Run);
+        let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
+        let works = has_pod && (!runs || self.gate.answer.is_some() && self.gate.ends < MAX_ENDS);
+        for service in work.gated_services().iter().filter(|id| **id != plan.service || runs && !works) {
+            warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");
+            work.lead_to_tenant(service).await?;
+            self.gate.ends += 1;
+        }
+        if !works {
+            self.gate.entered = None;
+            if job == GateJob::Enter && self.gate.control.is_some() && !has_pod {
+                self.disconnect();
+            }
+            return Ok(());
+        }
+        if !is_in_path {
+            work.lead_to_gate(plan).await?;
+            info!(%tenant, "requests pass through the tenant's gate");
+        }
+        if !is_in_path || self.gate.entered.is_none() {
+            self.gate.entered = Some((Instant::now(), self.gate.answer.map_or(0, |(status, _)| status.entered)));
+        }
+        Ok(())
+    }
+
+    /// Publishes whether the gate could hold requests. `error` says why it cannot.
+    fn judge(&mut self, work: &TenantWork<'_>, error: Option<String>) {
+        let (is_reached, gate) = (self.has_request_from_entry(), &mut self.gate);
+        let in_path_for = gate.entered.map(|(since, _)| since.elapsed());
+        // Only a tenant that runs has requests on the old path.
+        let is_ready = is_reached && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
+        gate.unready.take_if(|_| is_ready);
+        gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
+        let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
+        let state = match error {
+            _ if is_ready => GateState::Ready,
+            _ if gate.ends >= MAX_ENDS => GateState::Failed("the gate's pod keeps ending".to_owned()),
+            Some(why) if lasts(&mut gate.failing, ERROR_LASTS) => GateState::Failed(truncate_why(&why)),
+            _ if in_path_for >= Some(ERROR_LASTS) && gate.answer.is_some() => {
+                GateState::Failed("no request through the entry has reached the gate: check `join --entry-address`".to_owned())
+            }
+            _ if lasts(&mut gate.unready, READY_WITHIN) => {
+                let why = work.live(&gate_deployment()).and_then(|live| live.not_ready).unwrap_or_else(|| "it does not answer".into());
+                GateState::Failed(truncate_why(&format!("{}: {why}", gate_deployment())))
+            }
+            _ => GateState::Starting,
+        };
+        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, state.clone()) != state);
+    }
+
+    fn allow_stop(&self, work: &TenantWork<'_>, is_allowed: bool) {
+        let epoch = is_allowed.then_some(work.desired.intent.epoch);
+        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.may_stop_in, epoch) != epoch);
+    }
+
+    async fn remove(&mut self, work: &TenantWork<'_>) -> Result<Duration, Failed> {
+        let role = work.desired.intent.role;
+        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, GateState::Starting) != GateState::Starting);
+        if work.live(&gate_deployment()).is_some() {
+            self.give(work, if role == Role::Run { Order::Pass } else { Order::Refuse }, None).await;
+        }
+        // The gate is deleted with the namespace.
+        if role == Role::Absent {
+            self.gate.left.get_or_insert_with(Instant::now);
+            return Ok(TICKS[2]);
+        }
+        for service in work.gated_services() {
+            work.lead_to_tenant(&service).await?;
+            self.gate.left = None;
+        }
+        if self.gate.left.get_or_insert_with(Instant::now).elapsed() < SETTLE
+            && role == Role::Run
+            && work.live(&gate_deployment()).is_some()
+        {
+            return Ok(TICKS[1]);
+        }
+        self.disconnect();
+        let is_removed = self.progress.borrow().is_removed && work.filed_call().is_none() || work.remove_gate().await?;
+        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.is_removed, is_removed) != is_removed);
+        Ok(CALL_EVERY)
+    }
+}
+
+/// Whether the gate needs no connection once it has this order. Thousands of gates may forward for a day.
+fn is_final(order: &Order) -> bool {
+    matches!(order, Order::Forward { .. } | Order::Refuse)
+}

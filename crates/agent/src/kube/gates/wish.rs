@@ -1,0 +1,69 @@
+//! What the engine and its workers want of a tenant's gate, and what the gate's task reports to them.
+
+use std::time::Duration;
+
+use roadstead_class::GatePlan;
+use roadstead_core::model::migration::GateState;
+use roadstead_core::model::{Epoch, Role};
+use roadstead_core::reconcile::{GateJob, gate_job};
+use tokio::time::Instant;
+
+use crate::interpreter::DesiredTenant;
+
+/// How long a step of a restart lasts unless a worker asks for it again. No request is held for longer.
+const STEP_LASTS: Duration = Duration::from_secs(60);
+
+/// The steps with which an update restarts a pod that has no stand-in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Restart {
+    Enter,
+    Hold,
+    Release,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Wish {
+    pub(super) tenant: DesiredTenant,
+    /// With the time at which a worker has last asked for it.
+    pub(super) restart: Option<(Restart, Instant)>,
+}
+
+impl Wish {
+    pub(super) fn restart(&self) -> Option<Restart> {
+        self.restart.filter(|(_, asked)| asked.elapsed() < STEP_LASTS && may_restart(&self.tenant)).map(|(step, _)| step)
+    }
+
+    /// `None` if the tenant should have no gate.
+    pub(super) fn job(&self) -> Option<(GateJob<'_>, &GatePlan)> {
+        let of_restart = self.restart().map(|step| match step {
+            Restart::Enter => GateJob::Enter,
+            Restart::Hold => GateJob::Hold,
+            Restart::Release => GateJob::Release,
+        });
+        of_restart.or_else(|| gate_job(&self.tenant.intent)).zip(plan_of(&self.tenant))
+    }
+}
+
+/// Whether a gate can hold the tenant's requests for an update: no move has stopped the tenant, or is starting it.
+pub(crate) fn may_restart(tenant: &DesiredTenant) -> bool {
+    tenant.intent.role == Role::Run && plan_of(tenant).is_some() && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter))
+}
+
+pub(super) fn plan_of(tenant: &DesiredTenant) -> Option<&GatePlan> {
+    tenant.rendered.as_ref().ok()?.gate.as_ref()?.as_ref().ok()
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) state: GateState,
+    /// The epoch in which the tenant's pods may end: its requests are drained, or no gate can hold them.
+    pub(super) may_stop_in: Option<Epoch>,
+    /// Whether no object of the gate is left.
+    pub(super) is_removed: bool,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self { state: GateState::Starting, may_stop_in: None, is_removed: false }
+    }
+}
