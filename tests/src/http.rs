@@ -19,9 +19,16 @@ pub async fn get(address: SocketAddr, path: &str) -> Result<String> {
 /// # Errors
 /// If there is no answer, or the answer's status is not 200.
 pub async fn send(address: SocketAddr, method: &str, path: &str, body: &str) -> Result<String> {
+    send_for(&address.to_string(), address, method, path, body).await
+}
+
+/// Like [`send`], as a client whose DNS answer for `host` is `address`.
+///
+/// # Errors
+/// If there is no answer, or the answer's status is not 200.
+pub async fn send_for(host: &str, address: SocketAddr, method: &str, path: &str, body: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await.with_context(|| format!("nothing listens on {address}"))?;
-    let request =
-        format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let request = format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).await.context("failed to send a request")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.context("failed to read an answer")?;

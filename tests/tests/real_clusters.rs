@@ -6,7 +6,9 @@ mod parts;
 mod site;
 mod notes;
 mod moving;
+mod writes;
 mod traffic;
+mod holds;
 mod wordpress;
 mod upgrade;
 mod certificates;
@@ -91,7 +93,7 @@ async fn until_reported(group: &Group, cluster: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tenants_run_in_the_chosen_clusters_from_placement_to_purge() -> Result<()> {
-    let group = Group::issuing(None).await?;
+    let mut group = Group::issuing(None).await?;
     let (mut red, mut blue) = tokio::try_join!(Site::start("red", 3), Site::start("blue", 2))?;
     cli::run(&group, 1, &["apply", "-f", &document("fleet.yaml"), "-f", &classes()])?;
     notes::declare(&group)?;
@@ -105,7 +107,7 @@ async fn tenants_run_in_the_chosen_clusters_from_placement_to_purge() -> Result<
     red.start_agent(&group, "one")?;
     red.start_agent(&group, "two")?;
     blue.start_agent_of(&upgrade::program_before()?, &group, "alone")?;
-    live(&group, &mut red, &mut blue, entries).await.with_context(|| format!("{}{}", red.agent_logs(), blue.agent_logs()))
+    live(&mut group, &mut red, &mut blue, entries).await.with_context(|| format!("{}{}", red.agent_logs(), blue.agent_logs()))
 }
 
 /// The only part of the test that should run, if the caller has chosen one.
@@ -121,11 +123,16 @@ fn start_relay(group: &Group, red: &Site) -> Result<(Process, String)> {
     Ok((Process::start("relay", &mut command, &group.folder().join("relay.log"))?, address))
 }
 
-async fn live(group: &Group, red: &mut Site, blue: &mut Site, entries: traffic::Entries) -> Result<()> {
+async fn live(group: &mut Group, red: &mut Site, blue: &mut Site, entries: traffic::Entries) -> Result<()> {
     until_reported(group, "red").await?;
     until_reported(group, "blue").await?;
     let (only, parts) = (only_part(), Parts::default());
-    // Each of these parts has its own tenants, and leaves the clusters empty.
+    // Each of these parts has its own tenants, and leaves the clusters empty. The first one restarts the placement service.
+    let holds = only.as_deref().is_none_or(|only| only == "holds");
+    if holds && !parts.run("holds", holds::outlast_faults(group, red, &entries.red, blue).boxed_local()).await {
+        parts.run("clean-up", async { remove_all_tenants(group) }).await;
+    }
+    let group = &*group;
     let alone = async |name: &str, part: LocalBoxFuture<'_, Result<()>>| {
         if only.as_deref().is_none_or(|only| only == name) && !parts.run(name, part).await {
             parts.run("clean-up", async { remove_all_tenants(group) }).await;

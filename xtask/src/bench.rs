@@ -50,6 +50,12 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     if name == "gate" {
         tools::web_programs(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
     }
+    if name == "move-live" {
+        anyhow::ensure!(tools::set_up_all()?, "the test bed cannot be set up");
+        if arguments.iter().any(|argument| argument.ends_with("traefik")) {
+            tools::traefik(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
+        }
+    }
     if WITH_KUBERNETES.contains(&name) {
         let step = Step::open("bench-setup", false)?;
         tools::kubernetes(&step)?.map_err(anyhow::Error::msg)?;

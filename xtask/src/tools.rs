@@ -20,7 +20,7 @@ use anyhow::{Context, Result};
 
 pub(crate) use self::certificates::certificates;
 pub(crate) use self::cluster_api::cluster_api;
-pub(crate) use self::entry::entry;
+pub(crate) use self::entry::{entry, traefik};
 pub(crate) use self::generators::go_generators;
 pub(crate) use self::helm::helm;
 pub(crate) use self::npm::{chromium, typescript, ui_packages};

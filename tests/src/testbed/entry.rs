@@ -1,7 +1,7 @@
-//! Contour with Envoy as the entry of a whole cluster. Both run as processes of this machine and listen on loopback.
+//! Contour with Envoy, or Traefik, as the entry of a whole cluster. They run as processes of this machine and listen on loopback.
 //!
 //! There is no cloud, so this module acts as the load balancer: it accepts connections on ports 80 and 443 of the cluster's address, and forwards
-//! them to Envoy.
+//! them to the proxy.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -18,6 +18,8 @@ use crate::process::{Process, until};
 
 /// Name of the IngressClass, the GatewayClass, the Gateway, its Secret and their namespace.
 pub(super) const NAME: &str = "contour";
+/// The same for Traefik.
+const TRAEFIK: &str = "traefik";
 /// Ports of the load balancer, each with the port that Contour gives Envoy's listener.
 const PORTS: [(u16, u16); 2] = [(80, 8080), (443, 8443)];
 /// The port on which Envoy reports that it is ready.
@@ -28,6 +30,8 @@ const HEALTH_PORT: u16 = 8002;
 pub enum EntryKind {
     /// Ingresses, each with its own certificate.
     Ingress,
+    /// The same, served by Traefik.
+    Traefik,
     /// HTTPRoutes of one Gateway.
     Gateway {
         /// The certificate of the Gateway's listener, as PEM.
@@ -42,8 +46,7 @@ pub enum EntryKind {
 pub struct Entry {
     address: Ipv4Addr,
     join_flag: String,
-    contour: Process,
-    envoy: Process,
+    processes: Vec<Process>,
     _load_balancer: JoinSet<()>,
 }
 
@@ -65,11 +68,15 @@ impl Entry {
         create_objects(cluster, kind)?;
         let join_flag = match kind {
             EntryKind::Ingress => format!("--ingress={NAME}"),
+            EntryKind::Traefik => format!("--ingress={TRAEFIK}"),
             EntryKind::Gateway { .. } => format!("--gateway={NAME}/{NAME}"),
         };
-        let (contour, envoy) = (start_contour(cluster, kind, address, loopback)?, start_envoy(&cluster.folder(), loopback)?);
-        let entry = Self { address, join_flag, contour, envoy, _load_balancer: load_balancer };
-        let listens = until("Envoy has its listeners", || async { Ok(TcpStream::connect((loopback, HEALTH_PORT)).await?) });
+        let processes = match kind {
+            EntryKind::Traefik => vec![start_traefik(cluster, address, loopback)?],
+            _ => vec![start_contour(cluster, kind, address, loopback)?, start_envoy(&cluster.folder(), loopback)?],
+        };
+        let entry = Self { address, join_flag, processes, _load_balancer: load_balancer };
+        let listens = until("the proxy has its listeners", || async { Ok(TcpStream::connect((loopback, HEALTH_PORT)).await?) });
         listens.await.with_context(|| entry.logs())?;
         Ok(entry)
     }
@@ -96,7 +103,7 @@ impl Entry {
     /// If the entry's certificate is not trusted, or the answer is an error.
     pub async fn request(&self, url: &str, authority: &Path, arguments: &[&str]) -> Result<String> {
         let mut curl = tokio::process::Command::new("curl");
-        curl.args(["--silent", "--show-error", "--fail", "--max-time", "30", "--noproxy", "*", "--cacert"]).arg(authority);
+        curl.args(["--silent", "--show-error", "--fail", "--max-time", "300", "--noproxy", "*", "--cacert"]).arg(authority);
         curl.args(["--connect-to", &format!("::{}:", self.address), url]).args(arguments);
         let output = curl.kill_on_drop(true).output().await.context("failed to start curl")?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
@@ -106,7 +113,7 @@ impl Entry {
     /// The last lines of the programs' logs.
     #[must_use]
     pub fn logs(&self) -> String {
-        format!("Contour at {}:\n{}\nits Envoy:\n{}\n", self.address, self.contour.log_tail(), self.envoy.log_tail())
+        self.processes.iter().map(|process| format!("a program of the entry at {}:\n{}\n", self.address, process.log_tail())).collect()
     }
 }
 
@@ -120,11 +127,13 @@ async fn pass_on(listener: TcpListener, envoy: SocketAddr) {
 
 fn create_objects(cluster: &WholeCluster, kind: &EntryKind) -> Result<()> {
     cluster.create_definitions(&["contour-crds.yaml"])?;
-    let (named, namespaced) = (json!({"name": NAME}), json!({"name": NAME, "namespace": NAME}));
+    let (named, namespaced) =
+        (json!({"name": if matches!(kind, EntryKind::Traefik) { TRAEFIK } else { NAME }}), json!({"name": NAME, "namespace": NAME}));
     let mut objects = vec![json!({"apiVersion": "v1", "kind": "Namespace", "metadata": named})];
     match kind {
-        EntryKind::Ingress => {
-            let spec = json!({"controller": "projectcontour.io/ingress-controller"});
+        EntryKind::Ingress | EntryKind::Traefik => {
+            let maker = if matches!(kind, EntryKind::Traefik) { "traefik.io" } else { "projectcontour.io" };
+            let spec = json!({"controller": format!("{maker}/ingress-controller")});
             objects.push(json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": named, "spec": spec}));
         }
         EntryKind::Gateway { certificate, key } => {
@@ -169,6 +178,15 @@ fn start_envoy(folder: &Path, loopback: Ipv4Addr) -> Result<Process> {
     command.args(["--config-path", &config, "--service-cluster", NAME, "--service-node", NAME]);
     command.args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "warning"]);
     start("envoy", command, folder)
+}
+
+fn start_traefik(cluster: &WholeCluster, address: Ipv4Addr, loopback: Ipv4Addr) -> Result<Process> {
+    let mut command = bound(&part(TRAEFIK)?);
+    let ports = [("web", PORTS[0].1), ("websecure", PORTS[1].1), ("traefik", HEALTH_PORT)];
+    command.args(ports.map(|(name, port)| format!("--entrypoints.{name}.address={loopback}:{port}")));
+    command.args(["--ping", "--global.checknewversion=false", "--global.sendanonymoususage=false"]);
+    command.arg(format!("--providers.kubernetesingress.ingressendpoint.ip={address}")).env("KUBECONFIG", cluster.plane().kubeconfig());
+    start(TRAEFIK, command, &cluster.folder())
 }
 
 fn write(file: &Path, content: &Value) -> Result<()> {

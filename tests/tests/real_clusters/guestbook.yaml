@@ -10,7 +10,7 @@ spec:
   - {name: db, generate: {password: 32}, data: {user: guest}}
   - {name: app, data: {url: "sql://guest:{{ secrets.db.password }}@db/{{ tenant.name }}"}}
   - {name: api-tls, given: [tls.crt, tls.key], type: kubernetes.io/tls, optional: true}
-  network: {expose: {service: web, port: 80, certificate: web-tls}}
+  network: {expose: {service: web, port: 80, certificate: web-tls, timeout: 5m}}
   cede: [Deployment/worker:spec.replicas, Deployment/worker:spec.revisionHistoryLimit]
   podSecurity: restricted
   manifests: [guestbook/*.yaml]

@@ -1,4 +1,4 @@
-//! A web tenant moves to the other cluster and back, and clients with an old DNS answer still reach it. One cluster has an Ingress and the other a
+//! A web tenant moves to the other cluster and back, and clients with an old DNS answer reach it all the time. One cluster has an Ingress and the other a
 //! Gateway, so forwarding is tested with both kinds. The test acts as the issuer of certificates and as an autoscaler.
 
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use roadstead_tests::process::until;
 use roadstead_tests::testbed::{Entry, EntryKind};
 use serde_json::json;
 
-use super::{document, site::Site, status};
+use super::{document, site::Site, status, writes::Writes};
 
 const TENANT: &str = "guestbook";
 const HOSTNAME: &str = "guestbook.example";
@@ -68,8 +68,9 @@ impl Entries {
         let password = password_in_texts(blue).await?;
 
         scale(blue, 2).await?;
+        let (writes, send) = (Writes::default(), async |line: &str| self.request(&self.blue, "https", &["--data-binary", line]).await);
         cli::run(group, 1, &["move", TENANT, "--to", red.name, "--max-stop", "1h"])?;
-        until_served(group, red, &self.red).await?;
+        writes.during(send, until_served(group, red, &self.red)).await.context("in the move")?;
         self.write(&self.blue, &mut written).await?;
         self.write(&self.red, &mut written).await?;
         let copy = secrets(red).await?.get(CERTIFICATE).await?;
@@ -78,18 +79,19 @@ impl Entries {
         ensure!(password_in_texts(red).await? == password, "the tenant has another password");
         let given = self.give_certificate(group, red).await?;
         ensure_scale(red, 2).await?;
-        until_only_the_forwarder_runs(blue).await?;
+        until_only_the_gate_runs(blue).await?;
 
         scale(red, 3).await?;
         cli::run(group, 1, &["migration", "back", TENANT])?;
-        until_served(group, blue, &self.blue).await?;
+        writes.during(send, until_served(group, blue, &self.blue)).await.context("in the return")?;
+        writes.check(&self.request(&self.blue, "https", &[]).await?)?;
         self.write(&self.red, &mut written).await?;
         self.write(&self.blue, &mut written).await?;
         until_given(blue, &given).await?;
         ensure!(password_in_texts(blue).await? == password, "the tenant has returned with another password");
         ensure_scale(blue, 3).await?;
-        until_only_the_forwarder_runs(red).await?;
-        // Expect the web server and three workers, but no forwarder.
+        until_only_the_gate_runs(red).await?;
+        // Expect the web server and three workers, but no gate.
         blue.until_pods(TENANT, 4).await?;
 
         cli::run(group, 1, &["delete", "tenant", TENANT, "--purge"])?;
@@ -160,10 +162,10 @@ async fn until_served(group: &Group, site: &Site, entry: &Entry) -> Result<()> {
     .await
 }
 
-async fn until_only_the_forwarder_runs(site: &Site) -> Result<()> {
-    until(&format!("only the forwarder runs in {}", site.name), || async {
+async fn until_only_the_gate_runs(site: &Site) -> Result<()> {
+    until(&format!("only the gate runs in {}", site.name), || async {
         let names: Vec<String> = site.pods_of(TENANT).await?.iter().map(ResourceExt::name_any).collect();
-        ensure!(matches!(&names[..], [name] if name.starts_with(roadstead_class::FORWARDER)), "{names:?}");
+        ensure!(matches!(&names[..], [name] if name.starts_with(roadstead_class::GATE)), "{names:?}");
         Ok(())
     })
     .await

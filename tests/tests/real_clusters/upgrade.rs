@@ -1,5 +1,5 @@
 //! A cluster is emptied by a plan, gets a new agent, and is filled again by a plan. In between, a roll-out changes the version of the class. A
-//! client writes to every tenant all the time, and counts the requests that fail.
+//! client writes to every tenant all the time, and no request may fail.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ pub(crate) async fn drain_upgrade_and_fill(group: &Group, red: &Site, blue: &mut
         result = operate(group, red, blue, &client) => result?,
         () = client.keep_writing() => {}
     }
-    client.print_counts();
+    client.check_counts()?;
     client.check_nothing_lost().await?;
 
     cli::run(group, 1, &[["delete", "tenant"].as_slice(), &TENANTS, &["--purge", "--wait"]].concat()).map(drop)
@@ -120,7 +120,7 @@ struct Client {
 #[derive(Default)]
 struct Step {
     name: &'static str,
-    failed: usize,
+    failed: Vec<String>,
     /// The lines that each tenant has acknowledged.
     written: BTreeMap<&'static str, Vec<String>>,
 }
@@ -139,7 +139,7 @@ impl Client {
                 let step = &mut self.steps.borrow_mut()[step];
                 match answer {
                     Ok(_) => step.written.entry(tenant).or_default().push(line),
-                    Err(_) => step.failed += 1,
+                    Err(error) => step.failed.push(format!("{tenant}: {error:#}")),
                 }
             }
         }
@@ -157,10 +157,13 @@ impl Client {
         Ok(())
     }
 
-    fn print_counts(&self) {
+    fn check_counts(&self) -> Result<()> {
         for Step { name, failed, written } in self.steps.borrow().iter() {
-            println!("{name}: {failed} of {} requests failed", failed + written.values().map(Vec::len).sum::<usize>());
+            println!("{name}: {} of {} requests failed", failed.len(), failed.len() + written.values().map(Vec::len).sum::<usize>());
+            // The agent of an earlier release has no gates.
+            ensure!(failed.is_empty() || program_before()? != binary()?, "{name}: {failed:?}");
         }
+        Ok(())
     }
 
     async fn check_nothing_lost(&self) -> Result<()> {
@@ -168,8 +171,8 @@ impl Client {
             let log = until(&format!("{tenant} answers"), || self.request(tenant, &[])).await?;
             let steps = self.steps.borrow();
             let mut written = steps.iter().filter_map(|step| step.written.get(tenant)).flatten();
-            let lost = written.find(|line| !log.contains(line.as_str()));
-            ensure!(lost.is_none(), "{tenant} has lost {lost:?}: {log}");
+            let wrong = written.find(|line| log.matches(line.as_str()).count() != 1);
+            ensure!(wrong.is_none(), "{tenant} has lost {wrong:?}, or has it twice: {log}");
         }
         Ok(())
     }
@@ -178,7 +181,7 @@ impl Client {
         let route = self.route(tenant).await?;
         let address = route.addresses.first().context("the route has no address")?;
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--show-error", "--fail", "--max-time", "30", "--noproxy", "*"]);
+        curl.args(["--silent", "--show-error", "--fail", "--max-time", "300", "--noproxy", "*"]);
         curl.args(["--connect-to", &format!("::{address}:"), &format!("http://{}/", route.hostname)]).args(arguments);
         let output = curl.kill_on_drop(true).output().await.context("failed to start curl")?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());

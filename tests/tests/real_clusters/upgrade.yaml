@@ -15,7 +15,7 @@ spec:
   values: {additionalProperties: false, properties: {version: {enum: [one], default: one}}}
   requests: {cpu: 200m, memory: 96Mi, pods: 2, largestPod: {cpu: 10m, memory: 32Mi}}
   volumes: [{name: data, size: 64Mi, storage: fast}]
-  network: {expose: {service: web, port: 80}}
+  network: {expose: {service: web, port: 80, timeout: 5m}}
   podSecurity: restricted
   manifests: [upgrade/*.yaml]
   retain: 1h
@@ -28,7 +28,7 @@ spec:
   values: {additionalProperties: false, properties: {version: {enum: [two], default: two}}}
   requests: {cpu: 200m, memory: 96Mi, pods: 2, largestPod: {cpu: 10m, memory: 32Mi}}
   volumes: [{name: data, size: 64Mi, storage: fast}]
-  network: {expose: {service: web, port: 80}}
+  network: {expose: {service: web, port: 80, timeout: 5m}}
   podSecurity: restricted
   manifests: [upgrade/*.yaml]
   retain: 1h

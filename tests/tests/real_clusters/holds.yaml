@@ -1,0 +1,16 @@
+# A web tenant that needs five seconds to stop, so that a test can act while its requests are held.
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: slow}
+spec:
+  version: 1.0.0
+  requests: {cpu: 20m, memory: 64Mi, pods: 2, largestPod: {cpu: 10m, memory: 32Mi}}
+  volumes: [{name: data, size: 64Mi, storage: fast}]
+  network: {expose: {service: web, port: 80, timeout: 5m}}
+  podSecurity: restricted
+  manifests: [holds/*.yaml]
+---
+apiVersion: roadstead.dev/v1
+kind: Tenant
+metadata: {name: slow}
+spec: {owner: rival-ag, class: slow@1.0.0, hostnames: [slow.example]}
