@@ -85,9 +85,14 @@ impl World {
                 Err(Waits::Paused) => Control::Resume,
                 Err(Waits::FailedGate(_)) => Control::Switch,
                 Err(Waits::StartingGate) => return None,
-                Err(Waits::Switch | Waits::ShorterStop { .. } | Waits::TooLong { .. } | Waits::Window { .. } | Waits::Confirmation) => {
-                    Control::Switch
-                }
+                Err(
+                    Waits::Switch
+                    | Waits::ShorterStop { .. }
+                    | Waits::TooLong { .. }
+                    | Waits::MissesDeadline { .. }
+                    | Waits::Window { .. }
+                    | Waits::Confirmation,
+                ) => Control::Switch,
                 // A restore may bring back a tenant whose volumes a purge has deleted in both clusters.
                 Err(Waits::Evidence(Missing::Running)) if migration.has_lost_copy() && state.has_lost_volume(id) => {
                     return Some(Ask::ReleaseTenant { name: tenant.spec.name, purge: true, expected: None });

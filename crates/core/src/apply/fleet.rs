@@ -82,6 +82,7 @@ impl Applier<'_> {
         self.state.records.failed_versions.remove(&(name.clone(), version.to_owned()));
         if self.state.classes().all(|class| class.name != *name) {
             self.state.records.restarts.remove(name);
+            self.state.records.class_stops.remove(name);
             self.state.remove_rollout(name);
         }
         self.changes.push(Change::Class { before, after: None });

@@ -128,7 +128,7 @@ impl Applier<'_> {
             };
             Some(AbortCause::Obstacle { side: Side::Target, what: refutation(&canary) })
         };
-        // An obstacle, so that a drain or a plan does not stop the tenant again and again.
+        // An obstacle, so that a plan does not stop the tenant again and again.
         let for_deadline = || {
             let deadline = record.missed_deadline(&moving, tenant.spec.desired, self.state.move_policy(), self.time())?;
             Some(AbortCause::Obstacle { side: Side::Source, what: format!("its stop has reached the deadline of {deadline}") })

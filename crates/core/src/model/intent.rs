@@ -133,7 +133,7 @@ pub struct CopyIntent {
     /// Volume claims that other controllers created. These claims stay in the source, and are deleted with the tenant's namespace there.
     pub leave: Vec<String>,
     /// Addresses of the entry to which this cluster forwards requests. Set if the cluster keeps the tenant's hostnames although the tenant does not
-    /// run here. If the list is empty, requests are answered with an error. See [`crate::rules::routes::forward_to`].
+    /// run here. If the list is empty, requests are held, or answered with an error. See [`crate::rules::routes::forward_to`].
     pub forward_to: Option<Vec<String>>,
     /// The volumes that are reattached instead of being copied; `None` if all volumes are copied.
     pub reattach: Option<ReattachIntent>,

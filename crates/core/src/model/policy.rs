@@ -100,7 +100,7 @@ pub struct MovePolicy {
     pub at_once: MovesAtOnce,
     /// How fast the volumes of moving tenants may be copied.
     pub bandwidth: MoveBandwidth,
-    /// The longest time that the last copy may take, unless the tenant's class or the request says otherwise.
+    /// See [`super::migration::MoveOptions::max_stop`].
     pub max_stop: Millis,
     /// The number of rounds after which `if_too_long` applies.
     pub max_rounds: u32,

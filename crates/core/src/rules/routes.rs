@@ -13,7 +13,7 @@ pub fn route_of(tenant: &Tenant) -> Option<Route> {
     (!tenant.spec.hostnames.is_empty()).then_some(route)
 }
 
-/// Where one side of a migration forwards the requests for the tenant's hostnames. At most one side has addresses.
+/// Where one side of a migration forwards the requests for the tenant's hostnames. At most one side has addresses, and the target has them from PreCopy on.
 ///
 /// `None` if the side serves the hostnames itself, or needs no routes. The list is empty while the source is stopped before the switch, and
 /// while the other cluster's address is unknown. With an empty list, the side keeps its routes, because deleting them would also delete DNS

@@ -42,6 +42,8 @@ pub struct Situation<'a> {
     pub has_quiesce_failed: bool,
     /// Whether the tenant has lost data that only the source's old volumes still have.
     pub needs_old_volumes: bool,
+    /// Whether the stop has reached its deadline, and an abort would lose no data.
+    pub is_late: bool,
     /// What keeps the migration from continuing.
     pub troubles: &'a [MoveTrouble],
     /// Whether the volumes are copied or reattached.
@@ -64,6 +66,7 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
         is_start_blocked,
         has_quiesce_failed,
         needs_old_volumes,
+        is_late,
         troubles,
         volumes,
         policy,
@@ -74,8 +77,8 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
     let silent = silent.filter(|side| !(*side == Side::Source && migration.is_stop_confirmed));
     let lasts_longer_than = |limit: Millis| now.since(migration.stage_since) > limit;
     let is_stuck = migration.trouble().is_some() && !migration.has_begun_to_copy() && lasts_longer_than(FIRST_BYTE_LIMIT);
-    let is_given_up = troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now))
-        || migration.missed_deadline(moving, desired, policy, now).is_some();
+    let is_given_up =
+        troubles.iter().any(|trouble| trouble.abort_time(moving, migration, needs_old_volumes).is_some_and(|at| at <= now)) || is_late;
     let has_lost_volume = trouble.is_some_and(|trouble| trouble.kind == TroubleKind::VolumeLost);
     let is_rescue = migration.is_rescue(moving);
     match moving.stage {
@@ -107,7 +110,8 @@ pub fn next(moving: &Moving, migration: &Migration, situation: Situation<'_>) ->
             // Windows and the longest stop protect a tenant that serves. They must not prolong the outage that a return should end.
             let is_down = moving.is_return && trouble.is_some();
             let is_urgent = migration.is_switch_requested || is_down;
-            let timing = if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(moving, migration, volumes, wall_clock, policy) };
+            let has_deadline = !moving.is_return && desired == Desired::Running;
+            let timing = if is_urgent { Ok(Step::Quiesce) } else { stop_or_abort(migration, has_deadline, volumes, wall_clock, policy) };
             has_evidence(Step::Quiesce).map_err(|in_round| match &timing {
                 Err(longer @ (Waits::Switch | Waits::Window { .. })) if migration.has_complete_copy() => longer.clone(),
                 Ok(_) | Err(_) => in_round,
@@ -180,8 +184,8 @@ fn stop_limit(stage: Stage, migration: &Migration, policy: &MovePolicy) -> Milli
 
 /// Decides whether to stop the tenant now, abort the migration, or keep waiting. `now` is the time of a wall clock.
 fn stop_or_abort(
-    moving: &Moving,
     migration: &Migration,
+    has_deadline: bool,
     volumes: VolumePlan,
     wall_clock: Timestamp,
     policy: &MovePolicy,
@@ -201,7 +205,7 @@ fn stop_or_abort(
         return in_window();
     }
     let mut limits = migration.limits(policy);
-    limits.deadline.take_if(|_| moving.is_return);
+    limits.deadline.take_if(|_| !has_deadline);
     let (allowed, round) = (limits.last_copy(), migration.verified_round().map_or(0, |round| round.number));
     let Some(predicted) = migration.predicted_copy().filter(|predicted| *predicted > allowed) else { return in_window() };
     if migration.useless_rounds < MAX_USELESS_ROUNDS && round < policy.max_rounds {
@@ -209,8 +213,8 @@ fn stop_or_abort(
     }
     match policy.if_too_long {
         // The stop would only end in an abort.
-        IfTooLong::GoOn | IfTooLong::Wait if limits.deadline.is_some_and(|deadline| predicted > deadline) => {
-            Err(Waits::TooLong { predicted, allowed })
+        IfTooLong::GoOn | IfTooLong::Wait if let Some(deadline) = limits.deadline.filter(|deadline| predicted > *deadline) => {
+            Err(Waits::MissesDeadline { predicted, deadline })
         }
         IfTooLong::GoOn => in_window(),
         IfTooLong::Wait if window.is_some() => in_window(),

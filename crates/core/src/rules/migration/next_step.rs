@@ -44,7 +44,17 @@ pub fn next_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Resul
         Some(Ok(step)) if step == common => false,
         Some(_) | None => !matches!(other.phase, Phase::Moving(moving) if common == Step::Quiesce && moving.stage > Stage::PreCopy),
     };
-    Some(state.companions_of(tenant.id).find(lags).map_or(step, |other| Err(Waits::Companion(other.spec.name))))
+    Some(match state.companions_of(tenant.id).find(lags) {
+        Some(_) if is_late(state, tenant, now) => Ok(Step::RollBack),
+        Some(other) => Err(Waits::Companion(other.spec.name)),
+        None => step,
+    })
+}
+
+/// Whether a tenant's stop has reached its deadline. No deadline justifies an abort that loses data.
+fn is_late(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
+    let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return false };
+    record.missed_deadline(&moving, tenant.spec.desired, state.move_policy(), now).is_some() && !abort_loses_data(state, tenant)
 }
 
 /// Like [`next_step()`], without regard to the tenant's group.
@@ -69,6 +79,7 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
             is_start_blocked: is_start_blocked(state, tenant, now),
             has_quiesce_failed,
             needs_old_volumes,
+            is_late: is_late(state, tenant, now),
             troubles: &troubles(state, tenant.id, &moving),
             volumes,
             policy,

@@ -97,6 +97,11 @@ pub enum Waits {
         /// The longest stop that is allowed.
         allowed: Millis,
     },
+    /// More rounds do not help, and a stop would end in an abort.
+    #[error(
+        "the last copy would take {predicted}, longer than the deadline of {deadline}; abort the migration, and move with a longer `--deadline`"
+    )]
+    MissesDeadline { predicted: Millis, deadline: Millis },
     /// The next step needs evidence.
     #[error(transparent)]
     Evidence(#[from] Missing),
@@ -117,7 +122,8 @@ impl Waits {
             | Self::CannotStart(_)
             | Self::StalledCopy
             | Self::FailedGate(_)
-            | Self::TooLong { .. } => true,
+            | Self::TooLong { .. }
+            | Self::MissesDeadline { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),
             Self::Paused
             | Self::Secrets

@@ -66,7 +66,7 @@ fn a_tenant_is_not_stopped_for_a_last_copy_that_would_miss_the_deadline() {
     set_policy(&mut fleet, MovePolicy { if_too_long: IfTooLong::GoOn, max_rounds: 1, ..MovePolicy::DEFAULT });
     advance_to(&mut fleet, Stage::PreCopy);
     report_round(&mut fleet, Default::default());
-    assert_eq!(waits(&fleet), Some(Waits::TooLong { predicted: Millis(500), allowed: Millis(400) }));
+    assert_eq!(waits(&fleet), Some(Waits::MissesDeadline { predicted: Millis(500), deadline: Millis(400) }));
 }
 
 #[test]
