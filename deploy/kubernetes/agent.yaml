@@ -310,6 +310,7 @@ metadata:
       daemonsets of apps: whether pods of an adopted tenant still run
       jobs, cronjobs of batch: workloads of classes
       poddisruptionbudgets of policy: for workloads with two or more replicas
+      pods/portforward: orders for the gates that hold tenants' requests
       horizontalpodautoscalers of autoscaling: removal of autoscalers, which would start stopped workloads again
       ingresses of networking.k8s.io: tenants' hostnames
       httproutes of gateway.networking.k8s.io: removal of routes from an earlier setting
@@ -471,6 +472,13 @@ rules:
   - create
   - patch
   - delete
+- apiGroups:
+  - ""
+  resources:
+  - pods/portforward
+  verbs:
+  - get
+  - create
 - apiGroups:
   - autoscaling
   resources:

@@ -201,15 +201,21 @@ impl Interpreter for KubeInterpreter {
         if *action == Action::Put(Part::Routes) && work.still_needs_forwarder() {
             return Err(errors::retry("its forwarder stays until its gate runs"));
         }
-        if *action == Action::Put(Part::Workloads) && gates::may_restart(desired) && Box::pin(work.ends_only_pod()).await? {
+        if *action == Action::Put(Part::Workloads) && self.shared.gates.holds_update(desired) && Box::pin(work.ends_only_pod()).await? {
             if !self.shared.gates.prepares_restart(desired.intent.id) {
                 Box::pin(work.check_successors()).await?;
             }
             // The engine repeats the action while the workloads differ. Waiting here would keep other tenants' changes from their slots.
             let Some(_held) = self.shared.gates.hold_for_restart(desired).await else { return Ok(()) };
-            return Box::pin(work.act(action)).await;
+            let result = Box::pin(work.act(action)).await;
+            self.shared.gates.record_update(desired, result.is_err());
+            return result;
         }
-        work.act(action).await
+        work.act(action).await?;
+        if *action == Action::Put(Part::Workloads) {
+            self.shared.gates.record_update(desired, false);
+        }
+        Ok(())
     }
 
     fn follow_gates(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) {

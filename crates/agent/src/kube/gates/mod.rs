@@ -21,7 +21,6 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use self::task::Task;
-pub(super) use self::wish::may_restart;
 use self::wish::{Progress, Restart, Wish, plan_of};
 use super::actions::Writer;
 use super::errors;
@@ -48,6 +47,8 @@ pub(super) struct Gates {
     writer: Arc<Writer>,
     facts: watch::Receiver<Option<ClusterFacts>>,
     tasks: Mutex<BTreeMap<TenantId, Running>>,
+    /// The digest of each rendering whose apply has failed while requests were held. Its retries hold nothing: each would cut streams in vain.
+    failed_updates: Mutex<BTreeMap<TenantId, String>>,
 }
 
 /// Keeps a tenant's requests held. When this value is dropped, they go on as soon as the tenant's workloads are ready.
@@ -61,12 +62,13 @@ impl Drop for Held {
 
 impl Gates {
     pub(super) fn new(writer: Arc<Writer>, facts: watch::Receiver<Option<ClusterFacts>>) -> Self {
-        Self { writer, facts, tasks: Mutex::default() }
+        Self { writer, facts, tasks: Mutex::default(), failed_updates: Mutex::default() }
     }
 
     /// Starts, updates and aborts tasks, so that each tenant that has or needs a gate has one task.
     pub(super) fn follow(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) {
         let (mut tasks, cluster) = (self.tasks(), self.writer.store.read());
+        self.failed_updates().retain(|id, digest| tenants.get(id).and_then(digest_of).as_ref() == Some(digest));
         let config_maps = cluster.kind_of("v1", "ConfigMap");
         let has_gate = |id: &TenantId| {
             let mut namespaces = cluster.by_tenant.get(id).into_iter().flatten().filter_map(|name| cluster.namespaces.get(name));
@@ -110,6 +112,18 @@ impl Gates {
         }
     }
 
+    /// Whether an update that restarts the tenant's only pod should hold its requests.
+    pub(super) fn holds_update(&self, tenant: &DesiredTenant) -> bool {
+        wish::may_restart(tenant) && !self.failed_updates().contains_key(&tenant.intent.id)
+    }
+
+    pub(super) fn record_update(&self, tenant: &DesiredTenant, has_failed: bool) {
+        match digest_of(tenant).filter(|_| has_failed) {
+            Some(digest) => self.failed_updates().insert(tenant.intent.id, digest),
+            None => self.failed_updates().remove(&tenant.intent.id),
+        };
+    }
+
     /// Whether [`Self::hold_for_restart`] was called for the present update.
     pub(super) fn prepares_restart(&self, id: TenantId) -> bool {
         self.tasks().get(&id).is_some_and(|task| task.wish.borrow().restart().is_some())
@@ -137,6 +151,10 @@ impl Gates {
         Running { wish, progress, handle }
     }
 
+    fn failed_updates(&self) -> MutexGuard<'_, BTreeMap<TenantId, String>> {
+        self.failed_updates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn tasks(&self) -> MutexGuard<'_, BTreeMap<TenantId, Running>> {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -145,6 +163,10 @@ impl Gates {
 async fn until_drained(mut progress: watch::Receiver<Progress>, tenant: &DesiredTenant) {
     let drained = progress.wait_for(|progress| progress.may_stop_in == Some(tenant.intent.epoch));
     let _stops_anyway = tokio::time::timeout(DRAIN_WITHIN, drained).await.map(drop);
+}
+
+fn digest_of(tenant: &DesiredTenant) -> Option<String> {
+    tenant.rendered.as_ref().ok().map(|rendered| rendered.digest.clone())
 }
 
 fn is_same(one: &DesiredTenant, other: &DesiredTenant) -> bool {

@@ -38,11 +38,27 @@ pub(super) enum Start {
 }
 
 impl TenantWork<'_> {
+    /// Whether the namespace shows that the intent is out of date, as after a restore. Its gate must then be left alone.
+    pub(super) fn is_intent_outdated(&self) -> bool {
+        let intent = &self.desired.intent;
+        self.read(|cluster| {
+            let ns = cluster.namespaces.get(&self.namespace);
+            match (observe_namespace(ns, intent.id), ns.and_then(|ns| ns.object.as_ref())) {
+                (NamespaceSeen::Ours(epoch), Some(object)) if epoch == intent.epoch => {
+                    intent.role.is_receiver() && !object.receiving || intent.role == Role::Run && object.handed_over == Some(epoch)
+                }
+                (NamespaceSeen::Ours(epoch), _) => epoch > intent.epoch,
+                (NamespaceSeen::Foreign(_), _) => true,
+                (NamespaceSeen::None | NamespaceSeen::Terminating(_), _) => false,
+            }
+        })
+    }
+
     /// Whether the namespace exists with its limits and its account.
     pub(super) fn can_have_gate(&self) -> bool {
         let is_ours = self.read(|cluster| observe_namespace(cluster.namespaces.get(&self.namespace), self.desired.intent.id));
         let has_bounds = self.rendered().is_ok_and(|rendered| rendered.part(Part::Bounds).all(|it| self.live(&it.id).is_some()));
-        matches!(is_ours, NamespaceSeen::Ours(epoch) if epoch <= self.desired.intent.epoch) && has_bounds
+        matches!(is_ours, NamespaceSeen::Ours(_)) && has_bounds && !self.is_intent_outdated()
     }
 
     /// The call in the gate's ConfigMap.
@@ -148,19 +164,23 @@ impl TenantWork<'_> {
             let rendered = self.rendered().ok()?;
             let service = rendered.part(Part::Workloads).find(|manifest| manifest.id == plan.service)?;
             let workloads = rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
-            let workloads: Vec<_> = workloads.map(|manifest| Some((manifest, cluster.object(ns, &manifest.id)?))).collect::<Option<_>>()?;
+            let workloads: Vec<_> = workloads.map(|manifest| Some((manifest, cluster.object(ns, &manifest.id)?))).collect();
+            // The cluster may refuse a new workload while the others serve.
+            let (all_exist, workloads) = (workloads.iter().all(Option::is_some), Vec::from_iter(workloads.into_iter().flatten()));
             if workloads.iter().any(|(_, live)| live.held_stopped) || ns.recorded().is_some_and(|record| !record.stopping.is_empty()) {
                 return None;
             }
             // The status of a StatefulSet counts a pod that is ending as ready.
             let is_ending = ns.pods.values().any(|pod| pod.deleting && !pod.ended && pod.owner.starts_with("StatefulSet/"));
-            Some(if workloads.iter().all(|(_, live)| live.not_ready.is_none()) && !is_ending {
+            Some(if all_exist && workloads.iter().all(|(_, live)| live.not_ready.is_none()) && !is_ending {
                 Start::Complete
             } else if workloads.iter().any(|(manifest, live)| selects(&service.body, &manifest.body) && is_serving(ns, &manifest.id, live))
             {
                 Start::Partly
-            } else {
+            } else if all_exist {
                 Start::Begun
+            } else {
+                Start::NotBegun
             })
         });
         found.unwrap_or(Start::NotBegun)

@@ -107,6 +107,10 @@ impl Task {
 
     /// Returns the pause before the next step.
     async fn step(&mut self, work: &TenantWork<'_>, wish: &Wish) -> Result<Duration, Failed> {
+        if work.is_intent_outdated() {
+            self.disconnect();
+            return Ok(CALL_EVERY);
+        }
         let (job, gated) = (wish.job(), work.gated_services());
         let is_in_path = job.is_some_and(|(_, plan)| gated.contains(&plan.service));
         let holds = job.is_some_and(|(job, _)| job == GateJob::Hold);

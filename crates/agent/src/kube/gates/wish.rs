@@ -45,7 +45,7 @@ impl Wish {
 }
 
 /// Whether a gate can hold the tenant's requests for an update: no move has stopped the tenant, or is starting it.
-pub(crate) fn may_restart(tenant: &DesiredTenant) -> bool {
+pub(super) fn may_restart(tenant: &DesiredTenant) -> bool {
     tenant.intent.role == Role::Run && plan_of(tenant).is_some() && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter))
 }
 

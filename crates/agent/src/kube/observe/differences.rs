@@ -5,7 +5,7 @@ use roadstead_core::model::Role;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
-use super::body::{ceded, check_body};
+use super::body::{ceded, check_body, own_body};
 use super::desired::desired_body;
 use super::namespace::namespace_body;
 use super::unescaped::secret_hashes;
@@ -103,7 +103,9 @@ pub(crate) fn has_secret(cluster: &ClusterState, namespace: &str, plan: &SecretP
 pub(crate) fn part_hash(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant, rendered: &Rendered, part: Part) -> String {
     let mut hasher = blake3::Hasher::new();
     for manifest in rendered.part(part) {
-        hasher.update(desired_body(cluster, ns, rendered, manifest).to_string().as_bytes());
+        // A gate in the path is no change of the class.
+        let body_of = if manifest.id.kind == "Service" { own_body } else { desired_body };
+        hasher.update(body_of(cluster, ns, rendered, manifest).to_string().as_bytes());
     }
     if part == Part::Bounds {
         let mut namespace = namespace_body(desired, rendered);

@@ -275,7 +275,8 @@ pub(super) fn describe(migration: &v1::Migration) -> String {
     let range = status.predicted_range.map(|StopRange { least, most, guess }| {
         format!(" ({least} to {most}{})", if guess { ", a guess: no stop of this tenant has been measured" } else { "" })
     });
-    let stop = status.predicted_stop.map(|stop| stop + &range.unwrap_or_default());
+    let copy = status.predicted_copy.map(|copy| format!(", including {copy} for the last copy"));
+    let stop = status.predicted_stop.map(|stop| stop + &copy.unwrap_or_default() + &range.unwrap_or_default());
     let lines = [
         ("Tenant", migration.tenant.clone()),
         ("From", status.source),
