@@ -74,7 +74,8 @@ export function migrationTable(all) {
 /** @param {T.Migration} migration */
 export function migrationCard(migration) {
   const { verifiedRound: round, predictedStop, predictedRange: range, predictedEnd } = migration;
-  const between = range?.least && range.most ? ` (${duration(range.least)} to ${duration(range.most)}${range.guess ? ", a guess" : ""})` : "";
+  const between =
+    range?.least && range.most ? ` (${duration(range.least)} to ${duration(range.most)}${range.guess ? ", a guess" : ""})` : "";
   const reached = STAGES.findIndex(([stage]) => stage === migration.stage);
   const steps = STAGES.map(([, title], index) =>
     h(`li.${index < reached ? "done" : ""}`, { "aria-current": index === reached && "step" }, title),
