@@ -7,6 +7,7 @@ mod site;
 mod notes;
 mod moving;
 mod writes;
+mod websocket;
 mod traffic;
 mod holds;
 mod wordpress;
@@ -17,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -68,13 +69,13 @@ async fn until_state(group: &Group, cluster: &str, state: &str) -> Result<Value>
 
 /// Applies a tenant's document with another desired state.
 fn desire(group: &Group, name: &str, desired: &str) -> Result<()> {
-    change_spec(group, name, "desired", desired)
+    change_spec(group, name, "desired", json!(desired))
 }
 
 /// Applies a tenant's document with another value in one field.
-fn change_spec(group: &Group, name: &str, field: &str, value: &str) -> Result<()> {
+fn change_spec(group: &Group, name: &str, field: &str, value: Value) -> Result<()> {
     let mut document = shown(group, "tenant", name)?;
-    document["spec"][field] = json!(value);
+    document["spec"][field] = value;
     document["metadata"].as_object_mut().context("the document has no metadata")?.remove("revision");
     let file = group.folder().join("desired.json");
     std::fs::write(&file, document.to_string())?;
@@ -102,12 +103,23 @@ async fn tenants_run_in_the_chosen_clusters_from_placement_to_purge() -> Result<
     if only_part().as_deref() == Some("certificates") {
         return certificates::issue_and_keep(&group, &mut red, &mut blue, &entries, &address).await;
     }
-    red.join(&group, &address, &[entries.red.join_flag()]).await?;
+    red.join(&group, &address, &[entries.red.join_flag(), "--pull-secret=registry"]).await?;
+    red.cluster.kubectl(&[
+        "-n",
+        "roadstead-system",
+        "create",
+        "secret",
+        "docker-registry",
+        "registry",
+        "--docker-username=a",
+        "--docker-password=b",
+    ])?;
     blue.join(&group, &address, &[entries.blue.join_flag()]).await?;
     red.start_agent(&group, "one")?;
     red.start_agent(&group, "two")?;
     blue.start_agent_of(&upgrade::program_before()?, &group, "alone")?;
-    live(&mut group, &mut red, &mut blue, entries).await.with_context(|| format!("{}{}", red.agent_logs(), blue.agent_logs()))
+    // The cause comes first, because summaries show only the first lines.
+    live(&mut group, &mut red, &mut blue, entries).await.map_err(|error| anyhow!("{error:#}\n{}{}", red.agent_logs(), blue.agent_logs()))
 }
 
 /// The only part of the test that should run, if the caller has chosen one.

@@ -68,7 +68,7 @@ async fn watch_addresses(api: Api<DynamicObject>, config: Config, found: &watch:
 }
 
 fn publish(found: &watch::Sender<Option<ClusterEntry>>, addresses: Vec<String>) {
-    let entry = ClusterEntry { addresses };
+    let entry = ClusterEntry { addresses, support: None };
     found.send_if_modified(|known| known.replace(entry.clone()).is_none_or(|known| known != entry));
 }
 

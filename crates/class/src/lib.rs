@@ -84,7 +84,7 @@ pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
 pub use render::certificates::{ISSUED_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};
-pub use render::gate::{GATE, GATE_CONTROL_PORT, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GATE_REQUEST};
+pub use render::gate::{GATE, GATE_CONTROL_PORT, GATE_LABEL, GATE_ORDER, GATE_ORIGIN};
 pub use render::{RenderError, render, try_render};
 pub use rendered::{
     CededField, Exec, GatePlan, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan, SecretSource, StopStep,
@@ -92,7 +92,7 @@ pub use rendered::{
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};
 pub use secrets::SECRET_CHARS;
-pub use site::{LISTENER_SET, METADATA_ADDRESSES, Site, TrafficEntry};
+pub use site::{LISTENER_SET, METADATA_ADDRESSES, PULL_SECRET, Site, TrafficEntry};
 pub use template::PodSecurity;
 pub use units::duration as parse_duration;
 pub use volume_use::uses_claim;

@@ -10,6 +10,9 @@ use crate::kinds::CREATED;
 /// guest agents of its machines from 168.63.129.16.
 pub const METADATA_ADDRESSES: [&str; 4] = ["169.254.0.0/16", "168.63.129.16/32", "fd00:ec2::254/128", "fd20:ce::254/128"];
 
+/// Name of the copies of the Secret with which nodes pull Roadstead's image.
+pub const PULL_SECRET: &str = "roadstead-pull";
+
 /// API version and kind of cert-manager's certificates.
 pub(crate) const CERTIFICATE: (&str, &str) = ("cert-manager.io/v1", "Certificate");
 /// API version and kind of the objects that add listeners to a Gateway.
@@ -62,6 +65,8 @@ pub struct Site {
     pub entry_addresses: Vec<String>,
     /// Image with `roadstead`, for the pod that forwards the requests of a tenant that has moved. If `None`, no requests are forwarded.
     pub forwarder_image: Option<String>,
+    /// Whether that image needs the Secret [`PULL_SECRET`], which the agent copies to the pod's namespace.
+    pub has_pull_secret: bool,
     /// Namespace of the cluster's DNS servers. Pods may query these servers.
     pub dns_namespace: String,
     /// Further DNS servers that pods may query, as CIDRs, for example a cache on each node.
@@ -102,6 +107,7 @@ impl Default for Site {
             entry_from: Vec::new(),
             entry_addresses: Vec::new(),
             forwarder_image: None,
+            has_pull_secret: false,
             dns_namespace: "kube-system".to_owned(),
             dns_addresses: Vec::new(),
             denied: METADATA_ADDRESSES.map(str::to_owned).to_vec(),

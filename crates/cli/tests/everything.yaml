@@ -98,6 +98,8 @@ spec:
     atOnce: {fleet: 40, cluster: 8, shard: 4, link: 16}
     bandwidth: {fleet: 2G, link: 0}
     maxStop: 20s
+    deadline: 40s
+    needsGate: true
     maxRounds: 12
     ifTooLong: abort
     window: 22:00-04:00 Europe/Berlin

@@ -29,6 +29,10 @@ impl Flights {
         Flight { drain: self.drain.subscribe(), _request: Arc::new(self.requests.subscribe()) }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_closed()
+    }
+
     /// Waits until all requests have ended, but no longer than `within`. Returns how many have not ended.
     pub(crate) async fn drain(self, within: Duration) -> usize {
         self.drain.send_replace(Drain::Begun);

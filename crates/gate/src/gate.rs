@@ -61,6 +61,9 @@ struct Shared {
     changed: Notify,
     /// Counts the requests that have come through an entry.
     entered: AtomicU64,
+    started: Instant,
+    /// When the last of these requests arrived, other than a probe, in milliseconds since `started`.
+    used_at_ms: AtomicU64,
 }
 
 /// The gate of one tenant. Clones are the same gate.
@@ -72,7 +75,8 @@ impl Gate {
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         let state = Mutex::new(State { way: Way::Hold, held: Held::default(), flights: Flights::default() });
-        Self(Arc::new(Shared { limits, state, changed: Notify::new(), entered: AtomicU64::new(0) }))
+        let (entered, used_at_ms) = Default::default();
+        Self(Arc::new(Shared { limits, state, changed: Notify::new(), entered, started: Instant::now(), used_at_ms }))
     }
 
     /// Passes requests to an application at `host:port`, and releases the held ones gradually. While the application accepts no connection,
@@ -119,8 +123,20 @@ impl Gate {
         std::mem::take(&mut self.lock().flights)
     }
 
-    pub(crate) fn count_entered(&self) {
+    pub(crate) fn count_entered(&self, is_probe: bool) {
         self.0.entered.fetch_add(1, Ordering::Relaxed);
+        if !is_probe {
+            self.0.used_at_ms.store(self.age_ms(), Ordering::Relaxed);
+        }
+    }
+
+    /// See [`crate::Status::idle_ms`].
+    pub(crate) fn idle_ms(&self) -> u64 {
+        if self.lock().flights.is_empty() { self.age_ms().saturating_sub(self.0.used_at_ms.load(Ordering::Relaxed)) } else { 0 }
+    }
+
+    fn age_ms(&self) -> u64 {
+        u64::try_from(self.0.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     pub(crate) fn entered(&self) -> u64 {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub enum Order {
     /// Pass them to the application, or hold them while it accepts no connection.
     Pass,
-    /// Hold them, and drain those in flight. The gate passes again when the agent's connection ends, because the tenant may never be stopped.
+    /// Hold them, and drain those in flight. The gate passes again if no agent is connected for long, because the tenant may never be stopped.
     Hold,
     /// Answer them with 503.
     Refuse,
@@ -60,6 +60,9 @@ pub struct Status {
     pub held: usize,
     /// Number of requests that have come through an entry since the gate started.
     pub entered: u64,
+    /// Milliseconds since the last of these requests, other than a probe, or since the gate's start. Zero while a request is in flight.
+    #[serde(default)]
+    pub idle_ms: u64,
     /// When the drain of an [`Order::Hold`] is over: how many requests were still in flight.
     pub drained: Option<usize>,
 }

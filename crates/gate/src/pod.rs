@@ -33,6 +33,9 @@ pub struct Pod {
     pub requests: TcpListener,
     /// The application, as `host:port`.
     pub application: String,
+    pub limits: Limits,
+    /// How long a hold outlasts the agent's connection. The application may be shutting down, and the next agent goes on with the stop.
+    pub holds_alone_for: Duration,
     /// The Service's other ports, each with the `host:port` to which its connections are passed. They are neither held nor forwarded.
     pub other_ports: Vec<(TcpListener, String)>,
     /// Accepts the agent. Callers are not checked, so it must listen on loopback.
@@ -49,14 +52,15 @@ impl Pod {
     /// # Errors
     /// TLS cannot be set up.
     pub async fn run(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let Self { requests, application, other_ports, control, order_file, entries } = self;
-        let (gate, entries) = (Gate::new(Limits::default()), Entry::new(entries).map_err(io::Error::other)?);
+        let Self { requests, application, limits, holds_alone_for, other_ports, control, order_file, entries } = self;
+        let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
         let (_, drained) = watch::channel(None);
         let mut orders = Orders {
             gate: gate.clone(),
             application,
             entries,
             order_file,
+            holds_alone_for,
             present: None,
             called_at_ms: 0,
             drained,
@@ -85,6 +89,7 @@ struct Orders {
     application: String,
     entries: Entry,
     order_file: PathBuf,
+    holds_alone_for: Duration,
     present: Option<Order>,
     /// The time of the last order that an agent has sent.
     called_at_ms: i64,
@@ -102,6 +107,7 @@ impl Orders {
                 if let Some(stream) = agent.take() {
                     let _ended = self.answer(stream).await;
                     if self.present == Some(Order::Hold) {
+                        tokio::time::sleep(self.holds_alone_for).await;
                         self.follow(Order::Pass);
                     }
                 }
@@ -137,7 +143,8 @@ impl Orders {
             self.probe(probe);
             // Without a drain, the channel is closed, and the wait ends at once.
             let _over_or_not = tokio::time::timeout(ANSWER_WITHIN, self.drained.wait_for(Option::is_some)).await.map(drop);
-            let status = Status { held: self.gate.held(), entered: self.gate.entered(), drained: *self.drained.borrow() };
+            let (gate, drained) = (&self.gate, *self.drained.borrow());
+            let status = Status { held: gate.held(), entered: gate.entered(), idle_ms: gate.idle_ms(), drained };
             to_agent.write_all(format!("{}\n", serde_json::to_string(&status)?).as_bytes()).await?;
         }
         Ok(())

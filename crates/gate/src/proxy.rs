@@ -61,7 +61,7 @@ fn own_answer((status, text): OwnAnswer, is_read: bool) -> Answer {
 pub(crate) async fn proxy(gate: Gate, mut request: Request<Incoming>, mut deadline: Option<Instant>) -> Answer {
     let (hops, is_probe) = (entry::hops(&request), request.uri().path() == PROBE_PATH);
     if is_probe || request.headers().contains_key(FORWARDED_FOR) {
-        gate.count_entered();
+        gate.count_entered(is_probe);
     }
     if is_probe {
         let mut answer = refuse(request, IN_PATH).await;

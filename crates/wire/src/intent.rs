@@ -11,10 +11,10 @@ use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::secret::{PublicKey, SecretIntent, SecretsIntent};
 use roadstead_core::model::shared_storage::{ReattachIntent, Vacated};
-use roadstead_core::model::{Bytes, Name, Owner, Role, ShardId};
+use roadstead_core::model::{Bytes, Millis, Name, Owner, Role, ShardId};
 
 use crate::errors::Unknown;
-use crate::values::{requests_unchecked, revision, tenant_id, wire_requests, wire_revision};
+use crate::values::{requests_unchecked, revision, tenant_id, wire_duration, wire_requests, wire_revision};
 
 /// The intent of a tenant.
 ///
@@ -95,6 +95,7 @@ fn copy(wire: &v1::CopyIntent) -> Result<CopyIntent, Unknown> {
         max_rate: Some(wire.max_rate).filter(|rate| *rate > 0),
         leave: wire.leave.clone(),
         forward_to: wire.forward_to.as_ref().map(|entry| entry.addresses.clone()),
+        quiet_time: wire.quiet_time.and_then(|time| u64::try_from(std::time::Duration::try_from(time).ok()?.as_millis()).ok()).map(Millis),
         reattach: wire.reattach.as_ref().map(reattach).transpose()?,
     })
 }
@@ -117,6 +118,7 @@ fn wire_copy(copy: &CopyIntent) -> v1::CopyIntent {
         max_rate: copy.max_rate.unwrap_or(0),
         leave: copy.leave.clone(),
         forward_to: copy.forward_to.clone().map(|addresses| v1::ClusterEntry { addresses }),
+        quiet_time: copy.quiet_time.map(wire_duration),
         reattach: copy.reattach.as_ref().map(wire_reattach),
     }
 }

@@ -24,6 +24,7 @@ pub mod maintenance;
 pub mod class;
 pub mod inventory;
 pub mod details;
+pub mod entry;
 pub mod shared_storage;
 pub mod cluster;
 pub mod cloud;

@@ -17,6 +17,7 @@ pub fn wire_all(state: &State, tenant: &Tenant) -> Vec<v1::OldCopy> {
         storage_bytes: copy.spec.requests.total.storage.0,
         deleting: copy.is_being_deleted(),
         note: note(state, tenant, copy),
+        forwarding: copy.only_forwards(),
     };
     old_volumes(state, tenant).iter().map(wire).collect()
 }
@@ -39,6 +40,10 @@ pub(crate) fn event(cluster: &str, event: OldCopyEvent) -> (&'static str, String
                 format!("{cluster} keeps an old copy until {until}; the way back there is now `roadstead move --to {cluster}`"),
             )
         }
+        OldCopyEvent::Forwards => (
+            "old-copy-forwards",
+            format!("{cluster} has deleted the old volumes, and goes on forwarding, because requests still arrive there"),
+        ),
         OldCopyEvent::Deleted => ("old-copy-deleted", format!("its old copy in {cluster} is deleted")),
         OldCopyEvent::Needed => {
             ("old-copy-needed", format!("it has lost data, so it can return to {cluster}; `roadstead describe migration` shows how"))

@@ -4,8 +4,10 @@
 cluster: ""
 # Addresses of the replicas, as HOST:PORT.
 servers: []
-# The image; roadstead:VERSION if empty. The agent starts its own further pods with this image, without pull secrets.
+# The image; roadstead:VERSION if empty. The agent starts its own further pods with this image.
 image: ""
+# A Secret in roadstead-system with which nodes pull the image.
+pullSecret: ""
 # The value of {{ region }} in class templates. Use the region of the cluster's document.
 region: ""
 

@@ -31,6 +31,7 @@ pub(crate) fn on_side(mut tenant: DesiredTenant, side: Side, relay: &str, leave:
         max_rate: None,
         leave,
         forward_to: None,
+        quiet_time: None,
         reattach: None,
     });
     tenant

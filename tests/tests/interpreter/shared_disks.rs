@@ -62,8 +62,18 @@ impl Site {
         let mut tenant = settled(id, role, None)?;
         let reattach = Some(ReattachIntent { peer: name(self.peer), volumes: Some(vec![name("data")]) });
         let (migration, peer_address, leave) = (revision(MIGRATION), String::new(), Vec::new());
-        tenant.intent.copy =
-            Some(CopyIntent { migration, side, stage, peer: None, peer_address, max_rate: None, leave, forward_to: None, reattach });
+        tenant.intent.copy = Some(CopyIntent {
+            migration,
+            side,
+            stage,
+            peer: None,
+            peer_address,
+            max_rate: None,
+            leave,
+            forward_to: None,
+            quiet_time: None,
+            reattach,
+        });
         Ok(tenant)
     }
 

@@ -268,6 +268,7 @@ fn interpreter(client: Client, options: &AgentOptions, detached: Detached) -> Ku
             }
         }),
         moves: options.moves.clone(),
+        pull_secret: None,
     };
     KubeInterpreter::start(settings)
 }

@@ -2,7 +2,7 @@
 apiVersion: roadstead.dev/v1
 kind: Policy
 metadata: {name: default}
-spec: {silentAfter: 1h}
+spec: {silentAfter: 1h, moves: {needsGate: true}}
 ---
 apiVersion: roadstead.dev/v1
 kind: Pool

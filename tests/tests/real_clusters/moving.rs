@@ -71,7 +71,7 @@ async fn tenants_move_with_all_their_data_and_run_in_one_cluster_at_a_time() -> 
         parts.run("rights", async { red.site.nothing_was_refused().and(blue.site.nothing_was_refused()) }).await;
         parts.finish()
     };
-    moves.await.with_context(|| format!("{}{}", red.site.agent_logs(), blue.site.agent_logs()))
+    moves.await.map_err(|error| anyhow::anyhow!("{error:#}\n{}{}", red.site.agent_logs(), blue.site.agent_logs()))
 }
 
 async fn start_site(name: &'static str, nodes: usize) -> Result<Site> {

@@ -15,6 +15,7 @@ impl Parts {
     pub(super) async fn run(&self, name: &str, part: impl Future<Output = Result<()>>) -> bool {
         let result = AssertUnwindSafe(part).catch_unwind().await.unwrap_or_else(|_| Err(anyhow!("it panicked")));
         let Err(error) = result else { return true };
+        println!("the part {name} has failed: {error:#}");
         self.0.lock().expect("no thread panics with this lock").push(format!("{name}: {error:#}"));
         false
     }

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -48,7 +48,7 @@ impl Entries {
 
     /// Moves the tenant to the other cluster and back, and purges it.
     pub(crate) async fn traffic_follows(&self, group: &Group, red: &Site, blue: &Site) -> Result<()> {
-        self.move_and_return(group, red, blue).await.with_context(|| format!("{}{}", self.red.logs(), self.blue.logs()))
+        self.move_and_return(group, red, blue).await.map_err(|error| anyhow!("{error:#}\n{}{}", self.red.logs(), self.blue.logs()))
     }
 
     async fn move_and_return(&self, group: &Group, red: &Site, blue: &Site) -> Result<()> {

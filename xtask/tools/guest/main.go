@@ -2,7 +2,7 @@
 //
 //	guest pause ...           waits for a signal; further arguments are ignored
 //	guest keep FILE ...       acts as a database: appends a row to a log every second
-//	guest serve ADDRESS FILE  serves a log over HTTP: GET reads the log, POST appends to it
+//	guest serve ADDRESS FILE  serves a log over HTTP/1.1 and HTTP/2: GET reads the log, POST appends to it, /echo is a WebSocket
 //	guest append FILE TEXT    appends a line to a file
 //	guest image               writes an archive with this program's images to standard output
 //	guest image-of NAME VARIABLE PATH=FILE...  writes an archive with an image that contains these files of this machine
@@ -115,9 +115,13 @@ func serve(address, path string, ended <-chan os.Signal) error {
 			http.Error(answer, err.Error(), http.StatusInternalServerError)
 		}
 	})
+	http.HandleFunc("GET /echo", echo)
+	server := http.Server{Addr: address, Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
 	fmt.Println("serving", address)
 	failed := make(chan error, 1)
-	go func() { failed <- http.ListenAndServe(address, nil) }()
+	go func() { failed <- server.ListenAndServe() }()
 	select {
 	case err := <-failed:
 		return err

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use roadstead_api::v1;
 use roadstead_class::{Class, Rendered, Site, render};
 use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
-use roadstead_core::model::{ClassVersion, Millis, Name, Revision, TenantId};
+use roadstead_core::model::{ClassVersion, EntrySupport, Millis, Name, Revision, TenantId};
 use roadstead_core::reconcile::Part;
 use roadstead_seal::ClusterKey;
 use roadstead_wire::class::class_unchecked;
 use roadstead_wire::{intent, values};
 use tracing::{info, warn};
 
-use super::secret_key;
+use super::{secret_key, served};
 use crate::interpreter::DesiredTenant;
 
 /// Name and version of a class.
@@ -33,6 +33,8 @@ pub(super) struct ReceivedIntent {
     key: Option<ClusterKey>,
     /// What the agent reports about these secrets; `None` until the key is loaded.
     secrets_report: Option<v1::SecretsReport>,
+    /// What the cluster does for the hostnames of `tenants`; `None` until the first intent is complete.
+    support: Option<EntrySupport>,
     /// The contents of all messages since the last complete intent.
     partial: Partial,
     /// True until the stream has sent its first complete intent. That intent lists all tenants, so any other tenant is dropped from the
@@ -84,6 +86,10 @@ impl ReceivedIntent {
 
     fn rendered(&self, id: TenantId) -> Option<&Rendered> {
         self.tenants.get(&id)?.rendered.as_deref().ok()
+    }
+
+    pub(super) fn entry_support(&self) -> Option<&EntrySupport> {
+        self.support.as_ref()
     }
 
     /// See [`secret_key::report`].
@@ -152,6 +158,9 @@ impl ReceivedIntent {
         }
         if !changed.is_empty() {
             self.secrets_report = self.key.as_ref().map(|key| secret_key::report(key, &self.tenants));
+        }
+        if !changed.is_empty() || self.support.is_none() {
+            self.support = Some(served::support(&self.site, self.tenants.values()));
         }
         if !changed.is_empty() || self.cluster.generation != generation {
             let tenants = self.tenants.values().map(|tenant| tenant.intent.clone()).collect();

@@ -20,6 +20,7 @@
 
 mod clock;
 mod secret_key;
+mod served;
 mod intent;
 mod fence;
 mod observations;

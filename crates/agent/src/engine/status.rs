@@ -55,8 +55,8 @@ pub(super) struct ClusterStatus<'a> {
     /// `None` as long as `capacity` is `None`. A rented cluster that reports no orphans may be destroyed.
     pub(super) info: Option<ClusterInfo>,
     pub(super) details: &'a ClusterDetails,
-    /// Where traffic from outside enters the cluster.
-    pub(super) entry: &'a ClusterEntry,
+    /// Where traffic from outside enters the cluster; `None` until the first intent shows what its tenants use.
+    pub(super) entry: Option<ClusterEntry>,
     pub(super) static_volumes: &'a StaticVolumes,
     /// Whether tenants can move from and to the cluster.
     pub(super) mover_support: MoverSupport,
@@ -114,7 +114,7 @@ impl<'a> Sources<'a> {
             orphans: orphans_seen,
             orphan_namespaces: orphans.namespaces(),
             details: &facts.details,
-            entry: &facts.entry,
+            entry: intent.entry_support().map(|support| ClusterEntry { support: Some(support.clone()), ..facts.entry.clone() }),
             secrets: intent.secrets_report(),
             static_volumes: &facts.static_volumes,
             mover_support: mover_support.clone(),

@@ -48,6 +48,8 @@ pub struct Settings {
     pub on_uncounted: OnUncounted,
     /// Settings for moving tenants from and to this cluster; `None` if tenants must not move.
     pub moves: Option<MoveSettings>,
+    /// The Secret in the agent's own namespace with which nodes pull the image of gates, holders and movers.
+    pub pull_secret: Option<String>,
 }
 
 /// A Kubernetes cluster. Cheap to clone. The watches end when the last clone is dropped.
@@ -75,7 +77,8 @@ impl KubeInterpreter {
     /// Starts to watch the cluster. Must be called in a Tokio runtime.
     #[must_use]
     pub fn start(settings: Settings) -> Self {
-        let Settings { client, kinds, own_namespace, template_namespace, drift, facts, on_uncounted, moves } = settings;
+        let Settings { client, kinds, own_namespace, template_namespace, drift, facts, on_uncounted, moves, pull_secret } = settings;
+        let pull_secret = pull_secret.map(|name| (own_namespace.clone(), name));
         let always = REQUIRED_KINDS.map(|(api_version, kind)| Kind { api_version: api_version.to_owned(), kind: kind.to_owned() });
         let store = Arc::new(Store::new(&template_namespace));
         let lookups = Arc::new(LookupQueue::default());
@@ -85,8 +88,15 @@ impl KubeInterpreter {
         tasks.spawn(lookups::run(client.clone(), store.clone(), lookups.clone()));
         tasks.spawn(pod_errors::run(client.clone(), store.clone()));
         let fence = Fence::new(client.clone(), &own_namespace);
-        let writer =
-            Writer { client, store, drift, stop_timers: StopTimers::default(), notices: Notices::default(), templates: Mutex::default() };
+        let writer = Writer {
+            client,
+            store,
+            drift,
+            stop_timers: StopTimers::default(),
+            notices: Notices::default(),
+            templates: Mutex::default(),
+            pull_secret,
+        };
         let writer = Arc::new(writer);
         let copies = moves.map(|settings| Arc::new(Copies { settings, active: watch::Sender::default() }));
         if let Some(copies) = &copies {

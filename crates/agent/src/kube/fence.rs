@@ -65,10 +65,10 @@ struct Stored {
     version: Option<String>,
 }
 
-/// Whether an action may stop or start pods, or remove routes.
+/// Whether an action may stop or start pods, or remove routes or volumes.
 fn affects_pods(action: &Action) -> bool {
     match action {
-        Action::Stop | Action::Unroute | Action::Delete | Action::Put(Part::Workloads) => true,
+        Action::Stop | Action::Unroute | Action::DeleteVolumes | Action::Delete | Action::Put(Part::Workloads) => true,
         // A pod that waits for a disk starts as soon as its claim is bound.
         Action::SettleDisks => true,
         // Routes are created after the workloads, and are useless without them.

@@ -61,6 +61,7 @@ use self::observe::kinds;
 use crate::copier::{CopyPart, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals, Uncounted};
 
+pub use self::actions::PULL_SECRET_TYPE;
 pub use self::client::{client, client_through, retrying_client};
 pub use self::cluster::{KubeInterpreter, OnUncounted, Settings};
 pub use self::custom_kinds::custom_kinds;

@@ -244,8 +244,8 @@ impl LocalInterpreter {
             }
             Action::MakeVolume(name) => tenant.make_volume(&desired.intent, name),
             Action::GrowVolume(name) => tenant.grow_volume(&desired.intent, name),
-            // Folders are never shared with other clusters.
-            Action::SettleDisks => Ok(()),
+            // Folders are never shared with other clusters, and a tenant's gate belongs to no cluster.
+            Action::SettleDisks | Action::DeleteVolumes => Ok(()),
             Action::Unroute => tenant.unroute(&desired.intent),
             Action::Stop => {
                 if let Some(why) = tenant.stop(desired)? {

@@ -226,7 +226,7 @@ impl Interpreter for LocalInterpreter {
             ready_nodes: nodes,
             nodes,
             // Processes listen on this machine.
-            entry: ClusterEntry { addresses: vec!["127.0.0.1".to_owned()] },
+            entry: ClusterEntry { addresses: vec!["127.0.0.1".to_owned()], support: None },
             ..ClusterFacts::default()
         })
     }

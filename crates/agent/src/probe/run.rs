@@ -32,13 +32,20 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Probe {
     pods: Api<Pod>,
     image: String,
+    pull_secret: Option<String>,
 }
 
 impl Probe {
     /// Uses pods in the agent's own namespace, with an image that contains `roadstead`.
     #[must_use]
     pub fn new(client: Client, namespace: &str, image: &str) -> Self {
-        Self { pods: Api::namespaced(client, namespace), image: image.to_owned() }
+        Self { pods: Api::namespaced(client, namespace), image: image.to_owned(), pull_secret: None }
+    }
+
+    /// Lets nodes pull the image with this Secret of the same namespace.
+    #[must_use]
+    pub fn with_pull_secret(self, pull_secret: Option<String>) -> Self {
+        Self { pull_secret, ..self }
     }
 
     /// Runs the test regularly, and sends each result. Never returns.
@@ -94,7 +101,10 @@ impl Probe {
         }
     }
 
-    async fn create(&self, pod: Value) -> Result<(), String> {
+    async fn create(&self, mut pod: Value) -> Result<(), String> {
+        if let Some(name) = &self.pull_secret {
+            pod["spec"]["imagePullSecrets"] = serde_json::json!([{"name": name}]);
+        }
         let pod: Pod = serde_json::from_value(pod).map_err(|error| error.to_string())?;
         self.pods
             .create(&PostParams::default(), &pod)

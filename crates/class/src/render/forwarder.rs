@@ -94,6 +94,9 @@ impl Renderer<'_> {
                 "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
             }],
         });
+        if self.site.has_pull_secret {
+            pod["imagePullSecrets"] = json!([{"name": crate::site::PULL_SECRET}]);
+        }
         if let Some(volume) = self.forwarder_certificates() {
             pod["volumes"] = json!([volume]);
             pod["containers"][0]["volumeMounts"] = json!([{"name": "certificates", "mountPath": FORWARDER_CERTIFICATES, "readOnly": true}]);

@@ -13,7 +13,6 @@ use crate::fields::list;
 use crate::rendered::{GatePlan, Manifest};
 use crate::services::{self, is_unset};
 use crate::site::TrafficEntry;
-use crate::units::bytes_text;
 
 /// Name of the gate's Deployment, NetworkPolicy and ConfigMap.
 pub const GATE: &str = "roadstead-gate";
@@ -25,10 +24,12 @@ pub const GATE_LABEL: &str = "roadstead.dev/gate";
 pub const GATE_CONTROL_PORT: u16 = 7441;
 /// The folder in which the gate finds its ConfigMap, and the key of its order.
 pub const GATE_ORDER: (&str, &str) = ("/order", "order.json");
-/// What the pod requests: cpu in millicores, and memory in bytes.
-pub const GATE_REQUEST: (u64, u64) = (10, 16 << 20);
 /// How long a gate that has left the path may finish its downloads, in seconds.
 const GRACE_S: u32 = 300;
+/// How long a request is held at most, in seconds: by default, and with a long `expose.timeout`.
+const HOLD_S: (u64, u64) = (60, 300);
+/// The part of `expose.timeout` that is left for the answer to a held request, in seconds.
+const ANSWER_S: u64 = 15;
 const FIRST_UNPRIVILEGED_PORT: u64 = 1024;
 
 impl GatePlan {
@@ -77,15 +78,18 @@ impl Renderer<'_> {
         let objects = vec![
             self.own("networking.k8s.io/v1", "NetworkPolicy", GATE, json!({"spec": policy})),
             self.own("v1", "Service", GATE_ORIGIN, json!({"spec": origin})),
-            self.proxy_deployment(GATE, GATE_LABEL, &self.gate_pod(image, &ports)),
+            self.proxy_deployment(GATE, GATE_LABEL, &self.gate_pod(image, &ports, expose.timeout_s)),
         ];
         Ok(Some(Ok(GatePlan { service: service.id.clone(), hostname: hostname.replace('*', "gate"), objects, denied })))
     }
 
-    fn gate_pod(&self, image: &str, ports: &[PodPort]) -> Value {
+    fn gate_pod(&self, image: &str, ports: &[PodPort], timeout_s: Option<u64>) -> Value {
         let flag = |port: &PodPort| format!("--{}={}", if port.is_exposed { "port" } else { "other-port" }, port.number);
-        let requests = json!({"cpu": format!("{}m", GATE_REQUEST.0), "memory": bytes_text(GATE_REQUEST.1)});
-        let mut pod = self.proxy_pod(image, ("gate", "gate"), ports.iter().map(flag).collect(), &requests, GRACE_S);
+        // Tenants leave full clusters most often, so the gate must fit on a node without room.
+        let requests = json!({"cpu": "0", "memory": "0"});
+        let hold_s = timeout_s.map(|timeout_s| timeout_s.saturating_sub(ANSWER_S).min(HOLD_S.1)).filter(|hold_s| *hold_s > HOLD_S.0);
+        let args = ports.iter().map(flag).chain(hold_s.map(|hold_s| format!("--hold-for={hold_s}"))).collect();
+        let mut pod = self.proxy_pod(image, ("gate", "gate"), args, &requests, GRACE_S);
         let named = ports.iter().filter(|port| port.target.is_string());
         pod["containers"][0]["ports"] = named.map(|port| json!({"name": port.target, "containerPort": port.number})).collect();
         push(&mut pod["volumes"], json!({"name": "order", "configMap": {"name": GATE, "optional": true}}));

@@ -185,6 +185,7 @@ pub(crate) fn leaving(tenant: &TenantIntent, stage: Stage, forward_to: Option<Ve
         max_rate: None,
         leave: Vec::new(),
         forward_to,
+        quiet_time: None,
         reattach: None,
     }
 }

@@ -64,3 +64,16 @@ fn contour_passes_websockets_and_waits_longer_than_a_gate_holds() {
     let annotation = |name: &str| ingress(&rendered)["metadata"]["annotations"][format!("projectcontour.io/{name}")].clone();
     assert_eq!([annotation("websocket-routes"), annotation("response-timeout")], ["/", "75s"]);
 }
+
+#[test]
+fn a_gate_holds_for_as_long_as_the_entry_waits_and_uses_the_clusters_pull_secret() {
+    let service = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}";
+    for (timeout, flag) in [("75s", Value::Null), ("2m", json!("--hold-for=105")), ("24h", json!("--hold-for=300"))] {
+        let settings = json!({"network": {"expose": {"service": "web", "port": 80, "timeout": timeout}}});
+        let class = class_of(settings, &format!("{service}\n---\n{WEB}")).unwrap();
+        let site = Site { forwarder_image: Some("roadstead:1".to_owned()), has_pull_secret: true, ..fixtures::site() };
+        let plan = render(&class, &fixtures::tenant(&class, &json!({})), &site).unwrap().gate.unwrap().unwrap();
+        let pod = &plan.objects[2].body["spec"]["template"]["spec"];
+        assert_eq!((&pod["containers"][0]["args"][1], &pod["imagePullSecrets"]), (&flag, &json!([{"name": "roadstead-pull"}])));
+    }
+}

@@ -15,6 +15,8 @@ pub struct OldCopy {
     keep_until: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleting: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    forwarding: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     note: String,
 }
@@ -27,6 +29,7 @@ pub fn documents(copies: &[v1::OldCopy]) -> Vec<OldCopy> {
         storage: Bytes(copy.storage_bytes).to_string(),
         keep_until: copy.keep_until.as_ref().map(timestamp_from_wire),
         deleting: copy.deleting,
+        forwarding: copy.forwarding,
         note: copy.note.clone(),
     };
     copies.iter().map(document).collect()
@@ -35,7 +38,10 @@ pub fn documents(copies: &[v1::OldCopy]) -> Vec<OldCopy> {
 /// One line for each copy, which begins with `heading`.
 #[must_use]
 pub fn lines(heading: &str, copies: &[v1::OldCopy]) -> String {
-    let line = |OldCopy { cluster, storage, keep_until, deleting, note }| {
+    let line = |OldCopy { cluster, storage, keep_until, deleting, forwarding, note }| {
+        if forwarding {
+            return format!("{heading}in {cluster}: {note}\n");
+        }
         let fate = if deleting { "being deleted".to_owned() } else { format!("kept until {}", keep_until.unwrap_or_default()) };
         format!("{heading}{storage} in {cluster}, {fate}{}{note}\n", if note.is_empty() { "" } else { "; " })
     };

@@ -244,7 +244,7 @@ impl Agent {
         let (found, mut tried) = watch::channel(None);
         let mut beside = JoinSet::new();
         if let Some(image) = &self.probe_image {
-            beside.spawn(Probe::new(cluster.clone(), &self.namespace, image).run(found));
+            beside.spawn(Probe::new(cluster.clone(), &self.namespace, image).with_pull_secret(self.site.pull_secret.clone()).run(found));
         }
         let site = Site { forwarder_image: self.probe_image.clone(), ..self.site.site(name) };
         let (found_entry, mut entry) = watch::channel(None);
@@ -277,6 +277,7 @@ impl Agent {
             facts,
             on_uncounted: Box::new(move |others| inventory.count_as_others(others)),
             moves: self.probe_image.as_ref().and_then(|image| self.moves.settings(image, &self.site)),
+            pull_secret: self.site.pull_secret.clone(),
         });
         let settings = Settings { site, ..Settings::default() };
         let ended = roadstead_agent::run(interpreter, settings, session, stop).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use roadstead_class::{FORWARDER_CERTIFICATES, FORWARDER_PORT, GATE_CONTROL_PORT, GATE_ORDER, GATE_ORIGIN};
-use roadstead_gate::{Destination, Pod, forward};
+use roadstead_gate::{Destination, Limits, Pod, forward};
 use tokio::net::TcpListener;
 use tracing::info;
 
@@ -42,6 +42,9 @@ pub struct Gate {
     /// A further port whose connections are passed to the tenant; repeatable.
     #[arg(long, value_name = "PORT")]
     other_port: Vec<u16>,
+    /// How long a request is held at most.
+    #[arg(long, value_name = "SECONDS", default_value_t = Limits::default().time.as_secs())]
+    hold_for: u64,
 }
 
 impl Gate {
@@ -59,9 +62,13 @@ impl Gate {
         for port in &self.other_port {
             other_ports.push((listen(*port).await?, format!("{GATE_ORIGIN}:{port}")));
         }
+        let time = std::time::Duration::from_secs(self.hold_for);
         let pod = Pod {
             requests: listen(self.port).await?,
             application: format!("{GATE_ORIGIN}:{}", self.port),
+            limits: Limits { time, ..Limits::default() },
+            // The other half is left for the answer.
+            holds_alone_for: time / 2,
             other_ports,
             control: TcpListener::bind((Ipv4Addr::LOCALHOST, GATE_CONTROL_PORT)).await?,
             order_file: Path::new(GATE_ORDER.0).join(GATE_ORDER.1),

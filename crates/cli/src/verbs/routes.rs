@@ -11,23 +11,28 @@ use crate::output::listing::{Found, Listing, Row, Style};
 use crate::output::{Cells, dash_or, status};
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Route {
     hostname: String,
     cluster: String,
     addresses: Vec<String>,
     tenant: String,
     epoch: String,
+    /// The clusters at which requests still arrive, although their soak time has passed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    still_forwarded_by: Vec<String>,
 }
 
 impl Row for Route {
-    const HEADINGS: &'static [&'static str] = &["HOSTNAME", "CLUSTER", "ADDRESS", "TENANT", "EPOCH"];
+    const HEADINGS: &'static [&'static str] = &["HOSTNAME", "CLUSTER", "ADDRESS", "TENANT", "EPOCH", "STILL FORWARDED BY"];
 
     fn identity(&self) -> String {
         format!("route/{}", self.hostname)
     }
 
     fn cells(&self, _wide: bool) -> Cells {
-        [&self.hostname, &self.cluster, dash_or(&self.addresses.join(",")), &self.tenant, &self.epoch].map(str::to_owned).into()
+        let (addresses, old) = (self.addresses.join(","), self.still_forwarded_by.join(","));
+        [&self.hostname, &self.cluster, dash_or(&addresses), &self.tenant, &self.epoch, dash_or(&old)].map(str::to_owned).into()
     }
 }
 
@@ -55,6 +60,7 @@ fn routes(tenant: &v1::Tenant, addresses: &BTreeMap<String, Vec<String>>) -> Vec
         addresses: addresses.get(&binding.cluster).cloned().unwrap_or_default(),
         tenant: tenant.name.clone(),
         epoch: status::revision(binding.epoch.as_ref()),
+        still_forwarded_by: status.old_copies.iter().filter(|copy| copy.forwarding).map(|copy| copy.cluster.clone()).collect(),
     };
     tenant.spec.iter().flat_map(|spec| &spec.hostnames).map(route).collect()
 }

@@ -8,9 +8,9 @@
 
 use roadstead_agent::kube::copies::MoveSettings;
 use roadstead_agent::kube::copies::manifests::{CAPABILITIES, COMMAND, MOVER_NAMESPACE};
-use roadstead_agent::kube::{DISK_LABEL, KEY_SECRET};
+use roadstead_agent::kube::{DISK_LABEL, KEY_SECRET, PULL_SECRET_TYPE};
 use roadstead_agent::probe::{DIALER, LISTENER};
-use roadstead_class::TENANT_LABEL;
+use roadstead_class::{PULL_SECRET, TENANT_LABEL};
 use serde_json::{Value, json};
 
 use super::names::{AGENT, IDENTITY_SECRET, MANAGER, NAMESPACE, REASON_ANNOTATION, labels};
@@ -233,7 +233,12 @@ fn policy_outside(moves: Option<&MoveSettings>) -> Value {
     let mut is_own_mover = "";
     if let (Some(moves), Some(variables)) = (moves, variables.as_array_mut()) {
         variables.push(json!({"name": "isOwnMover", "expression": own_mover(moves)}));
-        is_own_mover = " || variables.isOwnMover";
+        let expression = format!(
+            "request.namespace == '{MOVER_NAMESPACE}' && request.resource.group == '' && request.resource.resource == 'secrets' && \
+             request.operation in ['CREATE', 'UPDATE'] && request.name == '{PULL_SECRET}' && object.type == '{PULL_SECRET_TYPE}'"
+        );
+        variables.push(json!({"name": "isMoversPullSecret", "expression": expression}));
+        is_own_mover = " || variables.isOwnMover || variables.isMoversPullSecret";
     }
     let mut is_namespaced = "namespaceObject != null";
     if let (Some(moves), Some(variables)) = (moves.filter(|moves| !moves.shared_drivers.is_empty()), variables.as_array_mut()) {

@@ -147,7 +147,7 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
             &KEEP,
             "a tenant's configuration, its secrets (generated, or copied from the template namespace), the accounts of its pods; the agent's own certificate",
         ),
-        rule("", &["persistentvolumeclaims"], &GROW, "a tenant's volumes; they are deleted only with their namespace"),
+        rule("", &["persistentvolumeclaims"], &GROW, "a tenant's volumes"),
         rule("", &["services"], &KEEP, "workloads of classes"),
         rule("apps", &["deployments", "statefulsets"], &KEEP, "workloads of classes"),
         rule("apps", &["daemonsets"], &SEE, "whether pods of an adopted tenant still run"),
@@ -156,6 +156,7 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
     ];
     if wanted.moves {
         rules.push(rule("", &["pods"], &["create"], "the pods that keep a tenant's volumes mounted while they are copied"));
+        rules.push(rule("", &["persistentvolumeclaims"], &["delete"], "old volumes whose namespace still forwards requests"));
         rules.push(rule(RBAC, &["roles", "rolebindings"], &["list"], "naming the roles that a move does not copy"));
         rules.push(rule("discovery.k8s.io", &["endpointslices"], &["list"], "naming the addresses that a move does not copy"));
     }

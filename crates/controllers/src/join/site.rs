@@ -56,6 +56,9 @@ pub struct SiteSettings {
     /// Namespace of the Secrets that classes copy; roadstead-templates if omitted.
     #[arg(long, value_name = "NAMESPACE")]
     pub template_namespace: Option<String>,
+    /// Secret in roadstead-system with which nodes pull Roadstead's image. The agent copies it for its gates, holders and movers.
+    #[arg(long, value_name = "NAME", value_parser = secret)]
+    pub pull_secret: Option<String>,
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {
@@ -81,6 +84,10 @@ fn slashed(text: &str) -> Result<(String, String), String> {
 fn issuer(text: &str) -> Result<String, String> {
     let is_name = text.split('.').all(|label| Name::new(label).is_ok());
     is_name.then(|| text.to_owned()).ok_or_else(|| "write the name of a ClusterIssuer, as in letsencrypt".to_owned())
+}
+
+fn secret(text: &str) -> Result<String, String> {
+    issuer(text).map_err(|_| "write the name of a Secret, as in registry".to_owned())
 }
 
 fn entry_address(text: &str) -> Result<String, String> {
@@ -119,6 +126,7 @@ impl SiteSettings {
             entry_addresses: self.entry_addresses.clone(),
             dns_namespace: self.dns_namespace.clone().unwrap_or_else(|| Site::default().dns_namespace),
             dns_addresses: self.dns_addresses.clone(),
+            has_pull_secret: self.pull_secret.is_some(),
             ..Site::default()
         };
         let more: Vec<String> = self.denied.iter().filter(|cidr| !site.denied.contains(cidr)).cloned().collect();
@@ -150,6 +158,7 @@ impl SiteSettings {
             dns_addresses,
             denied,
             template_namespace,
+            pull_secret,
         } = before;
         self.region = self.region.take().or(region);
         self.adjusts_resources |= adjusts_resources;
@@ -172,6 +181,7 @@ impl SiteSettings {
         self.dns_addresses = merged(dns_addresses, &self.dns_addresses, |one, other| one == other);
         self.denied = merged(denied, &self.denied, |one, other| one == other);
         self.template_namespace = self.template_namespace.take().or(template_namespace);
+        self.pull_secret = self.pull_secret.take().or(pull_secret);
     }
 
     /// The agent's flags for these settings, without defaults.
@@ -194,6 +204,7 @@ impl SiteSettings {
         flag("dns-address", &self.dns_addresses);
         flag("deny", &self.denied);
         flag("template-namespace", unless(&self.template_namespace, TEMPLATE_NAMESPACE).as_slice());
+        flag("pull-secret", self.pull_secret.as_slice());
         flags.extend(self.adjusts_resources.then(|| "--adjusts-resources".to_owned()));
         flags
     }
@@ -245,6 +256,7 @@ mod tests {
             entry_addresses: vec!["203.0.113.7".to_owned(), "edge.example.com".to_owned()],
             entry_from: vec!["proxies".to_owned(), "10.1.0.0/20".to_owned()],
             template_namespace: Some("shared".to_owned()),
+            pull_secret: Some("registry".to_owned()),
         };
         assert_eq!(read(&settings.flags()), settings);
         let settings = SiteSettings { ingress: None, gateway: Some(pair("gateways", "public")), ..settings };

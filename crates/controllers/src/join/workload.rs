@@ -152,7 +152,7 @@ fn deployment(agent: &AgentSpec) -> Value {
     let apart = json!({"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
         {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector()}},
     ]}});
-    let pod = json!({
+    let mut pod = json!({
         "serviceAccountName": AGENT,
         "securityContext": {
             "runAsNonRoot": true,
@@ -165,6 +165,9 @@ fn deployment(agent: &AgentSpec) -> Value {
         "containers": [container],
         "volumes": [volume],
     });
+    if let Some(name) = &agent.site.pull_secret {
+        pod["imagePullSecrets"] = json!([{"name": name}]);
+    }
     object(
         "apps/v1",
         "Deployment",

@@ -11,9 +11,9 @@ use crate::model::{
     TenantId, VolumeUid, leader_principal, place_in, places,
 };
 use crate::rules::migration::{
-    abort_loses_data, check, check_copies, check_departure, doubt_about_target, is_new_progress, loses_volume_if_stopped, lost_detached,
-    may_have_lost_source, may_return_from_soak, migration_of, needs_old_volumes, place_without, record_after, source_awaits_start,
-    source_waits_for_old_copy, was_changed_in, why_target_is_forbidden,
+    abort_loses_data, check, check_copies, check_departure, doubt_about_target, is_new_progress, leaves_forwarder, loses_volume_if_stopped,
+    lost_detached, may_have_lost_source, may_return_from_soak, migration_of, needs_old_volumes, place_without, record_after,
+    source_awaits_start, source_waits_for_old_copy, was_changed_in, why_target_is_forbidden,
 };
 use crate::rules::plan::{Proof, proof_before_stop, refutation};
 use crate::rules::rollout::holds_repair_back;
@@ -90,6 +90,10 @@ impl Applier<'_> {
             return self.step_old_copy(tenant, migration, step);
         }
         let (mut moving, mut record) = migration_of(self.state, &tenant).ok_or(Rejection::Stale)?;
+        if step == Step::Finish && record.id == migration && leaves_forwarder(self.state, &tenant) {
+            self.leave_forwarder(tenant, &moving);
+            return Ok(self.done());
+        }
         if step == Step::Return && moving.stage == Stage::Soak && self.state.level() >= FeatureLevel::LATE_STARTS {
             // The tenant is down, so it returns without rounds, as after a first start.
             moving.stage = may_return_from_soak(self.state, &tenant).then_some(Stage::Activate).ok_or(Rejection::Stale)?;

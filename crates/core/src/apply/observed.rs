@@ -72,7 +72,8 @@ impl Applier<'_> {
         }
         self.state.records.cluster_entries.insert(cluster.id, found.entry.clone());
         self.keep_cluster(Cluster { entry: found.entry.clone(), ..Cluster::clone(&cluster) });
-        let has_route = |tenant: &Tenant| route_of(tenant).is_some_and(|route| route.cluster == cluster.id);
+        let has_moved = cluster.entry.addresses != found.entry.addresses;
+        let has_route = |tenant: &Tenant| has_moved && route_of(tenant).is_some_and(|route| route.cluster == cluster.id);
         let tenants: Vec<Tenant> = self.state.tenants_of_cluster(cluster.id).filter(has_route).collect();
         for tenant in tenants {
             // The other cluster of a moving tenant may forward requests to this entry.

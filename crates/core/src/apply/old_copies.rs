@@ -19,7 +19,8 @@ impl Applier<'_> {
             // The agent does not repeat this report.
             self.record_vacated(tenant.id, &moving);
         } else {
-            event = Some(event_of(&copy, OldCopyEvent::Kept { until: copy.until }));
+            let kept = if copy.only_forwards() { OldCopyEvent::Forwards } else { OldCopyEvent::Kept { until: copy.until } };
+            event = Some(event_of(&copy, kept));
             tenant.old_copies.push(copy);
         }
         self.state.records.migrations.remove(&tenant.id);
@@ -27,6 +28,12 @@ impl Applier<'_> {
         self.state.records.copy_progress.remove(&tenant.id);
         tenant.phase = Phase::Bound { binding: moving.target, running: moving.is_running() };
         event
+    }
+
+    /// Ends a migration whose source only forwards.
+    pub(super) fn leave_forwarder(&mut self, mut tenant: Tenant, moving: &Moving) {
+        let left = self.leave_source_behind(&mut tenant);
+        self.keep_tenant(tenant, left.into_iter().chain([EventKind::MoveEnded { cluster: moving.target.cluster }]));
     }
 
     /// Gives a new migration the volumes of an old copy, and their ways. The copy's claims are bound already, so there is nothing to choose.

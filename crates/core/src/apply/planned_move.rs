@@ -1,7 +1,7 @@
 //! Commands about single moves of a plan, and the record of each move's outcome.
 
 use super::applier::{Applier, CommandResult};
-use crate::model::migration::{MoveOptions, Stage};
+use crate::model::migration::{MoveOptions, OldCopy, Stage};
 use crate::model::plan::{Move, MoveState, Plan, PlannedMove, Run, RunState, Setback, Skip};
 use crate::model::{EventKind, FeatureLevel, Name, Phase, Placement, Rejection, Tenant, TenantId};
 use crate::rules::capacity::check_planned_egress;
@@ -78,9 +78,15 @@ impl Applier<'_> {
         let (ledger, spec) = for_restart(self.state, self.state.ledger().clone(), tenant, planned.source);
         self.check_placement(&ledger, &spec, placement)?;
         self.open_shard(placement.cluster, placement.shard)?;
+        // Clients that have kept an old address need its forwarding to the new cluster too.
+        let (forwarders, old_copies): (Vec<_>, _) = tenant.old_copies.iter().cloned().partition(OldCopy::only_forwards);
+        if !forwarders.is_empty() {
+            self.keep_tenant(Tenant { old_copies, ..tenant.clone() }, None);
+        }
         // The tenant waits for a moment, as after `forget`. This removes everything that was recorded about its old place.
         self.forget_tenant(planned.source, tenant.id);
         let Some(mut waiting) = self.state.tenant_by_id(tenant.id) else { return Ok(()) };
+        waiting.old_copies.extend(forwarders);
         waiting.old_copies.retain(|copy| copy.binding.cluster != placement.cluster);
         let (binding, reason) = (self.bind(placement), placement.reason.clone());
         let event = EventKind::Placed { cluster: binding.cluster, shard: binding.shard };

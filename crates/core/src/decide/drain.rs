@@ -14,7 +14,7 @@ use crate::model::shared_storage::Way;
 use crate::model::{ClusterId, EventKind, Millis, Phase, Rejection, Tenant, TenantId, Timestamp};
 use crate::rules::group::{groups_of, may_have_companions, possible_members};
 use crate::rules::maintenance::{Closed, Schedule, closed_clusters};
-use crate::rules::migration::{avoided_targets, check_movable, check_stop, held_by_trouble, recent_obstacles, refused};
+use crate::rules::migration::{avoided_targets, check_movable, check_stop, held_by_trouble, loss_everywhere, recent_obstacles, refused};
 use crate::rules::shared_storage::{needs_no_copy, way_of_next_move};
 use crate::state::{State, settled_place};
 
@@ -184,8 +184,9 @@ pub fn forecast_drain(
                 }
                 Err(why) => {
                     let failed = avoided_targets(state, &tenant.spec.class).find(|(failed, _)| *failed != cluster);
+                    let failed = failed.map(|(_, what)| what).or_else(|| loss_everywhere(state, &tenant, cluster));
                     let failed = failed.filter(|_| matches!(why, Rejection::Unplaceable { .. }));
-                    let why = failed.map_or(why, |(_, what)| refused(&tenant, &format!("no other cluster takes it: {what}")));
+                    let why = failed.map_or(why, |what| refused(&tenant, &format!("no other cluster takes it: {what}")));
                     forecast.stuck.push(Stuck { tenant, why });
                 }
             },

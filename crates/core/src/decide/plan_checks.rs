@@ -21,7 +21,7 @@ use crate::model::{
 use crate::rules::capacity::{Egress, Overdraft, check_planned_egress};
 use crate::rules::group::{groups_of, may_have_companions};
 use crate::rules::maintenance::{Closed, Schedule};
-use crate::rules::migration::{avoided_targets, blocked_targets, check_movable, copy_cost, fallback, has_data, last_failed_start};
+use crate::rules::migration::{avoided_targets, blocked_targets, check_movable, copy_cost, fallback, has_data, last_failed_start, loss_in};
 use crate::rules::plan::{Proof, group_conflicts, proof, refutation, trials};
 use crate::rules::shared_storage::way_of_next_move;
 use crate::sabotage::{self, Fault};
@@ -144,6 +144,9 @@ impl<'a> Progress<'a> {
         let tenant = self.check_tenant(planned)?;
         self.check_proof(planned, &tenant)?;
         if let Some((_, why)) = avoided_targets(self.state, &tenant.spec.class).find(|(cluster, _)| *cluster == planned.target) {
+            return never(why);
+        }
+        if let Some(why) = self.state.cluster_by_id(planned.target).and_then(|target| loss_in(self.state, &tenant, target)) {
             return never(why);
         }
         self.check_siblings(planned, &tenant)?;
@@ -279,7 +282,11 @@ impl<'a> Progress<'a> {
             return never("the tenant requests more than when the plan was made");
         }
         let blocked = blocked_targets(self.state, &tenant, way_of_next_move(self.state, &tenant));
-        if !self.plan.purpose.is_failover() && blocked.iter().any(|(cluster, _)| *cluster == planned.target) {
+        if let Some((_, why)) = blocked.iter().find(|(cluster, _)| *cluster == planned.target).filter(|_| !self.plan.purpose.is_failover())
+        {
+            if tenant.old_copy_in(planned.target).is_some_and(|copy| copy.only_forwards()) {
+                return never(format!("its old copy in {} {why}", name(planned.target)));
+            }
             return Err(Turn::MuchLater(Wait::OwnSoak));
         }
         Ok(tenant)
@@ -439,7 +446,10 @@ impl<'a> Progress<'a> {
     /// when the failover has ended, so the failover must not wait for that tenant.
     fn is_left_by(&self, planned: &Move, matches: impl Fn(&Tenant) -> bool) -> bool {
         let leaving = self.state.tenants_of_cluster(planned.target).filter(|tenant| is_leaving(tenant, planned.target));
-        let left = self.state.tenants_with_old_copies().filter(|tenant| tenant.old_copy_in(planned.target).is_some());
+        let left = self
+            .state
+            .tenants_with_old_copies()
+            .filter(|tenant| tenant.old_copy_in(planned.target).is_some_and(|copy| !copy.only_forwards()));
         leaving
             .chain(left)
             .any(|tenant| matches(&tenant) && (!self.plan.purpose.is_failover() || place_in(&tenant, planned.source).is_none()))

@@ -8,7 +8,9 @@ use crate::model::migration::Side;
 use crate::model::shared_storage::Way;
 use crate::model::{Binding, Cluster, ClusterId, FeatureLevel, Placement, Rejection, Share, Tenant, TenantSpec, place_in, places};
 use crate::rules::group::{left_by_companions, may_have_companions};
-use crate::rules::migration::{avoided_targets, blocked_targets, check_movable, excluded_targets, recent_obstacles, refused};
+use crate::rules::migration::{
+    avoided_targets, blocked_targets, check_movable, excluded_targets, recent_obstacles, refused, worse_targets,
+};
 use crate::rules::plan::for_restart;
 use crate::rules::shared_storage::way_of_next_move;
 use crate::schedule::{self, Cause, PlacementCache, Reason};
@@ -95,11 +97,11 @@ impl WorkingCopy {
     }
 
     /// A copy of the ledger for choosing a target, in which the tenant does not count. These clusters take no tenants in the copy: the
-    /// tenant's present cluster, clusters that cannot take part in migrations, and clusters that recently had an obstacle for this tenant
-    /// or its class. A recent obstacle is ignored for the cluster that `to` names.
+    /// tenant's present cluster, clusters that cannot take part in migrations, and, unless `to` names them, clusters that would serve its
+    /// hostnames worse, or recently had an obstacle for this tenant or its class.
     pub(super) fn ledger_without(&self, state: &State, tenant: &Tenant, source: ClusterId, to: Option<ClusterId>) -> Ledger {
         let own = recent_obstacles(state, tenant.id).filter(|(side, _, _)| *side == Side::Target).map(|(_, cluster, _)| cluster);
-        let failed = own.chain(avoided_targets(state, &tenant.spec.class).map(|(cluster, _)| cluster));
+        let failed = own.chain(avoided_targets(state, &tenant.spec.class).map(|(cluster, _)| cluster)).chain(worse_targets(state, tenant));
         let avoided: Vec<ClusterId> = failed.filter(|cluster| Some(*cluster) != to).chain([source]).collect();
         let mut ledger = self.ledger.clone();
         ledger.remove_places(&tenant.spec, &places(tenant));

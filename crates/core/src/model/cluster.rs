@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterId, Name, Owner, PodSize, RESOURCE_COUNT, Resources, Revision, Taint, Timestamp};
+use super::{ClusterEntry, ClusterId, Name, Owner, PodSize, RESOURCE_COUNT, Resources, Revision, Taint, Timestamp};
 
 /// The default tenant cap. Kubernetes clusters stop scaling beyond 750 to 1000 tenants.
 pub const DEFAULT_TENANT_CAP: u32 = 1000;
@@ -57,14 +57,6 @@ impl ClusterSpec {
     pub(crate) fn is_closed(&self) -> bool {
         self.cordoned || self.draining
     }
-}
-
-/// Where traffic enters a cluster, according to the cluster's agent. Requires [`super::FeatureLevel::MIGRATION`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterEntry {
-    /// IP addresses or hostnames. Empty if no traffic from outside reaches tenants, or if the address is unknown. At most
-    /// [`super::routes::MAX_ENTRY_ADDRESSES`].
-    pub addresses: Vec<String>,
 }
 
 /// An order to move all tenants out of a cluster. The cluster's spec has `draining` as long as this record exists. Requires

@@ -7,7 +7,7 @@ use super::join::Digest;
 use super::migration::{Side, Stage};
 use super::secret::SecretsIntent;
 use super::shared_storage::{ReattachIntent, Vacated};
-use super::{Bytes, Epoch, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
+use super::{Bytes, Epoch, Millis, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
 
 /// One of a tenant's volumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +91,12 @@ impl TenantIntent {
         self.copy.as_ref()?.forward_to.as_deref()
     }
 
+    /// See [`CopyIntent::quiet_time`].
+    #[must_use]
+    pub fn quiet_time(&self) -> Option<Millis> {
+        self.forward_to().and(self.copy.as_ref()?.quiet_time)
+    }
+
     /// See [`CopyIntent::reattach`].
     #[must_use]
     pub fn reattach(&self) -> Option<&ReattachIntent> {
@@ -135,6 +141,8 @@ pub struct CopyIntent {
     /// Addresses of the entry to which this cluster forwards requests. Set if the cluster keeps the tenant's hostnames although the tenant does not
     /// run here. If the list is empty, requests are held, or answered with an error. See [`crate::rules::routes::forward_to`].
     pub forward_to: Option<Vec<String>>,
+    /// In the stage `Cleanup`: the cluster deletes the volumes, but a gate forwards until no request has arrived for this time.
+    pub quiet_time: Option<Millis>,
     /// The volumes that are reattached instead of being copied; `None` if all volumes are copied.
     pub reattach: Option<ReattachIntent>,
 }

@@ -155,6 +155,7 @@ impl FeatureLevel {
     pub const KEPT_BY_RESTORES: Self = Self(12);
 
     /// The stop of a move has a deadline, and waits for gates. Its prediction and its duration are recorded for each tenant.
+    /// Forwarding outlasts the soak time, and agents report what their clusters do for hostnames.
     pub const BOUNDED_STOPS: Self = Self(13);
 }
 

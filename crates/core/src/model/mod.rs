@@ -15,6 +15,7 @@ mod level;
 
 mod class;
 mod constraint;
+mod entry;
 mod cluster;
 mod pool;
 mod policy;
@@ -53,14 +54,15 @@ pub mod secret;
 
 pub use class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, VolumeSpec};
 pub use cluster::{
-    Capacity, Cluster, ClusterEntry, ClusterSpec, ClusterState, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP, Drain,
-    GrowthRoom, MAX_NODE_SIZES, NodeSize,
+    Capacity, Cluster, ClusterSpec, ClusterState, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP, Drain, GrowthRoom,
+    MAX_NODE_SIZES, NodeSize,
 };
 pub use command::{Batch, Command, Envelope};
 pub use constraint::{
     AffinityKind, AffinityTarget, AffinityTerm, Constraints, Operator, OwnerLimit, OwnerLimitScope, Preference, PreferenceTerm,
     Requirement, Taint, TaintEffect, Toleration, TopologyKey, limits,
 };
+pub use entry::{ClusterEntry, EntrySupport, MAX_SERVED_CLASSES, Served};
 pub use event::{EventKind, MAX_EVENTS_PER_TENANT, MAX_RECURRING_EVENTS, TenantEvent};
 pub use id::{
     ClusterId, Epoch, Incarnation, MAX_NAME_LEN, MAX_OWNER_LEN, Name, NameError, NotAUid, Owner, Principal, RequestId, Revision, ShardId,
@@ -70,7 +72,7 @@ pub use level::{FIRST_LEVEL, FeatureLevel, SUPPORTED_LEVEL};
 pub use observed::{
     ClusterDetails, ClusterInfo, Enforced, Growth, GrowthGroup, KnownDetails, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_TROUBLE_BYTES,
     MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, NetworkPolicies, ObservedFacts, ObservedPhase, ObservedTenant, Pressure, RISKY_STOP,
-    TenantFacts, Trouble, TroubleKind, UNFINISHED_COPY, one_line, shorten_name, without_middle,
+    STILL_FORWARDS, TenantFacts, Trouble, TroubleKind, UNFINISHED_COPY, one_line, shorten_name, without_middle,
 };
 pub use occupancy::{Binding, MAX_OLD_COPIES, MAX_PLACES, Place, Placement, Places, Role, Share, quota_place};
 pub use outcome::{Done, Kind, Outcome, Rejection};

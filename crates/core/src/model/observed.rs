@@ -31,6 +31,10 @@ pub const RISKY_STOP: &str = "a stop would be risky";
 pub const UNFINISHED_COPY: &str = "its volumes here are an unfinished copy from a lost cluster; save what you need, and delete the namespace or \
                                    folder by hand: the tenant then starts with empty volumes";
 
+/// The trouble that a cluster reports when it has deleted a tenant's old volumes, and keeps only its routes and its gate.
+pub const STILL_FORWARDS: &str = "its volumes here are deleted, but requests still arrive, and are forwarded; change the DNS records of its \
+                                  hostnames, or end the forwarding with `roadstead migration finish`";
+
 /// The kind of a [`Trouble`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TroubleKind {

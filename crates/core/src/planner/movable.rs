@@ -8,6 +8,7 @@ use crate::model::migration::{Moving, Side, Stage};
 use crate::model::{Binding, ClusterId, EventKind, Millis, Phase, Tenant, Timestamp};
 use crate::rules::migration::{
     blocked_targets, check_movable, held_by_trouble, loses_volume_if_stopped, predicted_restart, recent_obstacles, volume_bytes,
+    worse_targets,
 };
 use crate::rules::shared_storage::way_of_next_move;
 
@@ -32,7 +33,7 @@ fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examin
     let obstacles: Vec<_> = if last_move.is_some() { recent_obstacles(state, tenant.id).collect() } else { Vec::new() };
     let reported = obstacles.iter().rfind(|(_, at, _)| *at == cluster).map(|(_, _, what)| what.as_str());
     let blocked = blocked_targets(state, &tenant, way_of_next_move(state, &tenant)).into_iter().map(|(cluster, _)| cluster);
-    let blocked: Vec<_> = blocked.chain(task.avoided_by(&tenant.spec.class)).collect();
+    let blocked: Vec<_> = blocked.chain(task.avoided_by(&tenant.spec.class)).chain(worse_targets(state, &tenant)).collect();
     Some(Examined {
         cluster,
         shard: binding.shard,

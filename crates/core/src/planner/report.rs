@@ -146,11 +146,13 @@ impl Reporter<'_, '_> {
             books.insert(problem.books.clone()).leave(&examined.tenant.spec, (examined.cluster, examined.shard));
         }
         let (books, mut counts) = (books.as_ref().unwrap_or(&problem.books), BTreeMap::<&str, u32>::new());
+        let worse = crate::rules::migration::worse_targets(problem.task.state, &examined.tenant);
         for (cluster, site) in books.ledger().sites().filter(|(cluster, _)| *cluster != examined.cluster) {
             let cause = match (problem.task.exclusion(cluster, site), books.admit(problem.task.state, &examined.tenant.spec, cluster)) {
                 (Some(exclusion), _) => exclusion,
                 (None, Err(refusal)) => Cause::of(&refusal).describe(),
                 (None, Ok(_)) if problem.is_too_late(candidate, cluster.row()) => "in a pool that is filled later",
+                (None, Ok(_)) if worse.contains(&cluster) => "in which its hostnames would lose their routes or HTTPS",
                 (None, Ok(_)) if examined.avoided.contains(&cluster) => "with an obstacle at the last attempt",
                 (None, Ok(_)) if problem.task.calendar.wait(&examined.tenant, examined.cluster, cluster).is_none() => {
                     "whose maintenance windows are never open together with those of the tenant, its cluster and the policy"

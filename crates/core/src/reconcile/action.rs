@@ -19,6 +19,8 @@ pub enum Action {
     Unroute,
     /// Stops the tenant's workloads in the order that the class defines, and waits until they have ended.
     Stop,
+    /// Deletes the volumes that a move has left behind, while the namespace stays to forward requests. Reattached volumes stay.
+    DeleteVolumes,
     /// Deletes the namespace with everything in it. First carries out [`super::disk_step`] for the tenant's disks.
     Delete,
     /// Carries out [`super::disk_step`] for the tenant's shared disks. If [`super::may_bind_disks`], also gives waiting claims their disks.

@@ -29,9 +29,9 @@ pub fn gate_job(wanted: &TenantIntent) -> Option<GateJob<'_>> {
         (Side::Source, Stage::Reserve | Stage::PreCopy) => runs.then_some(GateJob::Enter),
         (Side::Source, Stage::Quiesce | Stage::FinalCopy) => to.map(|_| GateJob::Hold),
         (Side::Source, Stage::Activate) => to.map(GateJob::Follow),
-        (Side::Source, Stage::Soak) => to.map(GateJob::Forward),
+        (Side::Source, Stage::Soak | Stage::Cleanup) => to.map(GateJob::Forward),
         (Side::Target, Stage::Reserve | Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy) => to.map(GateJob::Expect),
         (Side::Source, Stage::RollBack) | (Side::Target, Stage::Activate) => runs.then_some(GateJob::Release),
-        (Side::Source, Stage::Cleanup) | (Side::Target, Stage::Soak | Stage::Cleanup | Stage::RollBack) => None,
+        (Side::Target, Stage::Soak | Stage::Cleanup | Stage::RollBack) => None,
     }
 }

@@ -87,6 +87,8 @@ pub struct TenantSeen {
     /// Whether the tenant has stopped completely and cannot write any more: no controller has replicas, no pod exists (not even a
     /// terminating one), and no volume is attached. False if unknown.
     pub stopped: bool,
+    /// Whether the tenant's routes lead to a gate. A gate that only forwards ends after [`TenantIntent::quiet_time`].
+    pub has_gate: bool,
     /// Whether the tenant's volumes receive data from another cluster, and the tenant has never run with these volumes.
     pub receiving: bool,
     /// The epoch in which the tenant was handed over to another cluster; `None` if this never happened.

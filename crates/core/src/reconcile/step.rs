@@ -3,7 +3,7 @@
 use super::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, Step, TenantSeen, VolumeSeen, restore_guard};
 use crate::model::intent::{TenantIntent, VolumeIntent};
 use crate::model::migration::{Side, Stage};
-use crate::model::{Epoch, Name, Role, UNFINISHED_COPY};
+use crate::model::{Epoch, Name, Role, STILL_FORWARDS, UNFINISHED_COPY};
 
 /// The message for a tenant for which [`finds_orphan`] holds.
 pub const ORPHAN_IN_TARGET: &str =
@@ -240,6 +240,9 @@ fn remove(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) ->
         };
     }
     let is_claimed = actions.is_empty();
+    if is_claimed && seen.has_gate && wanted.quiet_time().is_some() {
+        return only_forward(wanted, seen);
+    }
     if is_claimed {
         if *part_seen(seen, Part::Routes) != PartSeen::Missing {
             actions.push(Action::Unroute);
@@ -252,6 +255,20 @@ fn remove(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) ->
         with_stop_blocker("it is being stopped, and then removed", seen)
     };
     Step { actions, condition: Condition::Progressing(message) }
+}
+
+/// Deletes the old volumes, and keeps the routes for as long as the gate exists.
+fn only_forward(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
+    if !seen.stopped {
+        return Step { actions: vec![Action::Stop], condition: Condition::Progressing(with_stop_blocker("it is being stopped", seen)) };
+    }
+    let mut copies = seen.volumes.iter().filter(|(name, _)| !wanted.reattaches(name.as_str())).map(|(_, volume)| volume);
+    let has_volumes = copies.clone().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
+    let mut actions = Vec::from_iter(has_volumes.then_some(Action::DeleteVolumes));
+    let routes = put(seen, Part::Routes, &mut actions);
+    let is_deleting = has_volumes || copies.any(|volume| matches!(volume, VolumeSeen::Deleting { .. }));
+    let message = if is_deleting { "its volumes are being deleted" } else { STILL_FORWARDS };
+    Step { actions, condition: routes.err().unwrap_or_else(|| Condition::Progressing(message.to_owned())) }
 }
 
 /// Appends the reason why the tenant is not stopped yet, if the reason is known.

@@ -5,8 +5,8 @@ use crate::model::routes::{MAX_ENTRY_ADDRESSES, MAX_ENTRY_BYTES};
 use crate::model::static_volumes::StaticVolumes;
 use crate::model::{
     Bytes, ClusterDetails, ClusterEntry, ClusterId, Epoch, FeatureLevel, GrowthRoom, MAX_DETAIL_BYTES, MAX_DETAILS, MAX_NODE_SIZES,
-    MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Name, Observation, ObservedFacts, Phase, Rejection, Tenant,
-    TenantFacts, TenantId, Trouble, VolumeUid, check_bytes, invalid, place_in,
+    MAX_SERVED_CLASSES, MAX_TROUBLE_BYTES, MAX_VERSION_BYTES, MAX_VOLUMES, MAX_WHY_BYTES, Name, Observation, ObservedFacts, Phase,
+    Rejection, Tenant, TenantFacts, TenantId, Trouble, VolumeUid, check_bytes, invalid, place_in,
 };
 use crate::state::State;
 
@@ -38,6 +38,9 @@ pub(crate) fn check_entry(entry: &ClusterEntry) -> Result<(), Rejection> {
     let many = entry.addresses.len();
     if many > MAX_ENTRY_ADDRESSES {
         return Err(invalid("entry.addresses", format!("has {many} items, at most {MAX_ENTRY_ADDRESSES} are allowed")));
+    }
+    if let Some(support) = entry.support.as_ref().filter(|support| support.classes.len() > MAX_SERVED_CLASSES) {
+        return Err(invalid("entry_support.classes", format!("names {}, at most {MAX_SERVED_CLASSES}", support.classes.len())));
     }
     match entry.addresses.iter().position(|address| address.is_empty() || address.len() > MAX_ENTRY_BYTES) {
         Some(index) => Err(invalid(&format!("entry.addresses[{index}]"), format!("must have 1 to {MAX_ENTRY_BYTES} bytes"))),

@@ -1,8 +1,8 @@
 //! Derives routes from tenants, and decides where a cluster forwards requests. Routes are never stored.
 
-use crate::model::migration::{Side, Stage};
+use crate::model::migration::{OldCopy, Side, SoakEnd, Stage};
 use crate::model::routes::Route;
-use crate::model::{Desired, Phase, Tenant};
+use crate::model::{Desired, Millis, Phase, Tenant};
 use crate::state::State;
 
 /// The route of a tenant's hostnames; `None` if the tenant has no hostnames, no place, or was deleted. A hibernated tenant keeps its route.
@@ -38,6 +38,16 @@ pub fn forward_to(state: &State, tenant: &Tenant, side: Side) -> Option<Vec<Stri
 
 /// The addresses to which the clusters that a tenant has left forward its requests; `None` if the tenant has no route, or should not run.
 pub(super) fn present_entry(state: &State, tenant: &Tenant) -> Option<Vec<String>> {
-    let route = route_of(tenant).filter(|_| tenant.spec.desired == Desired::Running)?;
-    Some(state.cluster_by_id(route.cluster).map(|cluster| cluster.entry.addresses.clone()).unwrap_or_default())
+    entry_of(state, tenant).filter(|_| tenant.spec.desired == Desired::Running)
+}
+
+/// Like [`present_entry`], also for a hibernated tenant.
+pub(super) fn entry_of(state: &State, tenant: &Tenant) -> Option<Vec<String>> {
+    Some(state.cluster_by_id(route_of(tenant)?.cluster).map(|cluster| cluster.entry.addresses.clone()).unwrap_or_default())
+}
+
+/// How long a cluster that deletes old volumes goes on forwarding after the last request; `None` if the forwarding ends with the volumes.
+pub(crate) fn quiet_time(tenant: &Tenant, copy: &OldCopy) -> Option<Millis> {
+    let goes_on = copy.is_being_deleted() && copy.soak_end != SoakEnd::Early && route_of(tenant).is_some();
+    Some(copy.soak).filter(|soak| goes_on && *soak > Millis(0))
 }

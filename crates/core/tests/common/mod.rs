@@ -16,10 +16,11 @@ use roadstead_core::model::notice::{Notice, NoticeKind, NoticeReport, ShortVolum
 use roadstead_core::model::static_volumes::{StaticVolumes, VolumesReport};
 use roadstead_core::model::{
     Ask, Batch, Bytes, Capacity, ClassVersion, ClusterDetails, ClusterEntry, ClusterInfo, ClusterSpec, Command, Desired, DetailsReport,
-    Done, Enforced, EntryReport, Envelope, Epoch, FIRST_LEVEL, FeatureLevel, Growth, GrowthGroup, GrowthReport, GrowthRoom, Millicores,
-    Millis, MovePolicy, MovesAtOnce, Name, NetworkPolicies, NodeSize, Observation, ObservedFacts, ObservedPhase, ObservedTenant, Outcome,
-    Owner, Phase, PodSize, PoolKind, PoolPolicy, PoolSpec, Principal, Rejection, Report, Request, RequestId, Requests, Resources, Retry,
-    Revision, SUPPORTED_LEVEL, Tenant, TenantId, TenantSpec, Timestamp, TroubleKind, VolumeSpec, VolumeUid,
+    Done, Enforced, EntryReport, EntrySupport, Envelope, Epoch, FIRST_LEVEL, FeatureLevel, Growth, GrowthGroup, GrowthReport, GrowthRoom,
+    Millicores, Millis, MovePolicy, MovesAtOnce, Name, NetworkPolicies, NodeSize, Observation, ObservedFacts, ObservedPhase,
+    ObservedTenant, Outcome, Owner, Phase, PodSize, PoolKind, PoolPolicy, PoolSpec, Principal, Rejection, Report, Request, RequestId,
+    Requests, Resources, Retry, Revision, SUPPORTED_LEVEL, Served, Tenant, TenantId, TenantSpec, Timestamp, TroubleKind, VolumeSpec,
+    VolumeUid,
 };
 use roadstead_core::state::{SnapshotReader, State, snapshot};
 
@@ -143,7 +144,13 @@ pub fn findings_report(cluster: &str, id: TenantId, epoch: Epoch, findings: Find
 
 /// An agent reports where traffic enters its cluster.
 pub fn report_entry(cluster: &str, address: &str) -> Ask {
-    let entry = ClusterEntry { addresses: vec![address.to_owned()] };
+    let entry = ClusterEntry { addresses: vec![address.to_owned()], support: None };
+    Ask::ReportEntry(Box::new(EntryReport { cluster: name(cluster), uid: format!("uid-{cluster}"), entry }))
+}
+
+/// An agent reports what its cluster does for hostnames.
+pub fn report_support(cluster: &str, best: Served, classes: &[(Name, Served)]) -> Ask {
+    let entry = ClusterEntry { addresses: Vec::new(), support: Some(EntrySupport { best, classes: classes.to_vec() }) };
     Ask::ReportEntry(Box::new(EntryReport { cluster: name(cluster), uid: format!("uid-{cluster}"), entry }))
 }
 

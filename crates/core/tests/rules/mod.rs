@@ -6,6 +6,7 @@ mod clusters;
 mod details;
 mod draining;
 mod drained_renting;
+mod entries;
 mod failed_targets;
 mod forecasting;
 mod giving_back;

@@ -2,6 +2,7 @@
 
 mod detached;
 mod failures;
+mod forwarding;
 mod random;
 
 use roadstead_core::decide::{WorkingCopy, forecast_drain};
@@ -78,9 +79,20 @@ fn report_in(fleet: &mut Fleet, cluster: &str, phase: ObservedPhase) {
 }
 
 fn report_trouble(fleet: &mut Fleet, cluster: &str, kind: Option<TroubleKind>) {
+    report_why(fleet, cluster, kind.map(|kind| (kind, "why")));
+}
+
+/// The agent of a cluster reports that it only forwards, if its intent allows that.
+fn report_forwarding(fleet: &mut Fleet, cluster: &str) {
+    if intent_in(fleet, cluster).is_some_and(|wanted| wanted.quiet_time().is_some()) {
+        report_why(fleet, cluster, Some((TroubleKind::Waits, roadstead_core::model::STILL_FORWARDS)));
+    }
+}
+
+fn report_why(fleet: &mut Fleet, cluster: &str, trouble: Option<(TroubleKind, &str)>) {
     let wanted = intent_in(fleet, cluster).expect("named in the intent");
-    let seen =
-        ObservedFacts { id: wanted.id, epoch: wanted.epoch, volumes: Vec::new(), trouble: kind.map(|kind| (kind, "why".to_owned())) };
+    let trouble = trouble.map(|(kind, why)| (kind, why.to_owned()));
+    let seen = ObservedFacts { id: wanted.id, epoch: wanted.epoch, volumes: Vec::new(), trouble };
     fleet.must(Ask::Observe(Box::new(Observation { report: report(cluster, None, Vec::new()), tenants: vec![seen], info: None })));
     pass(fleet, 0);
 }

@@ -17,11 +17,29 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn start((requests, port): (TcpListener, u16), other_entry: u16, order_file: &Path) -> Self {
+    async fn start(requests: (TcpListener, u16), other_entry: u16, order_file: &Path) -> Self {
+        Self::holding_alone_for(Duration::ZERO, requests, other_entry, order_file).await
+    }
+
+    async fn holding_alone_for(
+        holds_alone_for: Duration,
+        (requests, port): (TcpListener, u16),
+        other_entry: u16,
+        order_file: &Path,
+    ) -> Self {
         let ((application, application_port), (listener, control)) = (listen().await, listen().await);
         let entries = Destination { addresses: Vec::new(), http_port: other_entry, https_port: other_entry, certificates: "none".into() };
         let (address, order_file) = (format!("127.0.0.1:{application_port}"), order_file.to_owned());
-        let pod = Pod { requests, application: address, other_ports: Vec::new(), control: listener, order_file, entries };
+        let pod = Pod {
+            requests,
+            application: address,
+            limits: crate::Limits::default(),
+            holds_alone_for,
+            other_ports: Vec::new(),
+            control: listener,
+            order_file,
+            entries,
+        };
         tokio::spawn(pod.run(std::future::pending()));
         Self { port, application, control, agent: BufReader::new(send(control, "").await) }
     }
@@ -112,7 +130,32 @@ async fn a_drain_is_reported_when_its_requests_have_ended() {
 }
 
 #[tokio::test]
-async fn a_hold_ends_with_the_connection_of_its_agent() {
+async fn a_gate_is_not_idle_while_a_request_is_in_flight() {
+    let (mut source, _target) = two_clusters().await;
+    source.until(&Order::Pass, |status| status.idle_ms > 0).await;
+    let mut client = send(source.port, REQUEST).await;
+    let (mut in_flight, _) = next_request(&source.application).await;
+    assert_eq!(source.order(&Order::Pass).await.idle_ms, 0);
+    in_flight.write_all(NO_CONTENT).await.unwrap();
+    assert_eq!(status_of(&mut client).await, 204);
+    source.until(&Order::Pass, |status| status.idle_ms > 0).await;
+}
+
+#[tokio::test]
+async fn a_hold_goes_on_while_the_next_agent_takes_over() {
+    let mut source = Cluster::holding_alone_for(Duration::from_secs(3600), listen().await, 1, Path::new("none")).await;
+    source.order(&Order::Hold).await;
+    let _client = send(source.port, REQUEST).await;
+    source.until(&Order::Hold, |status| status.held == 1).await;
+    source.agent.shutdown().await.unwrap();
+    assert_eq!(source.agent.read_line(&mut String::new()).await.unwrap(), 0);
+    source.agent = BufReader::new(send(source.control, "").await);
+    let status = source.order(&Order::Hold).await;
+    assert_eq!((status.held, status.drained), (1, Some(0)));
+}
+
+#[tokio::test]
+async fn a_hold_ends_if_no_agent_takes_over() {
     let (mut source, _target) = two_clusters().await;
     source.order(&Order::Hold).await;
     let mut client = send(source.port, REQUEST).await;

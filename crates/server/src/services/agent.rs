@@ -176,7 +176,8 @@ impl AgentService for Agents {
             self.context.submit(by, None, ask).await?;
         }
         if let Some(entry) = message.entry.as_ref().filter(|_| state.level() >= FeatureLevel::MIGRATION) {
-            let entry = ClusterEntry { addresses: entry.addresses.clone() };
+            let support = message.entry_support.as_ref().filter(|_| state.level() >= FeatureLevel::BOUNDED_STOPS);
+            let entry = ClusterEntry { addresses: entry.addresses.clone(), support: support.map(roadstead_wire::entry::support) };
             let ask = Ask::ReportEntry(Box::new(EntryReport { cluster: name.clone(), uid: uid.clone(), entry }));
             self.context.submit(by, None, ask).await?;
         }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use roadstead_core::model::{ClusterId, TenantId, Timestamp};
 use roadstead_core::rules::capacity::egress_warnings;
+use roadstead_core::rules::migration::loss_in;
 use roadstead_core::rules::routes::route_of;
 use roadstead_core::state::State;
 
@@ -19,11 +20,12 @@ pub(super) fn move_warnings(state: &State, moves: impl IntoIterator<Item = (Tena
         (old != new).then(|| {
             format!(
                 "the entry of {source} has {old}, and that of {target} has {new}, so external-dns may keep the old DNS records: \
-                 check them before the soak ends, or give both clusters a hostname with `join --entry-address`"
+                 check them after the move, or give both clusters a hostname with `join --entry-address`"
             )
         })
     });
-    egress_warnings(state, moves.iter().copied(), now).into_iter().chain(stranded).collect()
+    let losses = moves.iter().filter_map(|(id, target)| loss_in(state, &state.tenant_by_id(*id)?, state.cluster_by_id(*target)?));
+    egress_warnings(state, moves.iter().copied(), now).into_iter().chain(stranded).chain(losses.collect::<BTreeSet<_>>()).collect()
 }
 
 /// An IP address becomes an A or AAAA record, and a hostname a CNAME record. external-dns prefers the former.

@@ -73,7 +73,7 @@ mod tests {
     use roadstead_core::model::{Phase, TenantSpec};
 
     fn entries(address: &str) -> ClusterEntries {
-        let entry = ClusterEntry { addresses: vec![address.to_owned()] };
+        let entry = ClusterEntry { addresses: vec![address.to_owned()], support: None };
         Arc::new((0..100).map(|cluster| (ClusterId(cluster), entry.clone())).collect())
     }
 

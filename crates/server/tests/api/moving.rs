@@ -252,3 +252,19 @@ async fn an_obstacle_that_an_agent_finds_refuses_the_move_and_its_dry_run() {
         _ = answer_all => {}
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_is_warned_of_a_target_without_an_issuer_and_of_another_kind_of_address() {
+    let (world, mut client) = world().await;
+    for (cluster, address, certificates) in [("c0", "c0.example.com", true), ("c1", "192.0.2.7", false)] {
+        let mut agent = AgentServiceClient::new(world.connect("agent", cluster, &[]).await);
+        let entry_support = Some(v1::EntrySupport { routes: true, certificates, classes: [(spec("acme").class, certificates)].into() });
+        let entry = Some(v1::ClusterEntry { addresses: vec![address.into()] });
+        agent.observe(v1::ObserveRequest { uid: format!("uid-{cluster}"), entry, entry_support, ..Default::default() }).await.unwrap();
+    }
+    let warnings = client.move_tenant(to("a", "c1")).await.unwrap().into_inner().warnings.join("\n");
+    assert!(
+        warnings.contains("it would lose HTTPS in c1") && warnings.contains("c0 has a hostname, and that of c1 has an IP address"),
+        "{warnings}"
+    );
+}

@@ -26,6 +26,10 @@
   {{- with $values.ingress }}{{ $args = append $args (print "--ingress=" .) }}{{ end }}
   {{- with $values.gateway }}{{ $args = append $args (print "--gateway=" .) }}{{ end }}
   {{- with $values.clusterIssuer }}{{ $args = append $args (print "--cluster-issuer=" .) }}{{ end }}
+  {{- with $values.pullSecret }}
+    {{- $args = append $args (print "--pull-secret=" .) }}
+    {{- $_ := set $pod "imagePullSecrets" (list (dict "name" .)) }}
+  {{- end }}
   {{- if .moves }}{{ $args = append $args "--moves" }}{{ end }}
   {{- with $values.copyRelay }}{{ $args = append $args (print "--copy-relay=" .) }}{{ end }}
   {{- with $values.kubeletFolder }}{{ $args = append $args (print "--kubelet-folder=" .) }}{{ end }}

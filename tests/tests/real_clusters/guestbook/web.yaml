@@ -1,7 +1,8 @@
+# Entries and gates speak HTTP/2 to it.
 apiVersion: v1
 kind: Service
 metadata: {name: web}
-spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080, appProtocol: kubernetes.io/h2c}]}
 ---
 apiVersion: apps/v1
 kind: Deployment

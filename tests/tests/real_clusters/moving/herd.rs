@@ -23,7 +23,7 @@ const VOLUMES: [&str; 4] = ["old", "own-store-0", "own-store-1", "shared"];
 
 pub(super) async fn move_and_return(group: &Group, home: &Cloud, away: &Cloud) -> Result<()> {
     let stages = Stages::of(group, TENANT)?;
-    change_spec(group, TENANT, "class", "herd@2.0.0")?;
+    change_spec(group, TENANT, "class", "herd@2.0.0".into())?;
     until_job_has_run(home).await?;
 
     let services = Api::<Service>::namespaced(home.site.client.clone(), &home.site.namespace_of(TENANT).await?);

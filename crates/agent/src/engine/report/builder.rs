@@ -137,7 +137,7 @@ impl ReportBuilder {
             mover_support: changed(self.accepted.mover_support.as_ref(), Some(&status.mover_support)),
             movers: self.movers(status),
             copies: self.copies(status),
-            entry: changed(self.accepted.entry.as_ref(), Some(status.entry)),
+            entry: changed(self.accepted.entry.as_ref(), status.entry.as_ref()),
             static_volumes: changed(self.accepted.static_volumes.as_ref(), Some(status.static_volumes)),
             orphans: status
                 .orphan_namespaces
@@ -172,6 +172,7 @@ impl ReportBuilder {
                 .collect(),
             copies: contents.copies.values().map(movers::wire_seen_copy).collect(),
             entry: contents.entry.as_ref().map(|entry| v1::ClusterEntry { addresses: entry.addresses.clone() }),
+            entry_support: contents.entry.as_ref().and_then(|entry| entry.support.as_ref()).map(roadstead_wire::entry::wire_support),
             static_volumes: contents.static_volumes.as_ref().map(inventory::wire_static_volumes),
             orphans: contents.orphans.clone().map(|namespaces| v1::Orphans { namespaces }),
         };

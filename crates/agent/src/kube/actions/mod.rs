@@ -1,6 +1,6 @@
 //! Carries out the actions that [`roadstead_core::reconcile`] decides on, for one tenant at a time.
 //!
-//! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `work` (a tenant with
+//! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `pull_secret`, `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
 //! `record` (what was created), `prune` (deletes objects that are no longer rendered), `failed_steps` and `exec` (the steps of a stop),
 //! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `put` (a part's
@@ -10,6 +10,7 @@
 
 mod stop_timers;
 mod writer;
+mod pull_secret;
 mod work;
 mod shared_disks;
 mod reattach;
@@ -38,6 +39,7 @@ mod hand_over;
 
 use roadstead_core::reconcile::{Action, NamespaceSeen, Part, may_bind_disks};
 
+pub use self::pull_secret::PULL_SECRET_TYPE;
 pub(crate) use self::stop::is_stop_over;
 pub(crate) use self::stop_timers::StopTimers;
 pub(crate) use self::work::TenantWork;
@@ -51,7 +53,13 @@ impl TenantWork<'_> {
         match action {
             Action::Claim => return self.claim().await,
             Action::Delete => return self.delete_namespace().await,
-            Action::Put(_) | Action::MakeVolume(_) | Action::GrowVolume(_) | Action::Unroute | Action::Stop | Action::SettleDisks => {}
+            Action::Put(_)
+            | Action::MakeVolume(_)
+            | Action::GrowVolume(_)
+            | Action::Unroute
+            | Action::Stop
+            | Action::SettleDisks
+            | Action::DeleteVolumes => {}
         }
         // For all other actions, the namespace must still be claimed in the epoch of the intent. Another agent with a newer intent may have
         // claimed the namespace in the meantime.
@@ -72,12 +80,18 @@ impl TenantWork<'_> {
                 self.clear_way_for_first_mount().await?;
                 self.put_or_replace(Part::Workloads).await
             }
+            Action::Put(Part::Routes) if self.rendered()?.part(Part::Routes).any(|it| it.id.kind == "Deployment") => {
+                // A forwarder that cannot start must not hold the change of the routes back.
+                let copied = self.writer.copy_pull_secret(&self.namespace).await;
+                self.put_or_replace(Part::Routes).await.and(copied.map(drop))
+            }
             Action::Put(part) => self.put_or_replace(*part).await,
             Action::MakeVolume(name) if self.desired.intent.role.is_receiver() => self.wait_for_volume(name).await,
             Action::MakeVolume(name) => self.make_volume(name).await,
             Action::GrowVolume(name) => self.grow_volume(name).await,
             Action::Unroute => self.unroute().await,
             Action::Stop => self.stop().await,
+            Action::DeleteVolumes => self.delete_claims().await,
             Action::SettleDisks if may_bind_disks(&self.desired.intent) => {
                 self.settle_disks(true).await?;
                 self.bind_waiting_claims().await

@@ -1,7 +1,7 @@
-//! Creates, claims and deletes a tenant's namespace.
+//! Creates, claims and deletes a tenant's namespace, and deletes its claims ahead of it.
 
 use kube::ResourceExt;
-use kube::api::{DeleteParams, DynamicObject, PostParams, Preconditions};
+use kube::api::{DeleteParams, DynamicObject, ListParams, PostParams, Preconditions};
 use roadstead_class::{EPOCH_LABEL, TENANT_LABEL};
 use roadstead_core::reconcile::{ClassMark, recorded_by_claim};
 use serde_json::json;
@@ -93,13 +93,38 @@ impl TenantWork<'_> {
 
     /// Deletes the namespace with everything in it, if it is claimed for the tenant in this epoch.
     pub(super) async fn delete_namespace(&self) -> Result<(), Failed> {
+        let Some(existing) = self.prepare_deletion().await? else { return Ok(()) };
         let id = core_object("Namespace", &self.namespace);
-        let (_, api) = self.writer.api(&id, "")?;
-        let what = id.to_string();
-        let Some(existing) = call_opt(&what, api.get(&self.namespace)).await? else { return Ok(()) };
-        if existing.metadata.deletion_timestamp.is_some() {
+        // The resource version makes the deletion fail if another agent has claimed the namespace since this agent read it.
+        let same = Preconditions { uid: existing.metadata.uid, resource_version: existing.metadata.resource_version };
+        let params = DeleteParams { preconditions: Some(same), ..DeleteParams::background() };
+        call_opt(&id.to_string(), self.writer.api(&id, "")?.1.delete(&self.namespace, &params)).await.map(drop)
+    }
+
+    /// Deletes the claims that [`Self::delete_namespace`] would delete, except those of reattached disks.
+    pub(super) async fn delete_claims(&self) -> Result<(), Failed> {
+        // The list comes first, so that it has no claim that was created in a later epoch.
+        let claims = call("the tenant's claims", self.claims().list(&ListParams::default())).await?;
+        if self.prepare_deletion().await?.is_none() {
             return Ok(());
         }
+        // After a failover to this cluster, the tenant gets new volumes. Every other intent names the old ones, and so finds them lost.
+        let mut record = self.read_record().await?;
+        record.volumes.retain(|name, _| self.desired.intent.reattaches(name));
+        self.write_record(&record).await?;
+        for claim in claims.iter().filter(|claim| !self.desired.intent.reattaches(&claim.name_any())) {
+            let (name, same) = (claim.name_any(), Preconditions { uid: claim.uid(), resource_version: None });
+            let params = DeleteParams { preconditions: Some(same), ..DeleteParams::background() };
+            call_opt(&format!("PersistentVolumeClaim/{name}"), self.claims().delete(&name, &params)).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the namespace, checks its claim, and protects shared disks. `None` if the namespace is gone, or is being deleted.
+    async fn prepare_deletion(&self) -> Result<Option<DynamicObject>, Failed> {
+        let id = core_object("Namespace", &self.namespace);
+        let existing = call_opt(&id.to_string(), self.writer.api(&id, "")?.1.get(&self.namespace)).await?;
+        let Some(existing) = existing.filter(|existing| existing.metadata.deletion_timestamp.is_none()) else { return Ok(None) };
         let label = |name: &str| existing.labels().get(name).cloned();
         let (tenant, epoch) = (label(TENANT_LABEL), label(EPOCH_LABEL).as_deref().and_then(parse_epoch));
         if tenant != Some(self.desired.intent.id.to_string()) || epoch != Some(self.desired.intent.epoch) {
@@ -109,9 +134,6 @@ impl TenantWork<'_> {
             )));
         }
         self.settle_disks_for_deletion().await?;
-        // The resource version makes the deletion fail if another agent has claimed the namespace since this agent read it.
-        let same = Preconditions { uid: existing.metadata.uid, resource_version: existing.metadata.resource_version };
-        let params = DeleteParams { preconditions: Some(same), ..DeleteParams::background() };
-        call_opt(&what, api.delete(&self.namespace, &params)).await.map(drop)
+        Ok(Some(existing))
     }
 }

@@ -64,7 +64,13 @@ impl TenantWork<'_> {
                 let has_pods = || !self.pods_to_delete().is_empty() || !self.skipped_pods().is_empty();
                 self.may_have_recorded_match(Part::Workloads) || has_steps || is_running() || has_pods() || !self.is_vanished_recorded()
             }
-            Action::Claim | Action::Put(_) | Action::MakeVolume(_) | Action::GrowVolume(_) | Action::Delete | Action::SettleDisks => true,
+            Action::Claim
+            | Action::Put(_)
+            | Action::MakeVolume(_)
+            | Action::GrowVolume(_)
+            | Action::DeleteVolumes
+            | Action::Delete
+            | Action::SettleDisks => true,
         }
     }
 

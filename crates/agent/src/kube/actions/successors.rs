@@ -15,6 +15,7 @@ use crate::kube::errors;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::observe::differences::{body_to_apply, check_object};
+use crate::kube::observe::gated::is_gate_outdated;
 use crate::kube::observe::old_pods::{holding_volumes, is_serving};
 use crate::kube::observe::switching::{may_leave_pods, selects};
 use crate::kube::preflight::admission::{self, Admission};
@@ -67,11 +68,12 @@ impl TenantWork<'_> {
     /// become ready, so such a Service never waits.
     pub(super) fn early_switch(&self, rendered: &Rendered, service: &Manifest) -> Option<String> {
         let Manifest { id, body } = service;
-        let old = self
-            .live(id)
-            .filter(|live| id.kind == "Service" && body["spec"]["clusterIP"] != "None" && !live.leads_to_gate)?
-            .managed
-            .to_value();
+        let live = self.live(id).filter(|_| id.kind == "Service")?;
+        if live.leads_to_gate {
+            let is_outdated = self.read_namespace(|cluster, ns| Some(is_gate_outdated(cluster, ns, rendered)))?;
+            return is_outdated.then(|| format!("{id} keeps its old pods, because its gate has not left yet"));
+        }
+        let old = Some(live.managed.to_value()).filter(|_| body["spec"]["clusterIP"] != "None")?;
         let loses = |workload: &Value| selects(&old, workload) && !selects(body, workload);
         let stale = self.stale(Part::Workloads, rendered);
         let serves = |id: &ObjectId, live: &LiveObject| {

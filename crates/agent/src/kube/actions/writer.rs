@@ -29,6 +29,8 @@ pub(crate) struct Writer {
     pub(crate) notices: Notices,
     /// Secrets of the template namespace by name, as last read. With this cache, one request is enough for all copies of a secret.
     pub(crate) templates: Mutex<HashMap<String, TemplateSecret>>,
+    /// Namespace and name of the Secret with which nodes pull Roadstead's image.
+    pub(crate) pull_secret: Option<(String, String)>,
 }
 
 /// A secret that tenants' secrets are copied from.

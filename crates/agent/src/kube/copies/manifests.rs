@@ -22,8 +22,8 @@ pub const FOLDERS: [&str; 3] = ["/volumes", "/secrets", "/scratch"];
 pub const CAPABILITIES: [&str; 6] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
 /// The user and group of the image.
 const USER: u32 = 65532;
-/// What a holder needs for itself: millicores, and bytes of memory.
-const HOLDER_REQUESTS: (u64, u64) = (1, 16 << 20);
+/// What a holder requests for itself: millicores, and bytes of memory. It must fit on a full node.
+const HOLDER_REQUESTS: (u64, u64) = (0, 0);
 /// Memory limit of a holder. A mover gets this amount for each of its volumes.
 const MEMORY_BYTES: u64 = 128 << 20;
 /// Further memory of a mover, for the page cache.
@@ -166,7 +166,7 @@ pub(super) fn secrets_mover(settings: &MoveSettings, tenant: TenantId) -> Value 
                 "image": settings.image,
                 "command": COMMAND,
                 "args": ["serve"],
-                "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": CACHE_BYTES.to_string()}},
+                "resources": {"requests": {"cpu": "0", "memory": "0"}, "limits": {"memory": CACHE_BYTES.to_string()}},
                 "securityContext": {
                     "runAsUser": 0,
                     "readOnlyRootFilesystem": true,

@@ -72,14 +72,19 @@ impl CopyPods {
         Ok(holder)
     }
 
-    /// Starts a pod in the namespace of movers unless it exists, and waits until it runs.
+    /// Starts a pod in the namespace of movers unless it exists, and waits until it runs. If its node has rejected it for lack of room,
+    /// the next pod requests nothing.
     pub(super) async fn start_mover(&self, manifest: &Value) -> Result<Pod, Failed> {
         let name = name_of(manifest);
         let pod = match call_opt(&format!("Pod/{name}"), self.api(MOVER_NAMESPACE).get(name)).await? {
             Some(pod) if !has_ended(&pod) => pod,
             ended => {
                 self.end(ended.as_slice()).await?;
-                self.create(MOVER_NAMESPACE, manifest).await?
+                let (reason, mut manifest) = (ended.and_then(|pod| pod.status?.reason), manifest.clone());
+                if reason.is_some_and(|reason| reason.starts_with("OutOf")) {
+                    manifest["spec"]["containers"][0]["resources"]["requests"] = json!({"cpu": "0", "memory": "0"});
+                }
+                self.create(MOVER_NAMESPACE, &manifest).await?
             }
         };
         self.until_running(&pod).await?;
@@ -88,7 +93,11 @@ impl CopyPods {
 
     async fn create(&self, namespace: &str, manifest: &Value) -> Result<Pod, Failed> {
         let what = format!("Pod/{}", name_of(manifest));
-        let pod = serde_json::from_value(manifest.clone()).map_err(|error| Failed::Refused(format!("{what}: {error}")))?;
+        let mut manifest = manifest.clone();
+        if self.writer.copy_pull_secret(namespace).await? {
+            manifest["spec"]["imagePullSecrets"] = json!([{"name": roadstead_class::PULL_SECRET}]);
+        }
+        let pod = serde_json::from_value(manifest).map_err(|error| Failed::Refused(format!("{what}: {error}")))?;
         let params = PostParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PostParams::default() };
         call(&what, self.api(namespace).create(&params, &pod)).await
     }

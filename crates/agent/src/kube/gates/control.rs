@@ -20,7 +20,7 @@ const MAX_ANSWER_BYTES: u64 = 4 << 10;
 trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
-/// A connection to a gate. The gate ends a hold when this value is dropped.
+/// A connection to a gate. The gate ends a hold some time after this value is dropped.
 pub(super) struct Control(BufReader<Box<dyn Stream>>);
 
 impl Control {

@@ -9,7 +9,7 @@ use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, Gate
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::{NamespaceSeen, Part};
 use roadstead_gate::Call;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::wish::plan_of;
 use crate::interpreter::Failed;
@@ -19,6 +19,7 @@ use crate::kube::object::forwarder::gate_deployment;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::observe::differences::{body_to_apply, check_object};
+use crate::kube::observe::gated;
 use crate::kube::observe::namespace::observe_namespace;
 use crate::kube::observe::old_pods::is_serving;
 use crate::kube::observe::switching::selects;
@@ -75,6 +76,9 @@ impl TenantWork<'_> {
     /// Applies these objects of a gate.
     pub(super) async fn put_gate<'m>(&self, objects: impl Iterator<Item = &'m Manifest>) -> Result<(), Failed> {
         for manifest in objects {
+            if manifest.id == gate_deployment() {
+                self.writer.copy_pull_secret(&self.namespace).await?;
+            }
             self.writer.apply(&manifest.id, &self.namespace, &manifest.body, MANAGER).await?;
         }
         Ok(())
@@ -91,11 +95,16 @@ impl TenantWork<'_> {
 
     /// The Services that lead to the gate.
     pub(super) fn gated_services(&self) -> Vec<ObjectId> {
-        let found = self.read_namespace(|cluster, ns| {
-            let services = ns.objects.get(&cluster.kind_of("v1", "Service")?)?.iter();
-            Some(services.filter(|(_, live)| live.leads_to_gate).map(|(name, _)| core_object("Service", name)).collect())
-        });
-        found.unwrap_or_default()
+        self.read_namespace(|cluster, ns| Some(gated::gated_services(cluster, ns))).unwrap_or_default()
+    }
+
+    pub(super) fn has_gate(&self) -> bool {
+        self.read_namespace(|cluster, ns| Some(gated::has_gate(cluster, ns))) == Some(true)
+    }
+
+    /// See [`gated::is_gate_outdated`].
+    pub(super) fn is_gate_outdated(&self) -> bool {
+        self.read_namespace(|cluster, ns| Some(gated::is_gate_outdated(cluster, ns, self.rendered().ok()?))) == Some(true)
     }
 
     /// Whether the routes must still lead to a forwarder from an earlier agent, because the gate that replaces it is not in the path yet.
@@ -119,10 +128,10 @@ impl TenantWork<'_> {
         self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
     }
 
-    /// Leads a Service to the tenant's pods again.
+    /// Leads a Service to the pods again that the gate has served.
     pub(super) async fn lead_to_tenant(&self, id: &ObjectId) -> Result<(), Failed> {
         let rendered = self.read_namespace(|cluster, ns| {
-            let rendered = self.rendered().ok()?;
+            let rendered = self.rendered().ok().filter(|rendered| !gated::is_gate_outdated(cluster, ns, rendered))?;
             let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
             let mut body = body_to_apply(cluster, ns, rendered, manifest);
             body["spec"]["selector"] = manifest.body["spec"]["selector"].clone();
@@ -131,10 +140,11 @@ impl TenantWork<'_> {
         if let Some(body) = rendered {
             return self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop);
         }
-        let origin = self.live(&core_object("Service", GATE_ORIGIN)).map(|live| live.managed.to_value());
-        let mut selector = origin.map_or(Value::Null, |mut origin| origin["spec"]["selector"].take());
-        selector[GATE_LABEL] = Value::Null;
-        self.writer.merge(id, &self.namespace, json!({"spec": {"selector": selector}}), MANAGER).await
+        let Some(mut body) = self.read_namespace(|cluster, ns| Some(gated::ungated(cluster, ns, cluster.object(ns, id)?))) else {
+            return Ok(());
+        };
+        (body["apiVersion"], body["kind"], body["metadata"]["name"]) = (json!(id.api_version), json!(id.kind), json!(id.name));
+        self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
     }
 
     /// Deletes the gate's objects. Returns false while its pod still finishes requests, for which it needs the other objects.

@@ -64,9 +64,15 @@ struct Known {
     /// Since when the gate has not been ready, and since when an error has shown why.
     unready: Option<Instant>,
     failing: Option<Instant>,
+    /// Since when a gate that only forwards has had no pod.
+    without_pod: Option<Instant>,
     /// When the gate left the path for good.
     left: Option<Instant>,
+    /// How many requests had come through the entry when the last one was noticed after that.
+    last_request: Option<(u64, Instant)>,
     partly_started: Option<Instant>,
+    /// The UID and the restarts of the pod that was last connected, and how often that has changed.
+    pod: Option<(Box<str>, u32)>,
     ends: u32,
 }
 
@@ -112,13 +118,20 @@ impl Task {
             return Ok(CALL_EVERY);
         }
         let (job, gated) = (wish.job(), work.gated_services());
+        if let Some(((job, plan), quiet_time)) =
+            job.zip(work.desired.intent.quiet_time()).filter(|_| work.desired.intent.role == Role::Absent)
+        {
+            let order = self.order_for(work, job, plan);
+            return self.forward_while_used(work, order, Duration::from_millis(quiet_time.0)).await;
+        }
         let is_in_path = job.is_some_and(|(_, plan)| gated.contains(&plan.service));
         let holds = job.is_some_and(|(job, _)| job == GateJob::Hold);
         if !holds || !is_in_path {
             self.allow_stop(work, holds);
         }
         // A gate that has left is not used again: it may lack a certificate that has arrived since its start.
-        let is_leaving = self.gate.left.is_some() && work.live(&gate_deployment()).is_some();
+        let is_leaving = self.gate.left.is_some() && work.live(&gate_deployment()).is_some()
+            || job.is_some_and(|(job, _)| job == GateJob::Enter) && work.is_gate_outdated();
         let Some((job, plan)) = job.filter(|(job, _)| !is_leaving && (is_in_path || *job != GateJob::Release)) else {
             self.end_restart();
             return self.remove(work).await;
@@ -145,6 +158,31 @@ impl Task {
             Some(Order::Forward { .. }) if is_in_path && self.gate.answer.is_some() => TICKS[2],
             _ => TICKS[1],
         })
+    }
+
+    /// Keeps a gate after the soak time, until no request has arrived for `quiet_time`. The namespace is then deleted. No new gate is started.
+    async fn forward_while_used(&mut self, work: &TenantWork<'_>, order: Order, quiet_time: Duration) -> Result<Duration, Failed> {
+        if !work.has_gate() {
+            return Ok(TICKS[2]);
+        }
+        let idle = |status: &Status| Duration::from_millis(status.idle_ms);
+        // The gate is asked only when its last answer allows that it is quiet now.
+        self.gate.answer.take_if(|(status, at)| idle(status).saturating_add(at.elapsed()) >= quiet_time);
+        self.give(work, order, None).await;
+        self.file(work).await?;
+        let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
+        self.gate.without_pod.take_if(|_| has_pod);
+        let quiet_for = match &self.gate.answer {
+            Some((status, _)) => idle(status),
+            // A gate that does not answer may still forward.
+            None if has_pod => Duration::ZERO,
+            None => self.gate.without_pod.get_or_insert_with(Instant::now).elapsed(),
+        };
+        if quiet_for >= quiet_time {
+            info!(tenant = %work.desired.intent.name, "requests no longer arrive, so the forwarding ends");
+            work.remove_gate().await?;
+        }
+        Ok(TICKS[2])
     }
 
     fn order_for(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Order {
@@ -241,6 +279,8 @@ impl Task {
         let pods = work.gate_pods().await?.into_iter().filter(|(_, pod)| !pod.deleting && !pod.ended);
         match pods.max_by_key(|(_, pod)| pod.created_at) {
             Some((name, pod)) if pod.trouble.is_none() => {
+                let before = self.gate.pod.replace((pod.uid, pod.restarts));
+                self.gate.ends += u32::from(before.is_some() && before != self.gate.pod);
                 self.gate.control.insert(Control::connect(&work.pods_api(), &name).await?).call(call).await.map(Some)
             }
             Some((_, pod)) if pod.cannot_start => Err(errors::retry(pod.trouble.unwrap_or_default())),
@@ -252,7 +292,8 @@ impl Task {
         (self.gate.control, self.gate.answer) = (None, None);
     }
 
-    async fn put(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Result<(), Failed> {
+    /// Writes the present order to the gate's ConfigMap.
+    async fn file(&self, work: &TenantWork<'_>) -> Result<(), Failed> {
         let (filed, call) = (work.filed_call(), self.gate.call.as_ref().expect("the order is given first"));
         let call = Call { order: call.order.unattended(), given_at_ms: call.given_at_ms, probe: None };
         if filed.as_ref().is_none_or(|filed| filed.order != call.order) {
@@ -264,6 +305,11 @@ impl Task {
                 }
             }
         }
+        Ok(())
+    }
+
+    async fn put(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Result<(), Failed> {
+        self.file(work).await?;
         // A changed Deployment replaces the pod, so it waits while requests may be held.
         let may_change = matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_));
         let is_due = |manifest: &&Manifest| {
@@ -284,7 +330,6 @@ impl Task {
         for service in work.gated_services().iter().filter(|id| **id != plan.service || runs && !works) {
             warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");
             work.lead_to_tenant(service).await?;
-            self.gate.ends += 1;
         }
         if !works {
             self.gate.entered = None;
@@ -333,6 +378,17 @@ impl Task {
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.may_stop_in, epoch) != epoch);
     }
 
+    /// Whether a proxy of the entry may not know yet that the gate has left the path.
+    fn may_still_get_requests(&mut self) -> bool {
+        let left = *self.gate.left.get_or_insert_with(Instant::now);
+        if let Some((status, _)) = self.gate.answer.filter(|(now, _)| self.gate.last_request.is_none_or(|(known, _)| known != now.entered))
+        {
+            self.gate.last_request = Some((status.entered, Instant::now()));
+        }
+        let quiet_since = self.gate.last_request.map_or(left, |(_, noticed)| noticed.max(left));
+        quiet_since.elapsed() < SETTLE && left.elapsed() < READY_WITHIN
+    }
+
     async fn remove(&mut self, work: &TenantWork<'_>) -> Result<Duration, Failed> {
         let role = work.desired.intent.role;
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, GateState::Starting) != GateState::Starting);
@@ -348,10 +404,7 @@ impl Task {
             work.lead_to_tenant(&service).await?;
             self.gate.left = None;
         }
-        if self.gate.left.get_or_insert_with(Instant::now).elapsed() < SETTLE
-            && role == Role::Run
-            && work.live(&gate_deployment()).is_some()
-        {
+        if self.may_still_get_requests() && role == Role::Run && work.live(&gate_deployment()).is_some() {
             return Ok(TICKS[1]);
         }
         self.disconnect();

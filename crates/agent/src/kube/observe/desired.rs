@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use roadstead_class::{GATE, GATE_LABEL, GATE_REQUEST, Manifest, Rendered};
+use roadstead_class::{GATE, GATE_LABEL, Manifest, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ pub(crate) fn desired_body<'a>(
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
         raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
         if cluster.object(ns, &core_object("ConfigMap", GATE)).is_some() {
-            raise_quota(&mut body, Room { pods: 1, millicores: GATE_REQUEST.0, memory_bytes: GATE_REQUEST.1, ..Room::default() });
+            raise_quota(&mut body, Room { pods: 1, ..Room::default() });
         }
         keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
     }

@@ -4,7 +4,7 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `old_pods`, `quota_fit`,
-//! `unescaped`, `body` (one object), `switching`, `desired` (the desired objects), `differences`, `given`, `repairs`, `unread`,
+//! `unescaped`, `body` (one object), `gated`, `switching`, `desired` (the desired objects), `differences`, `given`, `repairs`, `unread`,
 //! `failed_pods`, `jobs`, `stop_blockers`, `stop_risks`, `routes`, `proof`, `comparison` (volumes), `parts`, this module (the whole
 //! tenant).
 
@@ -15,6 +15,7 @@ pub(crate) mod old_pods;
 mod quota_fit;
 mod unescaped;
 pub(crate) mod body;
+pub(crate) mod gated;
 pub(crate) mod switching;
 pub(crate) mod desired;
 pub(crate) mod differences;
@@ -99,6 +100,7 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     let stopped = blocker.is_none();
     let mut seen = TenantSeen { namespace: owner, stopped, stop_blocker, rendering, receiving, handed_over, ..TenantSeen::default() };
     seen.restarts = ns.pods.iter().filter(|(_, pod)| pod.restarts > 0).map(|(name, pod)| (format!("pod {name}"), pod.restarts)).collect();
+    seen.has_gate = rendered.is_some_and(|rendered| matches!(rendered.gate, Some(Ok(_)))) && gated::has_gate(cluster, ns);
     seen.class_mark = ns.object.as_ref().and_then(|object| object.class_mark.clone());
     for (name, claim) in comparison.claims(&desired.intent.volumes) {
         let known = desired.intent.volumes.iter().find(|volume| volume.name == name).and_then(|volume| volume.uid);

@@ -8,6 +8,7 @@ use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
 use super::body::{check_body, own_body};
+use super::gated::ungated;
 use super::old_pods::is_serving;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -25,7 +26,7 @@ pub(super) fn keep_open_for_service(
     if policy.body.pointer(TARGET[1]).is_none() {
         return;
     }
-    let live = |manifest: &Manifest| cluster.object(ns, &manifest.id).map(|live| live.managed.to_value());
+    let live = |manifest: &Manifest| cluster.object(ns, &manifest.id).map(|live| ungated(cluster, ns, live));
     let Some(old) = live(policy).filter(|old| TARGET.iter().any(|field| old.pointer(field) != policy.body.pointer(field))) else { return };
     let mut services = rendered.part(Part::Workloads).filter(|service| service.id.kind == "Service" && opens(&policy.body, &service.body));
     let is_left_out = |service: &Value| opens(&old, service) && !opens(&policy.body, service);
@@ -75,7 +76,7 @@ fn outgoing_services(cluster: &ClusterState, ns: &NamespaceState, rendered: &Ren
     };
     let services = stale.iter().filter(|id| id.kind == "Service");
     services
-        .filter_map(|id| Some((id.clone(), cluster.object(ns, id)?.managed.to_value())))
+        .filter_map(|id| Some((id.clone(), ungated(cluster, ns, cluster.object(ns, id)?))))
         .filter(|(_, service)| serves(service))
         .collect()
 }

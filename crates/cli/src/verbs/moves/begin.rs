@@ -181,6 +181,12 @@ impl Move {
         for warning in &answer.warnings {
             print_note!("warning: tenant/{name}: {warning}");
         }
+        let has_deadline = migration.reverse || migration.options.as_ref().is_none_or(|options| options.deadline.is_some());
+        if self.deadline.is_some() && !has_deadline {
+            print_note!(
+                "warning: tenant/{name} has no deadline, because the placement service is too old; `roadstead migration abort` ends the move"
+            );
+        }
         Ok(migration)
     }
 }

@@ -101,7 +101,7 @@ pub enum MigrationVerb {
         #[command(flatten)]
         tenant: Tenant,
     },
-    /// End the soak time now and delete the old volumes, also those of earlier moves. The tenants cannot return.
+    /// End the soak time and the forwarding now, and delete the old volumes, also those of earlier moves. The tenants cannot return.
     #[command(after_help = "Examples:
   roadstead migration finish acme globex
   roadstead migration finish acme --wait   # until the volumes are deleted")]

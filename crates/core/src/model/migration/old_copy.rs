@@ -4,10 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::SoakEnd;
 use crate::model::shared_storage::Choice;
-use crate::model::{Binding, ClusterId, Name, Revision, TenantFacts, TenantSpec, Timestamp, TroubleKind};
+use crate::model::{Binding, ClusterId, Millis, Name, Revision, STILL_FORWARDS, TenantFacts, TenantSpec, Timestamp, TroubleKind};
 
 /// The stopped volumes of a tenant in a cluster that an earlier migration has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
 pub struct OldCopy {
     /// Where the volumes are.
     pub binding: Binding,
@@ -19,6 +20,8 @@ pub struct OldCopy {
     pub until: Timestamp,
     /// When the volumes may be deleted.
     pub soak_end: SoakEnd,
+    /// The soak time of the migration. Zero below [`crate::model::FeatureLevel::BOUNDED_STOPS`].
+    pub soak: Millis,
     /// What the volumes are good for.
     pub state: OldCopyState,
     /// The spec that the cluster renders, apart from the hostnames. Later updates do not reach the copy, so they need no room there.
@@ -59,6 +62,8 @@ pub enum OldCopyEvent {
     /// The tenant has been in this cluster since a restored backup was taken. The reports of all clusters decide whether the tenant is bound
     /// there, or the copy is an orphan.
     UsedAgain,
+    /// The source of a migration has deleted its volumes, and stays only to forward requests.
+    Forwards,
 }
 
 impl OldCopy {
@@ -66,6 +71,12 @@ impl OldCopy {
     #[must_use]
     pub fn is_being_deleted(&self) -> bool {
         self.state == OldCopyState::BeingDeleted
+    }
+
+    /// Whether the volumes are gone, and the cluster only forwards the requests that still arrive.
+    #[must_use]
+    pub fn only_forwards(&self) -> bool {
+        self.is_being_deleted() && self.facts.trouble.as_ref().is_some_and(|trouble| trouble.why == STILL_FORWARDS)
     }
 
     /// Whether the successor got some of the disks themselves, so that both clusters name them.
@@ -83,5 +94,41 @@ impl OldCopy {
     /// Whether the tenant could start with this copy.
     pub(crate) fn is_usable(&self) -> bool {
         !self.is_being_deleted() && !self.has_lost_volume()
+    }
+}
+
+/// The first three variants have the bytes of [`SoakEnd`].
+#[derive(Serialize, Deserialize)]
+enum StoredSoak {
+    OnTime,
+    Early,
+    AfterStart,
+    V2(SoakEnd, Millis),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored(Binding, Revision, (ClusterId, Name), Timestamp, StoredSoak, OldCopyState, TenantSpec, TenantFacts, Vec<String>, Vec<Choice>);
+
+impl From<OldCopy> for Stored {
+    fn from(OldCopy { binding, migration, successor, until, soak_end, soak, state, spec, facts, leave, choices }: OldCopy) -> Self {
+        let soak = match soak_end {
+            _ if soak != Millis(0) => StoredSoak::V2(soak_end, soak),
+            SoakEnd::OnTime => StoredSoak::OnTime,
+            SoakEnd::Early => StoredSoak::Early,
+            SoakEnd::AfterStart => StoredSoak::AfterStart,
+        };
+        Self(binding, migration, successor, until, soak, state, spec, facts, leave, choices)
+    }
+}
+
+impl From<Stored> for OldCopy {
+    fn from(Stored(binding, migration, successor, until, soak, state, spec, facts, leave, choices): Stored) -> Self {
+        let (soak_end, soak) = match soak {
+            StoredSoak::OnTime => (SoakEnd::OnTime, Millis(0)),
+            StoredSoak::Early => (SoakEnd::Early, Millis(0)),
+            StoredSoak::AfterStart => (SoakEnd::AfterStart, Millis(0)),
+            StoredSoak::V2(soak_end, soak) => (soak_end, soak),
+        };
+        Self { binding, migration, successor, until, soak_end, soak, state, spec, facts, leave, choices }
     }
 }

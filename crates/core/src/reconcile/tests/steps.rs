@@ -148,6 +148,7 @@ fn leaving(tenant: TenantIntent, stage: Stage) -> TenantIntent {
         max_rate: None,
         leave: Vec::new(),
         forward_to: None,
+        quiet_time: None,
         reattach: None,
     };
     TenantIntent { copy: Some(copy), ..tenant }

@@ -1,8 +1,9 @@
 //! Whether an operator may switch, pause, abort, finish or reverse a migration.
 
-use super::{check_abort, detached_loss, has_lost_data, migration_of};
-use crate::model::migration::{Control, Migration, Moving, Stage};
+use super::{check_abort, detached_loss, has_lost_data, migration_of, source_as_old_copy};
+use crate::model::migration::{Control, Migration, Moving, OldCopy, Stage};
 use crate::model::{FeatureLevel, Kind, ObservedPhase, Phase, Rejection, Tenant, in_use};
+use crate::rules::routes::quiet_time;
 use crate::rules::shared_storage::volume_plan;
 use crate::state::State;
 
@@ -70,6 +71,7 @@ pub(crate) fn check_control(
         check_abort(state, tenant)?;
     }
     let may_return = record.may_return_by_itself() && !(record.has_lost_copy() && state.level() >= FeatureLevel::LAST_COPIES);
+    let forwards = source_as_old_copy(state, tenant).is_some_and(|source| quiet_time(tenant, &source).is_some());
     let problem = match control {
         Control::Switch | Control::Pause | Control::Resume if stage > Stage::PreCopy => Some("it is past the copy in rounds"),
         Control::Abort if stage.is_switched() => Some("it was switched already; `roadstead migration back` returns it"),
@@ -93,6 +95,9 @@ pub(crate) fn check_control(
         Control::Revert if !accepts_loss => Some(
             "it would start with the volumes that it left at the switch, and lose everything that it wrote since, in all volumes; confirm with --i-know",
         ),
+        Control::EndSoak if forwards && (!has_lost_data(state, tenant.id) || tenant.old_copies.iter().all(OldCopy::is_being_deleted)) => {
+            None
+        }
         Control::EndSoak if stage != Stage::Soak && (stage != Stage::Activate || may_return) => {
             Some("only a migration in the stage Soak can be finished, or in the stage Activate if the tenant will not return by itself")
         }

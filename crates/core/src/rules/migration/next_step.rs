@@ -5,8 +5,9 @@ use super::last_copy::partly_copied;
 use super::late_start::{after_late_start, is_start_blocked};
 use super::trouble::is_overdue;
 use super::{
-    Missing, Situation, Waits, abort_loses_data, detached_loss, doubt_about_target, has_lost_data, loses_volume_if_stopped,
-    may_return_from_soak, needs_old_volumes, next, source_awaits_start, source_waits_for_old_copy, troubles, why_target_is_forbidden,
+    Missing, Situation, Waits, abort_loses_data, detached_loss, doubt_about_target, has_lost_data, leaves_forwarder,
+    loses_volume_if_stopped, may_return_from_soak, needs_old_volumes, next, source_awaits_start, source_waits_for_old_copy, troubles,
+    why_target_is_forbidden,
 };
 use crate::model::migration::{Moving, Side, Stage, Step};
 use crate::model::notice::{Notice, NoticeKind};
@@ -60,6 +61,9 @@ fn is_late(state: &State, tenant: &Tenant, now: Timestamp) -> bool {
 /// Like [`next_step()`], without regard to the tenant's group.
 fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Step, Waits>> {
     let Phase::Moving(moving) = tenant.phase else { return None };
+    if leaves_forwarder(state, tenant) {
+        return Some(Ok(Step::Finish));
+    }
     let is_silent = |side: &Side| state.cluster_by_id(moving.binding(*side).cluster).is_some_and(|cluster| cluster.silent);
     let silent = [Side::Source, Side::Target].into_iter().find(is_silent);
     let (policy, loses_volume) = (state.move_policy(), loses_volume_if_stopped(state, tenant));
@@ -127,7 +131,8 @@ fn own_step(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Result<Ste
         _ => waits,
     });
     if step == Ok(Step::CleanUp) && source_waits_for_old_copy(tenant) {
-        return Some(Err(Missing::OlderCopy.into()));
+        let forwards = tenant.old_copies.iter().any(|copy| copy.shares_disks() && copy.only_forwards());
+        return Some(Err(if forwards { Waits::Forwarder } else { Missing::OlderCopy.into() }));
     }
     let lacks_secrets = step == Ok(Step::Copy) && !are_readable_in(state, tenant.id, moving.target.cluster);
     Some(if lacks_secrets { Err(Waits::Secrets) } else { step })

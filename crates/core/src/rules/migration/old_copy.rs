@@ -10,7 +10,11 @@ use super::lost_data::rescued_by;
 use crate::ledger::Ledger;
 use crate::model::migration::{Migration, OldCopy, OldCopyEvent, OldCopyState, SoakEnd, Stage, Step};
 use crate::model::shared_storage::Way;
-use crate::model::{Binding, ClusterId, MAX_OLD_COPIES, Name, ObservedPhase, ObservedTenant, Phase, Revision, Tenant, Timestamp, places};
+use crate::model::{
+    Binding, ClusterId, FeatureLevel, MAX_OLD_COPIES, Millis, Name, ObservedPhase, ObservedTenant, Phase, Revision, Tenant, Timestamp,
+    places,
+};
+use crate::rules::routes::quiet_time;
 use crate::rules::shared_storage::choices_of;
 use crate::state::State;
 
@@ -56,6 +60,7 @@ pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCo
         successor: (moving.target.cluster, name_of(state, moving.target.cluster)?),
         until: if is_being_deleted { record.stage_since } else { record.stage_since.after(record.soak()) },
         soak_end: record.soak_end,
+        soak: if state.level() >= FeatureLevel::BOUNDED_STOPS { record.options.soak } else { Millis(0) },
         state: match is_half_written(state, tenant, moving.source.cluster) {
             _ if is_being_deleted => OldCopyState::BeingDeleted,
             true => OldCopyState::HalfWritten,
@@ -66,6 +71,14 @@ pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCo
         leave: record.options.leave.clone(),
         choices: choices_of(state, tenant.id).to_vec(),
     })
+}
+
+/// Whether a migration ends although its source still exists, because the source only forwards. It then becomes an old copy.
+pub(crate) fn leaves_forwarder(state: &State, tenant: &Tenant) -> bool {
+    let forwards = |source: OldCopy| source.only_forwards() && quiet_time(tenant, &source).is_some();
+    let is_cleaning =
+        matches!(tenant.phase, Phase::Moving(it) if it.stage == Stage::Cleanup && it.source_seen != Some(ObservedPhase::Absent));
+    is_cleaning && tenant.old_copies.len() < MAX_OLD_COPIES && source_as_old_copy(state, tenant).is_some_and(forwards)
 }
 
 /// All old volumes of a tenant, oldest first: its old copies, and the source of a migration in the stage `Soak` or `Cleanup`.
@@ -93,7 +106,9 @@ pub(crate) fn blocked_targets(state: &State, tenant: &Tenant, way: Way) -> Vec<(
     let has_lost_one = |copy: &OldCopy| rescued_by(state, tenant.id, &copy.facts).is_some();
     let obstacle = |(position, copy): (usize, &OldCopy)| {
         let is_last_source = position + 1 == copies.len() && Some(copy.successor.0) == serving;
-        let why = if copy.is_being_deleted() {
+        let why = if copy.only_forwards() {
+            "has no volumes, and still forwards requests; end that first with `roadstead migration finish`"
+        } else if copy.is_being_deleted() {
             "is being deleted; try again when it is gone"
         } else if copy.has_lost_volume() {
             "has lost a volume; delete it first with `roadstead migration finish`"

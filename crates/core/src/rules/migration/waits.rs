@@ -102,6 +102,11 @@ pub enum Waits {
         "the last copy would take {predicted}, longer than the deadline of {deadline}; abort the migration, and move with a longer `--deadline`"
     )]
     MissesDeadline { predicted: Millis, deadline: Millis },
+    /// An older cluster must give up its shared disks first, and stays while requests arrive.
+    #[error(
+        "an older cluster shares its disks, and still forwards requests; see `roadstead get routes`, or run `roadstead migration finish`"
+    )]
+    Forwarder,
     /// The next step needs evidence.
     #[error(transparent)]
     Evidence(#[from] Missing),
@@ -122,6 +127,7 @@ impl Waits {
             | Self::CannotStart(_)
             | Self::StalledCopy
             | Self::FailedGate(_)
+            | Self::Forwarder
             | Self::TooLong { .. }
             | Self::MissesDeadline { .. } => true,
             Self::Maintenance(closed) => closed.opens_in.is_none(),

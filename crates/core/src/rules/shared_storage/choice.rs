@@ -2,14 +2,14 @@
 //!
 //! A reattachment always costs less than a copy: it needs no traffic and no second disk. But a copy can stop the tenant for less time,
 //! because the target attaches its new disk while the tenant still runs. So a volume is reattached whenever that is possible, unless the
-//! move's longest stop is shorter than [`REATTACH_TIME`].
+//! move's `maxStop` or deadline is shorter than [`REATTACH_TIME`].
 
 use super::reach::common_storage;
 use crate::model::shared_storage::{Backing, Choice, DiskReach, REATTACH_TIME, VolumeFacts, Way};
 use crate::model::{ClusterId, MAX_WHY_BYTES, Millis, Resource, amount, one_line};
 use crate::state::State;
 
-/// Chooses the way of each volume. `max_stop` is the longest stop that the move allows.
+/// Chooses the way of each volume. `max_stop` is the shorter of the move's `maxStop` and deadline.
 ///
 /// # Errors
 /// With [`Way::Reattach`]: why a volume cannot be reattached, as a message for people.

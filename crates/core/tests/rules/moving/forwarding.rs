@@ -30,6 +30,10 @@ fn step_of(fleet: &Fleet, side: Side, stopped: bool, routes: PartSeen) -> reconc
     let (receiving, handed_over) = reconcile::recorded_by_claim(&wanted, (false, None));
     let parts = [(Part::Bounds, PartSeen::Ready), (Part::Secrets, PartSeen::Ready), (Part::Routes, routes)].into();
     let seen = TenantSeen { namespace: NamespaceSeen::Ours(wanted.epoch), parts, stopped, receiving, handed_over, ..TenantSeen::default() };
+    step_for(fleet, wanted, seen)
+}
+
+fn step_for(fleet: &Fleet, wanted: TenantIntent, seen: TenantSeen) -> reconcile::Step {
     let seen = ClusterSeen { tenants: [(wanted.id, seen)].into(), ..ClusterSeen::default() };
     let intent = ClusterIntent { tenants: vec![wanted], ..ClusterIntent::default() };
     let limits = Limits { max_changing: 0, ..Limits::default() };
@@ -37,7 +41,7 @@ fn step_of(fleet: &Fleet, side: Side, stopped: bool, routes: PartSeen) -> reconc
 }
 
 #[test]
-fn only_the_cluster_without_the_tenant_forwards_until_the_soak_ends() {
+fn only_the_cluster_without_the_tenant_forwards() {
     let mut fleet = fleet_with_hostname();
     expect_at(&mut fleet, Stage::PreCopy, [None, Some("c0.example")]);
     expect_at(&mut fleet, Stage::Quiesce, [Some(""), Some("c0.example")]);
@@ -47,7 +51,7 @@ fn only_the_cluster_without_the_tenant_forwards_until_the_soak_ends() {
     expect_at(&mut fleet, Stage::PreCopy, [None, Some("c1.example")]);
     expect_at(&mut fleet, Stage::FinalCopy, [Some(""), Some("c1.example")]);
     expect_at(&mut fleet, Stage::Activate, [Some("c0.example"), None]);
-    expect_at(&mut fleet, Stage::Cleanup, [None, None]);
+    expect_at(&mut fleet, Stage::Cleanup, [Some("c0.example"), None]);
 }
 
 #[test]
@@ -59,7 +63,7 @@ fn requests_are_held_only_between_the_stop_and_the_start() {
         (Stage::FinalCopy, [Some(Hold), Some(Expect(&c0))]),
         (Stage::Activate, [Some(Follow(&c1)), Some(Release)]),
         (Stage::Soak, [Some(Forward(&c1)), None]),
-        (Stage::Cleanup, [None, None]),
+        (Stage::Cleanup, [Some(Forward(&c1)), None]),
     ] {
         advance_to(&mut fleet, stage);
         let intents = [Side::Source, Side::Target].map(|side| intent(&fleet, side));
@@ -103,4 +107,23 @@ fn a_forwarder_that_does_not_start_is_reported_and_does_not_block_a_return() {
     assert_eq!(step_of(&fleet, Side::Source, true, waits.clone()).condition, reported);
     fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Back });
     assert_eq!(step_of(&fleet, Side::Target, true, waits).condition, Condition::Stopped);
+}
+
+#[test]
+fn after_the_soak_the_volumes_are_deleted_at_once_and_the_namespace_when_its_gate_has_ended() {
+    use reconcile::VolumeSeen::{Deleting, Lost, Present};
+    let (mut fleet, uid) = (fleet_with_hostname(), roadstead_core::model::VolumeUid(1));
+    advance_to(&mut fleet, Stage::Cleanup);
+    let step = |has_gate, volume| {
+        let wanted = intent(&fleet, Side::Source);
+        let (parts, volumes) = ([(Part::Routes, PartSeen::Ready)].into(), [(name("data"), volume)].into());
+        let seen =
+            TenantSeen { namespace: NamespaceSeen::Ours(wanted.epoch), parts, volumes, stopped: true, has_gate, ..TenantSeen::default() };
+        let step = step_for(&fleet, wanted, seen);
+        (step.actions, step.condition == Condition::Progressing(roadstead_core::model::STILL_FORWARDS.to_owned()))
+    };
+    assert_eq!(step(true, Present { bytes: 1, uid }), (vec![Action::DeleteVolumes], false));
+    assert_eq!(step(true, Deleting { uid }), (Vec::new(), false));
+    assert_eq!(step(true, Lost), (Vec::new(), true));
+    assert_eq!(step(false, Lost), (vec![Action::Unroute, Action::Delete], false));
 }

@@ -17,7 +17,7 @@ fn forget(fleet: &mut Fleet, cluster: &str) {
     fleet.check();
 }
 
-fn silence(fleet: &mut Fleet, cluster: &str) {
+pub(super) fn silence(fleet: &mut Fleet, cluster: &str) {
     fleet.command(Command::MarkSilent { cluster: id_of(fleet, cluster) });
 }
 

@@ -18,6 +18,7 @@ enum Event {
     Control(Control),
     /// An agent reports the phase that its role asks for.
     Obey(u8),
+    Forwards(u8),
     Pass(u64),
     Update {
         is_larger: bool,
@@ -46,7 +47,8 @@ fn event() -> impl Strategy<Value = Event> {
         24 => stages.prop_map(Event::Carry),
         10 => controls.prop_map(Event::Control),
         16 => (0..6u8).prop_map(Event::Obey),
-        8 => (0..FIRST_SOAK / 2).prop_map(Event::Pass),
+        16 => (0..6u8).prop_map(Event::Forwards),
+        12 => (0..FIRST_SOAK / 2).prop_map(Event::Pass),
         6 => any::<bool>().prop_map(|is_larger| Event::Update { is_larger }),
         4 => (0..6u8, 50..300u64).prop_map(|(cluster, cpu)| Event::Cpu { cluster, cpu }),
         4 => (0..6u8, any::<bool>()).prop_map(|(cluster, is_lost)| Event::Trouble { cluster, is_lost }),
@@ -73,6 +75,7 @@ fn run(fleet: &mut Fleet, event: &Event) {
             Some((cluster, Role::Absent)) => report_in(fleet, &cluster, Absent),
             Some((_, Role::Hold | Role::Receive)) | None => {}
         },
+        Event::Forwards(cluster) => named(fleet, cluster).iter().for_each(|(cluster, _)| report_forwarding(fleet, cluster)),
         Event::Pass(seconds) => pass(fleet, seconds),
         Event::Update { is_larger } => {
             fleet.ask(update(TenantSpec { version: if is_larger { "2" } else { "1" }.to_owned(), ..fleet.tenant("a").spec }));
@@ -107,6 +110,7 @@ proptest! {
     #[test]
     fn no_old_volume_is_deleted_early_and_the_tenant_runs_once_within_limits(events in prop::collection::vec(event(), 1..60)) {
         let mut fleet = soaking();
+        fleet.command(Command::RaiseLevel { level: FeatureLevel::BOUNDED_STOPS });
         new_version(&mut fleet, "2", 200, true);
         for event in &events {
             let before = clusters(&fleet);

@@ -86,6 +86,7 @@ impl Parts {
             facts,
             on_uncounted: Box::new(move |others| counts.count_as_others(others)),
             moves: None,
+            pull_secret: None,
         });
         let shipped = EngineSettings::default();
         let InFlight { parallel, changes } = in_flight;

@@ -55,7 +55,7 @@ fn cluster<'a>(facts: &'a ClusterFacts, intent: &'a [TenantIntent], tenants: Vec
         growth: Some(&facts.growth),
         info: Some(ClusterInfo::default()),
         details: &facts.details,
-        entry: &facts.entry,
+        entry: Some(facts.entry.clone()),
         secrets: None,
         static_volumes: &facts.static_volumes,
         mover_support: MoverSupport::default(),
@@ -392,6 +392,7 @@ fn a_container_without_a_probe_ends_the_start_in_a_target_only_after_it_has_run_
         max_rate: None,
         leave: Vec::new(),
         forward_to: None,
+        quiet_time: None,
         reattach: None,
     });
     let (seen, mut builder) = (TenantSeen { time_to_prove: Millis::from_secs(8), ..seen }, ReportBuilder::default());

@@ -60,7 +60,15 @@ fn writer(drift: Drift) -> Writer {
         store.add(Kind { api_version: kind.api_version, kind: kind.kind }).unwrap();
     }
     let client = kube::Client::new(silent, "default");
-    Writer { client, store, drift, stop_timers: StopTimers::default(), notices: Notices::default(), templates: Mutex::default() }
+    Writer {
+        client,
+        store,
+        drift,
+        stop_timers: StopTimers::default(),
+        notices: Notices::default(),
+        templates: Mutex::default(),
+        pull_secret: None,
+    }
 }
 
 #[tokio::test]
