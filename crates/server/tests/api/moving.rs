@@ -264,7 +264,7 @@ async fn an_operator_is_warned_of_a_target_without_an_issuer_and_of_another_kind
     }
     let warnings = client.move_tenant(to("a", "c1")).await.unwrap().into_inner().warnings.join("\n");
     assert!(
-        warnings.contains("it would lose HTTPS in c1") && warnings.contains("c0 has a hostname, and that of c1 has an IP address"),
+        warnings.contains("it would lose HTTPS in c1") && warnings.contains("c0 gives CNAME records, and that of c1 does not"),
         "{warnings}"
     );
 }
