@@ -33,9 +33,10 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// The longest time in which no request succeeded.
+    /// The longest time until now in which no request succeeded.
     pub(super) fn longest_gap(&self) -> Duration {
-        self.answered.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+        let gaps = self.answered.windows(2).map(|pair| pair[1] - pair[0]);
+        gaps.chain(self.answered.last().map(Instant::elapsed)).max().unwrap_or(Duration::MAX)
     }
 }
 
