@@ -304,7 +304,7 @@ metadata:
       resourcequotas, limitranges: limits of a tenant
       networkpolicies of networking.k8s.io: allowed traffic from and to a tenant
       configmaps, secrets, serviceaccounts: a tenant's configuration, its secrets (generated, or copied from the template namespace), the accounts of its pods; the agent's own certificate
-      persistentvolumeclaims: a tenant's volumes; they are deleted only with their namespace
+      persistentvolumeclaims: a tenant's volumes
       services: workloads of classes
       deployments, statefulsets of apps: workloads of classes
       daemonsets of apps: whether pods of an adopted tenant still run

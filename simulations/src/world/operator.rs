@@ -110,7 +110,7 @@ impl World {
                 Err(Waits::Evidence(Missing::FirstRound | Missing::FinalRound) | Waits::StalledCopy) if has_trouble => Control::Abort,
                 // The leader aborts such a migration too, but only after more time than a run has.
                 Err(Waits::StalledCopy) if abort_time(&state, &tenant).is_some() => Control::Abort,
-                Err(Waits::FailedStart) => Control::EndSoak,
+                Err(Waits::FailedStart | Waits::Forwarder) => Control::EndSoak,
                 Err(Waits::OnlyCopy | Waits::CannotStart(_) | Waits::NotStopped(_)) => Control::Abort,
                 // A real agent also reports the orphan as an obstacle, which aborts the migration.
                 Err(Waits::Evidence(Missing::Movers))
