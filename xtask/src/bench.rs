@@ -52,6 +52,9 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     }
     if name == "move-live" {
         anyhow::ensure!(tools::set_up_all()?, "the test bed cannot be set up");
+        if arguments.iter().any(|argument| argument.ends_with("redis")) {
+            tools::redis(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
+        }
         if arguments.iter().any(|argument| argument.ends_with("traefik")) {
             tools::traefik(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
         }

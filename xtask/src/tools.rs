@@ -140,6 +140,11 @@ pub(crate) fn web_programs(step: &Step) -> Result<Result<(), String>> {
     Ok(wrk.and(debian(step, || answers("nginx", "-v"), "nginx-light")?))
 }
 
+/// Redis, for a tenant of a benchmark.
+pub(crate) fn redis(step: &Step) -> Result<Result<(), String>> {
+    debian(step, || answers("redis-cli", "--version"), "redis-tools")
+}
+
 /// The programs with which the mover's tests create file systems and compare copies.
 pub(crate) fn file_systems(step: &Step) -> Result<Tool> {
     for (program, package) in [("mkfs.ext4", "e2fsprogs"), ("mkfs.xfs", "xfsprogs"), ("mkfs.btrfs", "btrfs-progs"), ("bindfs", "bindfs")] {

@@ -27,11 +27,12 @@ impl WholeCluster {
         self.import_postgres_with(IMAGE, Vec::new())
     }
 
-    /// Imports an image with PostgreSQL, Python, and a Python program in the folder `/app`.
+    /// Imports an image with PostgreSQL, Python, a Python program in the folder `/app`, and `more` files, each as its path in
+    /// the image and on this machine.
     ///
     /// # Errors
     /// If a package is not installed, or the image cannot be imported.
-    pub fn import_python_with_postgres(&self, image: &str, program: &Path) -> Result<()> {
+    pub fn import_python_with_postgres(&self, image: &str, program: &Path, more: &[(&str, &str)]) -> Result<()> {
         let python = Path::new(PYTHON).canonicalize().context("Python is not installed: `cargo xtask setup` installs it")?;
         let library = Path::new("/usr/lib").join(python.file_name().unwrap_or_default());
         let is_module =
@@ -40,6 +41,7 @@ impl WholeCluster {
         let mut files: Vec<_> = modules.map(|path| (path.display().to_string(), path)).collect();
         files.push((PYTHON.to_owned(), python));
         files.push((format!("/app/{}", program.file_name().unwrap_or_default().display()), program.to_owned()));
+        files.extend(more.iter().map(|(path, file)| (path.to_string(), file.into())));
         self.import_postgres_with(image, files)
     }
 

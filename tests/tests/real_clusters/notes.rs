@@ -64,7 +64,7 @@ pub(crate) fn declare(group: &Group) -> Result<()> {
 
 /// Runs a tenant in `site`, on a volume of its own, and purges the tenant at the end.
 pub(crate) async fn keep_every_note(group: &Group, site: &Site, other: &Site) -> Result<()> {
-    site.cluster.import_python_with_postgres("registry.example/notes:1", Path::new(&document("notes/notes.py")))?;
+    site.cluster.import_python_with_postgres("registry.example/notes:1", Path::new(&document("notes/notes.py")), &[])?;
     // Kubernetes chooses the smallest volume that fits.
     let volume = site.cluster.add_volume("notes", 1024).await?;
     let templates = serde_json::from_value(json!({"metadata": {"name": TEMPLATES}}))?;

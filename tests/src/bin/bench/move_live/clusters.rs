@@ -11,6 +11,8 @@ use roadstead_tests::testbed::{CSI_STORAGE_CLASS, CsiDriver, Entry, EntryKind, W
 use roadstead_tests::{cli, joined};
 
 pub(super) const NAMES: [&str; 2] = ["red", "blue"];
+/// Paths in the image, and on this machine. Debian's `redis-tools` has the server under another name, and starts no service.
+const REDIS: [(&str, &str); 2] = [("/usr/bin/redis-server", "/usr/bin/redis-check-rdb"), ("/usr/bin/redis-cli", "/usr/bin/redis-cli")];
 
 /// Rust drops the fields in this order.
 pub(super) struct Clusters {
@@ -21,12 +23,12 @@ pub(super) struct Clusters {
     pub(super) group: Group,
 }
 
-pub(super) fn file(name: &str) -> PathBuf {
+fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/bench/move_live").join(name)
 }
 
 impl Clusters {
-    pub(super) async fn start(kinds: [EntryKind; 2]) -> Result<Self> {
+    pub(super) async fn start(kinds: [EntryKind; 2], has_redis: bool) -> Result<Self> {
         let whole: [WholeCluster; 2] =
             tokio::try_join!(WholeCluster::start_with_dns(NAMES[0]), WholeCluster::start_with_dns(NAMES[1]))?.into();
         let address = whole[0].plane().address().ip();
@@ -37,7 +39,7 @@ impl Clusters {
             Process::start("relay", Command::new(binary()?).args(["relay", "--listen", &relay]), &group.folder().join("relay.log"))?;
         let (mut entries, mut disks) = (Vec::new(), Vec::new());
         for (cluster, kind) in whole.iter().zip(&kinds) {
-            cluster.import_python_with_postgres("registry.example/shop:1", &file("shop.py"))?;
+            cluster.import_python_with_postgres("registry.example/shop:1", &file("shop.py"), if has_redis { &REDIS } else { &[] })?;
             disks.push(CsiDriver::start(cluster, &group.folder().join(format!("disks-{}", cluster.name())), 64 << 20).await?);
             let entry = Entry::start(cluster, kind).await?;
             let flags = ["--other-storage", CSI_STORAGE_CLASS, "--copy-relay", &relay, entry.join_flag()];

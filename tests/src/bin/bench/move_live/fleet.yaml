@@ -1,4 +1,4 @@
-# Two clusters, and the class of the shop.
+# Two clusters, and a class of the shop for each database.
 apiVersion: roadstead.dev/v1
 kind: Pool
 metadata: {name: home}
@@ -16,10 +16,33 @@ spec: {pool: home, provider: own, region: eu-1}
 ---
 apiVersion: roadstead.dev/v1
 kind: Class
-metadata: {name: shop}
+metadata: {name: postgres}
 spec:
   version: 1.0.0
+  values: {additionalProperties: false, properties: {database: {enum: [postgres], default: postgres}}}
   requests: {cpu: 400m, memory: 768Mi, pods: 3, largestPod: {cpu: 100m, memory: 256Mi}}
   volumes: [{name: data, size: 256Mi}]
   network: {expose: {service: web, port: 80, timeout: 75s}}
-  manifests: [manifests.yaml]
+  manifests: [manifests/postgres.yaml, manifests/service.yaml, manifests/web.yaml]
+---
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: redis}
+spec:
+  version: 1.0.0
+  values: {additionalProperties: false, properties: {database: {enum: [redis], default: redis}}}
+  requests: {cpu: 400m, memory: 768Mi, pods: 3, largestPod: {cpu: 100m, memory: 256Mi}}
+  volumes: [{name: data, size: 256Mi}]
+  network: {expose: {service: web, port: 80, timeout: 75s}}
+  manifests: [manifests/redis.yaml, manifests/service.yaml, manifests/web.yaml]
+---
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: sqlite}
+spec:
+  version: 1.0.0
+  values: {additionalProperties: false, properties: {database: {enum: [sqlite], default: sqlite}}}
+  requests: {cpu: 400m, memory: 768Mi, pods: 3, largestPod: {cpu: 100m, memory: 256Mi}}
+  volumes: [{name: data, size: 256Mi}]
+  network: {expose: {service: web, port: 80, timeout: 75s}}
+  manifests: [manifests/service.yaml, manifests/sqlite.yaml]

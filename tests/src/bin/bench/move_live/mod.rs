@@ -1,4 +1,4 @@
-//! `move-live`: a web program with PostgreSQL moves between two whole clusters and returns, again and again, while it answers 200 requests a
+//! `move-live`: a web program with a database moves between two whole clusters and returns, again and again, while it answers 200 requests a
 //! second. The peer is a restart of the same pods in place, without a gate.
 
 mod clients;
@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use self::clients::{Answers, Clients, HOSTNAME, Seen, lost_and_doubled};
-use self::clusters::{Clusters, NAMES, file};
+use self::clusters::{Clusters, NAMES};
 use crate::report::{Check, Report, median};
 
 const TENANT: &str = "shop";
@@ -40,6 +40,9 @@ struct Settings {
     /// The entry of both clusters.
     #[arg(long, default_value = "contour")]
     entry: Proxy,
+    /// Where the web program keeps its orders.
+    #[arg(long, default_value = "postgres", value_parser = ["postgres", "redis", "sqlite"])]
+    database: String,
     /// Number of moves and returns together. Each move is followed by a return.
     #[arg(long, default_value_t = 20)]
     moves: usize,
@@ -58,10 +61,13 @@ struct Moved {
 /// Runs the benchmark.
 pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     let settings = Settings::parse_from(std::iter::once("move-live").chain(arguments.iter().map(String::as_str)));
-    let clusters = Clusters::start(entries(settings.entry)?).await?;
+    let clusters = Clusters::start(entries(settings.entry)?, settings.database == "redis").await?;
     let home = clusters.address(0);
     clusters.run(&["cordon", NAMES[1]])?;
-    clusters.run(&["apply", "-f", &file("tenant.yaml").display().to_string(), "--wait", "--timeout", "300s"])?;
+    let spec = json!({"owner": TENANT, "class": format!("{}@1.0.0", settings.database), "hostnames": [HOSTNAME]});
+    let (file, metadata) = (clusters.group.folder().join("tenant.json"), json!({"name": TENANT}));
+    std::fs::write(&file, json!({"apiVersion": "roadstead.dev/v1", "kind": "Tenant", "metadata": metadata, "spec": spec}).to_string())?;
+    clusters.run(&["apply", "-f", &file.display().to_string(), "--wait", "--timeout", "300s"])?;
     clusters.run(&["uncordon", NAMES[1]])?;
     until("the shop has its table", || http::send_for(HOSTNAME, home, "POST", "/table", "")).await?;
     let (dns, answers) = watch::channel(Answers { new: home, first: home });

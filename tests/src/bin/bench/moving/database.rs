@@ -11,7 +11,6 @@ use anyhow::{Context, Result};
 pub(crate) const WRITER: &str = "write-database";
 
 const PAGE_BYTES: u64 = 8 << 10;
-const TABLE_PAGES: u64 = 32 << 10;
 /// The log wraps around at this size, in the same way as databases reuse old segments.
 const LOG_BYTES: u64 = 64 << 20;
 /// Time between two commits.
@@ -22,14 +21,15 @@ const PAGES_PER_COMMIT: u64 = 3;
 /// File with the time of each commit: 8 bytes, in milliseconds since 1970.
 const COMMITS: &str = "commits";
 
-/// Writes until the process is killed.
+/// Writes until the process is killed. The arguments are the folder, and the size of the table in MiB.
 pub(crate) fn write_forever(arguments: &[String]) -> Result<()> {
     let volume = Path::new(arguments.first().context("no folder")?);
+    let table_pages = (arguments.get(1).context("no size")?.parse::<u64>()? << 20) / PAGE_BYTES;
     let open = |name| File::options().create(true).truncate(false).read(true).write(true).open(volume.join(name));
     let (table, log, commits) = (open("table")?, open("log")?, open("commits")?);
     let mut noise = std::process::id().into();
-    if table.metadata()?.len() < TABLE_PAGES * PAGE_BYTES {
-        for page in 0..TABLE_PAGES {
+    if table.metadata()?.len() < table_pages * PAGE_BYTES {
+        for page in 0..table_pages {
             table.write_all_at(&random_page(&mut noise), page * PAGE_BYTES)?;
         }
         table.sync_data()?;
@@ -41,7 +41,7 @@ pub(crate) fn write_forever(arguments: &[String]) -> Result<()> {
         log.write_all_at(&record, count * COMMIT_BYTES as u64 % LOG_BYTES)?;
         log.sync_data()?;
         for _ in 0..PAGES_PER_COMMIT {
-            let page = next(&mut noise) % TABLE_PAGES;
+            let page = next(&mut noise) % table_pages;
             table.write_all_at(&random_page(&mut noise), page * PAGE_BYTES)?;
         }
         let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;

@@ -38,7 +38,7 @@ struct Settings {
 pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     let settings = Settings::parse_from(std::iter::once("fleet-move").chain(arguments.iter().map(String::as_str)));
     ensure!((1..=5_000).contains(&settings.tenants), "--tenants must be from 1 to 5000");
-    let fleet = LocalFleet::start(&["sleep", "1000000"]).await?;
+    let fleet = LocalFleet::start(&["sleep", "1000000"], 1).await?;
     let at_once = settings.at_once;
     fleet.apply(&[json!({
         "apiVersion": "roadstead.dev/v1", "kind": "Policy", "metadata": {"name": "default"},

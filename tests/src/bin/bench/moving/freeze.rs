@@ -31,6 +31,9 @@ struct Settings {
     /// Number of moves.
     #[arg(long, default_value_t = 20)]
     rounds: usize,
+    /// Size of the table, which is written all over.
+    #[arg(long, default_value_t = 256)]
+    table_mib: u32,
 }
 
 /// The times of one move, in milliseconds.
@@ -45,7 +48,8 @@ struct Stop {
 pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     let settings = Settings::parse_from(std::iter::once("freeze").chain(arguments.iter().map(String::as_str)));
     let program = std::env::current_exe()?;
-    let fleet = LocalFleet::start(&[&program.display().to_string(), WRITER, "{{ volumes.data }}"]).await?;
+    let command = [&program.display().to_string(), WRITER, "{{ volumes.data }}", &settings.table_mib.to_string()];
+    let fleet = LocalFleet::start(&command, settings.table_mib / 1024 + 1).await?;
     fleet.apply(&[tenant(TENANT)])?;
     let placed: serde_json::Value = serde_json::from_str(&fleet.run(&["get", "tenant", TENANT, "-o", "json"])?)?;
     until_commit(&fleet, placed["status"]["cluster"].as_str().context("the tenant has no cluster")?).await?;

@@ -40,7 +40,7 @@ pub(super) struct LocalFleet {
 
 impl LocalFleet {
     /// Starts the fleet, and declares a class `cell` whose only process runs `command`. `{{ volumes.data }}` stands for the tenant's volume.
-    pub(super) async fn start(command: &[&str]) -> Result<Self> {
+    pub(super) async fn start(command: &[&str], volume_gib: u32) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("roadstead-moving-").tempdir_in(PARENT)?;
         let mut dev = Command::new(binary()?);
         dev.args(["dev", "--clusters", "2", "--replicas", "1", "--data"]).arg(folder.path().join("fleet"));
@@ -56,7 +56,7 @@ impl LocalFleet {
             "apiVersion": "roadstead.dev/v1", "kind": "Class", "metadata": {"name": "cell"},
             "spec": {
                 "version": "1.0.0", "requests": {"cpu": "10m", "memory": "16Mi", "pods": 1, "largestPod": {"cpu": "10m", "memory": "16Mi"}},
-                "volumes": [{"name": "data", "size": "1Gi"}], "manifests": ["cell.yaml"], "local": {"cell": {"run": command}},
+                "volumes": [{"name": "data", "size": format!("{volume_gib}Gi")}], "manifests": ["cell.yaml"], "local": {"cell": {"run": command}},
             },
         });
         let manifest = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cell"}, "data": {}});

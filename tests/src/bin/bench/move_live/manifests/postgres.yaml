@@ -1,4 +1,3 @@
-# The web program is ready whether or not its database is.
 apiVersion: v1
 kind: Service
 metadata: {name: db}
@@ -30,25 +29,3 @@ spec:
             echo "host all all all trust" >> /data/pg/pg_hba.conf
           fi
           exec postgres -D /data/pg -c listen_addresses=* -c unix_socket_directories=/dev/shm -c shared_buffers=16MB
----
-apiVersion: v1
-kind: Service
-metadata: {name: web}
-spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec:
-      securityContext: {runAsNonRoot: true, runAsUser: 10001, seccompProfile: {type: RuntimeDefault}}
-      containers:
-      - name: web
-        image: registry.example/shop:1
-        resources: {requests: {cpu: 100m, memory: 128Mi}}
-        securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-        readinessProbe: {httpGet: {port: 8080, path: /ready}, periodSeconds: 1, timeoutSeconds: 5}
-        command: [python3, /app/shop.py]
