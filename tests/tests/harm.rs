@@ -203,7 +203,8 @@ async fn full_disks_of_all_replicas_refuse_placements_and_lose_none() -> Result<
         let (ended, mut request) = (ended(&mut group), placements.request(number));
         // The log's file still has megabytes of room. Large requests use this room up sooner.
         request.spec.as_mut().context("a request has no spec")?.values_json = json!({"note": "x".repeat(LARGE_NOTE_BYTES)}).to_string();
-        match try_to_place(&mut clients[0].clone(), &request).await {
+        let running = (1..=3).find(|replica| !ended.contains(replica)).unwrap_or(1);
+        match try_to_place(&mut clients[running - 1].clone(), &request).await {
             Ok(tenant) => {
                 acknowledged.insert(tenant.name.clone(), uid_and_cluster(&tenant));
                 (number, last_success) = (number + 1, Instant::now());
