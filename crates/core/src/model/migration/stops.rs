@@ -64,6 +64,11 @@ impl Stops {
         predicted.filter(|(id, _)| *id == migration).map(|(_, prediction)| prediction)
     }
 
+    pub(crate) fn latest(&self) -> impl Iterator<Item = &MeasuredStop> {
+        let Self::V1 { measured, .. } = self;
+        measured.iter().rev().take(USED)
+    }
+
     /// The latest stops of moves to `target`, or of any moves if none went there.
     pub(crate) fn like(&self, target: ClusterId) -> impl Iterator<Item = &MeasuredStop> {
         let Self::V1 { measured, .. } = self;

@@ -5,7 +5,7 @@
 //!
 //! `apply` stores the prediction when the stop begins, so a change of these formulas needs a feature level.
 
-use crate::model::migration::{MeasuredStop, Migration, Moving, Prediction, Stage};
+use crate::model::migration::{MeasuredStop, Migration, Moving, Prediction, Stage, Stops};
 use crate::model::{ClusterId, Desired, EventKind, Millis, Phase, Tenant, Timestamp};
 use crate::state::State;
 
@@ -63,22 +63,26 @@ pub fn predicted_stop(state: &State, tenant: &Tenant) -> Option<Prediction> {
         return Some(kept);
     }
     let (round, target) = (record.predicted_copy()?.0, moving.target.cluster);
-    let grown = |stop: &MeasuredStop| round.saturating_sub(stop.round.0.saturating_mul(2).saturating_add(ROUND_JITTER.0));
-    let total = |stop: &MeasuredStop| stop.last_copy.0.saturating_add(stop.restart.0).saturating_add(grown(stop));
-    if let Some((shortest, median)) = shortest_and_median(own.into_iter().flat_map(|stops| stops.like(target)).map(total)) {
+    // The first round copies everything and waits for its pods, so it says nothing about the last copy.
+    let changes = if record.verified_round()?.number > 1 { round } else { 0 };
+    let grown = |stop: &MeasuredStop| changes.saturating_sub(stop.round.0.saturating_mul(2).saturating_add(ROUND_JITTER.0));
+    let total = |stop: &MeasuredStop| stop.last_copy.0.saturating_add(stop.restart.0);
+    let alike = || own.into_iter().flat_map(|stops| stops.like(target));
+    if let Some(median) = median(alike().map(|stop| total(stop).saturating_add(grown(stop)))) {
+        let shortest = alike().chain(own.into_iter().flat_map(Stops::latest)).map(total).min().unwrap_or(median);
         let most = Millis(median.saturating_add(median / 4).saturating_add(JITTER.0));
         return Some(Prediction { least: Millis(shortest - shortest / 4), expected: Millis(median), most, is_guess: false });
     }
     let of_class = state.records.class_stops.get(&tenant.spec.class).filter(|_| tenant.spec.desired == Desired::Running);
-    let restart = shortest_and_median(of_class.into_iter().flat_map(|stops| stops.like(target)).map(|stop| stop.restart.0));
-    let restart = restart.map_or_else(|| predicted_restart(state, tenant).unwrap_or_default().0, |(_, median)| median);
+    let restart = median(of_class.into_iter().flat_map(|stops| stops.like(target)).map(|stop| stop.restart.0));
+    let restart = restart.unwrap_or_else(|| predicted_restart(state, tenant).unwrap_or_default().0);
     let expected = round.saturating_add(restart);
     let most = Millis(expected.saturating_mul(2).saturating_add(GUESS_MARGIN.0));
     Some(Prediction { least: Millis(restart / 2), expected: Millis(expected), most, is_guess: true })
 }
 
-fn shortest_and_median(times_ms: impl Iterator<Item = u64>) -> Option<(u64, u64)> {
+fn median(times_ms: impl Iterator<Item = u64>) -> Option<u64> {
     let mut sorted: Vec<u64> = times_ms.collect();
     sorted.sort_unstable();
-    Some((*sorted.first()?, sorted[sorted.len() / 2]))
+    sorted.get(sorted.len() / 2).copied()
 }

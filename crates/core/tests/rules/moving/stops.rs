@@ -105,3 +105,19 @@ fn a_prediction_is_a_guess_at_first_stays_beside_the_measured_stop_and_learns() 
     assert_eq!(predicted(&fleet), Prediction { least: Millis(3000), expected: Millis(4000), most: Millis(5300), is_guess: false });
     fleet.check();
 }
+
+#[test]
+fn a_long_round_raises_only_the_end_of_a_range_and_only_if_it_is_not_the_first() {
+    for (number, most) in [(1, 5300), (2, 15_300)] {
+        let mut fleet = at_stage(Stage::Activate);
+        stage_after(&mut fleet, 4);
+        advance_to(&mut fleet, Stage::Soak);
+        fleet.must(control(Control::Back));
+        advance_to(&mut fleet, Stage::PreCopy);
+        for side in [Side::Source, Side::Target] {
+            report_mover(&mut fleet, side, round(number, false, 7, 10_000));
+        }
+        let predicted = predicted_stop(&fleet.state, &fleet.tenant("a")).expect("a round is verified");
+        assert_eq!((predicted.least, predicted.most), (Millis(3000), Millis(most)));
+    }
+}
