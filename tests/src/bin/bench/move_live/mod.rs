@@ -95,7 +95,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     }
     drop(clients);
     written.extend(moves.iter().flat_map(|moved| moved.seen.written.iter().cloned()));
-    // Kubernetes sometimes detaches the disk between two pods, which adds 8 s. The fastest restart has not met that.
+    // The new pod often waits 8 s for its disk, which is no part of the start. The fastest restart has waited least.
     Ok(report(&moves, restarts.into_iter().fold(f64::INFINITY, f64::min), lost_and_doubled(home, &written).await?))
 }
 
