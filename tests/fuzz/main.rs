@@ -17,7 +17,8 @@ static PARSER: LazyLock<fn(&[u8])> = LazyLock::new(|| match std::env::var("FUZZ_
     Ok("frames") => frames,
     Ok("expressions") => expressions,
     Ok("documents") => documents,
-    _ => panic!("set FUZZ_PARSER to frames, expressions or documents"),
+    Ok("websocket") => websocket,
+    _ => panic!("set FUZZ_PARSER to frames, expressions, documents or websocket"),
 });
 
 #[cfg(feature = "libfuzzer")]
@@ -30,6 +31,12 @@ fn main() -> std::io::Result<()> {
 
 fn frames(bytes: &[u8]) {
     roadstead_mover::decode_frames(bytes);
+}
+
+fn websocket(bytes: &[u8]) {
+    if let Ok(copied) = futures::executor::block_on(roadstead_gate::copy_websocket_frames(bytes)) {
+        assert!(bytes.starts_with(&copied), "no byte is changed or added");
+    }
 }
 
 /// Checks a class in which the text is the argument of a container. The check renders the class with sample values.

@@ -10,6 +10,7 @@ mod writes;
 mod websocket;
 mod traffic;
 mod holds;
+mod ports;
 mod wordpress;
 mod upgrade;
 mod certificates;
@@ -31,6 +32,9 @@ use roadstead_tests::group::{Group, binary};
 use roadstead_tests::process::{Process, free_address, until};
 use serde_json::{Value, json};
 use site::Site;
+
+/// The namespace of the secrets that classes copy.
+const TEMPLATES: &str = "roadstead-templates";
 
 fn document(name: &str) -> String {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/real_clusters").join(name).display().to_string()
@@ -138,6 +142,9 @@ fn start_relay(group: &Group, red: &Site) -> Result<(Process, String)> {
 async fn live(group: &mut Group, red: &mut Site, blue: &mut Site, entries: traffic::Entries) -> Result<()> {
     until_reported(group, "red").await?;
     until_reported(group, "blue").await?;
+    for site in [&*red, &*blue] {
+        site.cluster.kubectl(&["create", "namespace", TEMPLATES])?;
+    }
     let (only, parts) = (only_part(), Parts::default());
     // Each of these parts has its own tenants, and leaves the clusters empty. The first one restarts the placement service.
     let holds = only.as_deref().is_none_or(|only| only == "holds");
@@ -155,6 +162,7 @@ async fn live(group: &mut Group, red: &mut Site, blue: &mut Site, entries: traff
     alone("upgrade", upgrade::drain_upgrade_and_fill(group, red, blue).boxed_local()).await;
     // Idle entries use processor time.
     drop(entries);
+    alone("ports", ports::keep_sessions(group, red, blue).boxed_local()).await;
     alone("notes", notes::keep_every_note(group, red, blue).boxed_local()).await;
     if only.is_none() && parts.run("placement", place(group, red, blue)).await {
         parts.run("killed agents", kill_agents(group, red, blue)).await;

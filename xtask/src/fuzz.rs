@@ -16,6 +16,8 @@ pub(crate) enum Parser {
     Expressions,
     /// The files that `apply` reads.
     Documents,
+    /// The frames of a WebSocket, which a gate closes between two of them.
+    Websocket,
 }
 
 /// Fuzzes a parser. Returns whether no input crashed it. Inputs that reach new code are kept, so the next run continues the search.
@@ -24,6 +26,7 @@ pub(crate) fn run(parser: Parser, minutes: u32) -> Result<bool> {
         Parser::Frames => ("frames", None),
         Parser::Expressions => ("expressions", Some("-dict=tests/fuzz/expressions.dict")),
         Parser::Documents => ("documents", Some("examples")),
+        Parser::Websocket => ("websocket", None),
     };
     let mut build = cargo(&["build", "--workspace", "--example", "fuzz", "--features", "roadstead-tests/libfuzzer"]);
     build.env("RUSTC_WORKSPACE_WRAPPER", root().join("tests/fuzz/instrument"));

@@ -20,13 +20,14 @@ const PURE: [(&str, &[&str]); 4] = [
 ];
 
 /// The crates of this workspace that each crate may depend on. Lower crates never depend on higher ones.
-const DIRECTION: [(&str, &[&str]); 18] = [
+const DIRECTION: [(&str, &[&str]); 19] = [
     ("roadstead-core", &[]),
     ("roadstead-consensus", &["roadstead-core"]),
     ("roadstead-forecast", &["roadstead-core"]),
     ("roadstead-api", &[]),
-    ("roadstead-mover", &[]),
-    ("roadstead-gate", &[]),
+    ("roadstead-relay", &[]),
+    ("roadstead-mover", &["roadstead-relay"]),
+    ("roadstead-gate", &["roadstead-relay"]),
     ("roadstead-class", &["roadstead-core"]),
     ("roadstead-seal", &["roadstead-core"]),
     ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core"]),

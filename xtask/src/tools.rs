@@ -231,12 +231,14 @@ pub(crate) fn node(step: &Step) -> Result<Tool> {
     }
     let has_plugins = || NETWORK_PLUGINS.iter().any(|folder| Path::new(folder).join("bridge").is_file());
     let has_postgres = || Path::new("/usr/lib/postgresql").is_dir() && answers("psql", "--version");
-    let packages: [(&str, &dyn Fn() -> bool); 6] = [
+    let has_pooler = || Path::new("/usr/sbin/pgbouncer").is_file();
+    let packages: [(&str, &dyn Fn() -> bool); 7] = [
         ("containerd", &|| answers("containerd", "--version")),
         ("runc", &|| answers("runc", "--version")),
         ("containernetworking-plugins", &has_plugins),
         ("iproute2", &|| answers("ip", "-Version")),
         ("postgresql", &has_postgres),
+        ("pgbouncer", &has_pooler),
         ("python3-psycopg2", &|| Path::new("/usr/lib/python3/dist-packages/psycopg2").is_dir()),
     ];
     // Without this setting, installing the PostgreSQL package would start a server.
@@ -244,6 +246,10 @@ pub(crate) fn node(step: &Step) -> Result<Tool> {
     if !has_postgres() {
         std::fs::create_dir_all(settings).with_context(|| format!("failed to create {}", settings.display()))?;
         std::fs::write(settings.join("roadstead.conf"), "create_main_cluster = false\n").context("failed to configure PostgreSQL")?;
+    }
+    if !has_pooler() {
+        // The package would start a server, too.
+        let _has_no_systemd = std::os::unix::fs::symlink("/dev/null", "/etc/systemd/system/pgbouncer.service");
     }
     for (package, present) in packages {
         if let Err(why) = debian(step, present, package)? {

@@ -81,13 +81,15 @@ pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
 pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
-pub use render::certificates::{ISSUED_LABEL, certificate_name};
+pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};
-pub use render::gate::{GATE, GATE_CONTROL_PORT, GATE_LABEL, GATE_ORDER, GATE_ORIGIN};
+pub use render::gate::{GATE_LABEL, GATE_ORDER};
+pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_ORIGIN, origin_of};
 pub use render::{RenderError, render, try_render};
 pub use rendered::{
-    CededField, Exec, GatePlan, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan, SecretSource, StopStep,
+    CededField, Exec, GatePlan, GatedPort, GatedService, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,
+    SecretSource, StopStep,
 };
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};

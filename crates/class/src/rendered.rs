@@ -150,16 +150,38 @@ impl LocalProcess {
     pub const PORT: &str = "${port}";
 }
 
-/// The pod that stands in for the tenant's pods behind the exposed Service, and what it needs.
+/// The pod that stands in for the tenant's pods behind the exposed Service and the Services of open ports, and what it needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatePlan {
-    /// The exposed Service.
-    pub service: ObjectId,
-    /// A hostname that the routes lead to this Service.
-    pub hostname: String,
-    /// In the order in which they are created. The last one is the Deployment.
+    /// Never empty. The exposed Service is the first.
+    pub services: Vec<GatedService>,
+    /// A hostname that the routes lead to the exposed Service; `None` if the tenant has only open ports.
+    pub hostname: Option<String>,
+    pub open_ports: Vec<GatedPort>,
+    /// In the order in which they are created. The first one is the NetworkPolicy, and the last one is the Deployment.
     pub objects: Vec<Manifest>,
     pub(crate) denied: Vec<crate::cidr::Cidr>,
+}
+
+/// A Service whose pods a gate stands in for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GatedService {
+    pub id: ObjectId,
+    /// The name of the Service through which the gate reaches these pods.
+    pub origin: String,
+    /// Whether a load balancer needs a while to follow other pods. The gate then takes the Service only while the tenant runs elsewhere.
+    pub follows_slowly: bool,
+}
+
+/// An open port that a gate holds and forwards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GatedPort {
+    /// As `service:port`.
+    pub name: String,
+    /// The port of the pods.
+    pub port: u16,
+    /// The blocks of addresses that may connect.
+    pub clients: Vec<String>,
 }
 
 /// All objects that one tenant should have.
@@ -198,7 +220,7 @@ pub struct Rendered {
     pub max_stop: Option<Millis>,
     /// How long a move may keep the tenant stopped before the switch. Not part of the digest either.
     pub deadline: Option<Millis>,
-    /// The gate, or why the tenant's Service allows none; `None` if the tenant has no routes. The agent creates a gate only for a move or a
+    /// The gate, or why the tenant's Service allows none; `None` without routes and open ports. The agent creates a gate only for a move or a
     /// restart, so it is not part of the digest.
     pub gate: Option<Result<GatePlan, String>>,
     /// Processes of the local interpreter by workload.

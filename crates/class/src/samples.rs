@@ -130,6 +130,7 @@ pub(crate) fn tenant_of(
         volumes,
         requests,
         removal_approved: false,
+        links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),
         secrets: Default::default(),

@@ -29,9 +29,9 @@ use tracing::warn;
 use crate::trust;
 
 /// The header that counts how often a request was forwarded.
-const FORWARDED: &str = "roadstead-forwarded";
+pub(crate) const FORWARDED: &str = "roadstead-forwarded";
 /// How often a request is forwarded at most. In a return, a request may go from an old copy to the source, and on to the target.
-const MAX_HOPS: u8 = 4;
+pub(crate) const MAX_HOPS: u8 = 4;
 /// A gate answers a request for this path itself, with the header [`PROBED`].
 pub(crate) const PROBE_PATH: &str = "/.well-known/roadstead-gate";
 pub(crate) const PROBED: &str = "roadstead-gate";

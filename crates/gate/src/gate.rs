@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::entry::{Entry, OwnAnswer, Takes};
 use crate::flight::{Flight, Flights};
 use crate::held::{Held, Limits, Release, Ticket};
+use crate::link::Sender;
 use crate::upstream::{Backend, Upstream};
 
 /// The pause between two attempts to connect to an application that does not listen yet.
@@ -155,6 +156,10 @@ impl Gate {
         if is_awaited { self.begin_to_await(&mut state, upstream) } else { self.open(&mut state, upstream) }
     }
 
+    pub(crate) fn forward_by_link(&self, sender: Sender, takes: Takes) {
+        self.open(&mut self.lock(), Upstream::new(Backend::Link(sender, takes)));
+    }
+
     /// Waits until a request may pass. `bytes` estimates its memory. `deadline` is set when the request is held for the first time.
     pub(crate) async fn admit(
         &self,
@@ -187,10 +192,10 @@ impl Gate {
         tokio::spawn(self.clone().probe(upstream));
     }
 
-    /// The probes of an application end when no request is held: the next request then tries to connect itself. An entry accepts connections
+    /// Probes end when no request is held: the next request then tries to connect itself. But an entry accepts connections
     /// whether or not it has a route, so its probes go on.
     async fn probe(self, upstream: Arc<Upstream>) {
-        let is_application = matches!(upstream.backend, Backend::Application(_));
+        let is_entry = matches!(upstream.backend, Backend::Entry(_));
         let is_address = matches!(&upstream.backend, Backend::Application(address) if address.parse::<std::net::SocketAddr>().is_ok());
         loop {
             tokio::time::sleep(if is_address { PROBE_EVERY } else { REMOTE_PROBE_EVERY }).await;
@@ -199,7 +204,7 @@ impl Gate {
             if !matches!(&state.way, Way::Await(present) if Arc::ptr_eq(present, &upstream)) {
                 return;
             }
-            if answers || is_application && state.held.len() == 0 {
+            if answers || !is_entry && state.held.len() == 0 {
                 return self.open(&mut state, upstream);
             }
         }

@@ -3,14 +3,17 @@
 //! A request reaches a backend at most once: it is tried again only if none of its bytes was sent. The gate speaks to a backend in the
 //! protocol of the request, HTTP/1.1 or HTTP/2. It knows nothing of placement, agents or Kubernetes.
 //!
-//! Modules in reading order: `flight` (a request that has reached a backend), `held` (the requests that wait), `trust` and `entry` (another
-//! cluster as the backend), `upstream` (connections to a backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how
-//! the endless ones end), `proxy` (one request), `early` (a cheaper hold), `server`, `order` (what an agent asks of a gate in a pod), `pod`.
+//! Modules in reading order: `order` (what an agent asks of a gate in a pod), `flight` (a request that has reached a backend), `held` (the
+//! requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports), `upstream` (connections to a
+//! backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how the endless ones end), `proxy` (one request), `early` (a
+//! cheaper hold), `server`, `ports` (connections that are not HTTP), `pod`.
 
+mod order;
 mod flight;
 mod held;
 mod trust;
 mod entry;
+mod link;
 mod upstream;
 mod gate;
 mod body;
@@ -18,7 +21,7 @@ mod tunnel;
 mod proxy;
 mod early;
 mod server;
-mod order;
+mod ports;
 mod pod;
 #[cfg(test)]
 mod tests;
@@ -26,6 +29,7 @@ mod tests;
 pub use entry::Destination;
 pub use gate::Gate;
 pub use held::Limits;
-pub use order::{Call, Order, Probe, Status};
+pub use order::{Call, Link, OpenPort, Order, PortRules, Probe, Status};
 pub use pod::Pod;
 pub use server::{forward, serve};
+pub use tunnel::copy_websocket_frames;

@@ -2,9 +2,14 @@
 //!
 //! A gate may outlive the release of its agent, so fields and variants are only added.
 
+use std::fmt;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// What a gate does with requests. `to` has the addresses of another cluster's entry.
+/// What a gate does with requests, and with new connections to open ports. `to` has the addresses of another cluster's entry; without any,
+/// only open ports are forwarded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Order {
@@ -41,6 +46,43 @@ pub struct Probe {
     pub hostname: String,
 }
 
+/// What a gate must know for its open ports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortRules {
+    pub open: Vec<OpenPort>,
+    /// The gate to which connections are forwarded.
+    pub to: Option<Link>,
+    /// The gates that forward to this one.
+    pub from: Vec<Link>,
+    /// The tenant's own pods. Their connections are never held, because these pods may need them to stop or to start.
+    pub own: Vec<IpAddr>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenPort {
+    /// The same in all clusters, as `service:port`.
+    pub name: String,
+    /// The port of the gate's pod.
+    pub port: u16,
+    /// The clients whose connections other gates may forward. Their network policies are as old as the tenant's move.
+    pub clients: Vec<IpNet>,
+}
+
+/// The way from one gate to another.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// As `host:port`.
+    pub relay: String,
+    /// Known only to the two gates and their agents. `Debug` leaves it out.
+    pub key: [u8; 32],
+}
+
+impl fmt::Debug for Link {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Link").field("relay", &self.relay).finish_non_exhaustive()
+    }
+}
+
 /// A message of the agent, and the content of the file that a gate reads while no agent is connected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -50,6 +92,8 @@ pub struct Call {
     pub given_at_ms: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe: Option<Probe>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<PortRules>,
 }
 
 /// The answer to a [`Call`]. During a drain, the gate waits a moment for its end before it answers.
@@ -60,9 +104,16 @@ pub struct Status {
     pub held: usize,
     /// Number of requests that have come through an entry since the gate started.
     pub entered: u64,
-    /// Milliseconds since the last of these requests, other than a probe, or since the gate's start. Zero while a request is in flight.
+    /// Milliseconds since the last of these requests, other than a probe, or since the gate's start. Zero while a request is in flight. A
+    /// connection to an open port counts as a request if its client sends a byte, which health checks do not.
     #[serde(default)]
     pub idle_ms: u64,
     /// When the drain of an [`Order::Hold`] is over: how many requests were still in flight.
     pub drained: Option<usize>,
+    /// Number of connections to open ports.
+    #[serde(default)]
+    pub connections: usize,
+    /// Whether the gate of [`PortRules::to`] has answered.
+    #[serde(default)]
+    pub is_linked: bool,
 }

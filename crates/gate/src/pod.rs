@@ -2,19 +2,20 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::entry::{Destination, Entry, Takes};
 use crate::gate::Gate;
 use crate::held::Limits;
-use crate::order::{Call, Order, Probe, Status};
+use crate::order::{Call, Order, PortRules, Probe, Status};
+use crate::ports::{OpenPorts, pass_connections};
 use crate::server::{ACCEPT_PAUSE, serve};
 
 /// How long a drain waits for the requests in flight. New requests are held meanwhile, so the time is a small part of their limit.
@@ -29,14 +30,14 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// The sockets and settings of a gate in a pod.
 #[derive(Debug)]
 pub struct Pod {
-    /// Accepts the tenant's requests.
-    pub requests: TcpListener,
-    /// The application, as `host:port`.
-    pub application: String,
+    /// Accepts the tenant's requests, for the application at `host:port`. `None` if the tenant has only open ports.
+    pub requests: Option<(TcpListener, String)>,
+    /// The same for each open port.
+    pub open_ports: Vec<(TcpListener, String)>,
     pub limits: Limits,
     /// How long a hold outlasts the agent's connection. The application may be shutting down, and the next agent goes on with the stop.
     pub holds_alone_for: Duration,
-    /// The Service's other ports, each with the `host:port` to which its connections are passed. They are neither held nor forwarded.
+    /// The same for the other ports of the Services. Their connections are neither held nor forwarded.
     pub other_ports: Vec<(TcpListener, String)>,
     /// Accepts the agent. Callers are not checked, so it must listen on loopback.
     pub control: TcpListener,
@@ -52,12 +53,14 @@ impl Pod {
     /// # Errors
     /// TLS cannot be set up.
     pub async fn run(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let Self { requests, application, limits, holds_alone_for, other_ports, control, order_file, entries } = self;
+        let Self { requests, open_ports, limits, holds_alone_for, other_ports, control, order_file, entries } = self;
         let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
-        let (_, drained) = watch::channel(None);
+        let ((_, drained), (requests, application)) = (watch::channel(None), requests.unzip());
+        let ports = Arc::new(Mutex::new(OpenPorts::start(open_ports, limits)?));
         let mut orders = Orders {
             gate: gate.clone(),
             application,
+            ports: ports.clone(),
             entries,
             order_file,
             holds_alone_for,
@@ -66,7 +69,7 @@ impl Pod {
             drained,
             probes: JoinSet::new(),
         };
-        orders.follow(Order::Pass);
+        orders.follow(Order::Pass, None);
         orders.read_file();
         let mut tasks = JoinSet::new();
         tasks.spawn(orders.take(control));
@@ -76,17 +79,26 @@ impl Pod {
         let (for_all, mut streams) = (gate.clone(), JoinSet::new());
         let stop = async {
             stop.await;
-            streams.spawn(gate.take_flights().drain(DRAIN_WITHIN));
+            let (requests, connections) = (gate.take_flights().drain(DRAIN_WITHIN), lock(&ports).close());
+            streams.spawn(async { drop(tokio::join!(requests, tokio::time::timeout(DRAIN_WITHIN, connections))) });
         };
-        serve(requests, move |_| Some(for_all.clone()), stop).await;
+        match requests {
+            Some(requests) => serve(requests, move |_| Some(for_all.clone()), stop).await,
+            None => stop.await,
+        }
         streams.join_all().await;
         Ok(())
     }
 }
 
+fn lock(ports: &Mutex<OpenPorts>) -> MutexGuard<'_, OpenPorts> {
+    ports.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 struct Orders {
     gate: Gate,
-    application: String,
+    application: Option<String>,
+    ports: Arc<Mutex<OpenPorts>>,
     entries: Entry,
     order_file: PathBuf,
     holds_alone_for: Duration,
@@ -108,7 +120,7 @@ impl Orders {
                     let _ended = self.answer(stream).await;
                     if self.present == Some(Order::Hold) {
                         tokio::time::sleep(self.holds_alone_for).await;
-                        self.follow(Order::Pass);
+                        self.follow(Order::Pass, None);
                     }
                 }
                 loop {
@@ -137,40 +149,55 @@ impl Orders {
         let (from_agent, mut to_agent) = stream.into_split();
         let mut lines = BufReader::new(from_agent).lines();
         while let Some(line) = tokio::time::timeout(SILENT_AFTER, lines.next_line()).await?? {
-            let Call { order, given_at_ms, probe } = serde_json::from_str(&line)?;
+            let Call { order, given_at_ms, probe, ports } = serde_json::from_str(&line)?;
             self.called_at_ms = given_at_ms;
-            self.follow(order);
+            self.follow(order, ports);
             self.probe(probe);
             // Without a drain, the channel is closed, and the wait ends at once.
             let _over_or_not = tokio::time::timeout(ANSWER_WITHIN, self.drained.wait_for(Option::is_some)).await.map(drop);
-            let (gate, drained) = (&self.gate, *self.drained.borrow());
-            let status = Status { held: gate.held(), entered: gate.entered(), idle_ms: gate.idle_ms(), drained };
+            let status = self.status();
             to_agent.write_all(format!("{}\n", serde_json::to_string(&status)?).as_bytes()).await?;
         }
         Ok(())
     }
 
-    fn read_file(&mut self) {
-        let call = std::fs::read(&self.order_file).ok().and_then(|bytes| serde_json::from_slice::<Call>(&bytes).ok());
-        if let Some(call) = call.filter(|call| call.given_at_ms > self.called_at_ms) {
-            self.follow(call.order.unattended());
+    fn status(&self) -> Status {
+        let (gate, ports) = (&self.gate, lock(&self.ports));
+        Status {
+            held: gate.held() + ports.held(),
+            entered: gate.entered(),
+            idle_ms: gate.idle_ms().min(ports.idle_ms()),
+            drained: *self.drained.borrow(),
+            connections: ports.connections(),
+            is_linked: ports.is_linked(),
         }
     }
 
-    fn follow(&mut self, order: Order) {
+    fn read_file(&mut self) {
+        let call = std::fs::read(&self.order_file).ok().and_then(|bytes| serde_json::from_slice::<Call>(&bytes).ok());
+        if let Some(call) = call.filter(|call| call.given_at_ms > self.called_at_ms) {
+            self.follow(call.order.unattended(), call.ports);
+        }
+    }
+
+    /// Without `rules`, the present ones stay.
+    fn follow(&mut self, order: Order, rules: Option<PortRules>) {
+        lock(&self.ports).follow(&order, rules);
         if self.present.as_ref() == Some(&order) {
             return;
         }
         info!(?order, held = self.gate.held(), "following an order");
         let (drained, receiver) = watch::channel(None);
         match order.clone() {
-            Order::Pass => self.gate.pass(&self.application),
+            Order::Pass => self.application.iter().for_each(|application| self.gate.pass(application)),
             Order::Hold => {
                 self.gate.hold();
-                let flights = self.gate.take_flights();
-                tokio::spawn(async move { drained.send(Some(flights.drain(DRAIN_WITHIN).await)) });
+                let (flights, connections) = (self.gate.take_flights(), lock(&self.ports).drain());
+                tokio::spawn(async move { drained.send(Some(flights.drain(DRAIN_WITHIN).await + connections.await)) });
             }
             Order::Refuse => self.gate.refuse(),
+            Order::Expect { to } | Order::Follow { to, .. } if to.is_empty() => self.gate.hold(),
+            Order::Forward { to } if to.is_empty() => self.gate.refuse(),
             Order::Expect { to } => self.gate.forward(self.entries.at(to, Takes::Direct)),
             Order::Follow { to, hostname } => self.gate.forward(self.entries.at(to, Takes::AfterProbe(hostname))),
             Order::Forward { to } => self.gate.forward(self.entries.at(to, Takes::All)),
@@ -186,24 +213,4 @@ impl Orders {
             self.probes.spawn(async move { entry.reaches_gate(&hostname).await });
         }
     }
-}
-
-async fn pass_connections(listener: TcpListener, to: String) {
-    let (to, mut connections): (Arc<str>, _) = (to.into(), JoinSet::new());
-    loop {
-        match listener.accept().await {
-            Ok((client, _)) => drop(connections.spawn(pass_connection(client, to.clone()))),
-            Err(error) => {
-                warn!(%error, "a connection cannot be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-        while connections.try_join_next().is_some() {}
-    }
-}
-
-async fn pass_connection(mut client: TcpStream, to: Arc<str>) -> io::Result<()> {
-    let mut application = TcpStream::connect(&*to).await?;
-    client.set_nodelay(true).and(application.set_nodelay(true))?;
-    tokio::io::copy_bidirectional(&mut client, &mut application).await.map(drop)
 }

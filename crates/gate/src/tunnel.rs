@@ -94,3 +94,12 @@ pub(crate) async fn copy_frames(
     to.write_all(&CLOSE_FOR_RESTART).await?;
     to.flush().await
 }
+
+/// What a client gets of the bytes of a WebSocket's server, for fuzzers.
+///
+/// # Errors
+/// The bytes end within the head of a frame.
+pub async fn copy_websocket_frames(mut bytes: &[u8]) -> io::Result<Vec<u8>> {
+    let mut copied = Vec::new();
+    copy_frames(&mut bytes, &mut copied, std::future::pending::<()>()).await.map(|()| copied)
+}

@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::entry::{Entry, Takes};
+use crate::link::Sender as LinkSender;
 
 /// Some networks drop a connection to a Service without ready pods, instead of refusing it. The next attempt begins after this time.
 const APPLICATION_CONNECT: Duration = Duration::from_secs(1);
@@ -31,6 +32,8 @@ pub(crate) enum Backend {
     /// As `host:port`.
     Application(String),
     Entry(Entry),
+    /// The gate of another cluster, for an open port.
+    Link(LinkSender, Takes),
 }
 
 /// Requests with equal keys can share a connection.
@@ -98,7 +101,7 @@ impl Upstream {
     }
 
     pub(crate) fn takes(&self, is_forwarded: bool) -> bool {
-        !(is_forwarded && matches!(&self.backend, Backend::Entry(entry) if entry.takes == Takes::Direct))
+        !(is_forwarded && matches!(&self.backend, Backend::Entry(Entry { takes: Takes::Direct, .. }) | Backend::Link(_, Takes::Direct)))
     }
 
     /// Whether held requests can go to this backend.
@@ -106,6 +109,7 @@ impl Upstream {
         match &self.backend {
             Backend::Entry(entry @ Entry { takes: Takes::AfterProbe(hostname), .. }) => entry.reaches_gate(hostname).await,
             Backend::Entry(_) | Backend::Application(_) => self.dial().await.is_ok(),
+            Backend::Link(sender, _) => sender.is_connected(),
         }
     }
 
@@ -153,13 +157,14 @@ impl Upstream {
                 stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream))
             }
             Backend::Entry(entry) => entry.connect_plain().await,
+            Backend::Link(..) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
     async fn connect(&self, key: &Key) -> io::Result<Sender> {
         let sender = match (&self.backend, &key.name) {
             (Backend::Entry(entry), Some(name)) => handshake(entry.connect_encrypted(name.clone(), key.is_http2).await?, key).await,
-            (Backend::Entry(_), None) | (Backend::Application(_), _) => handshake(self.dial().await?, key).await,
+            (Backend::Entry(_), None) | (Backend::Application(_) | Backend::Link(..), _) => handshake(self.dial().await?, key).await,
         };
         let sender = sender.map_err(io::Error::other)?;
         if let Sender::Http2(shared) = &sender {
@@ -196,7 +201,7 @@ impl Upstream {
     fn idle_limit(&self) -> Duration {
         match self.backend {
             Backend::Application(_) => APPLICATION_IDLE,
-            Backend::Entry(_) => ENTRY_IDLE,
+            Backend::Entry(_) | Backend::Link(..) => ENTRY_IDLE,
         }
     }
 

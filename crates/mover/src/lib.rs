@@ -30,7 +30,7 @@
 //!   writes their metadata, and `mount` recognises a volume that is not mounted.
 //! - `manifest` and `blocks` store the state of a side's volumes after the last round. `scan` compares the volumes with this state, with
 //!   `links`, `extras` and `spool`. `jobs` distributes files to threads, and `outcome` collects their results.
-//! - `frames`, `pack` (compression), `pace` (rate limit), `tcp`, `relay` and `link` connect the sides. `decode` is for fuzzers.
+//! - `frames`, `pack` (compression), `pace` (rate limit) and `link` connect the sides. `decode` is for fuzzers.
 //! - `sender`, `base`, `lane` and `audit` are the source's part of a round. `receiver`, `probe`, `touched`, `flags`, `writer`, `read_back` and
 //!   `verify` are the target's part.
 //!   `inventory` copies the target's manifest to the source if the source's manifest is missing or outdated. `work` runs a round in a thread.
@@ -59,8 +59,6 @@ mod frames;
 mod pack;
 mod decode;
 mod pace;
-mod tcp;
-mod relay;
 mod link;
 mod inventory;
 mod sender;
@@ -85,8 +83,8 @@ pub use error::{Error, Outlook};
 pub use flags::clear_protection;
 pub use identity::{Fingerprint, Identity};
 pub use pace::RateLimit;
-pub use relay::serve_relay;
 pub use report::{Progress, Root, Round, RoundReport, Stage};
+pub use roadstead_relay::serve_relay;
 pub use settings::{CopyKey, Limits, Link, Settings, VolumePath};
 pub use source::Source;
 pub use storable::{ACCEPT_ANNOTATION, ACCEPT_FILE, Accepted};

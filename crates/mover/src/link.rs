@@ -8,6 +8,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use roadstead_relay::{Meeting, configure, meet};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 use tokio::net::TcpListener;
@@ -20,7 +21,6 @@ use uuid::Uuid;
 use crate::frames::{self, Message, REVISION, UNSTORABLE, VERSION};
 use crate::pace::Pace;
 use crate::pack::{Packer, Unpacker};
-use crate::relay::{self, Meeting};
 use crate::{Error, Link, Settings};
 
 /// Time limit for opening a TCP and TLS connection, and also for the first message of the other side.
@@ -73,7 +73,9 @@ impl Endpoint {
             Link::Relay { address } => {
                 let (own, peer) = (identity.fingerprint(), *peer);
                 let (source, target) = if is_source { (own, peer) } else { (peer, own) };
-                (if is_source { client()? } else { server()? }, Route::Relay(address.clone(), Meeting::new(key, source, target)))
+                let mut hasher = blake3::Hasher::new_derive_key("roadstead relay 1");
+                hasher.update(key.server_name().as_bytes()).update(&source.0).update(&target.0);
+                (if is_source { client()? } else { server()? }, Route::Relay(address.clone(), Meeting(hasher.finalize().into())))
             }
         };
         Ok(Self { route, party, revision: REVISION })
@@ -101,9 +103,9 @@ impl Endpoint {
         let tcp = match &self.route {
             Route::Listen(listener) => listener.accept().await?.0,
             Route::Dial(address) => tokio::time::timeout(HANDSHAKE_TIMEOUT, tokio::net::TcpStream::connect(address)).await??,
-            Route::Relay(address, meeting) => relay::meet(address, *meeting, matches!(self.party, Party::Client(..))).await?,
+            Route::Relay(address, meeting) => meet(address, *meeting, matches!(self.party, Party::Client(..))).await?,
         };
-        crate::tcp::configure(&tcp)?;
+        configure(&tcp)?;
         let handshake = async {
             Ok::<_, io::Error>(match &self.party {
                 Party::Server(tls) => {

@@ -5,6 +5,8 @@
 //! values, so a ciphertext cannot be opened as another secret, or for another tenant. Ciphertexts are stored in logs and backups: their
 //! format must never change.
 
+mod link;
+
 use std::collections::BTreeMap;
 use std::fmt;
 

@@ -6,7 +6,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::copy_intent::Side as WireSide;
 use roadstead_api::v1::tenant_intent::Role as WireRole;
-use roadstead_core::model::intent::{CopyIntent, RestoreGuard, TenantIntent, VolumeIntent};
+use roadstead_core::model::intent::{CopyIntent, Link, Links, RestoreGuard, TenantIntent, VolumeIntent};
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::secret::{PublicKey, SecretIntent, SecretsIntent};
@@ -43,6 +43,7 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         vacated: vacated(&wire.vacated),
         secrets: wire.secrets.as_ref().map(secrets).transpose()?.unwrap_or_default(),
         copy: wire.copy.as_ref().map(copy).transpose()?,
+        links: Links { to: wire.link_to.as_ref().and_then(link), from: wire.links_from.iter().filter_map(link).collect() },
     })
 }
 
@@ -73,7 +74,17 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         vacated: wire_vacated(&intent.vacated),
         secrets: wire_secrets(&intent.secrets),
         copy: intent.copy.as_ref().map(wire_copy),
+        link_to: intent.links.to.as_ref().map(wire_link),
+        links_from: intent.links.from.iter().map(wire_link).collect(),
     }
+}
+
+fn link(wire: &v1::GateLink) -> Option<Link> {
+    Some(Link { peer: PublicKey(wire.peer_key[..].try_into().ok()?), relay: wire.relay.clone() })
+}
+
+fn wire_link(link: &Link) -> v1::GateLink {
+    v1::GateLink { peer_key: link.peer.0.to_vec().into(), relay: link.relay.clone() }
 }
 
 fn copy(wire: &v1::CopyIntent) -> Result<CopyIntent, Unknown> {

@@ -87,6 +87,8 @@ fn an_intent_stays_the_same() {
         vacated: vec![v1::VacatedCluster { cluster: "eu-3".into(), revision: revision(4) }],
         secrets: Some(v1::SecretsIntent { given: vec![secret], deleted: vec!["old".into()], peer_key: vec![4; 32].into() }),
         copy: Some(copy),
+        link_to: Some(v1::GateLink { peer_key: vec![5; 32].into(), relay: "relay.example:7440".into() }),
+        links_from: vec![v1::GateLink { peer_key: vec![6; 32].into(), relay: "192.0.2.1:7440".into() }],
     };
     assert_eq!(intent::wire_intent(&intent::intent(&wire).unwrap()), wire);
 }

@@ -18,6 +18,7 @@ mod csi;
 mod postgres;
 mod wordpress;
 mod entry;
+mod outside;
 mod acme;
 mod cert_manager;
 
@@ -27,6 +28,7 @@ pub use control_plane::{ControlPlane, Options};
 pub use csi::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver};
 pub use dns::serve_dns;
 pub use entry::{Entry, EntryKind};
+pub use outside::{LoadBalancer, start_registry};
 pub use parts::programs;
 pub use simulated_nodes::{NodeShape, SimulatedNodes};
 pub use whole::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster};

@@ -241,6 +241,14 @@ impl WholeCluster {
         ctr(&self.folder(), &["images", "import", &archive.display().to_string()])
     }
 
+    /// Checks that the first node has an image.
+    ///
+    /// # Errors
+    /// If it has not.
+    pub fn check_image(&self, image: &str) -> Result<()> {
+        ctr(&self.folder(), &["images", "label", image])
+    }
+
     /// The file of the network namespace of the pod with this address.
     ///
     /// # Errors

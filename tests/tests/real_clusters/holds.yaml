@@ -4,9 +4,9 @@ kind: Class
 metadata: {name: slow}
 spec:
   version: 1.0.0
-  requests: {cpu: 20m, memory: 64Mi, pods: 2, largestPod: {cpu: 10m, memory: 32Mi}}
+  requests: {cpu: 20m, memory: 64Mi, pods: 1, largestPod: {cpu: 20m, memory: 64Mi}}
   volumes: [{name: data, size: 64Mi, storage: fast}]
-  network: {expose: {service: web, port: 80, timeout: 5m}}
+  network: {expose: {service: web, port: 80, timeout: 5m}, open: [{service: direct, port: 81, from: anywhere}]}
   podSecurity: restricted
   manifests: [holds/*.yaml]
 ---

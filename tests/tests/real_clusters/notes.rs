@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::{ContainerStatus, Namespace, Secret};
+use k8s_openapi::api::core::v1::{ContainerStatus, Secret};
 use kube::api::PostParams;
 use kube::{Api, Client};
 use roadstead_tests::group::Group;
@@ -19,10 +19,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::site::{Site, ready_address};
-use super::{document, purge};
+use super::{TEMPLATES, document, purge};
 
 const TENANT: &str = "ada";
-const TEMPLATES: &str = "roadstead-templates";
 const SMTP_HOST: &str = "mail.example";
 /// Number of notes that the client must write after each step.
 const NOTES: usize = 10;
@@ -67,8 +66,6 @@ pub(crate) async fn keep_every_note(group: &Group, site: &Site, other: &Site) ->
     site.cluster.import_python_with_postgres("registry.example/notes:1", Path::new(&document("notes/notes.py")), &[])?;
     // Kubernetes chooses the smallest volume that fits.
     let volume = site.cluster.add_volume("notes", 1024).await?;
-    let templates = serde_json::from_value(json!({"metadata": {"name": TEMPLATES}}))?;
-    Api::<Namespace>::all(site.client.clone()).create(&PostParams::default(), &templates).await?;
     let smtp = serde_json::from_value(json!({"metadata": {"name": "notes-smtp"}, "stringData": {"SMTP_HOST": SMTP_HOST}}))?;
     Api::<Secret>::namespaced(site.client.clone(), TEMPLATES).create(&PostParams::default(), &smtp).await?;
     apply(group, site, "v1")?;

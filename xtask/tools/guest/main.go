@@ -1,4 +1,4 @@
-// The program that runs in the pods of tests. The program also creates the images of these pods, because tests use no registry.
+// The program that runs in the pods of tests. The program also creates the images of these pods, because tests use no public registry.
 //
 //	guest pause ...           waits for a signal; further arguments are ignored
 //	guest keep FILE ...       acts as a database: appends a row to a log every second
@@ -7,6 +7,7 @@
 //	guest image               writes an archive with this program's images to standard output
 //	guest image-of NAME VARIABLE PATH=FILE...  writes an archive with an image that contains these files of this machine
 //	guest image-running NAME FILE  writes an archive with an image that runs this static program as an unprivileged user
+//	guest registry ADDRESS PASSWORD  serves a private image
 package main
 
 import (
@@ -40,6 +41,9 @@ func run(arguments []string) error {
 		return writeImageOf(os.Stdout, arguments[1], arguments[2], arguments[3:])
 	case len(arguments) == 3 && arguments[0] == "image-running":
 		return writeImageRunning(os.Stdout, arguments[1], arguments[2])
+	case len(arguments) == 3 && arguments[0] == "registry":
+		signal.Stop(ended)
+		return serveRegistry(arguments[1], arguments[2])
 	case len(arguments) >= 2 && arguments[0] == "keep":
 		return keep(arguments[1], ended)
 	case len(arguments) == 3 && arguments[0] == "append":
@@ -47,7 +51,7 @@ func run(arguments []string) error {
 	case len(arguments) == 3 && arguments[0] == "serve":
 		return serve(arguments[1], arguments[2], ended)
 	}
-	return errors.New("unknown command; the commands are pause, keep, serve, append, image, image-of and image-running")
+	return errors.New("unknown command; the commands are pause, keep, serve, append, image, image-of, image-running and registry")
 }
 
 // Appends a line to an existing file.

@@ -217,6 +217,9 @@ impl ReceivedIntent {
         if let Some(copy) = intent.copy.as_mut().filter(|_| !has_routes) {
             copy.forward_to = None;
         }
+        if !rendered.as_ref().is_ok_and(|rendered| matches!(&rendered.gate, Some(Ok(plan)) if !plan.open_ports.is_empty())) {
+            intent.links = Default::default();
+        }
         DesiredTenant { intent, rendered }
     }
 }

@@ -125,7 +125,9 @@ impl Interpreter for KubeInterpreter {
     }
 
     async fn load_secret_key(&self) -> Result<ClusterKey, Failed> {
-        secret_key::load(&Api::namespaced(self.writer.client.clone(), &self.shared.own_namespace)).await
+        let key = secret_key::load(&Api::namespaced(self.writer.client.clone(), &self.shared.own_namespace)).await?;
+        self.shared.gates.use_key(key.clone());
+        Ok(key)
     }
 
     async fn load_removals(&self) -> Result<RecentRemovals, Failed> {

@@ -17,7 +17,7 @@ pub(super) const LISTENERS: &str = "tenant";
 /// What a solver requests by default: cpu in millicores, and memory in bytes.
 pub(super) const SOLVER_REQUEST: (u64, u64) = (10, 64 << 20);
 /// The label of a solver's pod.
-const SOLVER_LABEL: &str = "acme.cert-manager.io/http01-solver";
+pub const SOLVER_LABEL: &str = "acme.cert-manager.io/http01-solver";
 /// The port of a solver's pod.
 const SOLVER_PORT: u16 = 8089;
 /// Number of characters of a hostname in the name of its certificate. The whole name then fits into the value of a label.
@@ -41,10 +41,7 @@ impl Renderer<'_> {
         if is_wanted && self.site.issuer.is_some() && self.site.entry != TrafficEntry::None { &self.tenant.hostnames } else { &[] }
     }
 
-    /// The Certificates, and the policy that lets the entry reach their solvers.
-    ///
-    /// A tenant that forwards its requests must not have these objects, because the tenant does not count as stopped while a solver's pod
-    /// runs. The Secrets stay when their Certificates are deleted.
+    /// The Certificates, and the policy that lets the entry reach their solvers. The Secrets stay when their Certificates are deleted.
     pub(super) fn certificates(&self) -> Result<Vec<Manifest>, RenderError> {
         let Some(issuer) = self.site.issuer.as_ref().filter(|_| !self.issued_hostnames().is_empty()) else { return Ok(Vec::new()) };
         let ingress = json!([{"from": self.entry_peers()?, "ports": [{"protocol": "TCP", "port": SOLVER_PORT}]}]);

@@ -119,12 +119,21 @@ pub(super) fn usable<'a>(addresses: &'a [String], denied: &[Cidr]) -> Vec<&'a st
 
 /// The rules of a network policy that allow HTTP and HTTPS to these blocks.
 pub(super) fn egress_to_entries(blocks: &[Cidr], denied: &[Cidr]) -> Value {
-    let ports = json!([{"protocol": "TCP", "port": 80}, {"protocol": "TCP", "port": 443}]);
-    blocks
-        .iter()
-        .filter(|block| !denied.contains(block))
-        .map(|block| json!({"to": [block_except(*block, denied)], "ports": ports}))
-        .collect()
+    egress(blocks, &[80, 443], denied).into()
+}
+
+/// The rules that allow connections to `host:port`. A policy cannot name a host, so a hostname stands for all addresses.
+pub(super) fn egress_to(address: &str, denied: &[Cidr]) -> Vec<Value> {
+    let Some((host, Ok(port))) = address.rsplit_once(':').map(|(host, port)| (host.trim_matches(['[', ']']), port.parse())) else {
+        return Vec::new();
+    };
+    egress(&block_of(host).map_or(Cidr::ALL.to_vec(), |block| vec![block]), &[port], denied)
+}
+
+fn egress(blocks: &[Cidr], ports: &[u16], denied: &[Cidr]) -> Vec<Value> {
+    let ports: Value = ports.iter().map(|port| json!({"protocol": "TCP", "port": port})).collect();
+    let allowed = blocks.iter().filter(|block| !denied.iter().any(|denied| denied.contains(**block)));
+    allowed.map(|block| json!({"to": [block_except(*block, denied)], "ports": ports})).collect()
 }
 
 /// The block with only this address; `None` for a hostname.

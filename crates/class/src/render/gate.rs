@@ -1,28 +1,24 @@
-//! The gate: a pod that stands in for the tenant's pods behind the exposed Service, so that no route changes its backend. It listens on the
-//! same ports under the same names, and reaches the tenant's pods through a second Service.
+//! The gate: a pod that stands in for the tenant's pods behind their Services, so that no route changes its backend. It listens on the same
+//! ports under the same names, and reaches the tenant's pods through a second Service for each.
 //!
 //! The pod runs while the tenant counts as stopped, so it must never mount a volume of the tenant.
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
 use super::error::RenderError;
-use super::forwarder::{egress_to_entries, usable};
+use super::forwarder::{egress_to, egress_to_entries, usable};
+use super::gated::{GATE, GATE_ORIGIN, Port, Taken, Use};
 use super::renderer::{RenderedObject, Renderer};
 use crate::cidr::Cidr;
 use crate::fields::list;
-use crate::rendered::{GatePlan, Manifest};
-use crate::services::{self, is_unset};
+use crate::rendered::{GatePlan, GatedPort, GatedService, Manifest};
 use crate::site::TrafficEntry;
 
-/// Name of the gate's Deployment, NetworkPolicy and ConfigMap.
-pub const GATE: &str = "roadstead-gate";
-/// Name of the Service through which the gate reaches the tenant's pods.
-pub const GATE_ORIGIN: &str = "roadstead-origin";
 /// The label that selects the gate's pod. Its value is `true`.
 pub const GATE_LABEL: &str = "roadstead.dev/gate";
-/// The port on the pod's loopback at which the gate takes orders.
-pub const GATE_CONTROL_PORT: u16 = 7441;
-/// The folder in which the gate finds its ConfigMap, and the key of its order.
+/// The folder in which the gate finds its order, and the name of the file. An order for open ports has keys, so it comes from a Secret.
 pub const GATE_ORDER: (&str, &str) = ("/order", "order.json");
 /// How long a gate that has left the path may finish its downloads, in seconds.
 const GRACE_S: u32 = 300;
@@ -30,7 +26,7 @@ const GRACE_S: u32 = 300;
 const HOLD_S: (u64, u64) = (60, 300);
 /// The part of `expose.timeout` that is left for the answer to a held request, in seconds.
 const ANSWER_S: u64 = 15;
-const FIRST_UNPRIVILEGED_PORT: u64 = 1024;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 impl GatePlan {
     /// The addresses of an entry that the gate may connect to.
@@ -40,63 +36,72 @@ impl GatePlan {
     }
 }
 
-/// A port on which the pods of the exposed Service listen.
-struct PodPort {
-    number: u64,
-    /// The Service's `targetPort`: the same number, or a name.
-    target: Value,
-    is_exposed: bool,
-}
+/// The ports of the gate's pod by number, each with the Service that decides its use.
+type Listened<'a> = BTreeMap<u16, (&'a Port, &'a Taken<'a>)>;
 
 impl Renderer<'_> {
     /// See [`crate::Rendered::gate`]. `bounds` has the tenant's network policies.
     pub(super) fn gate(&self, objects: &[RenderedObject], bounds: &[Manifest]) -> Result<Option<Result<GatePlan, String>>, RenderError> {
-        let (Some(expose), Some(image), Some(hostname)) =
-            (&self.class.template.expose, &self.site.forwarder_image, self.tenant.hostnames.first())
-        else {
-            return Ok(None);
+        let Some(image) = &self.site.forwarder_image else { return Ok(None) };
+        let hostname = self.tenant.hostnames.first().filter(|_| self.site.entry != TrafficEntry::None);
+        let services = match self.gated_services(objects, hostname.is_some()) {
+            Ok(services) if services.is_empty() => return Ok(None),
+            Ok(services) => services,
+            Err(why) => return Ok(Some(Err(why))),
         };
-        let service = objects.iter().find(|object| services::is_service(&object.id) && object.id.name == expose.service);
-        let Some(service) = service.filter(|_| self.site.entry != TrafficEntry::None) else { return Ok(None) };
-        let ports = match pod_ports(service, expose.port, objects) {
-            Ok(ports) => ports,
-            Err(why) => return Ok(Some(Err(format!("no gate can stand in for the pods of {}, because {why}", service.id)))),
+        let mut ports: Vec<_> = services.iter().flat_map(|taken| taken.ports.iter().map(move |port| (port, taken))).collect();
+        ports.sort_by_key(|(port, _)| port.used);
+        let listened: Listened<'_> = ports.iter().map(|(port, taken)| (port.number, (*port, *taken))).collect();
+        let open = ports.iter().filter(|(port, _)| port.used == Use::Open && listened[&port.number].0.used == Use::Open);
+        let open_ports: Vec<GatedPort> = open.map(|(port, taken)| open_port(port, taken, bounds)).collect();
+        let hostname = hostname.filter(|_| services[0].origin == GATE_ORIGIN).map(|hostname| hostname.replace('*', "gate"));
+        let denied = self.denied()?;
+        // The other cluster's address arrives only with the switch, when a new rule would come too late.
+        let mut egress = hostname.as_ref().map_or(json!([]), |_| egress_to_entries(&Cidr::ALL, &denied));
+        let links = self.tenant.links.to.iter().chain(&self.tenant.links.from).filter(|_| !open_ports.is_empty());
+        links.flat_map(|link| egress_to(&link.relay, &denied)).for_each(|rule| push(&mut egress, rule));
+        let ingress: Value = listened.values().flat_map(|(port, taken)| ingress_of(port, taken, bounds)).cloned().collect();
+        let pods = json!({"matchLabels": {GATE_LABEL: "true"}});
+        let policy = json!({"podSelector": pods, "policyTypes": ["Ingress", "Egress"], "ingress": ingress, "egress": egress});
+        let mut objects = vec![self.own("networking.k8s.io/v1", "NetworkPolicy", GATE, json!({"spec": policy}))];
+        objects.extend(services.iter().map(|taken| self.own("v1", "Service", &taken.origin, json!({"spec": origin(taken)}))));
+        objects.push(self.proxy_deployment(GATE, GATE_LABEL, &self.gate_pod(image, &listened, &services)));
+        let gated = |it: &Taken<'_>| GatedService {
+            id: it.service.id.clone(),
+            origin: it.origin.clone(),
+            follows_slowly: it.origin != GATE_ORIGIN && it.follows_slowly(),
         };
-        let (denied, spec) = (self.denied()?, &service.body["spec"]);
-        let policy = json!({
-            "podSelector": {"matchLabels": {GATE_LABEL: "true"}},
-            "policyTypes": ["Ingress", "Egress"],
-            "ingress": ingress_of(&spec["selector"], bounds),
-            // The other cluster's address arrives only with the switch, when a new rule would come too late.
-            "egress": egress_to_entries(&Cidr::ALL, &denied),
-        });
-        let origin_port = |port: &PodPort| json!({"name": format!("port-{}", port.number), "port": port.number, "targetPort": port.target});
-        let mut origin = json!({"selector": spec["selector"], "ports": ports.iter().map(origin_port).collect::<Value>()});
-        if spec["publishNotReadyAddresses"] == true {
-            origin["publishNotReadyAddresses"] = json!(true);
-        }
-        let objects = vec![
-            self.own("networking.k8s.io/v1", "NetworkPolicy", GATE, json!({"spec": policy})),
-            self.own("v1", "Service", GATE_ORIGIN, json!({"spec": origin})),
-            self.proxy_deployment(GATE, GATE_LABEL, &self.gate_pod(image, &ports, expose.timeout_s)),
-        ];
-        Ok(Some(Ok(GatePlan { service: service.id.clone(), hostname: hostname.replace('*', "gate"), objects, denied })))
+        Ok(Some(Ok(GatePlan { services: services.iter().map(gated).collect(), hostname, open_ports, objects, denied })))
     }
 
-    fn gate_pod(&self, image: &str, ports: &[PodPort], timeout_s: Option<u64>) -> Value {
-        let flag = |port: &PodPort| format!("--{}={}", if port.is_exposed { "port" } else { "other-port" }, port.number);
+    fn gate_pod(&self, image: &str, listened: &Listened<'_>, services: &[Taken<'_>]) -> Value {
+        let flag = |(port, taken): &(&Port, &Taken<'_>)| {
+            let origin = if taken.origin == GATE_ORIGIN { String::new() } else { format!("@{}", taken.origin) };
+            let name = match port.used {
+                Use::Exposed => "port",
+                Use::Open => "open-port",
+                Use::Passed => "other-port",
+            };
+            format!("--{name}={}{origin}", port.number)
+        };
         // Tenants leave full clusters most often, so the gate must fit on a node without room.
         let requests = json!({"cpu": "0", "memory": "0"});
+        let timeout_s = self.class.template.expose.as_ref().and_then(|expose| expose.timeout_s);
         let hold_s = timeout_s.map(|timeout_s| timeout_s.saturating_sub(ANSWER_S).min(HOLD_S.1)).filter(|hold_s| *hold_s > HOLD_S.0);
-        let args = ports.iter().map(flag).chain(hold_s.map(|hold_s| format!("--hold-for={hold_s}"))).collect();
-        let mut pod = self.proxy_pod(image, ("gate", "gate"), args, &requests, GRACE_S);
-        let named = ports.iter().filter(|port| port.target.is_string());
+        let args = listened.values().map(flag).chain(hold_s.map(|hold_s| format!("--hold-for={hold_s}"))).collect();
+        let (mut pod, ports) = (self.proxy_pod(image, ("gate", "gate"), args, &requests, GRACE_S), || listened.values().map(|it| it.0));
+        let named = ports().filter(|port| port.target.is_string());
         pod["containers"][0]["ports"] = named.map(|port| json!({"name": port.target, "containerPort": port.number})).collect();
-        push(&mut pod["volumes"], json!({"name": "order", "configMap": {"name": GATE, "optional": true}}));
+        let order = match ports().any(|port| port.used == Use::Open) {
+            true => json!({"name": "order", "secret": {"secretName": GATE, "optional": true}}),
+            false => json!({"name": "order", "configMap": {"name": GATE, "optional": true}}),
+        };
+        push(&mut pod["volumes"], order);
         push(&mut pod["containers"][0]["volumeMounts"], json!({"name": "order", "mountPath": GATE_ORDER.0, "readOnly": true}));
-        if ports.iter().any(|port| port.number < FIRST_UNPRIVILEGED_PORT) {
+        if ports().any(|port| port.number < FIRST_UNPRIVILEGED_PORT) {
             pod["securityContext"]["sysctls"] = json!([{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]);
         }
+        services.iter().filter(|taken| taken.is_local()).for_each(|taken| prefer_node_of(taken, &mut pod));
         pod
     }
 }
@@ -105,58 +110,41 @@ fn push(list: &mut Value, item: Value) {
     *list = list.as_array().into_iter().flatten().cloned().chain([item]).collect();
 }
 
-/// The rules that open the pods with these labels to clients outside of the namespace. The gate takes the same clients, and no others.
-fn ingress_of(labels: &Value, bounds: &[Manifest]) -> Value {
+/// Lets the gate run beside a Service's pod, also on a cordoned node, so that a load balancer need not change to another node.
+fn prefer_node_of(taken: &Taken<'_>, pod: &mut Value) {
+    let term = json!({"labelSelector": {"matchLabels": taken.spec()["selector"]}, "topologyKey": "kubernetes.io/hostname"});
+    let terms = &mut pod["affinity"]["podAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
+    push(terms, json!({"weight": 100, "podAffinityTerm": term}));
+    let own = taken.workloads.iter().flat_map(|workload| list(&workload["spec"]["template"]["spec"], "tolerations")).cloned();
+    own.chain([json!({"key": "node.kubernetes.io/unschedulable", "operator": "Exists"})]).for_each(|it| push(&mut pod["tolerations"], it));
+}
+
+fn origin(taken: &Taken<'_>) -> Value {
+    let port = |port: &Port| json!({"name": format!("port-{}", port.number), "port": port.number, "targetPort": port.target});
+    let is_first = |(index, port): &(usize, &Port)| taken.ports[..*index].iter().all(|earlier| earlier.number != port.number);
+    let ports: Value = taken.ports.iter().enumerate().filter(is_first).map(|(_, it)| port(it)).collect();
+    let mut origin = json!({"selector": taken.spec()["selector"], "ports": ports});
+    if taken.spec()["publishNotReadyAddresses"] == true {
+        origin["publishNotReadyAddresses"] = json!(true);
+    }
+    origin
+}
+
+/// The rules that open a port of a Service's pods to clients outside of the namespace. The gate takes the same clients, and no others.
+fn ingress_of<'a>(port: &Port, taken: &Taken<'_>, bounds: &'a [Manifest]) -> Vec<&'a Value> {
     let policies = bounds.iter().filter(|manifest| manifest.id.kind == "NetworkPolicy").map(|policy| &policy.body["spec"]);
-    policies.filter(|spec| spec["podSelector"]["matchLabels"] == *labels).flat_map(|spec| list(spec, "ingress")).cloned().collect()
+    let rules =
+        policies.filter(|spec| spec["podSelector"]["matchLabels"] == taken.spec()["selector"]).flat_map(|spec| list(spec, "ingress"));
+    rules
+        .filter(|rule| list(rule, "ports").any(|it| it["protocol"] == "TCP" && (it["port"] == port.target || it["port"] == port.number)))
+        .collect()
 }
 
-/// The ports that the gate must listen on, or why the Service's clients would notice a gate.
-fn pod_ports(service: &RenderedObject, exposed: u16, objects: &[RenderedObject]) -> Result<Vec<PodPort>, String> {
-    let spec = &service.body["spec"];
-    let selector = spec["selector"].as_object().filter(|selector| !selector.is_empty()).ok_or("it has no selector")?;
-    if spec["clusterIP"] == "None" {
-        return Err("it is headless".to_owned());
-    }
-    if spec["type"] == "LoadBalancer" || spec["externalTrafficPolicy"] == "Local" || spec["internalTrafficPolicy"] == "Local" {
-        return Err("a load balancer or a traffic policy depends on where its pods run".to_owned());
-    }
-    if let Some(own) = objects.iter().find(|object| [GATE, GATE_ORIGIN].contains(&object.id.name.as_str())) {
-        return Err(format!("{} has the name of one of the gate's objects", own.id));
-    }
-    let templates = objects.iter().map(|object| &object.body["spec"]["template"]);
-    let selected = templates.filter(|template| selector.iter().all(|(key, value)| template["metadata"]["labels"][key] == *value));
-    let declared: Vec<&Value> =
-        selected.flat_map(|template| list(&template["spec"], "containers")).flat_map(|it| list(it, "ports")).collect();
-    let mut ports: Vec<PodPort> = Vec::new();
-    for port in list(spec, "ports") {
-        let target = if is_unset(&port["targetPort"]) { &port["port"] } else { &port["targetPort"] };
-        let by_name = || declared.iter().find(|it| it["name"] == *target)?["containerPort"].as_u64();
-        let number = target.as_u64().or_else(by_name).ok_or_else(|| format!("no container of the class names the port {target}"))?;
-        let is_exposed = port["port"] == exposed;
-        if services::protocol(port) != "TCP" || number == u64::from(GATE_CONTROL_PORT) {
-            return Err(format!("the gate cannot serve its {} port {number}", services::protocol(port)));
-        }
-        if is_exposed && expects_tls(&service.body, port) {
-            return Err("entries may speak TLS to it".to_owned());
-        }
-        match ports.iter_mut().find(|known| known.number == number) {
-            Some(known) if known.target == *target => known.is_exposed |= is_exposed,
-            Some(_) => return Err(format!("it refers to port {number} in two ways")),
-            None => ports.push(PodPort { number, target: target.clone(), is_exposed }),
-        }
-    }
-    Ok(ports)
-}
-
-/// Entries decide by the port's protocol, by their annotations of the Service, or, as Traefik does, by the port's number or name.
-fn expects_tls(service: &Value, port: &Value) -> bool {
-    let names_tls = |text: &Value| text.as_str().is_some_and(|text| text.to_ascii_lowercase().contains("https") || text.ends_with("wss"));
-    let mut annotations = service["metadata"]["annotations"].as_object().into_iter().flatten();
-    let is_annotated = annotations.any(|(name, value)| {
-        name.ends_with("/upstream-protocol.tls")
-            || name.ends_with("/upstream-protocol.h2")
-            || ["serversscheme", "app-protocols", "backend-protocol"].iter().any(|end| name.ends_with(end)) && names_tls(value)
-    });
-    is_annotated || port["port"] == 443 || names_tls(&port["name"]) || names_tls(&port["appProtocol"])
+fn open_port(port: &Port, taken: &Taken<'_>, bounds: &[Manifest]) -> GatedPort {
+    let blocks = |rule: &Value| match rule["from"].as_array() {
+        Some(peers) => peers.iter().filter_map(|peer| peer["ipBlock"]["cidr"].as_str()).map(str::to_owned).collect(),
+        None => Cidr::ALL.map(|block| block.to_string()).to_vec(),
+    };
+    let clients = ingress_of(port, taken, bounds).into_iter().flat_map(blocks).collect();
+    GatedPort { name: format!("{}:{}", taken.service.id.name, port.of_service), port: port.number, clients }
 }

@@ -18,6 +18,7 @@ mod secrets;
 mod bounds;
 mod open_ports;
 pub(crate) mod forwarder;
+pub(crate) mod gated;
 pub(crate) mod gate;
 mod route_settings;
 mod routes;
@@ -96,7 +97,7 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
     };
     rendered.parts.insert(Part::Bounds, [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat());
     rendered.gate = renderer.gate(&objects, &rendered.parts[&Part::Bounds])?;
-    rendered.parts.insert(Part::Routes, renderer.routes(&objects, matches!(rendered.gate, Some(Ok(_))))?);
+    rendered.parts.insert(Part::Routes, renderer.routes(&objects, matches!(&rendered.gate, Some(Ok(plan)) if plan.hostname.is_some()))?);
     let insertions: Vec<Insertions> = objects.iter_mut().map(|object| std::mem::take(&mut object.insertions)).collect();
     let mut workloads = renderer.workloads(objects);
     // The class's objects come first, in their order.

@@ -29,6 +29,10 @@ impl Renderer<'_> {
         }
         Ok(match self.tenant.forward_to() {
             None => [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)].concat(),
+            // Clients may keep the source's address for longer than its certificates are valid.
+            Some(_) if has_gate && self.tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source) => {
+                [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)].concat()
+            }
             Some(_) if has_gate => self.routes_to(expose, &expose.service, expose.port),
             // Do not forward if an object of the class has the forwarder's name, because the forwarder would overwrite this object.
             Some(_) if objects.iter().any(|object| object.id.name == FORWARDER) => Vec::new(),

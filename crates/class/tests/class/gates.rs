@@ -1,7 +1,9 @@
 //! Tests of the gate's objects, and of the Services that allow none.
 
-use roadstead_class::{GatePlan, Rendered, Site, TrafficEntry, render};
+use roadstead_class::{GatePlan, Rendered, Site, TrafficEntry, origin_of, render};
+use roadstead_core::model::intent::Link;
 use roadstead_core::model::migration::Stage;
+use roadstead_core::model::secret::PublicKey;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -38,7 +40,7 @@ fn a_gate_takes_the_ports_and_clients_of_the_pods_and_the_route_keeps_its_backen
     );
     assert_eq!((&origin["selector"], &origin["ports"][0]["targetPort"]), (&json!({"app": "web"}), &json!("http")));
     let pod = &deployment["template"]["spec"];
-    assert_eq!(pod["containers"][0]["args"], json!(["--port=80", "--other-port=2222"]));
+    assert_eq!(pod["containers"][0]["args"], json!(["--port=80", "--open-port=2222"]));
     assert_eq!(pod["containers"][0]["ports"], json!([{"name": "http", "containerPort": 80}]));
     assert_eq!(pod["securityContext"]["sysctls"][0]["name"], "net.ipv4.ip_unprivileged_port_start");
 }
@@ -76,4 +78,44 @@ fn a_gate_holds_for_as_long_as_the_entry_waits_and_uses_the_clusters_pull_secret
         let pod = &plan.objects[2].body["spec"]["template"]["spec"];
         assert_eq!((&pod["containers"][0]["args"][1], &pod["imagePullSecrets"]), (&flag, &json!([{"name": "roadstead-pull"}])));
     }
+}
+
+/// The gate of a tenant without hostnames. Each Service has a name, further fields, and the clients of its port 22.
+fn gate_for_ports(services: &[(&str, &str, Value)]) -> Option<GatePlan> {
+    let service = |(name, fields, _): &(&str, &str, Value)| {
+        format!("{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{{fields}}}}}")
+    };
+    let manifests: Vec<String> = services.iter().map(service).chain([WEB.to_owned()]).collect();
+    let open: Value = services.iter().map(|(name, _, from)| json!({"service": name, "port": 22, "from": from})).collect();
+    let class = class_of(json!({"network": {"open": open}}), &manifests.join("\n---\n")).unwrap();
+    let mut tenant = fixtures::tenant(&class, &json!({}));
+    tenant.hostnames.clear();
+    tenant.links.to = Some(Link { peer: PublicKey([1; 32]), relay: "203.0.113.9:7440".to_owned() });
+    render(&class, &tenant, &Site { forwarder_image: Some("roadstead:1".to_owned()), ..fixtures::site() }).unwrap().gate.map(Result::unwrap)
+}
+
+#[test]
+fn the_gate_of_an_open_port_runs_beside_the_pod_and_reaches_only_the_relay() {
+    let local = "type: LoadBalancer, externalTrafficPolicy: Local, selector: {app: web}, ports: [{port: 22, targetPort: 2222}]";
+    let plan = gate_for_ports(&[("ssh", local, json!({"cidrs": ["192.0.2.0/24"], "namespaces": ["ops"]}))]).unwrap();
+    let (port, pod) = (&plan.open_ports[0], &plan.objects[2].body["spec"]["template"]["spec"]);
+    assert_eq!((&plan.hostname, plan.services[0].follows_slowly), (&None, false));
+    assert_eq!((port.name.as_str(), port.port, &port.clients[..]), ("ssh:22", 2222, &["192.0.2.0/24".to_owned()][..]));
+    assert_eq!(pod["containers"][0]["args"], json!([format!("--open-port=2222@{}", origin_of("ssh"))]));
+    assert!(pod["affinity"].to_string().contains(r#"{"app":"web"}"#) && pod["volumes"][0]["secret"].is_object(), "{pod}");
+    let relay = json!([{"to": [{"ipBlock": {"cidr": "203.0.113.9/32"}}], "ports": [{"protocol": "TCP", "port": 7440}]}]);
+    assert_eq!(plan.objects[0].body["spec"]["egress"], relay);
+}
+
+#[test]
+fn a_gate_takes_only_public_ports_and_one_set_of_pods_for_each_port() {
+    let (web, anywhere) = ("type: NodePort, selector: {app: web}, ports: [{port: 22}]", json!("anywhere"));
+    assert_eq!(gate_for_ports(&[("a", web, json!({"namespaces": ["ops"]}))]), None);
+    assert_eq!(gate_for_ports(&[("a", "clusterIP: None, selector: {app: web}, ports: [{port: 22}]", anywhere.clone())]), None);
+    let direct = "type: LoadBalancer, allocateLoadBalancerNodePorts: false, selector: {app: web}, ports: [{port: 22}]";
+    let other_pods = "type: NodePort, selector: {app: other}, ports: [{port: 22}]";
+    let plan = gate_for_ports(&[("a", web, anywhere.clone()), ("b", other_pods, anywhere.clone()), ("c", direct, anywhere)]).unwrap();
+    let taken: Vec<_> = plan.services.iter().map(|it| (it.id.name.as_str(), it.follows_slowly)).collect();
+    assert_eq!(taken, [("a", false), ("c", true)]);
+    assert!(plan.open_ports.iter().all(|port| port.clients.contains(&"::/0".to_owned())));
 }

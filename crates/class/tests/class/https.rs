@@ -193,6 +193,7 @@ fn ambiguous_settings_are_refused() {
 fn the_gate_gets_the_certificates_of_all_hostnames_without_their_keys() {
     let site = Site { forwarder_image: Some("roadstead:1".to_owned()), ..ingress() };
     let moved = rendered_with(json!({}), &site, Some(vec!["203.0.113.7".to_owned()]));
+    assert_eq!(of_kind(&moved, "Certificate").len(), HOSTNAMES.len(), "the source renews them while it forwards");
     let source = |name: &String| {
         let items = ["tls.crt", "ca.crt"].map(|key| json!({"key": key, "path": format!("{name}.{key}")}));
         json!({"secret": {"name": name, "optional": true, "items": items}})

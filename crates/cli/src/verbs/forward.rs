@@ -38,10 +38,13 @@ impl Forward {
 pub struct Gate {
     /// The port of the tenant's requests.
     #[arg(long)]
-    port: u16,
+    port: Option<u16>,
+    /// A port whose connections are held and forwarded, and the Service that leads to the tenant; repeatable.
+    #[arg(long, value_name = "PORT[@SERVICE]", value_parser = port_and_service)]
+    open_port: Vec<(u16, String)>,
     /// A further port whose connections are passed to the tenant; repeatable.
-    #[arg(long, value_name = "PORT")]
-    other_port: Vec<u16>,
+    #[arg(long, value_name = "PORT[@SERVICE]", value_parser = port_and_service)]
+    other_port: Vec<(u16, String)>,
     /// How long a request is held at most.
     #[arg(long, value_name = "SECONDS", default_value_t = Limits::default().time.as_secs())]
     hold_for: u64,
@@ -54,28 +57,39 @@ impl Gate {
     /// A port is in use.
     pub async fn run(self) -> Result<(), Failure> {
         super::server::log_to_stderr("info", false)?;
-        self.serve().await.map_err(|error| Failure::failed(format!("the gate cannot serve port {}: {error}", self.port)))
+        self.serve().await.map_err(|error| Failure::failed(format!("the gate cannot serve its ports: {error}")))
     }
 
     async fn serve(&self) -> std::io::Result<()> {
-        let mut other_ports = Vec::new();
-        for port in &self.other_port {
-            other_ports.push((listen(*port).await?, format!("{GATE_ORIGIN}:{port}")));
-        }
+        let exposed = self.port.map(|port| (port, GATE_ORIGIN.to_owned()));
         let time = std::time::Duration::from_secs(self.hold_for);
         let pod = Pod {
-            requests: listen(self.port).await?,
-            application: format!("{GATE_ORIGIN}:{}", self.port),
+            requests: listen_for(exposed.as_slice()).await?.pop(),
+            open_ports: listen_for(&self.open_port).await?,
             limits: Limits { time, ..Limits::default() },
             // The other half is left for the answer.
             holds_alone_for: time / 2,
-            other_ports,
+            other_ports: listen_for(&self.other_port).await?,
             control: TcpListener::bind((Ipv4Addr::LOCALHOST, GATE_CONTROL_PORT)).await?,
             order_file: Path::new(GATE_ORDER.0).join(GATE_ORDER.1),
             entries: entry(Vec::new()),
         };
         pod.run(super::dev::terminated()).await
     }
+}
+
+fn port_and_service(text: &str) -> Result<(u16, String), std::num::ParseIntError> {
+    let (port, service) = text.split_once('@').unwrap_or((text, GATE_ORIGIN));
+    Ok((port.parse()?, service.to_owned()))
+}
+
+/// A listener for each port, and the `host:port` of its application.
+async fn listen_for(ports: &[(u16, String)]) -> std::io::Result<Vec<(TcpListener, String)>> {
+    let mut all = Vec::new();
+    for (port, service) in ports {
+        all.push((listen(*port).await?, format!("{service}:{port}")));
+    }
+    Ok(all)
 }
 
 async fn listen(port: u16) -> std::io::Result<TcpListener> {

@@ -5,7 +5,7 @@
 
 use super::join::Digest;
 use super::migration::{Side, Stage};
-use super::secret::SecretsIntent;
+use super::secret::{PublicKey, SecretsIntent};
 use super::shared_storage::{ReattachIntent, Vacated};
 use super::{Bytes, Epoch, Millis, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
 
@@ -53,8 +53,28 @@ pub struct TenantIntent {
     pub secrets: SecretsIntent,
     /// How the tenant's volumes are copied; `None` unless the tenant moves.
     pub copy: Option<CopyIntent>,
+    /// The clusters with which this one exchanges the connections of the tenant's open ports.
+    pub links: Links,
     /// What keeps an agent from acting on an intent that a restore has made outdated.
     pub restore: RestoreGuard,
+}
+
+/// See [`TenantIntent::links`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Links {
+    /// The cluster to which this one forwards, or will forward after the switch.
+    pub to: Option<Link>,
+    /// The clusters that forward to this one, or will.
+    pub from: Vec<Link>,
+}
+
+/// How the gate of another cluster is met.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The key of the other cluster's agent.
+    pub peer: PublicKey,
+    /// The relay to which both gates connect, as `host:port`.
+    pub relay: String,
 }
 
 /// See [`TenantIntent::restore`].
@@ -94,7 +114,7 @@ impl TenantIntent {
     /// See [`CopyIntent::quiet_time`].
     #[must_use]
     pub fn quiet_time(&self) -> Option<Millis> {
-        self.forward_to().and(self.copy.as_ref()?.quiet_time)
+        self.copy.as_ref()?.quiet_time.filter(|_| self.forward_to().is_some() || self.links.to.is_some())
     }
 
     /// See [`CopyIntent::reattach`].

@@ -157,9 +157,12 @@ impl FeatureLevel {
     /// The stop of a move has a deadline, and waits for gates. Its prediction and its duration are recorded for each tenant.
     /// Forwarding outlasts the soak time, and agents report what their clusters do for hostnames.
     pub const BOUNDED_STOPS: Self = Self(13);
+
+    /// Forwarding also outlasts the soak time for a tenant without hostnames, because it may have open ports.
+    pub const FORWARDED_PORTS: Self = Self(14);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(13);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(14);

@@ -4,7 +4,8 @@ use crate::model::Role;
 use crate::model::intent::TenantIntent;
 use crate::model::migration::{Side, Stage};
 
-/// What a gate does with requests. Lists contain the addresses of the other cluster's entry, and are empty while these are unknown.
+/// What a gate does with requests. Lists contain the addresses of the other cluster's entry, and are empty while these are unknown,
+/// or if only open ports are forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateJob<'a> {
     /// The tenant will be stopped here. The gate enters the path of its requests, and passes them on.
@@ -24,7 +25,8 @@ pub enum GateJob<'a> {
 /// `None` if the tenant's requests need no gate in this cluster.
 #[must_use]
 pub fn gate_job(wanted: &TenantIntent) -> Option<GateJob<'_>> {
-    let (copy, runs, to) = (wanted.copy.as_ref()?, wanted.role == Role::Run, wanted.forward_to());
+    let (copy, runs) = (wanted.copy.as_ref()?, wanted.role == Role::Run);
+    let to = wanted.forward_to().or(wanted.links.to.as_ref().map(|_| &[][..]));
     match (copy.side, copy.stage) {
         (Side::Source, Stage::Reserve | Stage::PreCopy) => runs.then_some(GateJob::Enter),
         (Side::Source, Stage::Quiesce | Stage::FinalCopy) => to.map(|_| GateJob::Hold),

@@ -1,6 +1,6 @@
 //! Derives the [intent](crate::model::intent) of a cluster from the state.
 
-use super::migration::{old_volumes, source_as_old_copy};
+use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
 use super::{routes, secret};
 use crate::model::intent::{ClusterIntent, CopyIntent, RestoreGuard, TenantIntent, VolumeIntent};
@@ -66,6 +66,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
             }
         },
         copy,
+        links: routes::links(state, tenant, cluster),
         restore: RestoreGuard {
             awaits_reports: is_uncertain && role == Role::Run,
             class_set_at: if old_copy.is_some() { Revision::default() } else { state.class_set_at(tenant.id) },
@@ -81,8 +82,6 @@ fn purge_waits_for_old_copies(tenant: &Tenant, cluster: ClusterId) -> bool {
 
 /// An old copy is still the source of the migration that left it behind.
 fn as_source(state: &State, tenant: &Tenant, copy: &OldCopy) -> CopyIntent {
-    let quiet_time = routes::quiet_time(tenant, copy);
-    let in_soak = routes::present_entry(state, tenant).filter(|_| !copy.is_being_deleted());
     CopyIntent {
         migration: copy.migration,
         side: Side::Source,
@@ -91,8 +90,8 @@ fn as_source(state: &State, tenant: &Tenant, copy: &OldCopy) -> CopyIntent {
         peer_address: String::new(),
         max_rate: None,
         leave: copy.leave.clone(),
-        forward_to: quiet_time.and_then(|_| routes::entry_of(state, tenant)).or(in_soak),
-        quiet_time,
+        forward_to: routes::forward_to(state, tenant, copy.binding.cluster),
+        quiet_time: routes::quiet_time(state, tenant, copy.binding.cluster),
         reattach: ReattachIntent::of_choices(copy.successor.1.clone(), &copy.choices),
     }
 }
@@ -104,8 +103,6 @@ fn copy_of(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<CopyInt
         Side::Source => (&migration.target, moving.target.cluster),
         Side::Target => (&migration.source, moving.source.cluster),
     };
-    let is_cleaning = (side, moving.stage) == (Side::Source, Stage::Cleanup);
-    let quiet_time = is_cleaning.then(|| routes::quiet_time(tenant, &source_as_old_copy(state, tenant)?)).flatten();
     Some(CopyIntent {
         migration: migration.id,
         side,
@@ -114,8 +111,8 @@ fn copy_of(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<CopyInt
         peer_address: if peer.address.is_empty() { relay_of(state, other) } else { peer.address.clone() },
         max_rate: migration.max_rate,
         leave: migration.options.leave.clone(),
-        forward_to: quiet_time.and_then(|_| routes::entry_of(state, tenant)).or_else(|| routes::forward_to(state, tenant, side)),
-        quiet_time,
+        forward_to: routes::forward_to(state, tenant, cluster),
+        quiet_time: routes::quiet_time(state, tenant, cluster),
         reattach: reattach_intent(state, tenant.id, moving.stage, other),
     })
 }

@@ -6,6 +6,7 @@ mod streams;
 mod http2;
 mod forwarding;
 mod pods;
+mod ports;
 
 use std::net::SocketAddr;
 use std::time::Duration;

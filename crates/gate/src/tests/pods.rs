@@ -31,8 +31,8 @@ impl Cluster {
         let entries = Destination { addresses: Vec::new(), http_port: other_entry, https_port: other_entry, certificates: "none".into() };
         let (address, order_file) = (format!("127.0.0.1:{application_port}"), order_file.to_owned());
         let pod = Pod {
-            requests,
-            application: address,
+            requests: Some((requests, address)),
+            open_ports: Vec::new(),
             limits: crate::Limits::default(),
             holds_alone_for,
             other_ports: Vec::new(),
@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     async fn order(&mut self, order: &Order) -> Status {
-        let call = serde_json::to_string(&Call { order: order.clone(), given_at_ms: 2, probe: None }).unwrap();
+        let call = serde_json::to_string(&Call { order: order.clone(), given_at_ms: 2, probe: None, ports: None }).unwrap();
         self.agent.write_all(format!("{call}\n").as_bytes()).await.unwrap();
         let mut line = String::new();
         self.agent.read_line(&mut line).await.unwrap();
@@ -170,7 +170,7 @@ async fn a_hold_ends_if_no_agent_takes_over() {
 #[tokio::test]
 async fn a_gate_that_starts_without_an_agent_follows_its_file() {
     let (file, (entry, entry_port)) = (tempfile::NamedTempFile::new().unwrap(), listen().await);
-    let call = Call { order: Order::Forward { to: local() }, given_at_ms: 1, probe: None };
+    let call = Call { order: Order::Forward { to: local() }, given_at_ms: 1, probe: None, ports: None };
     std::fs::write(&file, serde_json::to_vec(&call).unwrap()).unwrap();
     let source = Cluster::start(listen().await, entry_port, file.path()).await;
     let _client = send(source.port, REQUEST).await;

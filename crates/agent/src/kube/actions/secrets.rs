@@ -35,15 +35,7 @@ impl TenantWork<'_> {
                     in_sync &= !self.put_given(plan).await?;
                     continue;
                 }
-                SecretSource::Copy { from } => {
-                    let name = &plan.manifest.id.name;
-                    if self.generated_hash(name).is_some() {
-                        return Err(Failed::Refused(format!("the copy would overwrite the generated secret {name}: give it another name")));
-                    }
-                    let TemplateSecret { data, of_type, .. } = self.template(from, &plan.manifest.id.name).await?;
-                    self.delete_if_type_changed(plan, &of_type).await?;
-                    secrets::body(plan, data, Some(&of_type))
-                }
+                SecretSource::Copy { from } => self.copied_body(plan, from).await?,
                 SecretSource::Generate { .. } | SecretSource::Texts => {
                     self.add_generated(plan, &mut generated).await?;
                     self.note_readers(rendered, &plan.manifest.id).await?;
@@ -61,6 +53,32 @@ impl TenantWork<'_> {
             self.prune_secrets(rendered).await?;
         }
         if self.desired.intent.role == Role::Run { Ok(()) } else { self.update_record(true).await }
+    }
+
+    /// In the target of a move: writes copied and given secrets before the start, if `is_wanted` selects their names.
+    pub(crate) async fn put_early(&self, is_wanted: impl Fn(&str) -> bool) -> Result<(), Failed> {
+        for plan in self.rendered()?.secrets.iter().filter(|plan| is_wanted(&plan.manifest.id.name)) {
+            self.update_record(false).await?;
+            match &plan.source {
+                SecretSource::Given(_) => drop(self.put_given(plan).await?),
+                SecretSource::Copy { from } => {
+                    self.writer.apply(&plan.manifest.id, &self.namespace, &self.copied_body(plan, from).await?, MANAGER).await?;
+                }
+                SecretSource::Generate { .. } | SecretSource::Texts => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The body of a copied secret. Deletes an existing secret of another type.
+    async fn copied_body(&self, plan: &SecretPlan, from: &str) -> Result<Value, Failed> {
+        let name = &plan.manifest.id.name;
+        if self.generated_hash(name).is_some() {
+            return Err(Failed::Refused(format!("the copy would overwrite the generated secret {name}: give it another name")));
+        }
+        let TemplateSecret { data, of_type, .. } = self.template(from, name).await?;
+        self.delete_if_type_changed(plan, &of_type).await?;
+        Ok(secrets::body(plan, data, Some(&of_type)))
     }
 
     /// Adds a secret's generated data to `generated`, and also the data of all secrets that its texts refer to. Generates the data of

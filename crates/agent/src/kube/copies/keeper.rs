@@ -91,7 +91,7 @@ async fn remove(writer: Arc<Writer>, tenant: TenantId, namespace: Option<String>
     let pods = CopyPods { writer, tenant, namespace: namespace.clone().unwrap_or_default() };
     pods.end(&pods.movers().await?).await?;
     if namespace.is_some() {
-        pods.end(&pods.holders().await?).await?;
+        pods.end(&pods.list(&pods.namespace).await?).await?;
         pods.annotate(ROOM_ANNOTATION, None).await?;
     }
     Ok(())

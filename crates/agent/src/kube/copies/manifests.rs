@@ -2,12 +2,15 @@
 //! namespace of its own, and reads and writes the volumes in the folders in which the kubelet has mounted them for other pods. Therefore the
 //! tenant's namespace needs no exception from its Pod Security level.
 
+use std::collections::BTreeSet;
+
 use roadstead_class::{Rendered, pod_size};
 use roadstead_core::model::TenantId;
 use serde_json::{Value, json};
 
 use super::layout::Group;
 use super::{MoveSettings, scheduling};
+use crate::kube::object::forwarder::PULL_ONLY;
 use crate::kube::object::labels::{HOLDER_ANNOTATION, MOVES_LABEL};
 
 pub use crate::kube::object::labels::HOLDER;
@@ -22,8 +25,8 @@ pub const FOLDERS: [&str; 3] = ["/volumes", "/secrets", "/scratch"];
 pub const CAPABILITIES: [&str; 6] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
 /// The user and group of the image.
 const USER: u32 = 65532;
-/// What a holder requests for itself: millicores, and bytes of memory. It must fit on a full node.
-const HOLDER_REQUESTS: (u64, u64) = (0, 0);
+/// Millicores and bytes of memory for a pod that must fit on a full node.
+const NO_REQUESTS: (u64, u64) = (0, 0);
 /// Memory limit of a holder. A mover gets this amount for each of its volumes.
 const MEMORY_BYTES: u64 = 128 << 20;
 /// Further memory of a mover, for the page cache.
@@ -51,7 +54,7 @@ fn suffix(inputs: &Value) -> String {
 }
 
 /// A pod without rights that runs `roadstead mover hold`, and mounts `volumes` read-only.
-fn waiting_pod(settings: &MoveSettings, tenant: TenantId, name: &str, volumes: &[Value], (cpu, memory): (u64, u64)) -> Value {
+fn waiting_pod(image: &str, tenant: TenantId, name: &str, volumes: &[Value], (cpu, memory): (u64, u64)) -> Value {
     let mount =
         |(number, volume): (usize, &Value)| json!({"name": volume["name"], "mountPath": format!("/volume-{number}"), "readOnly": true});
     let labels = json!({"app.kubernetes.io/name": HOLDER, "app.kubernetes.io/part-of": "roadstead", MOVES_LABEL: tenant.to_string()});
@@ -69,7 +72,7 @@ fn waiting_pod(settings: &MoveSettings, tenant: TenantId, name: &str, volumes: &
             },
             "containers": [{
                 "name": "holder",
-                "image": settings.image,
+                "image": image,
                 "command": COMMAND,
                 "args": ["hold"],
                 "resources": {
@@ -89,8 +92,8 @@ fn waiting_pod(settings: &MoveSettings, tenant: TenantId, name: &str, volumes: &
 /// Millicores and bytes of memory that the holder of a group requests. In the target, the holder requests at least as much as the tenant's
 /// pod, so that this pod will fit on the holder's node.
 pub(super) fn holder_requests(group: &Group, is_source: bool) -> (u64, u64) {
-    let ((cpu, memory), pod) = (HOLDER_REQUESTS, pod_size(&group.template["spec"], &mut |_| {}));
-    if is_source { (cpu, memory) } else { (cpu.max(pod.cpu.0), memory.max(pod.memory.0)) }
+    let pod = pod_size(&group.template["spec"], &mut |_| {});
+    if is_source { NO_REQUESTS } else { (pod.cpu.0, pod.memory.0) }
 }
 
 /// The holder for one group of the tenant's volumes. In the source, the holder mounts the volumes read-only.
@@ -106,7 +109,7 @@ pub(super) fn holder(
         |(number, name)| json!({"name": format!("volume-{number}"), "persistentVolumeClaim": {"claimName": name, "readOnly": is_source}});
     let claims: Vec<Value> = group.volumes.iter().map(|volume| &volume.name).enumerate().map(claim).collect();
     let name = format!("{HOLDER}-{}", suffix(&json!(claims)));
-    let mut pod = waiting_pod(settings, tenant, &name, &claims, holder_requests(group, is_source));
+    let mut pod = waiting_pod(&settings.image, tenant, &name, &claims, holder_requests(group, is_source));
     pod["spec"]["priorityClassName"] = HOLDER.into();
     // Copy the SELinux options of the tenant's pod. With other options, the node would label the files so that the tenant cannot read them.
     let mut contexts = ["/spec/containers/0/securityContext/seLinuxOptions", "/spec/securityContext/seLinuxOptions"].into_iter();
@@ -121,6 +124,23 @@ pub(super) fn holder(
     if !is_source {
         group.disk_terms.iter().for_each(|terms| scheduling::require_nodes(terms, &mut pod));
         scheduling::copy_pod_rules(&group.template, &all.iter().map(|group| &group.template).collect::<Vec<_>>(), &mut pod);
+    }
+    pod
+}
+
+/// A pod for which a node pulls `images`. Without a `node`, it runs where a pod with this template could.
+pub(super) fn puller(tenant: TenantId, template: &Value, images: &BTreeSet<&str>, node: Option<&str>) -> Value {
+    let mut pod = waiting_pod("", tenant, &format!("roadstead-images-{}", suffix(&json!([template, node]))), &[], NO_REQUESTS);
+    let container = |(number, image)| {
+        let mut container = pod["spec"]["containers"][0].clone();
+        (container["name"], container["image"]) = (json!(format!("image-{number}")), json!(image));
+        (container["command"], container["imagePullPolicy"]) = (json!([PULL_ONLY]), json!("IfNotPresent"));
+        container
+    };
+    (pod["spec"]["containers"], pod["spec"]["restartPolicy"]) = (images.iter().enumerate().map(container).collect(), json!("Never"));
+    match node {
+        Some(node) => pin(&mut pod, node),
+        None => scheduling::copy_node_rules(template, &mut pod),
     }
     pod
 }
@@ -141,7 +161,7 @@ pub(super) fn through_scheduler(mut pod: Value) -> Value {
 /// A pod that keeps the working files of a node's mover while the mover is replaced. Without these files, the next mover reads all data again.
 pub(super) fn scratch_holder(settings: &MoveSettings, tenant: TenantId, node: &str) -> Value {
     let name = format!("roadstead-scratch-{tenant}-{}", suffix(&node.into()));
-    let mut pod = waiting_pod(settings, tenant, &name, &[json!({"name": "scratch", "emptyDir": {}})], HOLDER_REQUESTS);
+    let mut pod = waiting_pod(&settings.image, tenant, &name, &[json!({"name": "scratch", "emptyDir": {}})], NO_REQUESTS);
     pin(&mut pod, node);
     pod
 }

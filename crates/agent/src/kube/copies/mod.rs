@@ -3,7 +3,8 @@
 //! Modules in reading order:
 //! - What is needed, all pure: `volumes` (which volumes move), `layout` (which pod mounts them), `scheduling` and [`manifests`] (the pods), `room`
 //!   (in the quota), `guard` (whether a target may write).
-//! - Pods: `pods` (starts and ends them), `mounter` (keeps the right pods running), `keeper` (removes the pods of ended copies).
+//! - Pods: `pods` (starts and ends them), `images` (pulls those of the tenant), `mounter` (keeps the right pods running), `keeper` (removes the
+//!   pods of ended copies).
 //! - Copying: `totals` (one result for all volumes), `connection` (orders for a mover), `stream` (one volume), `exchange` (the list of volumes),
 //!   `listing` and `left_behind` (objects that do not move), `rounds` (one side of a copy).
 
@@ -17,6 +18,7 @@ mod edits;
 mod left_behind;
 mod listing;
 mod pods;
+mod images;
 mod mounter;
 mod keeper;
 mod totals;

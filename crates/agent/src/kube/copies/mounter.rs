@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::{Api, ResourceExt};
+use roadstead_class::uses_claim;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -15,7 +16,7 @@ use super::layout::{Access, Follower, Group};
 use super::manifests::{self, Mounts};
 use super::pods::{CopyPods, POLL_INTERVAL, has_ended, name_of, node_of, uid_of};
 use super::scheduling::tolerates;
-use crate::interpreter::Failed;
+use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::errors;
 use crate::kube::object::labels::HOLDER_ANNOTATION;
 use crate::kube::requests::call;
@@ -39,6 +40,8 @@ pub(super) struct Mounter {
     pub(super) settings: MoveSettings,
     pub(super) groups: Vec<Group>,
     pub(super) is_source: bool,
+    /// The tenant, if the nodes of its volumes should pull its images.
+    pub(super) pulls_for: Option<DesiredTenant>,
 }
 
 /// The volumes on one node.
@@ -137,11 +140,19 @@ impl Mounter {
         }
         let mut places = Places::new();
         let started = try_join_all(nodes.iter().map(|(node, volumes)| self.start_mover(node, volumes))).await?;
+        join_all(nodes.iter().map(|(node, volumes)| self.pull_images(node, volumes))).await;
         for ((mover, scratch), on_node) in started.into_iter().zip(nodes.into_values()) {
             places.extend(on_node.volumes.into_iter().map(|volume| (volume.name.clone(), (mover.name_any(), volume))));
             pods.extend(scratch.into_iter().chain([mover]));
         }
         Ok((places, pods))
+    }
+
+    /// Pulls the images of the pods that will use a node's volumes. The first round waits for this, so the stop does too.
+    async fn pull_images(&self, node: &str, on_node: &NodeVolumes) {
+        if let Some(desired) = &self.pulls_for {
+            self.pods.pull_images(desired, Some(node), |workload| on_node.volumes.iter().any(|it| uses_claim(workload, &it.name))).await;
+        }
     }
 
     /// Ends the holders that are not wanted, and creates the missing holders. Movers end before the pods whose volumes they mount, so that the

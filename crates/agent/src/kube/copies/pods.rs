@@ -36,11 +36,11 @@ pub(super) struct CopyPods {
 }
 
 impl CopyPods {
-    fn api(&self, namespace: &str) -> Api<Pod> {
+    pub(super) fn api(&self, namespace: &str) -> Api<Pod> {
         Api::namespaced(self.writer.client.clone(), namespace)
     }
 
-    async fn list(&self, namespace: &str) -> Result<Vec<Pod>, Failed> {
+    pub(super) async fn list(&self, namespace: &str) -> Result<Vec<Pod>, Failed> {
         let own = ListParams::default().labels(&format!("{MOVES_LABEL}={}", self.tenant));
         Ok(call("pods of the copy", self.api(namespace).list(&own)).await?.items)
     }
@@ -92,11 +92,15 @@ impl CopyPods {
     }
 
     async fn create(&self, namespace: &str, manifest: &Value) -> Result<Pod, Failed> {
-        let what = format!("Pod/{}", name_of(manifest));
         let mut manifest = manifest.clone();
         if self.writer.copy_pull_secret(namespace).await? {
             manifest["spec"]["imagePullSecrets"] = json!([{"name": roadstead_class::PULL_SECRET}]);
         }
+        self.create_as_is(namespace, manifest).await
+    }
+
+    pub(super) async fn create_as_is(&self, namespace: &str, manifest: Value) -> Result<Pod, Failed> {
+        let what = format!("Pod/{}", name_of(&manifest));
         let pod = serde_json::from_value(manifest).map_err(|error| Failed::Refused(format!("{what}: {error}")))?;
         let params = PostParams { field_manager: Some(MOVE_MANAGER.to_owned()), ..PostParams::default() };
         call(&what, self.api(namespace).create(&params, &pod)).await

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use roadstead_core::model::migration::Side;
+use roadstead_class::{Manifest, uses_claim};
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{Action, Part};
 use roadstead_mover::{Accepted, Limits, Round, RoundReport};
 use serde_json::json;
@@ -67,6 +68,7 @@ pub struct PodCopier {
     earlier: left_behind::Earlier,
     /// How often in a row a target has failed to prepare these volumes.
     failures: u32,
+    has_pulled: bool,
 }
 
 impl PodCopier {
@@ -108,6 +110,7 @@ impl PodCopier {
             left_behind: Vec::new(),
             earlier: left_behind::Earlier::default(),
             failures: 0,
+            has_pulled: false,
         })
     }
 
@@ -167,6 +170,14 @@ impl PodCopier {
     }
 
     async fn receive(&mut self, desired: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
+        let intent = &desired.intent;
+        if intent.is_at(Side::Target, Stage::PreCopy) && !self.has_pulled {
+            // These pods get no holder, whose node would pull their images.
+            let is_free =
+                |it: &Manifest| intent.reattach().is_some() || intent.volumes.iter().all(|volume| !uses_claim(it, volume.name.as_str()));
+            self.shared.pods.pull_images(desired, None, is_free).await;
+            self.has_pulled = true;
+        }
         let report = loop {
             self.use_received_volumes(desired).await?;
             let has_all = self.volumes.as_ref().is_some_and(|volumes| self.reports.len() == volumes::copied(volumes).len() + 1);
@@ -268,7 +279,9 @@ impl PodCopier {
             self.idle.retain(|stream| stream.name == SECRETS);
             self.reports.retain(|name, _| name == SECRETS);
             let (sender, mounted) = watch::channel(None);
-            self.mounter.spawn(Mounter { pods: pods.clone(), settings: settings.clone(), groups, is_source: *is_source }.run(sender));
+            let pulls_for = desired.intent.is_at(Side::Target, Stage::PreCopy).then(|| desired.clone());
+            self.mounter
+                .spawn(Mounter { pods: pods.clone(), settings: settings.clone(), groups, is_source: *is_source, pulls_for }.run(sender));
             self.idle.extend(copied.iter().map(|volume| Stream::of_volume(self.shared.clone(), &volume.name, mounted.clone())));
         }
         self.volumes = Some(volumes);

@@ -1,11 +1,12 @@
-//! Lets a tenant's requests wait while a move or an update stops its pods. A gate stands in for the pods behind the exposed Service meanwhile.
+//! Lets a tenant's requests wait while a move or an update stops its pods. A gate stands in for the pods behind its Services meanwhile.
 //!
-//! Modules in reading order: `control` (orders for a gate), `objects` (its objects, and the Service), `wish` (what is wanted of it), `task`
-//! (looks after one gate), this module (all gates of the cluster).
+//! Modules in reading order: `control` (orders for a gate), `objects` (its objects, and the Service), `wish` (what is wanted of it), `ports`
+//! (its rules for open ports), `task` (looks after one gate), this module (all gates of the cluster).
 
 mod control;
 mod objects;
 mod wish;
+mod ports;
 mod task;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use roadstead_class::GATE;
 use roadstead_core::model::TenantId;
 use roadstead_core::model::migration::GateState;
 use roadstead_core::reconcile::{GateJob, gate_job};
+use roadstead_seal::ClusterKey;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -46,6 +48,7 @@ impl Drop for Running {
 pub(super) struct Gates {
     writer: Arc<Writer>,
     facts: watch::Receiver<Option<ClusterFacts>>,
+    key: watch::Sender<Option<ClusterKey>>,
     tasks: Mutex<BTreeMap<TenantId, Running>>,
     /// The digest of each rendering whose apply has failed while requests were held. Its retries hold nothing: each would cut streams in vain.
     failed_updates: Mutex<BTreeMap<TenantId, String>>,
@@ -62,7 +65,12 @@ impl Drop for Held {
 
 impl Gates {
     pub(super) fn new(writer: Arc<Writer>, facts: watch::Receiver<Option<ClusterFacts>>) -> Self {
-        Self { writer, facts, tasks: Mutex::default(), failed_updates: Mutex::default() }
+        Self { writer, facts, key: watch::Sender::new(None), tasks: Mutex::default(), failed_updates: Mutex::default() }
+    }
+
+    /// Sets the key from which the keys of links are derived.
+    pub(super) fn use_key(&self, key: ClusterKey) {
+        self.key.send_replace(Some(key));
     }
 
     /// Starts, updates and aborts tasks, so that each tenant that has or needs a gate has one task.
@@ -79,7 +87,7 @@ impl Gates {
         for (id, tenant) in tenants {
             if let Some(task) = tasks.get(id) {
                 task.wish.send_if_modified(|wish| !is_same(&std::mem::replace(&mut wish.tenant, tenant.clone()), tenant));
-            } else if gate_job(&tenant.intent).is_some_and(|job| job != GateJob::Release) && plan_of(tenant).is_some() || has_gate(id) {
+            } else if needs_gate(tenant) || has_gate(id) {
                 tasks.insert(*id, self.start(tenant));
             }
         }
@@ -147,7 +155,7 @@ impl Gates {
     fn start(&self, tenant: &DesiredTenant) -> Running {
         let (wish, (sender, progress)) =
             (watch::Sender::new(Wish { tenant: tenant.clone(), restart: None }), watch::channel(Progress::default()));
-        let handle = tokio::spawn(Task::new(self.writer.clone(), self.facts.clone(), wish.clone(), sender).run());
+        let handle = tokio::spawn(Task::new(self.writer.clone(), self.facts.clone(), self.key.subscribe(), wish.clone(), sender).run());
         Running { wish, progress, handle }
     }
 
@@ -158,6 +166,11 @@ impl Gates {
     fn tasks(&self) -> MutexGuard<'_, BTreeMap<TenantId, Running>> {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn needs_gate(tenant: &DesiredTenant) -> bool {
+    let has_job = gate_job(&tenant.intent).is_some_and(|job| job != GateJob::Release);
+    (has_job || !tenant.intent.links.from.is_empty()) && plan_of(tenant).is_some()
 }
 
 async fn until_drained(mut progress: watch::Receiver<Progress>, tenant: &DesiredTenant) {

@@ -1,14 +1,15 @@
-//! Creates and deletes the objects of a tenant's gate, and leads the exposed Service to the gate and back. Every method can be repeated.
+//! Creates and deletes the objects of a tenant's gate, and leads Services to the gate and back. Every method can be repeated.
 //!
 //! The objects are not in the tenant's record. The ConfigMap is created first and deleted last, so a restarted agent finds every gate by it.
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
 use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, TENANT_LABEL, scales};
 use roadstead_core::model::Role;
 use roadstead_core::reconcile::{NamespaceSeen, Part};
-use roadstead_gate::Call;
+use roadstead_gate::{Call, PortRules};
 use serde_json::json;
 
 use super::wish::plan_of;
@@ -23,17 +24,24 @@ use crate::kube::observe::gated;
 use crate::kube::observe::namespace::observe_namespace;
 use crate::kube::observe::old_pods::is_serving;
 use crate::kube::observe::switching::selects;
-use crate::kube::record::core_object;
+use crate::kube::record::{core_object, renders_secret};
 use crate::kube::requests::call;
+
+/// The key of the ConfigMap with the digest of the rules for open ports.
+const RULES: &str = "rules";
+
+fn digest(rules: &PortRules) -> String {
+    blake3::hash(json!(rules).to_string().as_bytes()).to_hex().to_string()
+}
 
 /// How far the start of a tenant has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
     /// The agent keeps a workload stopped, or has yet to undo a step of the stop.
     NotBegun,
-    /// No pod behind the exposed Service is ready.
+    /// No pod behind the gate's first Service is ready.
     Begun,
-    /// A pod behind the exposed Service is ready, but another workload is not. It may be the database.
+    /// Such a pod is ready, but another workload is not. It may be the database.
     Partly,
     Complete,
 }
@@ -62,14 +70,24 @@ impl TenantWork<'_> {
         matches!(is_ours, NamespaceSeen::Ours(_)) && has_bounds && !self.is_intent_outdated()
     }
 
-    /// The call in the gate's ConfigMap.
-    pub(super) fn filed_call(&self) -> Option<Call> {
-        serde_json::from_str(self.live(&core_object("ConfigMap", GATE))?.managed.to_value()["data"][GATE_ORDER.1].as_str()?).ok()
+    /// The call in the gate's ConfigMap, and whether its Secret has these `rules`.
+    pub(super) fn filed_call(&self, rules: Option<&PortRules>) -> Option<(Call, bool)> {
+        let data = self.live(&core_object("ConfigMap", GATE))?.managed.to_value()["data"].take();
+        let has_rules = rules.is_none_or(|rules| data[RULES] == digest(rules) && self.live(&core_object("Secret", GATE)).is_some());
+        Some((serde_json::from_str(data[GATE_ORDER.1].as_str()?).ok()?, has_rules))
     }
 
+    /// Writes the call that the gate follows without an agent. The ConfigMap gets no keys.
     pub(super) async fn file_call(&self, call: &Call) -> Result<(), Failed> {
         let metadata = json!({"name": GATE, "labels": {TENANT_LABEL: self.desired.intent.id.to_string()}});
-        let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {GATE_ORDER.1: json!(call).to_string()}});
+        let mut data = json!({GATE_ORDER.1: json!(Call { ports: None, ..call.clone() }).to_string()});
+        if let Some(rules) = &call.ports {
+            let whole = json!({GATE_ORDER.1: ByteString(json!(call).to_string().into_bytes())});
+            let body = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": whole});
+            self.writer.apply(&core_object("Secret", GATE), &self.namespace, &body, MANAGER).await?;
+            data[RULES] = digest(rules).into();
+        }
+        let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
         self.writer.apply(&core_object("ConfigMap", GATE), &self.namespace, &body, MANAGER).await.map(drop)
     }
 
@@ -111,12 +129,12 @@ impl TenantWork<'_> {
     pub(crate) fn still_needs_forwarder(&self) -> bool {
         let forwarder = ObjectId { name: FORWARDER.to_owned(), ..gate_deployment() };
         let plan = plan_of(self.desired).filter(|_| self.desired.intent.forward_to().is_some_and(|to| !to.is_empty()));
-        plan.is_some_and(|plan| self.live(&forwarder).is_some() && !self.gated_services().contains(&plan.service))
+        plan.is_some_and(|plan| self.live(&forwarder).is_some() && !self.gated_services().contains(&plan.services[0].id))
     }
 
-    /// Leads the exposed Service to the gate. In the target of a move, this creates the Service.
-    pub(super) async fn lead_to_gate(&self, plan: &GatePlan) -> Result<(), Failed> {
-        let (rendered, id) = (self.rendered()?, &plan.service);
+    /// Leads a Service to the gate. In the target of a move, this creates the Service.
+    pub(super) async fn lead_to_gate(&self, id: &ObjectId) -> Result<(), Failed> {
+        let rendered = self.rendered()?;
         let body = self.read_namespace(|cluster, ns| {
             let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
             let is_current = || cluster.object(ns, id).is_some_and(|live| check_object(cluster, ns, manifest, rendered, live).is_ok());
@@ -140,7 +158,7 @@ impl TenantWork<'_> {
         if let Some(body) = rendered {
             return self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop);
         }
-        let Some(mut body) = self.read_namespace(|cluster, ns| Some(gated::ungated(cluster, ns, cluster.object(ns, id)?))) else {
+        let Some(mut body) = self.read_namespace(|cluster, ns| gated::ungated(cluster, ns, id)) else {
             return Ok(());
         };
         (body["apiVersion"], body["kind"], body["metadata"]["name"]) = (json!(id.api_version), json!(id.kind), json!(id.name));
@@ -154,7 +172,12 @@ impl TenantWork<'_> {
             return Ok(false);
         }
         let policy = ObjectId { api_version: "networking.k8s.io/v1".to_owned(), kind: "NetworkPolicy".to_owned(), name: GATE.to_owned() };
-        for id in [core_object("Service", GATE_ORIGIN), policy, core_object("ConfigMap", GATE)] {
+        let origins = self.read_namespace(|cluster, ns| {
+            let names = ns.objects.get(&cluster.kind_of("v1", "Service")?)?.keys().filter(|name| name.starts_with(GATE_ORIGIN));
+            Some(names.map(|name| core_object("Service", name)).collect::<Vec<_>>())
+        });
+        let secret = self.rendered().is_ok_and(|rendered| !renders_secret(rendered, GATE)).then(|| core_object("Secret", GATE));
+        for id in origins.into_iter().flatten().chain(secret).chain([policy, core_object("ConfigMap", GATE)]) {
             self.delete_if_present(&id).await?;
         }
         Ok(true)
@@ -172,7 +195,7 @@ impl TenantWork<'_> {
     pub(super) fn start(&self, plan: &GatePlan) -> Start {
         let found = self.read_namespace(|cluster, ns| {
             let rendered = self.rendered().ok()?;
-            let service = rendered.part(Part::Workloads).find(|manifest| manifest.id == plan.service)?;
+            let service = rendered.part(Part::Workloads).find(|manifest| manifest.id == plan.services[0].id)?;
             let workloads = rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));
             let workloads: Vec<_> = workloads.map(|manifest| Some((manifest, cluster.object(ns, &manifest.id)?))).collect();
             // The cluster may refuse a new workload while the others serve.

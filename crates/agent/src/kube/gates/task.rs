@@ -10,7 +10,8 @@ use roadstead_class::{GatePlan, Manifest};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::GateState;
 use roadstead_core::reconcile::GateJob;
-use roadstead_gate::{Call, Order, Probe, Status};
+use roadstead_gate::{Call, Order, PortRules, Probe, Status};
+use roadstead_seal::ClusterKey;
 use roadstead_wire::observation::truncate_why;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use super::control::Control;
 use super::objects::Start;
-use super::wish::{Progress, Restart, Wish};
+use super::wish::{Progress, Restart, Wish, plan_of, services_for};
 use crate::interpreter::{ClusterFacts, Failed};
 use crate::kube::actions::{TenantWork, Writer};
 use crate::kube::errors;
@@ -38,10 +39,13 @@ const ERROR_LASTS: Duration = Duration::from_secs(15);
 const OTHERS_WITHIN: Duration = Duration::from_secs(10);
 /// A gate that has ended this often in the path of a running tenant stays out, because each end fails the requests in flight.
 const MAX_ENDS: u32 = 3;
+/// The longest pause between two calls to a gate that only keeps connections to open ports. A session may last for months.
+const SESSIONS_EVERY: Duration = Duration::from_secs(600);
 
 pub(super) struct Task {
     writer: Arc<Writer>,
     facts: watch::Receiver<Option<ClusterFacts>>,
+    key: watch::Receiver<Option<ClusterKey>>,
     wish: watch::Sender<Wish>,
     progress: watch::Sender<Progress>,
     gate: Known,
@@ -70,6 +74,8 @@ struct Known {
     left: Option<Instant>,
     /// How many requests had come through the entry when the last one was noticed after that.
     last_request: Option<(u64, Instant)>,
+    /// Since when the gate has stayed outside of the path, for its open ports.
+    stays: Option<Instant>,
     partly_started: Option<Instant>,
     /// The UID and the restarts of the pod that was last connected, and how often that has changed.
     pod: Option<(Box<str>, u32)>,
@@ -80,10 +86,11 @@ impl Task {
     pub(super) fn new(
         writer: Arc<Writer>,
         facts: watch::Receiver<Option<ClusterFacts>>,
+        key: watch::Receiver<Option<ClusterKey>>,
         wish: watch::Sender<Wish>,
         progress: watch::Sender<Progress>,
     ) -> Self {
-        Self { writer, facts, wish, progress, gate: Known::default() }
+        Self { writer, facts, key, wish, progress, gate: Known::default() }
     }
 
     /// Runs until it is aborted.
@@ -122,15 +129,15 @@ impl Task {
             job.zip(work.desired.intent.quiet_time()).filter(|_| work.desired.intent.role == Role::Absent)
         {
             let order = self.order_for(work, job, plan);
-            return self.forward_while_used(work, order, Duration::from_millis(quiet_time.0)).await;
+            return self.forward_while_used(work, plan, order, Duration::from_millis(quiet_time.0)).await;
         }
-        let is_in_path = job.is_some_and(|(_, plan)| gated.contains(&plan.service));
+        let is_in_path = job.is_some_and(|(job, plan)| services_for(job, plan).all(|id| gated.contains(id)));
         let holds = job.is_some_and(|(job, _)| job == GateJob::Hold);
         if !holds || !is_in_path {
             self.allow_stop(work, holds);
         }
-        // A gate that has left is not used again: it may lack a certificate that has arrived since its start.
-        let is_leaving = self.gate.left.is_some() && work.live(&gate_deployment()).is_some()
+        // A gate that has left may lack a certificate that has arrived since its start. It is used again only to keep its connections.
+        let is_leaving = self.gate.left.is_some() && self.gate.stays.is_none() && work.live(&gate_deployment()).is_some()
             || job.is_some_and(|(job, _)| job == GateJob::Enter) && work.is_gate_outdated();
         let Some((job, plan)) = job.filter(|(job, _)| !is_leaving && (is_in_path || *job != GateJob::Release)) else {
             self.end_restart();
@@ -149,7 +156,8 @@ impl Task {
             self.allow_stop(work, !is_in_path || drained != Some(None));
         }
         if work.can_have_gate() {
-            self.put(work, job, plan).await?;
+            // A changed Deployment replaces the pod, so it waits while requests may be held.
+            self.put(work, &plan.objects, matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_))).await?;
             self.lead(work, job, plan, is_in_path).await?;
         }
         self.judge(work, self.gate.unreached.as_ref().map(|(_, why)| why.clone()).filter(|why| !why.is_empty()));
@@ -161,7 +169,13 @@ impl Task {
     }
 
     /// Keeps a gate after the soak time, until no request has arrived for `quiet_time`. The namespace is then deleted. No new gate is started.
-    async fn forward_while_used(&mut self, work: &TenantWork<'_>, order: Order, quiet_time: Duration) -> Result<Duration, Failed> {
+    async fn forward_while_used(
+        &mut self,
+        work: &TenantWork<'_>,
+        plan: &GatePlan,
+        order: Order,
+        quiet_time: Duration,
+    ) -> Result<Duration, Failed> {
         if !work.has_gate() {
             return Ok(TICKS[2]);
         }
@@ -169,7 +183,8 @@ impl Task {
         // The gate is asked only when its last answer allows that it is quiet now.
         self.gate.answer.take_if(|(status, at)| idle(status).saturating_add(at.elapsed()) >= quiet_time);
         self.give(work, order, None).await;
-        self.file(work).await?;
+        // The network policy follows the tenant to another relay.
+        self.put(work, &plan.objects[..1], false).await?;
         let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
         self.gate.without_pod.take_if(|_| has_pod);
         let quiet_for = match &self.gate.answer {
@@ -186,7 +201,8 @@ impl Task {
     }
 
     fn order_for(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Order {
-        let known = |addresses: &[String]| Some(plan.usable(addresses)).filter(|usable| !usable.is_empty());
+        let has_link = work.desired.intent.links.to.is_some();
+        let known = |addresses: &[String]| Some(plan.usable(addresses)).filter(|usable| has_link || !usable.is_empty());
         match job {
             GateJob::Enter => Order::Pass,
             GateJob::Hold => Order::Hold,
@@ -196,7 +212,9 @@ impl Task {
             }
             GateJob::Release => Order::Hold,
             GateJob::Expect(to) => known(to).map_or(Order::Hold, |to| Order::Expect { to }),
-            GateJob::Follow(to) => known(to).map_or(Order::Hold, |to| Order::Follow { to, hostname: plan.hostname.clone() }),
+            GateJob::Follow(to) => {
+                known(to).map_or(Order::Hold, |to| Order::Follow { to, hostname: plan.hostname.clone().unwrap_or_default() })
+            }
             GateJob::Forward(to) => known(to).map_or(Order::Refuse, |to| Order::Forward { to }),
         }
     }
@@ -223,13 +241,19 @@ impl Task {
 
     fn probe(&self, plan: &GatePlan) -> Option<Probe> {
         let addresses = plan.usable(&self.facts.borrow().as_ref()?.entry.addresses);
-        (!self.has_request_from_entry() && !addresses.is_empty()).then(|| Probe { addresses, hostname: plan.hostname.clone() })
+        let hostname = plan.hostname.clone().filter(|_| !self.has_request_from_entry() && !addresses.is_empty())?;
+        Some(Probe { addresses, hostname })
     }
 
     /// Gives the gate an order if it is new, or if a call is due.
     async fn give(&mut self, work: &TenantWork<'_>, order: Order, probe: Option<Probe>) {
+        let ports = work.port_rules(self.key.borrow().as_ref(), self.gate.left.is_none());
         let given_at_ms = match self.gate.call.take() {
-            Some(call) if call.order == order => call.given_at_ms,
+            Some(call) if call.order == order && call.ports == ports => call.given_at_ms,
+            Some(call) if call.order == order => {
+                self.gate.answer = None;
+                jiff::Timestamp::now().as_millisecond()
+            }
             earlier => {
                 info!(tenant = %work.desired.intent.name, ?order, "the tenant's gate gets an order");
                 // Nothing was checked while the gate had no connection, and its pod may be another one.
@@ -240,8 +264,8 @@ impl Task {
                 jiff::Timestamp::now().as_millisecond()
             }
         };
-        let call = self.gate.call.insert(Call { order, given_at_ms, probe }).clone();
-        let is_final = is_final(&call.order);
+        let call = self.gate.call.insert(Call { order, given_at_ms, probe, ports }).clone();
+        let is_final = is_final(&call.order) || self.gate.stays.is_some() && !work.desired.intent.links.from.is_empty();
         let drains = |status: Status| call.order == Order::Hold && status.drained.is_none();
         if self.gate.answer.is_some_and(|(status, at)| is_final || !drains(status) && at.elapsed() < CALL_EVERY) {
             return;
@@ -292,11 +316,13 @@ impl Task {
         (self.gate.control, self.gate.answer) = (None, None);
     }
 
-    /// Writes the present order to the gate's ConfigMap.
+    /// Writes the present order to the gate's file.
     async fn file(&self, work: &TenantWork<'_>) -> Result<(), Failed> {
-        let (filed, call) = (work.filed_call(), self.gate.call.as_ref().expect("the order is given first"));
-        let call = Call { order: call.order.unattended(), given_at_ms: call.given_at_ms, probe: None };
-        if filed.as_ref().is_none_or(|filed| filed.order != call.order) {
+        let call = self.gate.call.as_ref().expect("the order is given first");
+        let ports = call.ports.clone().map(|rules| PortRules { own: Vec::new(), ..rules });
+        let call = Call { order: call.order.unattended(), given_at_ms: call.given_at_ms, probe: None, ports };
+        let filed = work.filed_call(call.ports.as_ref());
+        if filed.as_ref().is_none_or(|(filed, has_rules)| filed.order != call.order || !has_rules) {
             work.file_call(&call).await?;
             // The kubelet may take a minute to update the file of a running pod.
             if filed.is_some() && matches!(call.order, Order::Forward { .. }) && self.gate.failing.is_some() {
@@ -308,26 +334,26 @@ impl Task {
         Ok(())
     }
 
-    async fn put(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Result<(), Failed> {
+    /// Applies the objects that are missing or have changed. The Deployment changes only if it `may_change`.
+    async fn put(&mut self, work: &TenantWork<'_>, objects: &[Manifest], may_change: bool) -> Result<(), Failed> {
         self.file(work).await?;
-        // A changed Deployment replaces the pod, so it waits while requests may be held.
-        let may_change = matches!(job, GateJob::Enter | GateJob::Expect(_) | GateJob::Forward(_));
         let is_due = |manifest: &&Manifest| {
             work.live(&manifest.id).is_none() || !self.gate.applied.contains(manifest) && (may_change || manifest.id.kind != "Deployment")
         };
-        let due: Vec<Manifest> = plan.objects.iter().filter(is_due).cloned().collect();
+        let due: Vec<Manifest> = objects.iter().filter(is_due).cloned().collect();
         work.put_gate(due.iter()).await?;
         self.gate.applied.retain(|applied| due.iter().all(|new| new.id != applied.id));
         self.gate.applied.extend(due);
         Ok(())
     }
 
-    /// Leads the exposed Service to the gate, or, while the tenant should run, away from a gate that has failed.
+    /// Leads the Services to the gate, or, while the tenant should run, away from a gate that has failed.
     async fn lead(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan, is_in_path: bool) -> Result<(), Failed> {
         let (tenant, runs) = (&work.desired.intent.name, work.desired.intent.role == Role::Run);
         let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
         let works = has_pod && (!runs || self.gate.answer.is_some() && self.gate.ends < MAX_ENDS);
-        for service in work.gated_services().iter().filter(|id| **id != plan.service || runs && !works) {
+        let gated = work.gated_services();
+        for service in gated.iter().filter(|id| services_for(job, plan).all(|due| due != *id) || runs && !works) {
             warn!(%tenant, %service, "the gate cannot serve; requests go to the tenant's pods again");
             work.lead_to_tenant(service).await?;
         }
@@ -338,9 +364,9 @@ impl Task {
             }
             return Ok(());
         }
-        if !is_in_path {
-            work.lead_to_gate(plan).await?;
-            info!(%tenant, "requests pass through the tenant's gate");
+        for service in services_for(job, plan).filter(|id| !gated.contains(id)) {
+            work.lead_to_gate(service).await?;
+            info!(%tenant, %service, "requests pass through the tenant's gate");
         }
         if !is_in_path || self.gate.entered.is_none() {
             self.gate.entered = Some((Instant::now(), self.gate.answer.map_or(0, |(status, _)| status.entered)));
@@ -350,10 +376,15 @@ impl Task {
 
     /// Publishes whether the gate could hold requests. `error` says why it cannot.
     fn judge(&mut self, work: &TenantWork<'_>, error: Option<String>) {
-        let (is_reached, gate) = (self.has_request_from_entry(), &mut self.gate);
+        let is_reached = match plan_of(work.desired).is_some_and(|plan| plan.hostname.is_none()) {
+            true => self.gate.answer.is_some() && self.gate.entered.is_some(),
+            false => self.has_request_from_entry(),
+        };
+        let gate = &mut self.gate;
+        let missing_link = work.desired.intent.links.to.as_ref().filter(|_| gate.answer.is_some_and(|(status, _)| !status.is_linked));
         let in_path_for = gate.entered.map(|(since, _)| since.elapsed());
         // Only a tenant that runs has requests on the old path.
-        let is_ready = is_reached && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
+        let is_ready = is_reached && missing_link.is_none() && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
         gate.unready.take_if(|_| is_ready);
         gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
         let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
@@ -361,11 +392,14 @@ impl Task {
             _ if is_ready => GateState::Ready,
             _ if gate.ends >= MAX_ENDS => GateState::Failed("the gate's pod keeps ending".to_owned()),
             Some(why) if lasts(&mut gate.failing, ERROR_LASTS) => GateState::Failed(truncate_why(&why)),
-            _ if in_path_for >= Some(ERROR_LASTS) && gate.answer.is_some() => {
+            _ if in_path_for >= Some(ERROR_LASTS) && gate.answer.is_some() && !is_reached => {
                 GateState::Failed("no request through the entry has reached the gate: check `join --entry-address`".to_owned())
             }
             _ if lasts(&mut gate.unready, READY_WITHIN) => {
-                let why = work.live(&gate_deployment()).and_then(|live| live.not_ready).unwrap_or_else(|| "it does not answer".into());
+                let why = match (missing_link, work.live(&gate_deployment()).and_then(|live| live.not_ready)) {
+                    (Some(link), _) => format!("it does not reach the other cluster's gate through {}: check the relay", link.relay).into(),
+                    (None, why) => why.unwrap_or_else(|| "it does not answer".into()),
+                };
                 GateState::Failed(truncate_why(&format!("{}: {why}", gate_deployment())))
             }
             _ => GateState::Starting,
@@ -392,7 +426,8 @@ impl Task {
     async fn remove(&mut self, work: &TenantWork<'_>) -> Result<Duration, Failed> {
         let role = work.desired.intent.role;
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, GateState::Starting) != GateState::Starting);
-        if work.live(&gate_deployment()).is_some() {
+        let receives = role == Role::Run && !work.desired.intent.links.from.is_empty();
+        if receives || work.live(&gate_deployment()).is_some() {
             self.give(work, if role == Role::Run { Order::Pass } else { Order::Refuse }, None).await;
         }
         // The gate is deleted with the namespace.
@@ -404,13 +439,31 @@ impl Task {
             work.lead_to_tenant(&service).await?;
             self.gate.left = None;
         }
-        if self.may_still_get_requests() && role == Role::Run && work.live(&gate_deployment()).is_some() {
+        if self.gate.stays.is_none() && self.may_still_get_requests() && role == Role::Run && work.live(&gate_deployment()).is_some() {
             return Ok(TICKS[1]);
         }
+        let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
+        let has_sessions = self.gate.answer.map_or(has_pod && self.gate.stays.is_some(), |(status, _)| status.connections > 0);
+        if receives || role == Role::Run && has_sessions {
+            return self.stay(work, receives).await;
+        }
+        self.gate.stays = None;
         self.disconnect();
-        let is_removed = self.progress.borrow().is_removed && work.filed_call().is_none() || work.remove_gate().await?;
+        let is_removed = self.progress.borrow().is_removed && work.filed_call(None).is_none() || work.remove_gate().await?;
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.is_removed, is_removed) != is_removed);
         Ok(CALL_EVERY)
+    }
+
+    /// Keeps a gate that has left the path, while it has connections to open ports or `receives` those of other clusters.
+    async fn stay(&mut self, work: &TenantWork<'_>, receives: bool) -> Result<Duration, Failed> {
+        let since = *self.gate.stays.get_or_insert_with(Instant::now);
+        self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
+        self.gate.control = None;
+        if let Some(plan) = plan_of(work.desired).filter(|_| receives && work.can_have_gate()) {
+            return self.put(work, &plan.objects, true).await.map(|()| TICKS[2]);
+        }
+        self.file(work).await?;
+        Ok(since.elapsed().clamp(CALL_EVERY, SESSIONS_EVERY))
     }
 }
 

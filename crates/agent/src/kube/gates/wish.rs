@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roadstead_class::GatePlan;
+use roadstead_class::{GatePlan, ObjectId};
 use roadstead_core::model::migration::GateState;
 use roadstead_core::model::{Epoch, Role};
 use roadstead_core::reconcile::{GateJob, gate_job};
@@ -46,7 +46,14 @@ impl Wish {
 
 /// Whether a gate can hold the tenant's requests for an update: no move has stopped the tenant, or is starting it.
 pub(super) fn may_restart(tenant: &DesiredTenant) -> bool {
-    tenant.intent.role == Role::Run && plan_of(tenant).is_some() && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter))
+    let can_enter = plan_of(tenant).is_some_and(|plan| services_for(GateJob::Enter, plan).next().is_some());
+    tenant.intent.role == Role::Run && can_enter && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter))
+}
+
+/// The Services that should lead to the gate.
+pub(super) fn services_for<'p>(job: GateJob<'_>, plan: &'p GatePlan) -> impl Iterator<Item = &'p ObjectId> + use<'p> {
+    let runs_elsewhere = matches!(job, GateJob::Expect(_) | GateJob::Follow(_) | GateJob::Forward(_));
+    plan.services.iter().filter(move |service| runs_elsewhere || !service.follows_slowly).map(|service| &service.id)
 }
 
 pub(super) fn plan_of(tenant: &DesiredTenant) -> Option<&GatePlan> {

@@ -1,8 +1,8 @@
-//! Recognises gates and forwarders, which run in the namespace of a stopped tenant. The name alone is not enough: a pod that runs another program,
-//! or mounts a claim, always keeps the tenant from counting as stopped.
+//! Recognises the pods that may run in the namespace of a stopped tenant: gates, forwarders, solvers of certificates, and pods that only pull
+//! images. A pod that mounts a claim always keeps the tenant from counting as stopped.
 
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Volume};
-use roadstead_class::{FORWARDER, GATE, ObjectId};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use roadstead_class::{FORWARDER, GATE, ObjectId, SOLVER_LABEL};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -11,14 +11,20 @@ use super::pods::owner;
 /// The name of each Deployment, and the verb that its pod runs.
 const PROXIES: [(&str, &str); 2] = [(GATE, "gate"), (FORWARDER, "forward")];
 
+/// The command of a pod that only pulls images. No image has such a program, so its containers never start.
+pub(crate) const PULL_ONLY: &str = "/roadstead-pulls-this-image-only";
+
 pub(crate) fn gate_deployment() -> ObjectId {
     ObjectId { api_version: "apps/v1".to_owned(), kind: "Deployment".to_owned(), name: GATE.to_owned() }
 }
 
-/// Whether a pod is a gate or a forwarder.
+/// Whether a pod is one of these.
 pub(crate) fn is_pod(pod: &Pod) -> bool {
-    let runs = |verb| pod.spec.as_ref().is_some_and(|spec| only_forwards(spec, verb));
-    PROXIES.into_iter().any(|(name, verb)| runs(verb) && owner(pod).strip_prefix("Deployment/") == Some(name))
+    let (Some(spec), owner) = (&pod.spec, owner(pod)) else { return false };
+    let solves = owner.starts_with("Challenge/") && pod.metadata.labels.iter().any(|labels| labels.contains_key(SOLVER_LABEL));
+    let pulls = owner.is_empty() && spec.containers.iter().any(|it| it.command.as_ref().is_some_and(|command| *command == [PULL_ONLY]));
+    (solves || pulls) && !has_data(spec)
+        || PROXIES.into_iter().any(|(name, verb)| only_forwards(spec, verb) && owner.strip_prefix("Deployment/") == Some(name))
 }
 
 /// Whether an object is the Deployment of a gate or a forwarder.
@@ -31,8 +37,11 @@ pub(super) fn is_deployment(kind: &str, live: &Value) -> bool {
 /// Whether a pod only forwards requests. Additional containers are allowed, because service meshes add containers to every pod.
 fn only_forwards(spec: &PodSpec, verb: &str) -> bool {
     let forwards = |container: &Container| container.command.as_ref().is_some_and(|command| *command == ["roadstead", verb]);
-    let has_data = |volume: &Volume| volume.persistent_volume_claim.is_some() || volume.host_path.is_some();
-    spec.containers.iter().any(forwards) && !spec.volumes.iter().flatten().any(has_data)
+    spec.containers.iter().any(forwards) && !has_data(spec)
+}
+
+fn has_data(spec: &PodSpec) -> bool {
+    spec.volumes.iter().flatten().any(|volume| volume.persistent_volume_claim.is_some() || volume.host_path.is_some())
 }
 
 #[cfg(test)]

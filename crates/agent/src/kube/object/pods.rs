@@ -32,6 +32,7 @@ pub(crate) struct SlimPod {
     /// Names of the claims that the pod uses.
     pub(crate) claims: Box<[Box<str>]>,
     pub(crate) node: Option<Box<str>>,
+    pub(crate) addresses: Box<[std::net::IpAddr]>,
     /// The keys of the taints that the pod tolerates, apart from those about a node's condition. An empty key stands for all.
     pub(crate) tolerated: Box<[Box<str>]>,
     /// The pod's controller, as in `Deployment/web`; empty if there is none.
@@ -69,6 +70,7 @@ impl SlimPod {
             is_named_holder: pod.labels().contains_key(MOVES_LABEL) && pod.name_any().starts_with(HOLDER),
             claims: volumes.filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str().into())).collect(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).map(Box::from),
+            addresses: pod.status.iter().flat_map(|it| it.pod_ips.iter().flatten()).filter_map(|it| it.ip.parse().ok()).collect(),
             tolerated: tolerations
                 .map(|it| it.key.as_deref().unwrap_or_default())
                 .filter(|key| !is_about_condition(key))

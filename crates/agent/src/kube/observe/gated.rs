@@ -1,9 +1,8 @@
-//! Looks through a gate: while it is in the path, the Service [`GATE_ORIGIN`] shows which pods get the tenant's requests.
+//! Looks through a gate: while it is in the path, the origin of each Service shows which pods get its clients.
 
-use roadstead_class::{GATE_ORIGIN, ObjectId, Rendered};
+use roadstead_class::{GATE_ORIGIN, ObjectId, Rendered, origin_of};
 use serde_json::Value;
 
-use crate::kube::object::LiveObject;
 use crate::kube::object::forwarder::gate_deployment;
 use crate::kube::record::core_object;
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -18,30 +17,33 @@ pub(crate) fn has_gate(cluster: &ClusterState, ns: &NamespaceState) -> bool {
     cluster.object(ns, &gate_deployment()).is_some_and(|live| !live.deleting) && !gated_services(cluster, ns).is_empty()
 }
 
-fn origin(cluster: &ClusterState, ns: &NamespaceState) -> Option<Value> {
-    cluster.object(ns, &core_object("Service", GATE_ORIGIN)).map(|live| live.managed.to_value())
+fn origin(cluster: &ClusterState, ns: &NamespaceState, service: &str) -> Option<Value> {
+    let live = |name: &str| cluster.object(ns, &core_object("Service", name));
+    live(&origin_of(service)).or_else(|| live(GATE_ORIGIN)).map(|live| live.managed.to_value())
 }
 
-/// A Service with the selector that it has without a gate.
-pub(crate) fn ungated(cluster: &ClusterState, ns: &NamespaceState, service: &LiveObject) -> Value {
-    let mut body = service.managed.to_value();
-    if service.leads_to_gate {
-        body["spec"]["selector"] = origin(cluster, ns).map_or(Value::Null, |mut origin| origin["spec"]["selector"].take());
+/// An object as it is without a gate.
+pub(crate) fn ungated(cluster: &ClusterState, ns: &NamespaceState, id: &ObjectId) -> Option<Value> {
+    let live = cluster.object(ns, id)?;
+    let mut body = live.managed.to_value();
+    if live.leads_to_gate {
+        body["spec"]["selector"] = origin(cluster, ns, &id.name).map_or(Value::Null, |mut origin| origin["spec"]["selector"].take());
     }
-    body
+    Some(body)
 }
 
-/// Whether an update changes the name of the Service that leads to the gate, its pods, or their ports. The gate cannot keep the old pods
+/// Whether an update changes the name of a Service that leads to the gate, its pods, or their ports. The gate cannot keep the old pods
 /// until the new ones are ready, so it must leave the path first.
 pub(crate) fn is_gate_outdated(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
-    let gated = gated_services(cluster, ns);
-    let Some(old) = origin(cluster, ns).filter(|_| !gated.is_empty()) else { return false };
-    let plan = rendered.gate.as_ref().and_then(|plan| plan.as_ref().ok()).filter(|plan| gated.contains(&plan.service));
-    let new = plan.and_then(|plan| plan.objects.iter().find(|object| object.id.name == GATE_ORIGIN));
     let target = |service: &Value| {
         let ports =
             service["spec"]["ports"].as_array().into_iter().flatten().map(|port| format!("{} {}", port["port"], port["targetPort"]));
         (service["spec"]["selector"].clone(), ports.collect::<std::collections::BTreeSet<_>>())
     };
-    new.is_none_or(|new| target(&new.body) != target(&old))
+    let planned = |id: &ObjectId| {
+        let plan = rendered.gate.as_ref()?.as_ref().ok()?;
+        let origin = &plan.services.iter().find(|service| service.id == *id)?.origin;
+        plan.objects.iter().find(|object| object.id.name == *origin).map(|new| target(&new.body))
+    };
+    gated_services(cluster, ns).iter().any(|id| origin(cluster, ns, &id.name).is_some_and(|old| planned(id) != Some(target(&old))))
 }

@@ -26,7 +26,7 @@ pub(super) fn keep_open_for_service(
     if policy.body.pointer(TARGET[1]).is_none() {
         return;
     }
-    let live = |manifest: &Manifest| cluster.object(ns, &manifest.id).map(|live| ungated(cluster, ns, live));
+    let live = |manifest: &Manifest| ungated(cluster, ns, &manifest.id);
     let Some(old) = live(policy).filter(|old| TARGET.iter().any(|field| old.pointer(field) != policy.body.pointer(field))) else { return };
     let mut services = rendered.part(Part::Workloads).filter(|service| service.id.kind == "Service" && opens(&policy.body, &service.body));
     let is_left_out = |service: &Value| opens(&old, service) && !opens(&policy.body, service);
@@ -75,10 +75,7 @@ fn outgoing_services(cluster: &ClusterState, ns: &NamespaceState, rendered: &Ren
             .any(|id| cluster.object(ns, id).is_some_and(|live| is_serving(ns, id, live) && selects(service, &live.managed.to_value())))
     };
     let services = stale.iter().filter(|id| id.kind == "Service");
-    services
-        .filter_map(|id| Some((id.clone(), ungated(cluster, ns, cluster.object(ns, id)?))))
-        .filter(|(_, service)| serves(service))
-        .collect()
+    services.filter_map(|id| Some((id.clone(), ungated(cluster, ns, id)?))).filter(|(_, service)| serves(service)).collect()
 }
 
 /// Whether a Service selects the pods of a workload.

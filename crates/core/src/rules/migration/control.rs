@@ -1,6 +1,6 @@
 //! Whether an operator may switch, pause, abort, finish or reverse a migration.
 
-use super::{check_abort, detached_loss, has_lost_data, migration_of, source_as_old_copy};
+use super::{check_abort, detached_loss, has_lost_data, migration_of};
 use crate::model::migration::{Control, Migration, Moving, OldCopy, Stage};
 use crate::model::{FeatureLevel, Kind, ObservedPhase, Phase, Rejection, Tenant, in_use};
 use crate::rules::routes::quiet_time;
@@ -71,7 +71,7 @@ pub(crate) fn check_control(
         check_abort(state, tenant)?;
     }
     let may_return = record.may_return_by_itself() && !(record.has_lost_copy() && state.level() >= FeatureLevel::LAST_COPIES);
-    let forwards = source_as_old_copy(state, tenant).is_some_and(|source| quiet_time(tenant, &source).is_some());
+    let forwards = quiet_time(state, tenant, moving.source.cluster).is_some();
     let problem = match control {
         Control::Switch | Control::Pause | Control::Resume if stage > Stage::PreCopy => Some("it is past the copy in rounds"),
         Control::Abort if stage.is_switched() => Some("it was switched already; `roadstead migration back` returns it"),

@@ -75,7 +75,7 @@ pub(crate) fn source_as_old_copy(state: &State, tenant: &Tenant) -> Option<OldCo
 
 /// Whether a migration ends although its source still exists, because the source only forwards. It then becomes an old copy.
 pub(crate) fn leaves_forwarder(state: &State, tenant: &Tenant) -> bool {
-    let forwards = |source: OldCopy| source.only_forwards() && quiet_time(tenant, &source).is_some();
+    let forwards = |source: OldCopy| source.only_forwards() && quiet_time(state, tenant, source.binding.cluster).is_some();
     let is_cleaning =
         matches!(tenant.phase, Phase::Moving(it) if it.stage == Stage::Cleanup && it.source_seen != Some(ObservedPhase::Absent));
     is_cleaning && tenant.old_copies.len() < MAX_OLD_COPIES && source_as_old_copy(state, tenant).is_some_and(forwards)

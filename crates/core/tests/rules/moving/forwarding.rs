@@ -6,11 +6,15 @@ use roadstead_core::reconcile::{self, Action, ClusterSeen, Condition, Limits, Me
 use super::*;
 
 fn fleet_with_hostname() -> Fleet {
+    fleet_with(vec!["a.example".to_owned()])
+}
+
+fn fleet_with(hostnames: Vec<String>) -> Fleet {
     let mut fleet = fleet_with_movers();
     for cluster in ["c0", "c1"] {
         fleet.must(report_entry(cluster, &format!("{cluster}.example")));
     }
-    let spec = TenantSpec { hostnames: vec!["a.example".to_owned()], ..spec("a") };
+    let spec = TenantSpec { hostnames, ..spec("a") };
     fleet.must(Ask::AdoptTenant { spec: Box::new(spec), cluster: name("c0"), shard: None });
     fleet.observe("a", Running);
     fleet.must(Ask::MoveTenant { name: name("a"), to: None, options: OPTIONS });
@@ -69,6 +73,36 @@ fn requests_are_held_only_between_the_stop_and_the_start() {
         let intents = [Side::Source, Side::Target].map(|side| intent(&fleet, side));
         assert_eq!(intents.each_ref().map(reconcile::gate_job), expected, "{stage:?}");
     }
+}
+
+#[test]
+fn clusters_are_linked_for_as_long_as_one_forwards_to_the_other_also_without_hostnames() {
+    use reconcile::GateJob::{Enter, Follow, Forward, Hold};
+    use roadstead_core::model::migration::MoverSupport;
+    use roadstead_core::model::secret::{PublicKey, SecretCommand, SecretsReport};
+    let mut fleet = fleet_with(Vec::new());
+    for (cluster, key, relay) in [("c0", 0, ""), ("c1", 1, "relay.example:7440")] {
+        let report =
+            SecretsReport { cluster: name(cluster), uid: format!("uid-{cluster}"), key: PublicKey([key; 32]), resealed: Vec::new() };
+        fleet.must(Ask::Secret(SecretCommand::Report(report)));
+        fleet.must(copy_report(cluster, Some(MoverSupport { relay: relay.to_owned(), ..MoverSupport::default() }), Vec::new()));
+    }
+    for (stage, job, is_linked_back) in [
+        (Stage::PreCopy, Enter, true),
+        (Stage::FinalCopy, Hold, true),
+        (Stage::Activate, Follow(&[]), false),
+        (Stage::Cleanup, Forward(&[]), false),
+    ] {
+        advance_to(&mut fleet, stage);
+        let [source, target] = [Side::Source, Side::Target].map(|side| intent(&fleet, side));
+        let (to, from) = (source.links.to.as_ref().unwrap(), &target.links.from[0]);
+        assert_eq!((to.peer.0[0], from.peer.0[0], &to.relay[..], &from.relay[..]), (1, 0, "relay.example:7440", "relay.example:7440"));
+        assert_eq!((target.links.to.is_some(), source.links.from.len() == 1), (is_linked_back, is_linked_back), "{stage:?}");
+        assert_eq!((reconcile::gate_job(&source), source.forward_to()), (Some(job), None));
+        assert_eq!(source.quiet_time().is_some(), stage == Stage::Cleanup);
+    }
+    fleet.release("a");
+    assert_eq!(intent(&fleet, Side::Source).links, Default::default());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Options of all TCP connections of a copy, at both sides and at the relay.
+//! Options of long TCP connections, at both sides and at the relay.
 
 use std::io;
 use std::time::Duration;
@@ -12,7 +12,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const PROBES: u32 = 3;
 
 /// Configures a connection to send short messages at once, and to end if the other machine vanishes without closing the connection.
-pub(crate) fn configure(tcp: &TcpStream) -> io::Result<()> {
+///
+/// # Errors
+/// The connection has ended.
+pub fn configure(tcp: &TcpStream) -> io::Result<()> {
     tcp.set_nodelay(true)?;
     SockRef::from(tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL).with_retries(PROBES))
 }

@@ -1,10 +1,12 @@
-//! A relay joins the connections of two sides that cannot reach each other: both sides connect to the relay and name the same copy.
+//! A relay joins the connections of two sides that cannot reach each other: both sides connect to the relay and name the same meeting.
 //!
-//! The sides authenticate each other by TLS through the relay, so the relay can neither read nor change the data. The name of a copy is a
-//! hash of both certificates, which only the two sides and the placement service know.
+//! The sides authenticate each other by TLS through the relay, so the relay can neither read nor change the data. Movers meet for a copy,
+//! and gates for a tenant's open ports.
 //!
-//! A connection begins with [`GREETING`], one byte for the side and 32 bytes for the copy. The relay answers with the byte [`JOINED`] when the
+//! A connection begins with [`GREETING`], one byte for the side and 32 bytes for the meeting. The relay answers with the byte [`JOINED`] when the
 //! other side is connected. After this byte, the relay forwards all bytes.
+
+mod tcp;
 
 use std::collections::HashMap;
 use std::io;
@@ -16,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
 use tracing::debug;
 
-use crate::{CopyKey, Fingerprint};
+pub use crate::tcp::configure;
 
 /// The first bytes of each connection.
 const GREETING: &[u8; 8] = b"RSRELAY1";
@@ -33,23 +35,18 @@ const BUFFER_BYTES: usize = 128 << 10;
 /// Pause after a connection could not be accepted, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
-/// The name of a copy at a relay.
+/// The name under which two sides meet. It is a hash that strangers cannot guess.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Meeting([u8; 32]);
-
-impl Meeting {
-    pub(crate) fn new(key: &CopyKey, source: Fingerprint, target: Fingerprint) -> Self {
-        let mut hasher = blake3::Hasher::new_derive_key("roadstead relay 1");
-        hasher.update(key.server_name().as_bytes()).update(&source.0).update(&target.0);
-        Self(hasher.finalize().into())
-    }
-}
+pub struct Meeting(pub [u8; 32]);
 
 /// Connects to a relay, and waits until the other side is connected, too.
-pub(crate) async fn meet(address: &str, meeting: Meeting, is_source: bool) -> io::Result<TcpStream> {
+///
+/// # Errors
+/// The relay cannot be reached, or the other side has not come within five minutes.
+pub async fn meet(address: &str, meeting: Meeting, is_source: bool) -> io::Result<TcpStream> {
     let greet = async {
         let mut tcp = TcpStream::connect(address).await?;
-        crate::tcp::configure(&tcp)?;
+        configure(&tcp)?;
         tcp.write_all(&[GREETING.as_slice(), &[u8::from(is_source)], &meeting.0].concat()).await?;
         Ok::<_, io::Error>(tcp)
     };
@@ -64,7 +61,7 @@ pub(crate) async fn meet(address: &str, meeting: Meeting, is_source: bool) -> io
 /// through its channel.
 type Queue = Vec<oneshot::Sender<TcpStream>>;
 
-/// The queues, by copy and by the side that has connected.
+/// The queues, by meeting and by the side that has connected.
 #[derive(Default)]
 struct Waiting(Mutex<HashMap<(Meeting, bool), Queue>>);
 
@@ -122,12 +119,12 @@ pub async fn serve_relay(listener: TcpListener) {
 }
 
 async fn serve(mut tcp: TcpStream, waiting: &Waiting) -> io::Result<()> {
-    crate::tcp::configure(&tcp)?;
+    configure(&tcp)?;
     let mut greeting = [0; GREETING.len() + 1 + 32];
     tokio::time::timeout(GREETING_TIMEOUT, tcp.read_exact(&mut greeting)).await??;
     let (head, rest) = greeting.split_at(GREETING.len());
     if head != GREETING || rest[0] > 1 {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer is not a mover"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer is neither a mover nor a gate"));
     }
     let meeting = Meeting(rest[1..].try_into().map_err(io::Error::other)?);
     let Met::Waits(mut tcp, receiver) = waiting.arrive(meeting, rest[0] == 1, tcp) else { return Ok(()) };

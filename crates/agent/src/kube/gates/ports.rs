@@ -1,0 +1,34 @@
+//! What a gate must know to hold and forward a tenant's open ports.
+
+use roadstead_class::GatedPort;
+use roadstead_core::model::intent;
+use roadstead_gate::{Link, OpenPort, PortRules};
+use roadstead_seal::ClusterKey;
+
+use super::wish::plan_of;
+use crate::kube::actions::TenantWork;
+
+impl TenantWork<'_> {
+    /// `None` if the tenant has no such ports, and until the agent has its `key`. Only a gate that `is_entered` by clients must tell the
+    /// tenant's own pods from them.
+    pub(super) fn port_rules(&self, key: Option<&ClusterKey>, is_entered: bool) -> Option<PortRules> {
+        let (plan, key, intent) = (plan_of(self.desired).filter(|plan| !plan.open_ports.is_empty())?, key?, &self.desired.intent);
+        let link =
+            |link: &intent::Link, is_sender| Some(Link { relay: link.relay.clone(), key: key.link_key(link.peer, intent.id, is_sender)? });
+        let open = |GatedPort { name, port, clients }: &GatedPort| OpenPort {
+            name: name.clone(),
+            port: *port,
+            clients: clients.iter().filter_map(|block| block.parse().ok()).collect(),
+        };
+        let own = self.read_namespace(|_, ns| {
+            let pods = ns.pods.values().filter(|pod| is_entered && !pod.ended && !pod.is_named_holder);
+            Some(pods.flat_map(|pod| pod.addresses.iter().copied()).collect())
+        });
+        Some(PortRules {
+            open: plan.open_ports.iter().map(open).collect(),
+            to: intent.links.to.as_ref().and_then(|to| link(to, true)),
+            from: intent.links.from.iter().filter_map(|from| link(from, false)).collect(),
+            own: own.unwrap_or_default(),
+        })
+    }
+}

@@ -1,0 +1,258 @@
+//! The ports of a gate that carry no HTTP. New connections to an open port are held and forwarded like requests. The gate does not know their
+//! protocol, so it never ends one: the application does that when it stops.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::entry::{MAX_HOPS, Takes};
+use crate::flight::{Flight, Flights};
+use crate::gate::Gate;
+use crate::held::Limits;
+use crate::link::{self, Arrival, Join, Sender, Unsent};
+use crate::order::{Link, Order, PortRules};
+use crate::server::ACCEPT_PAUSE;
+use crate::upstream::Backend;
+
+/// How long a drain waits for connections. Sessions may never end, and each second prolongs the stop.
+const DRAIN_WITHIN: Duration = Duration::from_secs(3);
+/// The memory of a held connection. Its bytes are not read.
+const HELD_BYTES: usize = 2 << 10;
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// What the connections of all open ports share.
+struct Shared {
+    /// The gate of each port, and its application as `host:port`.
+    gates: BTreeMap<u16, (Gate, String)>,
+    rules: watch::Sender<PortRules>,
+    /// Has one receiver for each connection.
+    connections: watch::Sender<()>,
+    /// When a connection has last ended whose client had sent a byte.
+    used_at: Mutex<Instant>,
+}
+
+/// The open ports of a gate.
+pub(crate) struct OpenPorts {
+    shared: Arc<Shared>,
+    order: Option<Order>,
+    sender: Option<(Sender, AbortHandle)>,
+    receivers: Vec<(Link, AbortHandle)>,
+    tasks: JoinSet<()>,
+    /// The senders that are connected to this gate.
+    served: Flights,
+    is_closed: bool,
+}
+
+impl OpenPorts {
+    pub(crate) fn start(ports: Vec<(TcpListener, String)>, limits: Limits) -> io::Result<Self> {
+        let numbers = ports.iter().map(|(listener, _)| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
+        let gates = numbers.iter().zip(&ports).map(|(port, (_, application))| (*port, (Gate::new(limits), application.clone()))).collect();
+        let (rules, connections, mut tasks) = (watch::Sender::default(), watch::Sender::default(), JoinSet::new());
+        let shared = Arc::new(Shared { gates, rules, connections, used_at: Mutex::new(Instant::now()) });
+        for (port, (listener, _)) in numbers.into_iter().zip(ports) {
+            let shared = shared.clone();
+            tasks.spawn(accept(listener, move |client| shared.clone().serve(port, client)));
+        }
+        Ok(Self { shared, order: None, sender: None, receivers: Vec::new(), tasks, served: Flights::default(), is_closed: false })
+    }
+
+    pub(crate) fn follow(&mut self, order: &Order, rules: Option<PortRules>) {
+        let mut has_new_sender = false;
+        if let Some(rules) = rules.filter(|_| !self.is_closed) {
+            has_new_sender = self.shared.rules.borrow().to != rules.to;
+            if has_new_sender {
+                self.send_to(rules.to.clone());
+            }
+            self.receive_from(&rules.from);
+            self.shared.rules.send_if_modified(|present| std::mem::replace(present, rules.clone()) != rules);
+        }
+        if self.order.replace(order.clone()).as_ref() == Some(order) && !has_new_sender {
+            return;
+        }
+        for (gate, application) in self.shared.gates.values() {
+            match (order, &self.sender) {
+                (Order::Pass, _) => gate.pass(application),
+                (Order::Hold, _) | (Order::Expect { .. } | Order::Follow { .. }, None) => gate.hold(),
+                (Order::Refuse, _) | (Order::Forward { .. }, None) => gate.refuse(),
+                (Order::Expect { .. }, Some((sender, _))) => gate.forward_by_link(sender.clone(), Takes::Direct),
+                (Order::Follow { .. } | Order::Forward { .. }, Some((sender, _))) => gate.forward_by_link(sender.clone(), Takes::All),
+            }
+        }
+    }
+
+    fn send_to(&mut self, link: Option<Link>) {
+        let sender = link.map(Sender::new).map(|(sender, connect)| (sender, self.tasks.spawn(connect)));
+        if let Some((_, earlier)) = std::mem::replace(&mut self.sender, sender) {
+            earlier.abort();
+        }
+    }
+
+    fn receive_from(&mut self, links: &[Link]) {
+        self.receivers.extract_if(.., |(link, _)| !links.contains(link)).for_each(|(_, task)| task.abort());
+        while self.tasks.try_join_next().is_some() {}
+        for link in links {
+            if self.receivers.iter().all(|(known, _)| known != link) {
+                let shared = self.shared.clone();
+                let receive = link::receive(link.clone(), self.served.begin(), move |arrival| shared.clone().receive(arrival));
+                self.receivers.push((link.clone(), self.tasks.spawn(receive)));
+            }
+        }
+    }
+
+    /// Waits a moment for the connections that are open now. Returns how many have not ended.
+    pub(crate) fn drain(&self) -> impl Future<Output = usize> + use<> {
+        let drains: JoinSet<usize> = self.shared.gates.values().map(|(gate, _)| gate.take_flights().drain(DRAIN_WITHIN)).collect();
+        async { drains.join_all().await.into_iter().sum() }
+    }
+
+    /// Takes no further connections. The future completes when the open ones have ended.
+    pub(crate) fn close(&mut self) -> impl Future<Output = ()> + use<> {
+        self.is_closed = true;
+        self.tasks.abort_all();
+        let (served, shared) = (std::mem::take(&mut self.served), self.shared.clone());
+        async move {
+            served.drain(Duration::ZERO).await;
+            shared.connections.closed().await;
+        }
+    }
+
+    pub(crate) fn held(&self) -> usize {
+        self.shared.gates.values().map(|(gate, _)| gate.held()).sum()
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.shared.connections.receiver_count()
+    }
+
+    pub(crate) fn is_linked(&self) -> bool {
+        self.sender.as_ref().is_some_and(|(sender, _)| sender.is_connected())
+    }
+
+    /// See [`crate::Status::idle_ms`].
+    pub(crate) fn idle_ms(&self) -> u64 {
+        let idle = || self.shared.used_at.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
+        if self.connections() == 0 { u64::try_from(idle().as_millis()).unwrap_or(u64::MAX) } else { 0 }
+    }
+}
+
+impl Shared {
+    /// Serves a client that has connected to the gate's pod. Network policies have admitted it.
+    async fn serve(self: Arc<Self>, port: u16, mut client: TcpStream) -> io::Result<()> {
+        let (_counted, address) = (self.connections.subscribe(), client.peer_addr()?.ip().to_canonical());
+        let mut rules = self.rules.subscribe();
+        let gives_up = async {
+            if client.peek(&mut [0]).await.is_ok_and(|bytes| bytes > 0) {
+                std::future::pending::<()>().await;
+            }
+        };
+        let connected = tokio::select! {
+            biased;
+            _ = async { rules.wait_for(|rules| rules.own.contains(&address)).await.map(drop) } => None,
+            () = gives_up => return Ok(()),
+            connected = self.connect(port, address, 0) => Some(connected.ok_or(io::ErrorKind::ConnectionRefused)?),
+        };
+        let Some((backend, _flight)) = connected else { return pass(client, &self.gates[&port].1).await };
+        let result = self.join(&mut client, backend).await;
+        // The client must not mistake a broken connection for one that the application has closed.
+        result.or_else(|_| client.set_zero_linger())
+    }
+
+    /// Connects a client that another gate forwards.
+    async fn receive(self: Arc<Self>, Arrival { port, client, hops }: Arrival) -> Option<Join> {
+        let counted = self.connections.subscribe();
+        let port = {
+            let rules = self.rules.borrow();
+            rules.open.iter().find(|open| open.name == port && open.clients.iter().any(|block| block.contains(&client)))?.port
+        };
+        let (backend, flight) = self.connect(port, client, hops).await?;
+        Some(Box::new(move |stream| {
+            tokio::spawn(async move {
+                let _until_the_end = (counted, flight);
+                self.join(TokioIo::new(stream.await.ok()?), backend).await.ok()
+            });
+        }))
+    }
+
+    /// Holds a connection for as long as the port's gate says, and connects to its backend. `None` if the connection is refused.
+    async fn connect(&self, port: u16, client: IpAddr, hops: u8) -> Option<(Box<dyn Stream>, Flight)> {
+        let ((gate, _), mut deadline) = (self.gates.get(&port)?, None);
+        loop {
+            let (upstream, flight) = gate.admit(hops > 0, || HELD_BYTES, &mut deadline).await.ok()?;
+            if let Backend::Link(sender, _) = &upstream.backend {
+                let name = self.rules.borrow().open.iter().find(|open| open.port == port && hops < MAX_HOPS)?.name.clone();
+                match sender.open(Arrival { port: name, client, hops: hops + 1 }).await {
+                    Ok(stream) => return Some((Box::new(stream), flight)),
+                    Err(Unsent::Refused) => return None,
+                    Err(Unsent::Disconnected) => {}
+                }
+            } else if let Ok(stream) = upstream.dial().await {
+                let _works_without = roadstead_relay::configure(&stream);
+                return Some((Box::new(stream), flight));
+            }
+            gate.await_backend(upstream);
+        }
+    }
+
+    async fn join(&self, client: impl AsyncRead + AsyncWrite, backend: Box<dyn Stream>) -> io::Result<()> {
+        let ((from_client, mut to_client), (mut from_backend, mut to_backend)) = (tokio::io::split(client), tokio::io::split(backend));
+        let (mut from_client, mut is_used) = (BufReader::new(from_client), false);
+        let upwards = async {
+            is_used = !from_client.fill_buf().await?.is_empty();
+            copy_to_end(&mut from_client, &mut to_backend).await
+        };
+        let result = tokio::try_join!(upwards, copy_to_end(&mut from_backend, &mut to_client));
+        if is_used {
+            *self.used_at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        }
+        result.map(drop)
+    }
+}
+
+async fn copy_to_end(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    tokio::io::copy(from, to).await?;
+    // The other side may have closed the connection already, after bytes that are still being read.
+    let _closed_or_gone = to.shutdown().await;
+    Ok(())
+}
+
+/// Passes the connections of a port that is not open on to an application at `host:port`.
+pub(crate) async fn pass_connections(listener: TcpListener, to: String) {
+    let to: Arc<str> = to.into();
+    accept(listener, |client| {
+        let to = to.clone();
+        async move { pass(client, &to).await }
+    })
+    .await;
+}
+
+async fn pass(mut client: TcpStream, to: &str) -> io::Result<()> {
+    let mut application = TcpStream::connect(to).await?;
+    roadstead_relay::configure(&application)?;
+    tokio::io::copy_bidirectional(&mut client, &mut application).await.map(drop)
+}
+
+/// Accepts connections until this future is dropped. They outlast it.
+async fn accept<F: Future<Output = io::Result<()>> + Send + 'static>(listener: TcpListener, serve: impl Fn(TcpStream) -> F) {
+    loop {
+        match listener.accept().await {
+            // The application's own probes reach only the gate, so the gate must notice a client that has vanished.
+            Ok((client, _)) => drop(roadstead_relay::configure(&client).map(|()| tokio::spawn(serve(client)))),
+            Err(error) => {
+                warn!(%error, "a connection cannot be accepted");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
