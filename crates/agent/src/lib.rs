@@ -26,6 +26,7 @@ pub mod copier;
 pub mod interpreter;
 pub mod mover_pod;
 mod diff;
+mod long_requests;
 mod notices;
 mod given_secrets;
 pub mod engine;

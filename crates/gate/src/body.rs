@@ -9,6 +9,7 @@ use hyper::HeaderMap;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 
+use crate::ages::Counted;
 use crate::flight::{Drain, Flight};
 use crate::upstream::Lease;
 
@@ -44,15 +45,17 @@ pub(crate) struct Passed {
     stream: Option<(Stream, Ends)>,
     _lease: Lease,
     _flight: Flight,
+    _counted: Option<Counted>,
 }
 
 impl Passed {
-    pub(crate) fn new(body: Incoming, stream: Option<Stream>, lease: Lease, flight: Flight) -> Self {
+    pub(crate) fn new(body: Incoming, stream: Option<Stream>, lease: Lease, flight: Flight, counted: Counted) -> Self {
+        let counted = stream.is_none().then_some(counted);
         let stream = stream.map(|stream| {
             let drain = if stream == Stream::Events { Drain::Begun } else { Drain::Over };
             (stream, Box::pin(flight.clone().until(drain)) as Ends)
         });
-        Self { body: Some(body), stream, _lease: lease, _flight: flight }
+        Self { body: Some(body), stream, _lease: lease, _flight: flight, _counted: counted }
     }
 
     fn end(&mut self) -> Option<hyper::Result<Frame<Bytes>>> {

@@ -33,8 +33,13 @@ impl Flights {
         self.requests.is_closed()
     }
 
+    /// Whether a later drain should wait for these requests.
+    pub(crate) fn need_drain(&self) -> bool {
+        !self.is_empty() && *self.drain.borrow() < Drain::Over
+    }
+
     /// Waits until all requests have ended, but no longer than `within`. Returns how many have not ended.
-    pub(crate) async fn drain(self, within: Duration) -> usize {
+    pub(crate) async fn drain(&self, within: Duration) -> usize {
         self.drain.send_replace(Drain::Begun);
         let _counted_below = tokio::time::timeout(within, self.requests.closed()).await;
         let left = self.requests.receiver_count();

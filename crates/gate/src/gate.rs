@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::ages::{Ages, Counted};
 use crate::entry::{Entry, OwnAnswer, Takes};
 use crate::flight::{Flight, Flights};
 use crate::held::{Held, Limits, Release, Ticket};
@@ -38,6 +40,9 @@ struct State {
     way: Way,
     held: Held,
     flights: Flights,
+    /// The requests from before the last drains, which may have been given up.
+    earlier: Vec<Arc<Flights>>,
+    ages: Ages,
 }
 
 /// The backend of a request that may pass.
@@ -75,7 +80,13 @@ impl Gate {
     /// A gate that holds.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
-        let state = Mutex::new(State { way: Way::Hold, held: Held::default(), flights: Flights::default() });
+        let state = Mutex::new(State {
+            way: Way::Hold,
+            held: Held::default(),
+            flights: Flights::default(),
+            earlier: Vec::new(),
+            ages: Ages::default(),
+        });
         let (entered, used_at_ms) = Default::default();
         Self(Arc::new(Shared { limits, state, changed: Notify::new(), entered, started: Instant::now(), used_at_ms }))
     }
@@ -107,21 +118,39 @@ impl Gate {
     /// `within` this time. A gate that refuses goes on refusing.
     ///
     /// WebSockets and event streams are closed at once, in a way that lets clients reconnect. Streams of gRPC end with `UNAVAILABLE` when the
-    /// time is over. Other requests go on for as long as the application serves them.
+    /// time is over. Other requests go on for as long as the application serves them. If this future is dropped, no further stream is
+    /// ended.
     pub async fn drain(&self, within: Duration) -> usize {
-        let flights = {
+        {
             let mut state = self.lock();
             if !matches!(state.way, Way::Refuse) {
                 state.way = Way::Hold;
             }
-            std::mem::take(&mut state.flights)
-        };
-        flights.drain(within).await
+        }
+        self.drain_flights(within).await
     }
 
-    /// The requests that are in flight now, which no later drain waits for.
-    pub(crate) fn take_flights(&self) -> Flights {
-        std::mem::take(&mut self.lock().flights)
+    /// Like [`Self::drain`] for the requests that are in flight at this call, but holds nothing.
+    pub(crate) fn drain_flights(&self, within: Duration) -> impl Future<Output = usize> + use<> {
+        let mut state = self.lock();
+        let present = Arc::new(std::mem::take(&mut state.flights));
+        state.earlier.push(present);
+        state.earlier.retain(|flights| flights.need_drain());
+        let all = state.earlier.clone();
+        async move {
+            let drains: JoinSet<usize> = all.into_iter().map(|flights| async move { flights.drain(within).await }).collect();
+            drains.join_all().await.into_iter().sum()
+        }
+    }
+
+    pub(crate) fn count_request(&self) -> Counted {
+        self.lock().ages.begin(Instant::now())
+    }
+
+    /// The number of requests that have been in flight for some seconds. WebSockets and streams that a drain ends cleanly do not count.
+    #[must_use]
+    pub fn long_requests(&self) -> usize {
+        self.lock().ages.long(Instant::now())
     }
 
     pub(crate) fn count_entered(&self, is_probe: bool) {

@@ -3,13 +3,14 @@
 //! A request reaches a backend at most once: it is tried again only if none of its bytes was sent. The gate speaks to a backend in the
 //! protocol of the request, HTTP/1.1 or HTTP/2. It knows nothing of placement, agents or Kubernetes.
 //!
-//! Modules in reading order: `order` (what an agent asks of a gate in a pod), `flight` (a request that has reached a backend), `held` (the
-//! requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports), `upstream` (connections to a
-//! backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how the endless ones end), `proxy` (one request), `early` (a
-//! cheaper hold), `server`, `ports` (connections that are not HTTP), `pod`.
+//! Modules in reading order: `order` (what an agent asks of a gate in a pod), `flight` (a request that has reached a backend), `ages` (the
+//! long ones), `held` (the requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports),
+//! `upstream` (connections to a backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how the endless ones end),
+//! `proxy` (one request), `early` (a cheaper hold), `server`, `ports` (connections that are not HTTP), `pod`.
 
 mod order;
 mod flight;
+mod ages;
 mod held;
 mod trust;
 mod entry;

@@ -110,6 +110,9 @@ pub struct Status {
     pub idle_ms: u64,
     /// When the drain of an [`Order::Hold`] is over: how many requests were still in flight.
     pub drained: Option<usize>,
+    /// See [`crate::Gate::long_requests`].
+    #[serde(default)]
+    pub long_requests: usize,
     /// Number of connections to open ports.
     #[serde(default)]
     pub connections: usize,

@@ -67,6 +67,7 @@ impl Pod {
             present: None,
             called_at_ms: 0,
             drained,
+            drain: JoinSet::new(),
             probes: JoinSet::new(),
         };
         orders.follow(Order::Pass, None);
@@ -79,7 +80,7 @@ impl Pod {
         let (for_all, mut streams) = (gate.clone(), JoinSet::new());
         let stop = async {
             stop.await;
-            let (requests, connections) = (gate.take_flights().drain(DRAIN_WITHIN), lock(&ports).close());
+            let (requests, connections) = (gate.drain_flights(DRAIN_WITHIN), lock(&ports).close());
             streams.spawn(async { drop(tokio::join!(requests, tokio::time::timeout(DRAIN_WITHIN, connections))) });
         };
         match requests {
@@ -107,6 +108,7 @@ struct Orders {
     called_at_ms: i64,
     /// See [`Status::drained`].
     drained: watch::Receiver<Option<usize>>,
+    drain: JoinSet<()>,
     probes: JoinSet<bool>,
 }
 
@@ -168,6 +170,7 @@ impl Orders {
             entered: gate.entered(),
             idle_ms: gate.idle_ms().min(ports.idle_ms()),
             drained: *self.drained.borrow(),
+            long_requests: gate.long_requests(),
             connections: ports.connections(),
             is_linked: ports.is_linked(),
         }
@@ -188,12 +191,19 @@ impl Orders {
         }
         info!(?order, held = self.gate.held(), "following an order");
         let (drained, receiver) = watch::channel(None);
+        // The application goes on after an abort, and so do its streams.
+        if order == Order::Pass {
+            self.drain = JoinSet::new();
+        }
         match order.clone() {
             Order::Pass => self.application.iter().for_each(|application| self.gate.pass(application)),
             Order::Hold => {
                 self.gate.hold();
-                let (flights, connections) = (self.gate.take_flights(), lock(&self.ports).drain());
-                tokio::spawn(async move { drained.send(Some(flights.drain(DRAIN_WITHIN).await + connections.await)) });
+                let (flights, connections) = (self.gate.drain_flights(DRAIN_WITHIN), lock(&self.ports).drain());
+                self.drain.spawn(async move {
+                    let left = flights.await + connections.await;
+                    drained.send_replace(Some(left));
+                });
             }
             Order::Refuse => self.gate.refuse(),
             Order::Expect { to } | Order::Follow { to, .. } if to.is_empty() => self.gate.hold(),

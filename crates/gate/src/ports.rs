@@ -113,7 +113,7 @@ impl OpenPorts {
 
     /// Waits a moment for the connections that are open now. Returns how many have not ended.
     pub(crate) fn drain(&self) -> impl Future<Output = usize> + use<> {
-        let drains: JoinSet<usize> = self.shared.gates.values().map(|(gate, _)| gate.take_flights().drain(DRAIN_WITHIN)).collect();
+        let drains: JoinSet<usize> = self.shared.gates.values().map(|(gate, _)| gate.drain_flights(DRAIN_WITHIN)).collect();
         async { drains.join_all().await.into_iter().sum() }
     }
 

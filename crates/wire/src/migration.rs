@@ -76,6 +76,10 @@ pub fn wire(state: &State, tenant: &Tenant, now: Timestamp, cluster_name: &dyn F
         Some(Ok(Step::CleanUp)) => "the target reports once more before the old volumes are deleted".to_owned(),
         Some(Ok(_)) | None => String::new(),
     };
+    let waits_for = match state.trouble_of(tenant.id).filter(|it| moving.stage == Stage::Activate && it.kind == TroubleKind::Waits) {
+        Some(trouble) if !moving.is_return => format!("{waits_for} ({}); `roadstead migration back` returns it", trouble.why),
+        Some(_) | None => waits_for,
+    };
     let is_copied = matches!(moving.stage, Stage::PreCopy | Stage::FinalCopy);
     let progress = state.copy_progress(tenant.id).filter(|_| is_copied);
     let (predicted, StopLimits { max_stop, deadline }) = (predicted_stop(state, tenant), record.limits(state.move_policy()));

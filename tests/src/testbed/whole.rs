@@ -246,7 +246,11 @@ impl WholeCluster {
     /// # Errors
     /// If it has not.
     pub fn check_image(&self, image: &str) -> Result<()> {
-        ctr(&self.folder(), &["images", "label", image])
+        let mut list = Command::new("ctr");
+        let listed =
+            list.arg("--address").arg(socket(&self.folder())).args(["--namespace", "k8s.io", "images", "list", "--quiet"]).output()?;
+        ensure!(String::from_utf8_lossy(&listed.stdout).lines().any(|name| name == image), "the node has no image {image}");
+        Ok(())
     }
 
     /// The file of the network namespace of the pod with this address.

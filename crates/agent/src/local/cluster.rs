@@ -52,6 +52,8 @@ pub struct LocalInterpreter {
     pub(super) notices: Arc<Notices>,
     pub(super) relay: Option<String>,
     pub(super) gates: Gates,
+    /// The tenants that the newest intent wants stopped for a move.
+    pub(super) stopping: tokio::sync::watch::Sender<BTreeSet<TenantId>>,
 }
 
 /// The results of the last check.
@@ -123,6 +125,7 @@ impl LocalInterpreter {
             notices: Arc::default(),
             relay: None,
             gates: Gates::default(),
+            stopping: Default::default(),
         })
     }
 
@@ -230,8 +233,11 @@ impl LocalInterpreter {
         let tenant = self.tenant(desired);
         let mut tenant = lock(&tenant);
         // The observation after the action tells the gate how to go on.
-        if tenant.is_interrupted_by(desired, action) {
-            self.gates.drain(desired.intent.name.as_str(), tenant.folder());
+        let (intent, mut stopping) = (&desired.intent, self.stopping.subscribe());
+        let was_stopping = *action == Action::Stop && stopping.borrow().contains(&intent.id);
+        let aborted = async { stopping.wait_for(|all| was_stopping && !all.contains(&intent.id)).await.map(drop) };
+        if tenant.is_interrupted_by(desired, action) && !self.gates.drain(intent, tenant.folder(), aborted) {
+            return Ok(());
         }
         match action {
             Action::Claim => tenant.claim(&desired.intent),

@@ -6,11 +6,15 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use roadstead_core::model::Epoch;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::migration::{GateState, Side, Stage};
+use roadstead_core::model::{Epoch, Revision};
 use roadstead_gate::{Gate, Limits};
 use tracing::warn;
+
+use crate::long_requests::{LongRequests, outlasted};
 
 /// How long a stop waits for the requests in flight. New requests are held meanwhile, so the time is a small part of their limit.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
@@ -31,6 +35,9 @@ struct TenantGate {
     gate: Gate,
     /// By the tenant's folder in each cluster.
     wishes: BTreeMap<PathBuf, Wish>,
+    long_requests: LongRequests,
+    /// The last migration whose drain some requests have outlasted, and their number.
+    outlasting: Option<(Revision, usize)>,
 }
 
 /// The gates of all tenants that have a port, by the tenant's name. Clones share the gates.
@@ -60,9 +67,10 @@ impl Gates {
     pub(super) fn wish(&self, tenant: &str, folder: &Path, wish: Option<Wish>) {
         let mut gates = self.lock();
         if wish.is_some() && !gates.contains_key(tenant) {
-            gates.insert(tenant.to_owned(), TenantGate { gate: Gate::new(Limits::default()), wishes: BTreeMap::new() });
+            let (gate, (wishes, long_requests, outlasting)) = (Gate::new(Limits::default()), Default::default());
+            gates.insert(tenant.to_owned(), TenantGate { gate, wishes, long_requests, outlasting });
         }
-        let Some(TenantGate { gate, wishes }) = gates.get_mut(tenant) else { return };
+        let Some(TenantGate { gate, wishes, .. }) = gates.get_mut(tenant) else { return };
         match wish {
             Some(wish) => wishes.insert(folder.to_owned(), wish),
             None => wishes.remove(folder),
@@ -85,15 +93,40 @@ impl Gates {
         }
     }
 
-    /// Holds new requests and waits for those in flight, before processes in the tenant's `folder` are ended. Blocks the thread.
-    pub(super) fn drain(&self, tenant: &str, folder: &Path) {
-        let is_in_use = |it: &&TenantGate| it.wishes.get(folder).is_some_and(|own| it.wishes.values().all(|other| other <= own));
-        let Some(gate) = self.lock().get(tenant).filter(is_in_use).map(|it| it.gate.clone()) else { return };
-        self.wish(tenant, folder, Some(Wish::Hold));
-        let requests = tokio::runtime::Handle::current().block_on(gate.drain(DRAIN_WITHIN));
-        if requests > 0 {
-            warn!(tenant, requests, "the tenant is stopped although requests are still in flight");
+    /// Whether the gate is ready for the stop of a moving tenant, and afterwards whether the stop has cut requests.
+    pub(super) fn state(&self, intent: &TenantIntent) -> GateState {
+        let (mut gates, copy) = (self.lock(), intent.copy.as_ref().filter(|copy| copy.side == Side::Source));
+        let Some((it, copy)) = gates.get_mut(intent.name.as_str()).zip(copy) else { return GateState::Ready };
+        match it.outlasting {
+            Some((migration, count)) if migration == copy.migration => outlasted(count),
+            _ if copy.stage == Stage::PreCopy && it.long_requests.delay_stop(it.gate.long_requests(), Instant::now()) => {
+                GateState::Starting
+            }
+            _ => GateState::Ready,
         }
+    }
+
+    /// Holds new requests and waits for those in flight, before processes in the tenant's `folder` are ended. Blocks the thread. Returns false
+    /// if `aborted` completes first.
+    pub(super) fn drain(&self, intent: &TenantIntent, folder: &Path, aborted: impl Future) -> bool {
+        let (tenant, is_in_use) = (intent.name.as_str(), |it: &&TenantGate| {
+            it.wishes.get(folder).is_some_and(|own| it.wishes.values().all(|other| other <= own))
+        });
+        let Some(gate) = self.lock().get(tenant).filter(is_in_use).map(|it| it.gate.clone()) else { return true };
+        self.wish(tenant, folder, Some(Wish::Hold));
+        let is_drained = tokio::runtime::Handle::current().block_on(async {
+            tokio::select! {
+                biased;
+                _ = aborted => false,
+                _ = gate.drain(DRAIN_WITHIN) => true,
+            }
+        });
+        if let Some(it) = self.lock().get_mut(tenant).filter(|_| is_drained && gate.long_requests() > 0) {
+            warn!(tenant, requests = gate.long_requests(), "the tenant is stopped although requests are still in flight");
+            it.outlasting =
+                intent.copy.as_ref().filter(|copy| copy.stage == Stage::Quiesce).map(|copy| (copy.migration, gate.long_requests()));
+        }
+        is_drained
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, TenantGate>> {

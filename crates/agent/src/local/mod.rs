@@ -18,12 +18,13 @@ mod copy;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
-use roadstead_core::model::migration::Side;
+use roadstead_core::model::migration::{GateState, Side, Stage};
 use roadstead_core::model::{ClusterEntry, Incarnation, Revision, TenantId};
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_mover::{Link, Source, Target};
@@ -134,6 +135,15 @@ impl Interpreter for LocalInterpreter {
             }
         });
         done.await.unwrap_or_else(|error| Err(Failed::Transient { why: error.to_string(), retry_after: None }))
+    }
+
+    fn follow_gates(&self, tenants: &BTreeMap<TenantId, DesiredTenant>) {
+        let stopping = tenants.iter().filter(|(_, tenant)| tenant.intent.is_at(Side::Source, Stage::Quiesce));
+        self.stopping.send_replace(stopping.map(|(id, _)| *id).collect());
+    }
+
+    fn gate_state(&self, tenant: &DesiredTenant) -> GateState {
+        self.gates.state(&tenant.intent)
     }
 
     fn take_notices(&self) -> Vec<TenantNotice> {

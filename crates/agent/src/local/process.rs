@@ -79,7 +79,7 @@ pub(super) enum Health {
     Running,
     /// The process was started less than [`READY_AFTER`] ago, or has accepted no connection yet.
     Starting,
-    /// The process has ended for this reason and will be restarted.
+    /// The process has ended for this reason and will be restarted, or keeps ending and is not ready.
     Ended(String),
 }
 
@@ -146,16 +146,16 @@ impl Process {
             }
             return Health::Running;
         }
-        if is_running {
+        if is_running && self.ended < 2 {
             return Health::Starting;
         }
-        if let Some(ended) = self.identity.take() {
+        if let Some(ended) = self.identity.take_if(|_| !is_running) {
             kill_descendants(ended, log);
             self.ended = self.ended.saturating_add(1);
             self.since = Instant::now();
         }
         let pause = (FIRST_PAUSE * 2_u32.saturating_pow(self.ended.saturating_sub(1).min(10))).min(LONGEST_PAUSE);
-        if self.since.elapsed() >= pause {
+        if !is_running && self.since.elapsed() >= pause {
             match self.spawn(folder, log) {
                 Ok(()) => self.restarts = self.restarts.saturating_add(1),
                 Err(error) => {

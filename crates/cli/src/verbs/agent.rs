@@ -14,7 +14,7 @@ use roadstead_agent::kube::{Kind, KubeInterpreter, client};
 use roadstead_agent::lease::Election;
 use roadstead_agent::probe::Probe;
 use roadstead_agent::session::Session;
-use roadstead_class::Site;
+use roadstead_class::TrafficEntry;
 use roadstead_client::Context;
 use roadstead_client::endpoints::{address, endpoints, endpoints_by};
 use roadstead_controllers::join::behaviour::BehaviourSettings;
@@ -246,7 +246,11 @@ impl Agent {
         if let Some(image) = &self.probe_image {
             beside.spawn(Probe::new(cluster.clone(), &self.namespace, image).with_pull_secret(self.site.pull_secret.clone()).run(found));
         }
-        let site = Site { forwarder_image: self.probe_image.clone(), ..self.site.site(name) };
+        let mut site = self.site.site(name);
+        // Otherwise the agent has no right to give a gate orders.
+        if site.entry != TrafficEntry::None || self.moves.is_allowed() {
+            site.forwarder_image.clone_from(&self.probe_image);
+        }
         let (found_entry, mut entry) = watch::channel(None);
         beside.spawn(roadstead_agent::entry::follow(cluster.clone(), site.clone(), found_entry));
         beside.spawn(async move {

@@ -160,7 +160,7 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
         rules.push(rule(RBAC, &["roles", "rolebindings"], &["list"], "naming the roles that a move does not copy"));
         rules.push(rule("discovery.k8s.io", &["endpointslices"], &["list"], "naming the addresses that a move does not copy"));
     }
-    if wanted.ingresses || wanted.routes {
+    if wanted.ingresses || wanted.routes || wanted.moves {
         rules.push(rule("", &["pods/portforward"], &["get", "create"], "orders for the gates that hold tenants' requests"));
     }
     if wanted.shared_disks {

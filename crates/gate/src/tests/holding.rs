@@ -179,3 +179,24 @@ async fn a_refused_upload_gets_its_answer_and_learns_whether_its_connection_stay
     client.write_all(format!("{head}expect: 100-continue\r\n\r\n").as_bytes()).await.unwrap();
     assert_may_retry(&mut client, "connection: close").await;
 }
+
+#[tokio::test]
+async fn the_requests_of_a_drain_that_was_given_up_count_as_long_and_for_the_next_drain() {
+    let (gate, port) = start_gate(Limits::default()).await;
+    let application = application(&gate).await;
+    let mut client = get(port, "/").await;
+    let (mut in_flight, _) = next_request(&application).await;
+    let is_long = async {
+        while gate.long_requests() == 0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = gate.drain(LONG) => panic!("the request is in flight"),
+        () = is_long => {}
+    }
+    assert_eq!(gate.drain(Duration::ZERO).await, 1);
+    in_flight.write_all(NO_CONTENT).await.unwrap();
+    assert_eq!(status_of(&mut client).await, 204);
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 use roadstead_class::{GatePlan, Manifest};
 use roadstead_core::model::Role;
 use roadstead_core::model::migration::GateState;
-use roadstead_core::reconcile::GateJob;
+use roadstead_core::reconcile::{GateJob, gate_job};
 use roadstead_gate::{Call, Order, PortRules, Probe, Status};
 use roadstead_seal::ClusterKey;
 use roadstead_wire::observation::truncate_why;
@@ -24,6 +24,7 @@ use crate::interpreter::{ClusterFacts, Failed};
 use crate::kube::actions::{TenantWork, Writer};
 use crate::kube::errors;
 use crate::kube::object::forwarder::gate_deployment;
+use crate::long_requests::{LongRequests, outlasted};
 
 /// How often the store is read while requests are held, at other times, and while the gate only forwards. Reading sends no request.
 const TICKS: [Duration; 3] = [Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(5)];
@@ -76,6 +77,9 @@ struct Known {
     last_request: Option<(u64, Instant)>,
     /// Since when the gate has stayed outside of the path, for its open ports.
     stays: Option<Instant>,
+    long_requests: LongRequests,
+    /// How many requests have outlasted the drain.
+    outlasting: usize,
     partly_started: Option<Instant>,
     /// The UID and the restarts of the pod that was last connected, and how often that has changed.
     pod: Option<(Box<str>, u32)>,
@@ -388,7 +392,13 @@ impl Task {
         gate.unready.take_if(|_| is_ready);
         gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
         let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
+        let (job, status) = (gate_job(&work.desired.intent), gate.answer.map(|(status, _)| status).unwrap_or_default());
+        let is_delayed = job == Some(GateJob::Enter) && gate.long_requests.delay_stop(status.long_requests, Instant::now().into_std());
+        gate.outlasting =
+            if job == Some(GateJob::Hold) { gate.outlasting.max(status.drained.map_or(0, |_| status.long_requests)) } else { 0 };
         let state = match error {
+            _ if gate.outlasting > 0 => outlasted(gate.outlasting),
+            _ if is_ready && is_delayed => GateState::Starting,
             _ if is_ready => GateState::Ready,
             _ if gate.ends >= MAX_ENDS => GateState::Failed("the gate's pod keeps ending".to_owned()),
             Some(why) if lasts(&mut gate.failing, ERROR_LASTS) => GateState::Failed(truncate_why(&why)),

@@ -81,6 +81,8 @@ pub struct Move {
     connection: Connection,
 }
 
+const BEGUN_WITHOUT_DEADLINE: &str = "--deadline has no effect, because the move had begun already";
+
 impl Move {
     /// Begins to move tenants.
     ///
@@ -119,7 +121,10 @@ impl Move {
             Err(failure) => failure.exit == Exit::Failed,
         };
         if is_refused && let Some(migration) = self.begun_earlier(client, name).await {
-            return Ok(v1::MoveTenantResponse { migration: Some(migration), ..Default::default() });
+            let deadline = migration.options.as_ref().and_then(|options| options.deadline?.try_into().ok());
+            let is_ignored = self.deadline.is_some() && self.deadline != deadline && !migration.reverse;
+            let warnings = Vec::from_iter(is_ignored.then(|| BEGUN_WITHOUT_DEADLINE.to_owned()));
+            return Ok(v1::MoveTenantResponse { migration: Some(migration), warnings, ..Default::default() });
         }
         if is_refused {
             // A return may have begun since the first check.
@@ -182,7 +187,7 @@ impl Move {
             print_note!("warning: tenant/{name}: {warning}");
         }
         let has_deadline = migration.reverse || migration.options.as_ref().is_none_or(|options| options.deadline.is_some());
-        if self.deadline.is_some() && !has_deadline {
+        if self.deadline.is_some() && !has_deadline && !answer.warnings.iter().any(|warning| warning == BEGUN_WITHOUT_DEADLINE) {
             print_note!(
                 "warning: tenant/{name} has no deadline, because the placement service is too old; `roadstead migration abort` ends the move"
             );

@@ -132,6 +132,9 @@ pub(super) async fn until_moved(
         }
     }
     display.finish();
+    for last in latest.values().filter(|last| !last.gate_problem.is_empty()) {
+        crate::output::print_note!("warning: the gate of tenant/{} does not protect all requests; {}", last.tenant, last.gate_problem);
+    }
     let held: Vec<String> = latest.values().filter(|last| is_held_ready(last)).map(|last| last.tenant.clone()).collect();
     failures.extend(until_reported(client, &held, waiting).await.err());
     // A return ends even if the tenant never becomes ready, and a tenant may break after its move.

@@ -58,10 +58,11 @@ fn first_start(state: &State, tenant: &Tenant) -> Option<Millis> {
 #[must_use]
 pub fn predicted_stop(state: &State, tenant: &Tenant) -> Option<Prediction> {
     let (Phase::Moving(moving), Some(record)) = (tenant.phase, state.migration_of(tenant.id)) else { return None };
-    let own = state.records.tenant_stops.get(&tenant.id).filter(|_| tenant.spec.desired == Desired::Running);
-    if let Some(kept) = own.and_then(|stops| stops.prediction_of(record.id)) {
+    let own = state.records.tenant_stops.get(&tenant.id);
+    if let Some(kept) = own.and_then(|stops| stops.prediction_of(record.id)).filter(|_| moving.stage > Stage::PreCopy) {
         return Some(kept);
     }
+    let own = own.filter(|_| tenant.spec.desired == Desired::Running);
     let (round, target) = (record.predicted_copy()?.0, moving.target.cluster);
     // The first round copies everything and waits for its pods, so it says nothing about the last copy.
     let changes = if record.verified_round()?.number > 1 { round } else { 0 };

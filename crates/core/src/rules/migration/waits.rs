@@ -54,7 +54,7 @@ pub enum Waits {
     #[error("the copy does not go on at present; the tenant is not stopped until another round is verified")]
     StalledCopy,
     /// Requests would fail during the stop.
-    #[error("it is ready, and waits until its requests pass through the gates that hold them during the stop")]
+    #[error("it is ready, and waits until its gates can hold requests, and for requests that take long")]
     StartingGate,
     /// The policy forbids a stop without gates. The text is the cause.
     #[error("it is not stopped, because its requests would fail meanwhile: {0}; `roadstead migration switch` stops it anyway")]
