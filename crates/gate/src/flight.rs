@@ -56,6 +56,11 @@ pub(crate) struct Flight {
 }
 
 impl Flight {
+    /// Whether the [`Flights`] that began this one are gone.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.drain.has_changed().is_err()
+    }
+
     /// Completes when the drain has got this far, or the gate is gone.
     pub(crate) async fn until(mut self, drain: Drain) {
         let _gate_is_gone = self.drain.wait_for(|now| *now >= drain).await;

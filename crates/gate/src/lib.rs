@@ -6,7 +6,7 @@
 //! Modules in reading order: `order` (what an agent asks of a gate in a pod), `flight` (a request that has reached a backend), `ages` (the
 //! long ones), `held` (the requests that wait), `trust` and `entry` (another cluster as the backend), `link` (the same for open ports),
 //! `upstream` (connections to a backend), `gate` (passes, holds and drains), `body` and `tunnel` (answers, and how the endless ones end),
-//! `proxy` (one request), `early` (a cheaper hold), `server`, `ports` (connections that are not HTTP), `pod`.
+//! `proxy` (one request), `early` (a cheaper hold), `server`, `splice` and `ports` (connections that are not HTTP), `pod`.
 
 mod order;
 mod flight;
@@ -22,6 +22,7 @@ mod tunnel;
 mod proxy;
 mod early;
 mod server;
+mod splice;
 mod ports;
 mod pod;
 #[cfg(test)]

@@ -41,8 +41,8 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 /// How often the sender checks that the receiver is alive.
 const PING_EVERY: Duration = Duration::from_secs(10);
-/// How many bytes of one connection may be under way. The link has room for all connections, so one that stalls blocks no other.
-const WINDOWS: (u32, u32) = (256 << 10, i32::MAX as u32);
+/// How many bytes may be under way, of one connection and of all. The second limit keeps stalled connections within the memory of a gate's pod.
+const WINDOWS: (u32, u32) = (128 << 10, 96 << 20);
 /// Maximum number of connections in a link. As many clients may give up at once, which must not end the link.
 const MAX_STREAMS: u16 = 10_000;
 
@@ -104,10 +104,11 @@ impl Sender {
         let mut sender = self.0.borrow().clone().ok_or(Unsent::Disconnected)?;
         let request = Request::connect(port).header(CLIENT, client.to_string()).header(FORWARDED, u16::from(hops)).body(Empty::new());
         let response = sender.send_request(request.map_err(|_| Unsent::Refused)?).await.map_err(|_| Unsent::Disconnected)?;
-        if response.status() != StatusCode::OK {
-            return Err(Unsent::Refused);
+        match response.status() {
+            StatusCode::OK => hyper::upgrade::on(response).await.map(TokioIo::new).map_err(|_| Unsent::Disconnected),
+            StatusCode::GONE => Err(Unsent::Disconnected),
+            _ => Err(Unsent::Refused),
         }
-        hyper::upgrade::on(response).await.map(TokioIo::new).map_err(|_| Unsent::Disconnected)
     }
 }
 
@@ -129,7 +130,7 @@ async fn send(link: &Link, present: &watch::Sender<Option<SendRequest<Empty<Byte
 /// Starts the task that copies the bytes of a forwarded connection.
 pub(crate) type Join = Box<dyn FnOnce(OnUpgrade) + Send>;
 
-/// Accepts the link's sender until this future is dropped. A sender that is connected by then is served until `stop` is drained.
+/// Accepts the link's sender until this future is dropped. A connected sender may open connections until `stop` is abandoned.
 /// `connect` returns `None` to refuse a connection.
 pub(crate) async fn receive<F>(link: Link, stop: Flight, connect: impl Fn(Arrival) -> F + Clone + Send + Sync + 'static)
 where
@@ -146,13 +147,15 @@ where
             }
         };
         let (link, stop, connect) = (link.clone(), stop.clone(), connect.clone());
+        let accepted = stop.clone();
         let answer = move |request: Request<Incoming>| {
-            let connected = Arrival::of(&request).map(&connect);
+            let is_gone = accepted.is_abandoned();
+            let connected = Arrival::of(&request).filter(|_| !is_gone).map(&connect);
             async move {
                 let mut response = Response::new(Empty::new());
                 match if let Some(connected) = connected { connected.await } else { None } {
                     Some(join) => join(hyper::upgrade::on(request)),
-                    None => *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE,
+                    None => *response.status_mut() = if is_gone { StatusCode::GONE } else { StatusCode::SERVICE_UNAVAILABLE },
                 }
                 Ok(response)
             }

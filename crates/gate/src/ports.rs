@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -22,15 +21,13 @@ use crate::held::Limits;
 use crate::link::{self, Arrival, Join, Sender, Unsent};
 use crate::order::{Link, Order, PortRules};
 use crate::server::ACCEPT_PAUSE;
+use crate::splice::{End, splice};
 use crate::upstream::Backend;
 
 /// How long a drain waits for connections. Sessions may never end, and each second prolongs the stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(3);
 /// The memory of a held connection. Its bytes are not read.
 const HELD_BYTES: usize = 2 << 10;
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// What the connections of all open ports share.
 struct Shared {
@@ -48,10 +45,9 @@ pub(crate) struct OpenPorts {
     shared: Arc<Shared>,
     order: Option<Order>,
     sender: Option<(Sender, AbortHandle)>,
-    receivers: Vec<(Link, AbortHandle)>,
+    /// Each link that this gate accepts, with its connected senders. When these are dropped, they can open no further connection.
+    receivers: Vec<(Link, AbortHandle, Flights)>,
     tasks: JoinSet<()>,
-    /// The senders that are connected to this gate.
-    served: Flights,
     is_closed: bool,
 }
 
@@ -65,7 +61,7 @@ impl OpenPorts {
             let shared = shared.clone();
             tasks.spawn(accept(listener, move |client| shared.clone().serve(port, client)));
         }
-        Ok(Self { shared, order: None, sender: None, receivers: Vec::new(), tasks, served: Flights::default(), is_closed: false })
+        Ok(Self { shared, order: None, sender: None, receivers: Vec::new(), tasks, is_closed: false })
     }
 
     pub(crate) fn follow(&mut self, order: &Order, rules: Option<PortRules>) {
@@ -100,13 +96,13 @@ impl OpenPorts {
     }
 
     fn receive_from(&mut self, links: &[Link]) {
-        self.receivers.extract_if(.., |(link, _)| !links.contains(link)).for_each(|(_, task)| task.abort());
+        self.receivers.extract_if(.., |(link, ..)| !links.contains(link)).for_each(|(_, task, _)| task.abort());
         while self.tasks.try_join_next().is_some() {}
         for link in links {
-            if self.receivers.iter().all(|(known, _)| known != link) {
-                let shared = self.shared.clone();
-                let receive = link::receive(link.clone(), self.served.begin(), move |arrival| shared.clone().receive(arrival));
-                self.receivers.push((link.clone(), self.tasks.spawn(receive)));
+            if self.receivers.iter().all(|(known, ..)| known != link) {
+                let (shared, senders) = (self.shared.clone(), Flights::default());
+                let receive = link::receive(link.clone(), senders.begin(), move |arrival| shared.clone().receive(arrival));
+                self.receivers.push((link.clone(), self.tasks.spawn(receive), senders));
             }
         }
     }
@@ -121,11 +117,9 @@ impl OpenPorts {
     pub(crate) fn close(&mut self) -> impl Future<Output = ()> + use<> {
         self.is_closed = true;
         self.tasks.abort_all();
-        let (served, shared) = (std::mem::take(&mut self.served), self.shared.clone());
-        async move {
-            served.drain(Duration::ZERO).await;
-            shared.connections.closed().await;
-        }
+        self.receivers.clear();
+        let shared = self.shared.clone();
+        async move { shared.connections.closed().await }
     }
 
     pub(crate) fn held(&self) -> usize {
@@ -149,7 +143,7 @@ impl OpenPorts {
 
 impl Shared {
     /// Serves a client that has connected to the gate's pod. Network policies have admitted it.
-    async fn serve(self: Arc<Self>, port: u16, mut client: TcpStream) -> io::Result<()> {
+    async fn serve(self: Arc<Self>, port: u16, client: TcpStream) -> io::Result<()> {
         let (_counted, address) = (self.connections.subscribe(), client.peer_addr()?.ip().to_canonical());
         let mut rules = self.rules.subscribe();
         let gives_up = async {
@@ -164,9 +158,8 @@ impl Shared {
             connected = self.connect(port, address, 0) => Some(connected.ok_or(io::ErrorKind::ConnectionRefused)?),
         };
         let Some((backend, _flight)) = connected else { return pass(client, &self.gates[&port].1).await };
-        let result = self.join(&mut client, backend).await;
-        // The client must not mistake a broken connection for one that the application has closed.
-        result.or_else(|_| client.set_zero_linger())
+        self.join(End::Socket(client), backend).await;
+        Ok(())
     }
 
     /// Connects a client that another gate forwards.
@@ -180,51 +173,38 @@ impl Shared {
         Some(Box::new(move |stream| {
             tokio::spawn(async move {
                 let _until_the_end = (counted, flight);
-                self.join(TokioIo::new(stream.await.ok()?), backend).await.ok()
+                if let Ok(stream) = stream.await {
+                    self.join(End::Link(TokioIo::new(stream)), backend).await;
+                }
             });
         }))
     }
 
     /// Holds a connection for as long as the port's gate says, and connects to its backend. `None` if the connection is refused.
-    async fn connect(&self, port: u16, client: IpAddr, hops: u8) -> Option<(Box<dyn Stream>, Flight)> {
+    async fn connect(&self, port: u16, client: IpAddr, hops: u8) -> Option<(End, Flight)> {
         let ((gate, _), mut deadline) = (self.gates.get(&port)?, None);
         loop {
             let (upstream, flight) = gate.admit(hops > 0, || HELD_BYTES, &mut deadline).await.ok()?;
             if let Backend::Link(sender, _) = &upstream.backend {
                 let name = self.rules.borrow().open.iter().find(|open| open.port == port && hops < MAX_HOPS)?.name.clone();
                 match sender.open(Arrival { port: name, client, hops: hops + 1 }).await {
-                    Ok(stream) => return Some((Box::new(stream), flight)),
+                    Ok(stream) => return Some((End::Link(stream), flight)),
                     Err(Unsent::Refused) => return None,
                     Err(Unsent::Disconnected) => {}
                 }
             } else if let Ok(stream) = upstream.dial().await {
                 let _works_without = roadstead_relay::configure(&stream);
-                return Some((Box::new(stream), flight));
+                return Some((End::Socket(stream), flight));
             }
             gate.await_backend(upstream);
         }
     }
 
-    async fn join(&self, client: impl AsyncRead + AsyncWrite, backend: Box<dyn Stream>) -> io::Result<()> {
-        let ((from_client, mut to_client), (mut from_backend, mut to_backend)) = (tokio::io::split(client), tokio::io::split(backend));
-        let (mut from_client, mut is_used) = (BufReader::new(from_client), false);
-        let upwards = async {
-            is_used = !from_client.fill_buf().await?.is_empty();
-            copy_to_end(&mut from_client, &mut to_backend).await
-        };
-        let result = tokio::try_join!(upwards, copy_to_end(&mut from_backend, &mut to_client));
-        if is_used {
+    async fn join(&self, client: End, backend: End) {
+        if splice(client, backend).await {
             *self.used_at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         }
-        result.map(drop)
     }
-}
-
-async fn copy_to_end(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
-    tokio::io::copy(from, to).await?;
-    // The other side may have closed the connection already, after bytes that are still being read.
-    let _closed_or_gone = to.shutdown().await;
-    Ok(())
 }
 
 /// Passes the connections of a port that is not open on to an application at `host:port`.
@@ -237,10 +217,11 @@ pub(crate) async fn pass_connections(listener: TcpListener, to: String) {
     .await;
 }
 
-async fn pass(mut client: TcpStream, to: &str) -> io::Result<()> {
-    let mut application = TcpStream::connect(to).await?;
+async fn pass(client: TcpStream, to: &str) -> io::Result<()> {
+    let application = TcpStream::connect(to).await?;
     roadstead_relay::configure(&application)?;
-    tokio::io::copy_bidirectional(&mut client, &mut application).await.map(drop)
+    splice(End::Socket(client), End::Socket(application)).await;
+    Ok(())
 }
 
 /// Accepts connections until this future is dropped. They outlast it.

@@ -28,8 +28,8 @@ const JOINED: u8 = b'J';
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection waits for the other side. Afterwards, the side connects again. The limit removes connections whose machine is gone.
 const WAIT: Duration = Duration::from_secs(300);
-/// Maximum number of open connections. Each joined connection uses two buffers.
-const MAX_CONNECTIONS: usize = 4096;
+/// Maximum number of open connections. Each joined connection uses two buffers. Gates keep two places for days, and must leave room for copies.
+const MAX_CONNECTIONS: usize = 65_536;
 /// The size of a buffer for one direction of a joined connection.
 const BUFFER_BYTES: usize = 128 << 10;
 /// Pause after a connection could not be accepted, for example because too many files are open.

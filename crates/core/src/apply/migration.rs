@@ -357,6 +357,7 @@ impl Applier<'_> {
                 let moving = self.state.tenants_of_cluster(cluster.id).filter(|tenant| matches!(tenant.phase, Phase::Moving(_)));
                 let moving: Vec<TenantId> = moving.map(|tenant| tenant.id).collect();
                 moving.into_iter().for_each(|id| self.touch_places(id));
+                self.touch_links(cluster.id);
             }
         }
         for seen in &report.movers {
@@ -400,6 +401,14 @@ impl Applier<'_> {
             }
         }
         Ok(self.done())
+    }
+
+    /// Reports the intents as changed that may contain a cluster's relay or key.
+    pub(super) fn touch_links(&mut self, cluster: ClusterId) {
+        if self.state.level() >= FeatureLevel::FORWARDED_PORTS {
+            let linked = self.state.tenants_with_objects_in(cluster).filter(|tenant| places(tenant).len() > 1);
+            linked.map(|tenant| tenant.id).collect::<Vec<_>>().into_iter().for_each(|id| self.touch_places(id));
+        }
     }
 
     /// Reports the tenant and the intents of its clusters as changed, although the tenant's record stays the same.

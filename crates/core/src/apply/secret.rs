@@ -57,6 +57,7 @@ impl Applier<'_> {
             for id in with_secrets.collect::<Vec<_>>() {
                 self.touch_places(id);
             }
+            self.touch_links(cluster);
         }
         for resealed in &report.resealed {
             let Some(tenant) = tenant_that_needs(self.state, cluster, resealed) else { continue };

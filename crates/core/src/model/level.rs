@@ -158,7 +158,8 @@ impl FeatureLevel {
     /// Forwarding outlasts the soak time, and agents report what their clusters do for hostnames.
     pub const BOUNDED_STOPS: Self = Self(13);
 
-    /// Forwarding also outlasts the soak time for a tenant without hostnames, because it may have open ports.
+    /// Forwarding also outlasts the soak time for a tenant without hostnames, because it may have open ports. A new relay or key of a
+    /// cluster changes the intents that link to it.
     pub const FORWARDED_PORTS: Self = Self(14);
 }
 

@@ -152,6 +152,32 @@ async fn the_target_refuses_a_client_that_only_the_source_still_admits() {
 }
 
 #[tokio::test]
+async fn a_link_that_is_removed_keeps_its_sessions_and_takes_no_further_one() {
+    let (mut source, mut target) = moved().await;
+    let mut client = send(source.port, "").await;
+    let mut session = target.serves(&mut client).await;
+    target.rules.from.clear();
+    target.order(&Order::Pass).await;
+    let _later = send(source.port, "").await;
+    source.until(&FORWARD, |status| status.held == 1).await;
+    exchange(&mut client, &mut session).await;
+    assert_eq!(target.order(&Order::Pass).await.connections, 1);
+}
+
+#[tokio::test]
+async fn a_reset_at_either_end_reaches_the_other_as_a_reset() {
+    let (source, target) = moved().await;
+    for is_client in [true, false] {
+        let mut client = send(source.port, "").await;
+        let session = target.serves(&mut client).await;
+        let (broken, mut other) = if is_client { (client, session) } else { (session, client) };
+        broken.set_zero_linger().unwrap();
+        drop(broken);
+        assert_eq!(other.read(&mut [0]).await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    }
+}
+
+#[tokio::test]
 async fn a_stranger_at_the_relay_becomes_neither_sender_nor_receiver() {
     let ([link, _], [other, _]) = (links().await, links().await);
     let other = Link { key: [3; 32], ..other };

@@ -40,8 +40,8 @@ pub(super) struct Mounter {
     pub(super) settings: MoveSettings,
     pub(super) groups: Vec<Group>,
     pub(super) is_source: bool,
-    /// The tenant, if the nodes of its volumes should pull its images.
-    pub(super) pulls_for: Option<DesiredTenant>,
+    /// The tenant, until the nodes of its volumes have pulled its images. A later mount may happen during the stop, and must not wait.
+    pub(super) pulls_for: watch::Sender<Option<DesiredTenant>>,
 }
 
 /// The volumes on one node.
@@ -141,6 +141,7 @@ impl Mounter {
         let mut places = Places::new();
         let started = try_join_all(nodes.iter().map(|(node, volumes)| self.start_mover(node, volumes))).await?;
         join_all(nodes.iter().map(|(node, volumes)| self.pull_images(node, volumes))).await;
+        self.pulls_for.send_replace(None);
         for ((mover, scratch), on_node) in started.into_iter().zip(nodes.into_values()) {
             places.extend(on_node.volumes.into_iter().map(|volume| (volume.name.clone(), (mover.name_any(), volume))));
             pods.extend(scratch.into_iter().chain([mover]));
@@ -150,7 +151,8 @@ impl Mounter {
 
     /// Pulls the images of the pods that will use a node's volumes. The first round waits for this, so the stop does too.
     async fn pull_images(&self, node: &str, on_node: &NodeVolumes) {
-        if let Some(desired) = &self.pulls_for {
+        let desired = self.pulls_for.borrow().clone();
+        if let Some(desired) = &desired {
             self.pods.pull_images(desired, Some(node), |workload| on_node.volumes.iter().any(|it| uses_claim(workload, &it.name))).await;
         }
     }

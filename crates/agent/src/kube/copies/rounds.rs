@@ -279,7 +279,7 @@ impl PodCopier {
             self.idle.retain(|stream| stream.name == SECRETS);
             self.reports.retain(|name, _| name == SECRETS);
             let (sender, mounted) = watch::channel(None);
-            let pulls_for = desired.intent.is_at(Side::Target, Stage::PreCopy).then(|| desired.clone());
+            let pulls_for = watch::Sender::new(desired.intent.is_at(Side::Target, Stage::PreCopy).then(|| desired.clone()));
             self.mounter
                 .spawn(Mounter { pods: pods.clone(), settings: settings.clone(), groups, is_source: *is_source, pulls_for }.run(sender));
             self.idle.extend(copied.iter().map(|volume| Stream::of_volume(self.shared.clone(), &volume.name, mounted.clone())));

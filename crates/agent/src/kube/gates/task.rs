@@ -453,7 +453,7 @@ impl Task {
             return Ok(TICKS[1]);
         }
         let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
-        let has_sessions = self.gate.answer.map_or(has_pod && self.gate.stays.is_some(), |(status, _)| status.connections > 0);
+        let has_sessions = self.gate.answer.map_or(has_pod && work.has_port_rules(), |(status, _)| status.connections > 0);
         if receives || role == Role::Run && has_sessions {
             return self.stay(work, receives).await;
         }
