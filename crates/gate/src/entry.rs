@@ -18,6 +18,7 @@ use hyper::{Request, StatusCode, Uri, Version};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
+use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -103,6 +104,15 @@ impl Entry {
             }
         };
         tokio::time::timeout(PROBE_WITHIN, either).await.unwrap_or(false)
+    }
+
+    /// Whether the entry's certificate for a hostname is trusted; `None` if it has none.
+    pub(crate) async fn certificate_of(&self, hostname: &str) -> Option<bool> {
+        let connected =
+            tokio::time::timeout(PROBE_WITHIN, self.connect_encrypted(hostname.to_owned().try_into().ok()?, false)).await.ok()?;
+        let Err(error) = connected else { return Some(true) };
+        let rustls::Error::InvalidCertificate(why) = error.get_ref()?.downcast_ref()? else { return None };
+        (!matches!(why, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })).then_some(false)
     }
 
     pub(crate) async fn connect_plain(&self) -> io::Result<TcpStream> {

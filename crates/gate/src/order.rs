@@ -44,6 +44,9 @@ impl Order {
 pub struct Probe {
     pub addresses: Vec<String>,
     pub hostname: String,
+    /// The entry of the cluster that the tenant comes from, if its HTTPS should be compared.
+    #[serde(default)]
+    pub source: Vec<String>,
 }
 
 /// What a gate must know for its open ports.
@@ -113,6 +116,9 @@ pub struct Status {
     /// See [`crate::Gate::long_requests`].
     #[serde(default)]
     pub long_requests: usize,
+    /// Whether the last probe has found that [`Probe::source`] serves HTTPS, and that such requests cannot be forwarded to this cluster.
+    #[serde(default)]
+    pub loses_https: bool,
     /// Number of connections to open ports.
     #[serde(default)]
     pub connections: usize,

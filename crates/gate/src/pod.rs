@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -69,6 +70,7 @@ impl Pod {
             drained,
             drain: JoinSet::new(),
             probes: JoinSet::new(),
+            loses_https: Arc::default(),
         };
         orders.follow(Order::Pass, None);
         orders.read_file();
@@ -110,6 +112,7 @@ struct Orders {
     drained: watch::Receiver<Option<usize>>,
     drain: JoinSet<()>,
     probes: JoinSet<bool>,
+    loses_https: Arc<AtomicBool>,
 }
 
 impl Orders {
@@ -171,6 +174,7 @@ impl Orders {
             idle_ms: gate.idle_ms().min(ports.idle_ms()),
             drained: *self.drained.borrow(),
             long_requests: gate.long_requests(),
+            loses_https: self.loses_https.load(Ordering::Relaxed),
             connections: ports.connections(),
             is_linked: ports.is_linked(),
         }
@@ -218,9 +222,14 @@ impl Orders {
     /// Sends a probe unless one is under way. The gate counts the probe when it arrives, so the answer does not matter.
     fn probe(&mut self, probe: Option<Probe>) {
         while self.probes.try_join_next().is_some() {}
-        if let Some(Probe { addresses, hostname }) = probe.filter(|_| self.probes.is_empty()) {
-            let entry = self.entries.at(addresses, Takes::All);
-            self.probes.spawn(async move { entry.reaches_gate(&hostname).await });
+        if let Some(Probe { addresses, hostname, source }) = probe.filter(|_| self.probes.is_empty()) {
+            let source = (!source.is_empty()).then(|| self.entries.at(source, Takes::All));
+            let (entry, loses_https) = (self.entries.at(addresses, Takes::All), self.loses_https.clone());
+            self.probes.spawn(async move {
+                let has_https = if let Some(source) = source { source.certificate_of(&hostname).await.is_some() } else { false };
+                loses_https.store(has_https && entry.certificate_of(&hostname).await != Some(true), Ordering::Relaxed);
+                entry.reaches_gate(&hostname).await
+            });
         }
     }
 }

@@ -201,6 +201,9 @@ impl Interpreter for KubeInterpreter {
         if *action == Action::Stop {
             self.shared.gates.drain(desired).await?;
         }
+        if *action == Action::Delete {
+            work.end_gate().await?;
+        }
         if *action == Action::Put(Part::Routes) && work.still_needs_forwarder() {
             return Err(errors::retry("its forwarder stays until its gate runs"));
         }

@@ -153,7 +153,7 @@ impl Reporter<'_, '_> {
                 (None, Err(refusal)) => Cause::of(&refusal).describe(),
                 (None, Ok(_)) if problem.is_too_late(candidate, cluster.row()) => "in a pool that is filled later",
                 (None, Ok(_)) if worse.contains(&cluster) => "in which its hostnames would lose their routes or HTTPS",
-                (None, Ok(_)) if examined.avoided.contains(&cluster) => "with an obstacle at the last attempt",
+                (None, Ok(_)) if examined.avoided.contains(&cluster) => "that it must avoid",
                 (None, Ok(_)) if problem.task.calendar.wait(&examined.tenant, examined.cluster, cluster).is_none() => {
                     "whose maintenance windows are never open together with those of the tenant, its cluster and the policy"
                 }

@@ -14,6 +14,7 @@ struct Cluster {
     application: TcpListener,
     control: u16,
     agent: BufReader<TcpStream>,
+    probe: Option<crate::Probe>,
 }
 
 impl Cluster {
@@ -41,11 +42,11 @@ impl Cluster {
             entries,
         };
         tokio::spawn(pod.run(std::future::pending()));
-        Self { port, application, control, agent: BufReader::new(send(control, "").await) }
+        Self { port, application, control, agent: BufReader::new(send(control, "").await), probe: None }
     }
 
     async fn order(&mut self, order: &Order) -> Status {
-        let call = serde_json::to_string(&Call { order: order.clone(), given_at_ms: 2, probe: None, ports: None }).unwrap();
+        let call = serde_json::to_string(&Call { order: order.clone(), given_at_ms: 2, probe: self.probe.clone(), ports: None }).unwrap();
         self.agent.write_all(format!("{call}\n").as_bytes()).await.unwrap();
         let mut line = String::new();
         self.agent.read_line(&mut line).await.unwrap();
@@ -175,4 +176,24 @@ async fn a_gate_that_starts_without_an_agent_follows_its_file() {
     let source = Cluster::start(listen().await, entry_port, file.path()).await;
     let _client = send(source.port, REQUEST).await;
     assert!(next_request(&entry).await.1.contains("roadstead-forwarded: 1"));
+}
+
+#[tokio::test]
+async fn a_probe_finds_that_only_the_sources_entry_has_a_certificate_for_the_hostname() {
+    let (entry, entry_port) = listen().await;
+    let rcgen::CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed(["*.shops.example".to_owned()]).unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls =
+        tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(tls.with_single_cert(vec![cert.der().clone()], signing_key.into()).unwrap()));
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = entry.accept().await {
+            tokio::spawn(tls.accept(stream));
+        }
+    });
+    let mut target = Cluster::start(listen().await, entry_port, Path::new("none")).await;
+    for (hostname, loses_https) in [("a.shops.example", true), ("other.example", false)] {
+        target.probe = Some(crate::Probe { addresses: local(), hostname: hostname.to_owned(), source: local() });
+        target.until(&Order::Hold, |status| status.loses_https == loses_https).await;
+    }
 }

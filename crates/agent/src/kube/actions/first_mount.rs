@@ -35,9 +35,11 @@ impl TenantWork<'_> {
             self.writer.store.change_namespace(&self.namespace, |ns| ns.first_mount = Some(began));
         }
         let has_holders = || self.read(|cluster| cluster.namespaces.get(&self.namespace).is_some_and(|ns| ns.holders().next().is_some()));
+        self.writer.store.change_namespace(&self.namespace, |ns| ns.awaits_holders = true);
         while has_holders() && began.elapsed() < WAIT_FOR_HOLDERS {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        self.writer.store.change_namespace(&self.namespace, |ns| ns.awaits_holders = false);
         Ok(())
     }
 

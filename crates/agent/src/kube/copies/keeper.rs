@@ -97,13 +97,14 @@ async fn remove(writer: Arc<Writer>, tenant: TenantId, namespace: Option<String>
     Ok(())
 }
 
-/// Whether a pod of the tenant may be waiting for the room of a holder, or for a disk that a holder keeps attached to another node.
+/// Whether a pod of the tenant may be waiting for the end or the room of a holder, or for a disk that a holder keeps attached to another node.
 fn may_block_start(ns: &NamespaceState) -> bool {
     let (holders, own): (Vec<_>, Vec<_>) = ns.pods.values().partition(|pod| pod.is_named_holder);
-    own.iter().any(|pod| {
-        let mut sharing = holders.iter().filter(|holder| holder.claims.iter().any(|claim| pod.claims.contains(claim)));
-        pod.cannot_start || pod.node.is_some() && sharing.any(|holder| holder.node != pod.node)
-    })
+    ns.awaits_holders
+        || own.iter().any(|pod| {
+            let mut sharing = holders.iter().filter(|holder| holder.claims.iter().any(|claim| pod.claims.contains(claim)));
+            pod.cannot_start || pod.node.is_some() && sharing.any(|holder| holder.node != pod.node)
+        })
 }
 
 #[cfg(test)]
@@ -121,5 +122,6 @@ mod tests {
         };
         let unschedulable = SlimPod { cannot_start: true, ..on(None) };
         assert_eq!([on(None), on(Some("a")), on(Some("b")), unschedulable].map(blocks), [false, false, true, true]);
+        assert!(may_block_start(&NamespaceState { awaits_holders: true, ..NamespaceState::default() }));
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The objects are not in the tenant's record. The ConfigMap is created first and deleted last, so a restarted agent finds every gate by it.
 
+use std::time::{Duration, Instant};
+
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -27,6 +29,9 @@ use crate::kube::observe::switching::selects;
 use crate::kube::record::{core_object, renders_secret};
 use crate::kube::requests::call;
 
+/// How long the deletion of a namespace waits for its gate, which gives open connections ten seconds.
+const END_WITHIN: Duration = Duration::from_secs(15);
+const ASK_EVERY: Duration = Duration::from_millis(500);
 /// The key of the ConfigMap with the digest of the rules for open ports.
 const RULES: &str = "rules";
 
@@ -181,6 +186,18 @@ impl TenantWork<'_> {
             self.delete_if_present(&id).await?;
         }
         Ok(true)
+    }
+
+    /// Ends the gate before its namespace is deleted. If Kubernetes finds its pod there, it looks again only after half of the grace period.
+    pub(crate) async fn end_gate(&self) -> Result<(), Failed> {
+        if self.live(&gate_deployment()).is_none() || self.is_intent_outdated() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        while !self.remove_gate().await? && began.elapsed() < END_WITHIN {
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+        Ok(())
     }
 
     async fn delete_if_present(&self, id: &ObjectId) -> Result<(), Failed> {

@@ -153,7 +153,7 @@ impl Task {
         self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
         // The order comes first, because requests wait for it.
         let order = self.order_for(work, job, plan);
-        let probe = self.probe(plan).filter(|_| is_in_path && !holds);
+        let probe = self.probe(work, job, plan).filter(|_| is_in_path && !holds);
         self.give(work, order, probe).await;
         if holds {
             let drained = self.gate.answer.map(|(status, _)| status.drained);
@@ -243,10 +243,16 @@ impl Task {
         self.gate.answer.zip(self.gate.entered).is_some_and(|((status, _), (_, before))| status.entered > before)
     }
 
-    fn probe(&self, plan: &GatePlan) -> Option<Probe> {
+    fn probe(&self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Option<Probe> {
         let addresses = plan.usable(&self.facts.borrow().as_ref()?.entry.addresses);
-        let hostname = plan.hostname.clone().filter(|_| !self.has_request_from_entry() && !addresses.is_empty())?;
-        Some(Probe { addresses, hostname })
+        let is_due = !self.has_request_from_entry() || self.gate.answer.is_some_and(|(status, _)| status.loses_https);
+        let hostname = plan.hostname.clone().filter(|_| is_due && !addresses.is_empty())?;
+        // A tenant's own certificates move with it. Otherwise HTTPS depends on a certificate of each entry.
+        let source = match job {
+            GateJob::Expect(source) if work.rendered().ok()?.certificates.is_empty() => plan.usable(source),
+            _ => Vec::new(),
+        };
+        Some(Probe { addresses, hostname, source })
     }
 
     /// Gives the gate an order if it is new, or if a call is due.
@@ -388,7 +394,9 @@ impl Task {
         let missing_link = work.desired.intent.links.to.as_ref().filter(|_| gate.answer.is_some_and(|(status, _)| !status.is_linked));
         let in_path_for = gate.entered.map(|(since, _)| since.elapsed());
         // Only a tenant that runs has requests on the old path.
-        let is_ready = is_reached && missing_link.is_none() && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
+        let loses_https = gate.answer.is_some_and(|(status, _)| status.loses_https);
+        let is_ready =
+            is_reached && missing_link.is_none() && !loses_https && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
         gate.unready.take_if(|_| is_ready);
         gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
         let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
@@ -405,6 +413,10 @@ impl Task {
             _ if in_path_for >= Some(ERROR_LASTS) && gate.answer.is_some() && !is_reached => {
                 GateState::Failed("no request through the entry has reached the gate: check `join --entry-address`".to_owned())
             }
+            _ if in_path_for >= Some(ERROR_LASTS) && loses_https => GateState::Failed(
+                "requests with HTTPS will fail: the source's entry has a certificate for the hostname, and this one has no trusted one"
+                    .to_owned(),
+            ),
             _ if lasts(&mut gate.unready, READY_WITHIN) => {
                 let why = match (missing_link, work.live(&gate_deployment()).and_then(|live| live.not_ready)) {
                     (Some(link), _) => format!("it does not reach the other cluster's gate through {}: check the relay", link.relay).into(),

@@ -44,10 +44,10 @@ impl Wish {
     }
 }
 
-/// Whether a gate can hold the tenant's requests for an update: no move has stopped the tenant, or is starting it.
+/// Whether a gate can hold the tenant's requests for an update: no move has stopped the tenant.
 pub(super) fn may_restart(tenant: &DesiredTenant) -> bool {
     let can_enter = plan_of(tenant).is_some_and(|plan| services_for(GateJob::Enter, plan).next().is_some());
-    tenant.intent.role == Role::Run && can_enter && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter))
+    tenant.intent.role == Role::Run && can_enter && matches!(gate_job(&tenant.intent), None | Some(GateJob::Enter | GateJob::Release))
 }
 
 /// The Services that should lead to the gate.

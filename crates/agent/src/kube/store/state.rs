@@ -107,6 +107,8 @@ pub(crate) struct NamespaceState {
     pub(crate) unapplied: Unapplied,
     /// When the workloads last got pods that must mount their volumes before any holder does.
     pub(crate) first_mount: Option<std::time::Instant>,
+    /// Whether the tenant's pods are not created until its holders have ended.
+    pub(crate) awaits_holders: bool,
     /// Counts the changes of this namespace.
     pub(crate) changes: u64,
     /// The last comparison with the tenant's intent, and its inputs.
