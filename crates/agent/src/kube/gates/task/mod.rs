@@ -1,30 +1,31 @@
 //! The task that looks after one tenant's gate: starts it, leads the Service to it, gives it orders, and removes it.
 //!
 //! The task keeps nothing that a restarted agent would need. While the tenant runs, the Service leads to the gate only as long as the gate
-//! answers.
+//! answers. `readiness` says whether the tenant may be stopped, and `leaving` decides when the gate ends.
+
+mod leaving;
+mod readiness;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_class::{GatePlan, Manifest};
 use roadstead_core::model::Role;
-use roadstead_core::model::migration::GateState;
-use roadstead_core::reconcile::{GateJob, gate_job};
+use roadstead_core::reconcile::GateJob;
 use roadstead_gate::{Call, Order, PortRules, Probe, Status};
 use roadstead_seal::ClusterKey;
-use roadstead_wire::observation::truncate_why;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::control::Control;
 use super::objects::Start;
-use super::wish::{Progress, Restart, Wish, plan_of, services_for};
+use super::wish::{Progress, Restart, Wish, services_for};
 use crate::interpreter::{ClusterFacts, Failed};
 use crate::kube::actions::{TenantWork, Writer};
 use crate::kube::errors;
 use crate::kube::object::forwarder::gate_deployment;
-use crate::long_requests::{LongRequests, outlasted};
+use crate::long_requests::LongRequests;
 
 /// How often the store is read while requests are held, at other times, and while the gate only forwards. Reading sends no request.
 const TICKS: [Duration; 3] = [Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(5)];
@@ -40,8 +41,6 @@ const ERROR_LASTS: Duration = Duration::from_secs(15);
 const OTHERS_WITHIN: Duration = Duration::from_secs(10);
 /// A gate that has ended this often in the path of a running tenant stays out, because each end fails the requests in flight.
 const MAX_ENDS: u32 = 3;
-/// The longest pause between two calls to a gate that only keeps connections to open ports. A session may last for months.
-const SESSIONS_EVERY: Duration = Duration::from_secs(600);
 
 pub(super) struct Task {
     writer: Arc<Writer>,
@@ -170,38 +169,6 @@ impl Task {
             Some(Order::Forward { .. }) if is_in_path && self.gate.answer.is_some() => TICKS[2],
             _ => TICKS[1],
         })
-    }
-
-    /// Keeps a gate after the soak time, until no request has arrived for `quiet_time`. The namespace is then deleted. No new gate is started.
-    async fn forward_while_used(
-        &mut self,
-        work: &TenantWork<'_>,
-        plan: &GatePlan,
-        order: Order,
-        quiet_time: Duration,
-    ) -> Result<Duration, Failed> {
-        if !work.has_gate() {
-            return Ok(TICKS[2]);
-        }
-        let idle = |status: &Status| Duration::from_millis(status.idle_ms);
-        // The gate is asked only when its last answer allows that it is quiet now.
-        self.gate.answer.take_if(|(status, at)| idle(status).saturating_add(at.elapsed()) >= quiet_time);
-        self.give(work, order, None).await;
-        // The network policy follows the tenant to another relay.
-        self.put(work, &plan.objects[..1], false).await?;
-        let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
-        self.gate.without_pod.take_if(|_| has_pod);
-        let quiet_for = match &self.gate.answer {
-            Some((status, _)) => idle(status),
-            // A gate that does not answer may still forward.
-            None if has_pod => Duration::ZERO,
-            None => self.gate.without_pod.get_or_insert_with(Instant::now).elapsed(),
-        };
-        if quiet_for >= quiet_time {
-            info!(tenant = %work.desired.intent.name, "requests no longer arrive, so the forwarding ends");
-            work.remove_gate().await?;
-        }
-        Ok(TICKS[2])
     }
 
     fn order_for(&mut self, work: &TenantWork<'_>, job: GateJob<'_>, plan: &GatePlan) -> Order {
@@ -384,108 +351,9 @@ impl Task {
         Ok(())
     }
 
-    /// Publishes whether the gate could hold requests. `error` says why it cannot.
-    fn judge(&mut self, work: &TenantWork<'_>, error: Option<String>) {
-        let is_reached = match plan_of(work.desired).is_some_and(|plan| plan.hostname.is_none()) {
-            true => self.gate.answer.is_some() && self.gate.entered.is_some(),
-            false => self.has_request_from_entry(),
-        };
-        let gate = &mut self.gate;
-        let missing_link = work.desired.intent.links.to.as_ref().filter(|_| gate.answer.is_some_and(|(status, _)| !status.is_linked));
-        let in_path_for = gate.entered.map(|(since, _)| since.elapsed());
-        // Only a tenant that runs has requests on the old path.
-        let loses_https = gate.answer.is_some_and(|(status, _)| status.loses_https);
-        let is_ready =
-            is_reached && missing_link.is_none() && !loses_https && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
-        gate.unready.take_if(|_| is_ready);
-        gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
-        let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
-        let (job, status) = (gate_job(&work.desired.intent), gate.answer.map(|(status, _)| status).unwrap_or_default());
-        let is_delayed = job == Some(GateJob::Enter) && gate.long_requests.delay_stop(status.long_requests, Instant::now().into_std());
-        gate.outlasting =
-            if job == Some(GateJob::Hold) { gate.outlasting.max(status.drained.map_or(0, |_| status.long_requests)) } else { 0 };
-        let state = match error {
-            _ if gate.outlasting > 0 => outlasted(gate.outlasting),
-            _ if is_ready && is_delayed => GateState::Starting,
-            _ if is_ready => GateState::Ready,
-            _ if gate.ends >= MAX_ENDS => GateState::Failed("the gate's pod keeps ending".to_owned()),
-            Some(why) if lasts(&mut gate.failing, ERROR_LASTS) => GateState::Failed(truncate_why(&why)),
-            _ if in_path_for >= Some(ERROR_LASTS) && gate.answer.is_some() && !is_reached => {
-                GateState::Failed("no request through the entry has reached the gate: check `join --entry-address`".to_owned())
-            }
-            _ if in_path_for >= Some(ERROR_LASTS) && loses_https => GateState::Failed(
-                "requests with HTTPS will fail: the source's entry has a certificate for the hostname, and this one has no trusted one"
-                    .to_owned(),
-            ),
-            _ if lasts(&mut gate.unready, READY_WITHIN) => {
-                let why = match (missing_link, work.live(&gate_deployment()).and_then(|live| live.not_ready)) {
-                    (Some(link), _) => format!("it does not reach the other cluster's gate through {}: check the relay", link.relay).into(),
-                    (None, why) => why.unwrap_or_else(|| "it does not answer".into()),
-                };
-                GateState::Failed(truncate_why(&format!("{}: {why}", gate_deployment())))
-            }
-            _ => GateState::Starting,
-        };
-        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, state.clone()) != state);
-    }
-
     fn allow_stop(&self, work: &TenantWork<'_>, is_allowed: bool) {
         let epoch = is_allowed.then_some(work.desired.intent.epoch);
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.may_stop_in, epoch) != epoch);
-    }
-
-    /// Whether a proxy of the entry may not know yet that the gate has left the path.
-    fn may_still_get_requests(&mut self) -> bool {
-        let left = *self.gate.left.get_or_insert_with(Instant::now);
-        if let Some((status, _)) = self.gate.answer.filter(|(now, _)| self.gate.last_request.is_none_or(|(known, _)| known != now.entered))
-        {
-            self.gate.last_request = Some((status.entered, Instant::now()));
-        }
-        let quiet_since = self.gate.last_request.map_or(left, |(_, noticed)| noticed.max(left));
-        quiet_since.elapsed() < SETTLE && left.elapsed() < READY_WITHIN
-    }
-
-    async fn remove(&mut self, work: &TenantWork<'_>) -> Result<Duration, Failed> {
-        let role = work.desired.intent.role;
-        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, GateState::Starting) != GateState::Starting);
-        let receives = role == Role::Run && !work.desired.intent.links.from.is_empty();
-        if receives || work.live(&gate_deployment()).is_some() {
-            self.give(work, if role == Role::Run { Order::Pass } else { Order::Refuse }, None).await;
-        }
-        // The gate is deleted with the namespace.
-        if role == Role::Absent {
-            self.gate.left.get_or_insert_with(Instant::now);
-            return Ok(TICKS[2]);
-        }
-        for service in work.gated_services() {
-            work.lead_to_tenant(&service).await?;
-            self.gate.left = None;
-        }
-        if self.gate.stays.is_none() && self.may_still_get_requests() && role == Role::Run && work.live(&gate_deployment()).is_some() {
-            return Ok(TICKS[1]);
-        }
-        let has_pod = work.live(&gate_deployment()).is_some_and(|live| live.not_ready.is_none());
-        let has_sessions = self.gate.answer.map_or(has_pod && work.has_port_rules(), |(status, _)| status.connections > 0);
-        if receives || role == Role::Run && has_sessions {
-            return self.stay(work, receives).await;
-        }
-        self.gate.stays = None;
-        self.disconnect();
-        let is_removed = self.progress.borrow().is_removed && work.filed_call(None).is_none() || work.remove_gate().await?;
-        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.is_removed, is_removed) != is_removed);
-        Ok(CALL_EVERY)
-    }
-
-    /// Keeps a gate that has left the path, while it has connections to open ports or `receives` those of other clusters.
-    async fn stay(&mut self, work: &TenantWork<'_>, receives: bool) -> Result<Duration, Failed> {
-        let since = *self.gate.stays.get_or_insert_with(Instant::now);
-        self.progress.send_if_modified(|progress| std::mem::take(&mut progress.is_removed));
-        self.gate.control = None;
-        if let Some(plan) = plan_of(work.desired).filter(|_| receives && work.can_have_gate()) {
-            return self.put(work, &plan.objects, true).await.map(|()| TICKS[2]);
-        }
-        self.file(work).await?;
-        Ok(since.elapsed().clamp(CALL_EVERY, SESSIONS_EVERY))
     }
 }
 

@@ -1,0 +1,60 @@
+//! Judges whether a gate is ready for the tenant's stop, or why it has failed.
+
+use roadstead_core::model::Role;
+use roadstead_core::model::migration::GateState;
+use roadstead_core::reconcile::{GateJob, gate_job};
+use roadstead_wire::observation::truncate_why;
+use tokio::time::Instant;
+
+use super::{ERROR_LASTS, MAX_ENDS, READY_WITHIN, SETTLE, Task};
+use crate::kube::actions::TenantWork;
+use crate::kube::gates::wish::plan_of;
+use crate::kube::object::forwarder::gate_deployment;
+use crate::long_requests::outlasted;
+
+impl Task {
+    /// Publishes whether the gate could hold requests. `error` says why it cannot.
+    pub(super) fn judge(&mut self, work: &TenantWork<'_>, error: Option<String>) {
+        let is_reached = match plan_of(work.desired).is_some_and(|plan| plan.hostname.is_none()) {
+            true => self.gate.answer.is_some() && self.gate.entered.is_some(),
+            false => self.has_request_from_entry(),
+        };
+        let gate = &mut self.gate;
+        let missing_link = work.desired.intent.links.to.as_ref().filter(|_| gate.answer.is_some_and(|(status, _)| !status.is_linked));
+        let in_path_for = gate.entered.map(|(since, _)| since.elapsed());
+        let loses_https = gate.answer.is_some_and(|(status, _)| status.loses_https);
+        // Only a tenant that runs has requests on the old path.
+        let is_ready =
+            is_reached && missing_link.is_none() && !loses_https && (work.desired.intent.role != Role::Run || in_path_for >= Some(SETTLE));
+        gate.unready.take_if(|_| is_ready);
+        gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
+        let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
+        let (job, status) = (gate_job(&work.desired.intent), gate.answer.map(|(status, _)| status).unwrap_or_default());
+        let is_delayed = job == Some(GateJob::Enter) && gate.long_requests.delay_stop(status.long_requests, Instant::now().into_std());
+        gate.outlasting =
+            if job == Some(GateJob::Hold) { gate.outlasting.max(status.drained.map_or(0, |_| status.long_requests)) } else { 0 };
+        let state = match error {
+            _ if gate.outlasting > 0 => outlasted(gate.outlasting),
+            _ if is_ready && is_delayed => GateState::Starting,
+            _ if is_ready => GateState::Ready,
+            _ if gate.ends >= MAX_ENDS => GateState::Failed("the gate's pod keeps ending".to_owned()),
+            Some(why) if lasts(&mut gate.failing, ERROR_LASTS) => GateState::Failed(truncate_why(&why)),
+            _ if in_path_for >= Some(ERROR_LASTS) && gate.answer.is_some() && !is_reached => {
+                GateState::Failed("no request through the entry has reached the gate: check `join --entry-address`".to_owned())
+            }
+            _ if in_path_for >= Some(ERROR_LASTS) && loses_https => GateState::Failed(
+                "requests with HTTPS will fail: the source's entry has a certificate for the hostname, and this one has no trusted one"
+                    .to_owned(),
+            ),
+            _ if lasts(&mut gate.unready, READY_WITHIN) => {
+                let why = match (missing_link, work.live(&gate_deployment()).and_then(|live| live.not_ready)) {
+                    (Some(link), _) => format!("it does not reach the other cluster's gate through {}: check the relay", link.relay).into(),
+                    (None, why) => why.unwrap_or_else(|| "it does not answer".into()),
+                };
+                GateState::Failed(truncate_why(&format!("{}: {why}", gate_deployment())))
+            }
+            _ => GateState::Starting,
+        };
+        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.state, state.clone()) != state);
+    }
+}
