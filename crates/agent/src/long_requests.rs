@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) struct LongRequests(Option<Instant>);
 
 impl LongRequests {
-    /// Whether the stop should wait, if the gate has `count` long requests.
+    /// Whether the stop should wait, if the gate has `count` long requests. Callers give 0 outside of the copy, so that the next move waits again.
     pub(crate) fn delay_stop(&mut self, count: usize, now: Instant) -> bool {
         self.0 = (count > 0).then(|| self.0.unwrap_or(now));
         self.0.is_some_and(|since| now - since < PATIENCE)

@@ -97,11 +97,11 @@ impl Gates {
     pub(super) fn state(&self, intent: &TenantIntent) -> GateState {
         let (mut gates, copy) = (self.lock(), intent.copy.as_ref().filter(|copy| copy.side == Side::Source));
         let Some((it, copy)) = gates.get_mut(intent.name.as_str()).zip(copy) else { return GateState::Ready };
+        let long_requests = if copy.stage == Stage::PreCopy { it.gate.long_requests() } else { 0 };
+        let is_delayed = it.long_requests.delay_stop(long_requests, Instant::now());
         match it.outlasting {
             Some((migration, count)) if migration == copy.migration => outlasted(count),
-            _ if copy.stage == Stage::PreCopy && it.long_requests.delay_stop(it.gate.long_requests(), Instant::now()) => {
-                GateState::Starting
-            }
+            _ if is_delayed => GateState::Starting,
             _ => GateState::Ready,
         }
     }

@@ -30,7 +30,8 @@ impl Task {
         gate.failing.take_if(|_| gate.answer.is_some() && error.is_none());
         let lasts = |since: &mut Option<Instant>, limit| since.get_or_insert_with(Instant::now).elapsed() >= limit;
         let (job, status) = (gate_job(&work.desired.intent), gate.answer.map(|(status, _)| status).unwrap_or_default());
-        let is_delayed = job == Some(GateJob::Enter) && gate.long_requests.delay_stop(status.long_requests, Instant::now().into_std());
+        let long_requests = if job == Some(GateJob::Enter) { status.long_requests } else { 0 };
+        let is_delayed = gate.long_requests.delay_stop(long_requests, Instant::now().into_std());
         gate.outlasting =
             if job == Some(GateJob::Hold) { gate.outlasting.max(status.drained.map_or(0, |_| status.long_requests)) } else { 0 };
         let state = match error {
