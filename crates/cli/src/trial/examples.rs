@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::failure::Failure;
 
 /// Path of each file below `examples/`, and the file's content.
-const FILES: [(&str, &str); 31] = [
+const FILES: [(&str, &str); 32] = [
     ("README.md", include_str!("../../../../examples/README.md")),
     ("policy.yaml", include_str!("../../../../examples/policy.yaml")),
     ("pools.yaml", include_str!("../../../../examples/pools.yaml")),
@@ -28,6 +28,7 @@ const FILES: [(&str, &str); 31] = [
     ("web-application/manifests.yaml", include_str!("../../../../examples/web-application/manifests.yaml")),
     ("database-service/class.yaml", include_str!("../../../../examples/database-service/class.yaml")),
     ("database-service/manifests.yaml", include_str!("../../../../examples/database-service/manifests.yaml")),
+    ("database-service/pgbouncer.ini", include_str!("../../../../examples/database-service/pgbouncer.ini")),
     ("device-manager/class.yaml", include_str!("../../../../examples/device-manager/class.yaml")),
     ("device-manager/manifests.yaml", include_str!("../../../../examples/device-manager/manifests.yaml")),
     ("spillover/model.yaml", include_str!("../../../../examples/spillover/model.yaml")),
