@@ -100,7 +100,8 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
 }
 
 fn entries(proxy: Proxy) -> Result<[EntryKind; 2]> {
-    let own = rcgen::generate_simple_self_signed([HOSTNAME.to_owned()])?;
+    // The clients use no TLS. With a certificate for their hostname, a move to the Ingress would lose HTTPS.
+    let own = rcgen::generate_simple_self_signed(["other.example".to_owned()])?;
     Ok(match proxy {
         Proxy::Contour => [EntryKind::Ingress, EntryKind::Gateway { certificate: own.cert.pem(), key: own.signing_key.serialize_pem() }],
         Proxy::Traefik => [EntryKind::Traefik, EntryKind::Traefik],
