@@ -3,7 +3,7 @@
 use crate::model::intent::{Link, Links};
 use crate::model::migration::{Side, SoakEnd, Stage};
 use crate::model::routes::Route;
-use crate::model::{ClusterId, Desired, FeatureLevel, Millis, Phase, Tenant, places};
+use crate::model::{ClusterId, Desired, EventKind, FeatureLevel, Millis, Phase, SpecChange, Tenant, places};
 use crate::state::State;
 
 /// The route of a tenant's hostnames; `None` if the tenant has no hostnames, no place, or was deleted. A hibernated tenant keeps its route.
@@ -20,7 +20,7 @@ fn next_cluster(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Cl
     if quiet_time(state, tenant, cluster).is_some() {
         return Some(present);
     }
-    if tenant.spec.desired != Desired::Running {
+    if tenant.spec.desired != Desired::Running && !was_hibernated_in_stop(state, tenant) {
         return None;
     }
     if let Some(copy) = tenant.old_copy_in(cluster) {
@@ -38,6 +38,16 @@ fn next_cluster(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Cl
         (Side::Target, Stage::PreCopy | Stage::Quiesce | Stage::FinalCopy) => Some(present),
         (Side::Target, Stage::Activate | Stage::Soak) | (Side::Source | Side::Target, Stage::Cleanup | Stage::RollBack) => None,
     }
+}
+
+/// Whether a tenant was hibernated while a move stops it. It keeps routes and gates until the switch: after a `wake`, its source would create
+/// them again only when the stop has ended.
+fn was_hibernated_in_stop(state: &State, tenant: &Tenant) -> bool {
+    let is_stopped = matches!(tenant.phase, Phase::Moving(it) if matches!(it.stage, Stage::Quiesce | Stage::FinalCopy));
+    let Some(record) = state.migration_of(tenant.id).filter(|_| is_stopped) else { return false };
+    let events = state.events_of(tenant.id).0.into_iter();
+    let mut in_stop = events.filter(|event| event.revision > record.id && record.stop_began.is_some_and(|began| event.time >= began));
+    in_stop.any(|event| matches!(event.kind, EventKind::SpecChanged(all) if all.iter().any(|it| matches!(it, SpecChange::Desired(_)))))
 }
 
 /// The addresses to which a cluster forwards the requests for the tenant's hostnames. Of the two sides of a migration, at most one has addresses.

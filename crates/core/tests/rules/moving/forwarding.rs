@@ -117,6 +117,19 @@ fn a_new_address_of_the_target_gives_the_source_a_new_intent() {
 }
 
 #[test]
+fn only_a_tenant_that_is_hibernated_in_its_stop_keeps_its_routes_until_the_switch() {
+    for (stage, expected) in [(Stage::PreCopy, [None, None]), (Stage::Quiesce, [Some(""), Some("c0.example")])] {
+        let mut fleet = fleet_with_hostname();
+        advance_to(&mut fleet, stage);
+        let spec = Box::new(TenantSpec { desired: Desired::Hibernated, ..fleet.tenant("a").spec });
+        fleet.must(Ask::UpdateTenant { spec, expected: None });
+        fleet.time = fleet.time.after(Millis(1));
+        expect_at(&mut fleet, Stage::FinalCopy, expected);
+        expect_at(&mut fleet, Stage::Activate, [None, None]);
+    }
+}
+
+#[test]
 fn a_deleted_tenant_is_not_forwarded() {
     let mut fleet = fleet_with_hostname();
     advance_to(&mut fleet, Stage::Soak);
