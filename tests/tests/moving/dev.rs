@@ -36,6 +36,26 @@ async fn a_tenant_moves_with_its_files_and_returns_with_what_it_wrote_since() ->
 }
 
 #[tokio::test]
+async fn after_a_restore_a_move_into_an_old_copy_does_not_pass_for_a_return() -> Result<()> {
+    let world = World::start().await?;
+    let cluster = || anyhow::Ok(world.get("tenant", "acme")?["status"]["cluster"].as_str().unwrap_or_default().to_owned());
+    world.place("acme").await?;
+    let (first, backup) = (cluster()?, world.path("backup").display().to_string());
+    world.run(&["move", "acme", "--max-stop", "1h", "--wait"])?;
+    world.run(&["admin", "backup", "-o", &backup])?;
+    world.run(&["move", "acme", "--to", &first, "--max-stop", "1h", "--wait"])?;
+    world.run(&["admin", "restore", &backup, "--i-know"])?;
+    until("the service has followed the reports", async || {
+        ensure!(cluster()? == first, "it has not");
+        Ok(())
+    })
+    .await?;
+    let refusal = world.run(&["migration", "back", "acme"]).expect_err("the tenant was not sent back");
+    assert!(format!("{refusal:#}").contains("whether that was a return"), "{refusal:#}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_old_volumes_are_deleted_after_the_soak_time() -> Result<()> {
     let world = World::start().await?;
     let old = world.place("acme").await?;

@@ -10,7 +10,7 @@ use roadstead_client::{Client, request_id, send};
 use super::display::Display;
 use super::document::{MigrationDocument, forecast, is_held, sentence};
 use super::follow::{Goal, until_moved};
-use super::read::read;
+use super::read::{is_recorded_return, read};
 use super::ways;
 use super::ways::Way;
 use crate::connection::{Connection, parse_span};
@@ -139,7 +139,9 @@ impl Move {
         match read(client, name).await {
             Ok(found) if found.reverse && found.source == *to && found.stage() != v1::MigrationStage::Cleanup => {
                 let hint = format!("`roadstead events {name}` shows why; to move it there again in the soak time, add --i-know");
-                Err(Failure::failed(format!("tenant/{name} did not move; it was sent back from {to}, and {}", sentence(&found))).hint(hint))
+                let was = if is_recorded_return(client, &found).await? { "was" } else { "may have been" };
+                Err(Failure::failed(format!("tenant/{name} did not move; it {was} sent back from {to}, and {}", sentence(&found)))
+                    .hint(hint))
             }
             Ok(_) | Err(_) => Ok(()),
         }

@@ -25,7 +25,9 @@ pub(super) async fn change(
     let before = if matches!(action, Action::Back | Action::Abort) { read::read(client, name).await.ok() } else { None };
     match before {
         // A second return would send the tenant to the cluster that it has just left. So a repeated command only reports the first return.
-        Some(found) if action == Action::Back && (found.reverse || found.reverses_return) && !i_know => return earlier_return(found),
+        Some(found) if action == Action::Back && (found.reverse || found.reverses_return) && !i_know => {
+            return earlier_return(client, found).await;
+        }
         Some(found) if action == Action::Abort && found.stage() == Stage::RollBack && joins_abort => {
             let line = outcome(name, action, Some(&found));
             return Ok((Some(found), line));
@@ -46,8 +48,13 @@ pub(super) async fn change(
     Ok((answer.migration, line))
 }
 
-fn earlier_return(found: v1::Migration) -> Result<(Option<v1::Migration>, String), Failure> {
+async fn earlier_return(client: &Client, found: v1::Migration) -> Result<(Option<v1::Migration>, String), Failure> {
     let (name, state) = (&found.tenant, sentence(&found));
+    if !read::is_recorded_return(client, &found).await? {
+        let v1::Migration { source, target, .. } = &found;
+        let why = format!("tenant/{name} went from {source} to {target}, and its events do not show whether that was a return already");
+        return Err(Failure::failed(format!("nothing was changed: {why}")).hint(format!("to send it to {source}, add --i-know")));
+    }
     if found.reverses_return {
         let hint = format!("`roadstead events {name}` shows why; to try the return again, add --i-know");
         return Err(Failure::failed(format!("tenant/{name} did not become ready in {}, and {state}", found.source)).hint(hint));

@@ -6,6 +6,7 @@ use roadstead_client::{Client, send};
 use super::document::{MigrationDocument, describe, is_held};
 use crate::failure::Failure;
 use crate::output::listing::{Found, Listing, Style};
+use crate::verbs::events;
 
 /// The migration of one tenant.
 ///
@@ -15,6 +16,13 @@ pub async fn read(client: &Client, name: &str) -> Result<v1::Migration, Failure>
     let request = v1::GetMigrationRequest { name: name.to_owned() };
     let answer = send!(client, &format!("read the migration of tenant/{name}"), migration, get_migration, request)?;
     Ok(answer.migration.unwrap_or_default())
+}
+
+/// Whether the beginning of a return is recorded. After a restore, the service also takes a move into an old copy for a return, because the
+/// clusters report the same for both.
+pub(super) async fn is_recorded_return(client: &Client, migration: &v1::Migration) -> Result<bool, Failure> {
+    let events = events::since(client, &migration.tenant, migration.id).await?;
+    Ok(events.iter().any(|event| event.revision == migration.id && matches!(event.kind.as_str(), "moving" | "switched")))
 }
 
 /// The migrations of these tenants. If `names` is empty: all migrations, or those from and to `cluster`.
