@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use roadstead_core::model::migration::{FindingsReport, Moving, Outlook, Side, Stage};
-use roadstead_core::model::{Command, Desired, Phase, Revision, TenantId, TroubleKind};
+use roadstead_core::model::{Command, Desired, Phase, Revision, Tenant, TenantId, TroubleKind, places};
+use roadstead_core::reconcile::{GateJob, gate_job};
+use roadstead_core::rules::intent::of_tenant;
 use roadstead_core::state::State;
 
 use super::clock::{IdleTime, Stopwatches};
@@ -26,6 +28,7 @@ impl Outages {
         if let Command::ReportFindings(report) = &step.envelope.command {
             self.record(&step.after, report);
         }
+        step.changed_tenants().try_for_each(|(_, tenant)| check_hold(&step.after, tenant))?;
         let Command::StepMigration { id, .. } = step.envelope.command else { return Ok(()) };
         let stage = |state| moving(state, id).map(|moving| moving.stage);
         if (stage(&step.before), stage(&step.after)) == (Some(Stage::PreCopy), Some(Stage::Quiesce)) && self.is_hopeless(&step.before, id) {
@@ -64,6 +67,23 @@ impl Outages {
             None => Ok(()),
         }
     }
+}
+
+/// Checks that a gate holds while a move stops its tenant, and at no other time. Every run ends its migrations, and so every hold.
+fn check_hold(state: &State, mut tenant: Tenant) -> Result<(), String> {
+    // Simulated clusters have no entries, so their tenants have no hostnames.
+    tenant.spec.hostnames = vec!["tenant.example".to_owned()];
+    let stop = moving(state, tenant.id).filter(|moving| matches!(moving.stage, Stage::Quiesce | Stage::FinalCopy));
+    let should_run = tenant.spec.desired == Desired::Running && !tenant.phase.is_deleted();
+    for cluster in places(&tenant).into_iter().map(|place| place.binding.cluster) {
+        let holds = of_tenant(state, &tenant, cluster).is_some_and(|intent| gate_job(&intent) == Some(GateJob::Hold));
+        match (holds, stop.is_some_and(|moving| moving.source.cluster == cluster)) {
+            (true, false) => return Err(format!("the requests of tenant {} are held outside of its stop", tenant.id)),
+            (false, true) if should_run => return Err(format!("tenant {} is stopped, and no gate holds its requests", tenant.id)),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 fn moving(state: &State, id: TenantId) -> Option<Moving> {
