@@ -12,9 +12,9 @@ use crate::summary::Summary;
 use crate::tools;
 
 /// Sets up tools and binaries, then replaces this process by `roadstead-clusters`, which receives Ctrl-C itself.
-pub(crate) fn up(count: u8) -> Result<bool> {
+pub(crate) fn up(count: u8, full: bool) -> Result<bool> {
     let summary = Summary::new();
-    for (name, tool) in tools::FOR_CLUSTERS {
+    for (name, tool) in tools::FOR_CLUSTERS.into_iter().chain(tools::FOR_FULL_CLUSTERS.into_iter().filter(|_| full)) {
         summary.step(name, false, |step| Ok(tool(step)?.map_or_else(Outcome::failed, |path| Outcome::ok(path.display().to_string()))))?;
     }
     summary.step("build", false, checks::build)?;
@@ -22,5 +22,6 @@ pub(crate) fn up(count: u8) -> Result<bool> {
     let binaries = target().join("debug");
     let mut clusters = command(binaries.join("roadstead-clusters"));
     clusters.arg(count.to_string()).env("ROADSTEAD_BIN", binaries.join("roadstead")).env("ROADSTEAD_TOOLS", tools::folder());
+    clusters.args(full.then_some("--full"));
     Err(clusters.exec()).context("failed to start roadstead-clusters")
 }

@@ -100,6 +100,9 @@ enum ClustersVerb {
         /// Number of clusters.
         #[arg(default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=20))]
         count: u8,
+        /// Also give each cluster an entry, a CSI driver whose disks all clusters share, and an image with Python and PostgreSQL.
+        #[arg(long)]
+        full: bool,
     },
 }
 
@@ -108,7 +111,7 @@ fn main() -> std::process::ExitCode {
         Verb::Test { steps, quick, list, verbose } => checks::test(&steps, quick, list, verbose),
         Verb::Simulate { seeds } => checks::simulate(&seeds),
         Verb::Fuzz { parser, minutes } => fuzz::run(parser, minutes),
-        Verb::Clusters { verb: ClustersVerb::Up { count } } => clusters::up(count),
+        Verb::Clusters { verb: ClustersVerb::Up { count, full } } => clusters::up(count, full),
         Verb::Bench { name, arguments } => bench::run(&name, &arguments),
         Verb::Dist(options) => dist::build(&options),
         Verb::Clients => clients::write_packages(),

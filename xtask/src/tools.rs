@@ -378,6 +378,8 @@ type Named = (&'static str, fn(&Step) -> Result<Tool>);
 
 /// The tools that real clusters need.
 pub(crate) const FOR_CLUSTERS: [Named; 2] = [("kubernetes", kubernetes), ("node", node)];
+/// What `--full` needs in addition.
+pub(crate) const FOR_FULL_CLUSTERS: [Named; 2] = [("storage", storage), ("entry", entry)];
 
 /// `cargo xtask setup`: installs the tools of all steps that run by default.
 pub(crate) fn set_up_all() -> Result<bool> {

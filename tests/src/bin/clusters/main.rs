@@ -16,7 +16,7 @@ use roadstead_tests::cli;
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::joined;
 use roadstead_tests::process::{Process, free_address, until};
-use roadstead_tests::testbed::{STORAGE_CLASS, WholeCluster, programs};
+use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, Entry, EntryKind, STORAGE_CLASS, WholeCluster, programs};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -24,6 +24,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const VOLUMES: usize = 16;
 /// Size of each volume. No disk space is reserved for the volumes.
 const VOLUME_MIB: u32 = 200 * 1024;
+const PYTHON_IMAGE: &str = "registry.example/python:1";
 const MOST_CLUSTERS: u8 = 20;
 /// Ctrl-C can cause an error before this program receives the signal. After an error, wait this long for a signal.
 const SIGNAL_WITHIN: Duration = Duration::from_millis(500);
@@ -34,10 +35,14 @@ struct Arguments {
     /// Number of clusters.
     #[arg(default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=i64::from(MOST_CLUSTERS)))]
     count: u8,
+    /// Also give each cluster an entry, a CSI driver whose disks all clusters share, and an image with Python and PostgreSQL.
+    #[arg(long)]
+    full: bool,
 }
 
 /// A placement service, the clusters that have joined it, and their relay. Dropping this value removes all of them.
 struct Fleet {
+    add_ons: Vec<(Entry, CsiDriver)>,
     clusters: Vec<WholeCluster>,
     _relay: Process,
     group: Group,
@@ -54,7 +59,7 @@ impl Progress {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match run(Arguments::parse().count).await {
+    match run(Arguments::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -63,13 +68,13 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(count: u8) -> Result<()> {
+async fn run(arguments: Arguments) -> Result<()> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
     let mut signals = signals.into_iter().collect::<std::io::Result<Vec<_>>>().context("signals cannot be received")?;
     let mut end = select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
     let started = tokio::select! {
         _ = &mut end => None,
-        fleet = start(count) => Some(fleet),
+        fleet = start(arguments) => Some(fleet),
     };
     let fleet = match started {
         Some(Ok(fleet)) => fleet,
@@ -88,7 +93,7 @@ async fn run(count: u8) -> Result<()> {
     Ok(())
 }
 
-async fn start(count: u8) -> Result<Fleet> {
+async fn start(Arguments { count, full }: Arguments) -> Result<Fleet> {
     let progress = &Progress(Instant::now());
     println!("starting {count} clusters and a placement service; this takes about a minute (Ctrl-C ends it)");
     let names: Vec<String> = (1..=count).map(|number| format!("eu-{number}")).collect();
@@ -116,10 +121,19 @@ async fn start(count: u8) -> Result<Fleet> {
     let relay =
         Process::start("relay", Command::new(binary()?).args(["relay", "--listen", relay_address]), &group.folder().join("relay.log"))?;
 
-    let replicas = &group;
-    try_join_all(clusters.iter().zip(&names).map(|(cluster, name)| async move {
+    let mut add_ons = Vec::new();
+    for (index, cluster) in clusters.iter().enumerate().filter(|_| full) {
+        add_ons.push(start_add_ons(cluster, index, &group).await?);
+        progress.print(&format!("cluster {}: its entry and its CSI driver are ready", cluster.name()));
+    }
+    let (replicas, entries) = (&group, &add_ons);
+    try_join_all(clusters.iter().zip(&names).enumerate().map(|(index, (cluster, name))| async move {
         let kubelet = cluster.kubelet_folder().display().to_string();
-        let flags = ["--other-storage", STORAGE_CLASS, "--kubelet-folder", &kubelet, "--copy-relay", relay_address];
+        let mut flags = vec!["--kubelet-folder", &kubelet, "--copy-relay", relay_address, "--other-storage"];
+        match entries.get(index) {
+            Some((entry, _)) => flags.extend([CSI_STORAGE_CLASS, "--shared-storage", CSI_DRIVER, entry.join_flag()]),
+            None => flags.push(STORAGE_CLASS),
+        }
         joined::join(cluster, replicas, name, &flags).await?;
         until(&format!("the agent of {name} reports"), || async {
             let shown = cli::run(replicas, 1, &["get", "cluster", name, "-o", "json"])?;
@@ -135,7 +149,16 @@ async fn start(count: u8) -> Result<Fleet> {
         anyhow::Ok(())
     }))
     .await?;
-    Ok(Fleet { clusters, _relay: relay, group })
+    Ok(Fleet { add_ons, clusters, _relay: relay, group })
+}
+
+/// Every second cluster gets a Gateway, and the others an Ingress controller.
+async fn start_add_ons(cluster: &WholeCluster, index: usize, group: &Group) -> Result<(Entry, CsiDriver)> {
+    let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/bench/move_live/shop.py");
+    cluster.import_python_with_postgres(PYTHON_IMAGE, &shop, &[])?;
+    let own = rcgen::generate_simple_self_signed(["gateway.example".to_owned()])?;
+    let kinds = [EntryKind::Ingress, EntryKind::Gateway { certificate: own.cert.pem(), key: own.signing_key.serialize_pem() }];
+    Ok((Entry::start(cluster, &kinds[index % 2]).await?, CsiDriver::start(cluster, &group.folder().join("disks"), 64 << 20).await?))
 }
 
 /// A file of `examples/`.
@@ -170,13 +193,16 @@ impl Fleet {
         ];
         let exports: String = exports.iter().map(|(name, value)| format!("export {name}={value}\n")).collect();
         let (first, all) = (self.clusters.first().map_or("", WholeCluster::name), self.clusters.iter().map(WholeCluster::name));
+        let entries = self.clusters.iter().zip(&self.add_ons).map(|(cluster, (entry, _))| (cluster.name(), entry.address()));
+        let entries: String =
+            entries.map(|(name, at)| format!("{name} has the entry http://{at}, and the image {PYTHON_IMAGE}.\n")).collect();
         Ok(format!(
             "\nReady. In another terminal:\n\n{exports}\nThen try:\n\n\
              roadstead get clusters\n\
              roadstead place acme --owner me --class shop-small@1.0.0 --wait --timeout 5m\n\
              roadstead describe tenant acme\n\
              kubectl --context {first} get pods --all-namespaces    # contexts: {}\n\n\
-             Ctrl-C here removes everything.",
+             {entries}Ctrl-C here removes everything.",
             all.collect::<Vec<_>>().join(", ")
         ))
     }
