@@ -136,7 +136,7 @@ async fn a_renamed_workload_gets_its_volume_only_when_the_old_pod_has_ended() ->
     let spec = json!({"automountServiceAccountToken": false, "volumes": volumes, "containers": [{"name": "web", "image": "shop:1"}]});
     let pod = json!({"metadata": {"name": "web-a1-x", "labels": labels, "ownerReferences": [owner]}, "spec": spec});
     let pods: Api<Pod> = Api::namespaced(world.client(), HOME);
-    pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
+    pods.create(&PostParams::default(), &serde_json::from_value(pod.clone())?).await?;
     world.until_reason(&job, "pod web-a1-x").await?;
 
     // A repair of the replicas waits for the pod that the manual change ends.
@@ -156,7 +156,20 @@ async fn a_renamed_workload_gets_its_volume_only_when_the_old_pod_has_ended() ->
     pods.delete("web-a1-x", &DeleteParams::default()).await?;
     world.until_reason(&job, "Deployment/next: has not been processed by its controller yet").await?;
     ready(&deployments, "next", 2).await?;
-    world.step_until("the old Deployment is deleted", &job, || async { Ok(deployments.get_opt("web").await?.is_none()) }).await
+    world.step_until("the old Deployment is deleted", &job, || async { Ok(deployments.get_opt("web").await?.is_none()) }).await?;
+
+    // Nor does a change while the pod of an update ends: `Recreate` would not wait for a pod that has the new template.
+    let mut ending: Value = serde_json::from_str(&pod.to_string().replace("web-a1", "next-a1"))?;
+    ending["spec"]["nodeName"] = "absent".into();
+    pods.create(&PostParams::default(), &serde_json::from_value(ending)?).await?;
+    pods.delete("next-a1-x", &DeleteParams::default()).await?;
+    ready(&deployments, "next", 0).await?;
+    world.until_reason(&job, "pod next-a1-x is ending").await?;
+    world.change(&mut job, |rendered| {
+        rendered.digest.push_str("undone");
+        rendered.parts.get_mut(&Part::Workloads).expect("it has workloads")[0].body["spec"]["strategy"] = json!({"type": "Recreate"});
+    });
+    world.until_reason(&job, "the old pod of Deployment/next must end before a new pod gets its volume").await
 }
 
 /// The CustomResourceDefinition of the kind Gadget. The version v2 is always served.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roadstead_class::{ObjectId, StopStep};
+use roadstead_class::{ObjectId, Rendered, StopStep};
 use roadstead_core::model::Role;
 use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
 use roadstead_core::reconcile::{Action, Part, TenantSeen, VolumeSeen};
@@ -15,7 +15,7 @@ use crate::interpreter::Failed;
 use crate::kube::drift::Drift;
 use crate::kube::object::LiveObject;
 use crate::kube::object::managed_fields::STOP_MANAGER;
-use crate::kube::observe::old_pods::{awaits_collection, holding_quota, holding_volumes};
+use crate::kube::observe::outgoing::{awaits_collection, awaits_recreation, holding_quota, holding_volumes};
 use crate::kube::observe::ownership::may_delete;
 use crate::kube::record::{PartName, Record};
 use crate::kube::store::ClusterState;
@@ -136,7 +136,7 @@ impl TenantWork<'_> {
     /// Scales down the old workloads that are in the way of the rendered ones. Returns whether one of their pods still has a volume.
     pub(super) async fn stop_outgoing(&self) -> Result<bool, Failed> {
         let rendered = self.rendered()?;
-        self.wait_for_collection().await;
+        self.wait_for_controllers(rendered).await;
         let (has_volume, found): (bool, Vec<(ObjectId, LiveObject)>) = self.read(|cluster| {
             let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Default::default() };
             let holders = holding_volumes(cluster, ns, rendered);
@@ -153,12 +153,17 @@ impl TenantWork<'_> {
         Ok(has_volume)
     }
 
-    /// Gives the garbage collector time to delete the pods of a deleted Deployment. If they were orphaned on purpose, its successor adopts them.
-    async fn wait_for_collection(&self) {
+    /// Gives Kubernetes time to delete the pods of a deleted or changed Deployment. If they were orphaned on purpose, its successor adopts them.
+    async fn wait_for_controllers(&self, rendered: &Rendered) {
         const COLLECTED_WITHIN: Duration = Duration::from_secs(10);
         const POLL_EVERY: Duration = Duration::from_millis(100);
         let deadline = tokio::time::Instant::now() + COLLECTED_WITHIN;
-        let waits = |cluster: &ClusterState| cluster.namespaces.get(&self.namespace).is_some_and(|ns| awaits_collection(cluster, ns));
+        let waits = |cluster: &ClusterState| {
+            cluster
+                .namespaces
+                .get(&self.namespace)
+                .is_some_and(|ns| awaits_collection(cluster, ns) || awaits_recreation(cluster, ns, rendered))
+        };
         while self.read(waits) && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(POLL_EVERY).await;
         }

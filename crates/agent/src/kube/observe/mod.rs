@@ -4,7 +4,7 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `old_pods`, `quota_fit`,
-//! `unescaped`, `body` (one object), `gated`, `switching`, `desired` (the desired objects), `differences`, `given`, `repairs`, `unread`,
+//! `unescaped`, `body` (one object), `gated`, `switching`, `desired` (the desired objects), `differences`, `outgoing`, `given`, `repairs`, `unread`,
 //! `failed_pods`, `jobs`, `stop_blockers`, `stop_risks`, `routes`, `proof`, `comparison` (volumes), `parts`, this module (the whole
 //! tenant).
 
@@ -19,6 +19,7 @@ pub(crate) mod gated;
 pub(crate) mod switching;
 pub(crate) mod desired;
 pub(crate) mod differences;
+pub(crate) mod outgoing;
 pub(crate) mod given;
 pub(crate) mod repairs;
 pub(crate) mod unread;

@@ -1,6 +1,6 @@
 //! Finds what Kubernetes does not replace in time, or not at all: pods and objects of an earlier class version or run.
 
-use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales, uses_claim};
+use roadstead_class::{Manifest, ObjectId, Rendered, reads_if_present, scales};
 use roadstead_core::reconcile::Part;
 
 use super::ownership::may_delete;
@@ -8,56 +8,8 @@ use crate::kube::object::LiveObject;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::store::{ClusterState, NamespaceState};
 
-/// How the API server's message begins when it refuses a pod because of a ResourceQuota.
-const QUOTA_REFUSAL: &str = "exceeded quota";
 /// The kinds of objects without which a pod may not start.
 const USED_BY_PODS: [&str; 5] = ["ConfigMap", "Secret", "ServiceAccount", "Role", "RoleBinding"];
-
-/// A Deployment or StatefulSet whose pods must end. The object is `None` if it is gone already.
-pub(crate) type Outgoing<'a> = (ObjectId, Option<&'a LiveObject>);
-
-/// The workloads whose pods must end before other pods get their volume, because Kubernetes lets all pods on one node write to it. Either the
-/// rendering gives the volume to another workload, as after a change of the name; or the workload was stopped, scaled to zero or deleted, and
-/// should run again.
-pub(crate) fn holding_volumes<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<Outgoing<'a>> {
-    let is_exclusive = |claim: &&Manifest| claim.body["spec"]["accessModes"][0] != "ReadWriteMany";
-    let mut found = Vec::new();
-    for claim in rendered.volumes.values().filter(is_exclusive).map(|claim| claim.id.name.as_str()) {
-        let users: Vec<&ObjectId> = rendered.part(Part::Workloads).filter(|user| uses_claim(user, claim)).map(|user| &user.id).collect();
-        let pods = ns.pods.values().filter(|pod| !users.is_empty() && !pod.ended && pod.claims.iter().any(|used| **used == *claim));
-        for pod in pods {
-            let mut recorded = ns.recorded().into_iter().flat_map(|record| &record.objects).map(|object| object.id());
-            let Some(id) = recorded.find(|id| scales(&id.kind) && id.to_string() == *pod.owner) else { continue };
-            let live = cluster.object(ns, &id);
-            // A StatefulSet waits for its own pods.
-            let is_stopped = |live: &LiveObject| (live.held_stopped || !live.wants_pods) && id.kind == "Deployment";
-            if live.map_or(pod.deleting, |live| !users.contains(&&id) || is_stopped(live)) {
-                found.push((id, live));
-            }
-        }
-    }
-    found
-}
-
-/// Whether a Deployment is gone, and its pod with a volume is not being deleted yet.
-pub(crate) fn awaits_collection(cluster: &ClusterState, ns: &NamespaceState) -> bool {
-    let recorded = ns.recorded().into_iter().flat_map(|record| &record.objects).map(|object| object.id());
-    let mut gone = recorded.filter(|id| id.kind == "Deployment" && cluster.object(ns, id).is_none());
-    gone.any(|id| ns.pods.values().any(|pod| !pod.ended && !pod.deleting && !pod.claims.is_empty() && *pod.owner == id.to_string()))
-}
-
-/// The workloads that are no longer rendered and still run, if the quota refuses a pod of the rendered ones. Old workloads are deleted when
-/// the new ones are ready, which would then never happen.
-pub(crate) fn holding_quota<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState, rendered: &Rendered) -> Vec<Outgoing<'a>> {
-    let is_refused = |manifest: &Manifest| {
-        let Some(why) = cluster.object(ns, &manifest.id).and_then(|live| live.not_ready.as_deref()) else { return false };
-        why.contains(QUOTA_REFUSAL) || ns.pod_errors.get(manifest.id.to_string().as_str()).is_some_and(|why| why.contains(QUOTA_REFUSAL))
-    };
-    let record = ns.recorded().filter(|_| rendered.part(Part::Workloads).any(is_refused));
-    let stale = record.into_iter().flat_map(|record| record.stale(Part::Workloads, rendered)).filter(|id| scales(&id.kind));
-    let running = |id| cluster.object(ns, &id).filter(|live| !live.held_stopped && may_delete(&id, live)).map(|live| (id, Some(live)));
-    stale.filter_map(running).collect()
-}
 
 /// Whether a StatefulSet keeps a pod of an earlier template.
 pub(super) fn are_kept(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {

@@ -10,7 +10,7 @@ use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, was_generated};
 use super::stop_blockers::is_vanished_recorded;
-use super::{failed_pods, given, jobs, old_pods};
+use super::{failed_pods, given, jobs, old_pods, outgoing};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::drift::Drift;
@@ -80,7 +80,7 @@ impl Comparison<'_> {
             }
         }
         let has_stale = part != Part::Secrets && self.has_stale(part, rendered);
-        found.differs |= has_stale && part == Part::Workloads && !old_pods::holding_quota(self.cluster, self.ns, rendered).is_empty();
+        found.differs |= has_stale && part == Part::Workloads && !outgoing::holding_quota(self.cluster, self.ns, rendered).is_empty();
         found.differs |= part == Part::Workloads && !old_pods::in_the_way(self.cluster, self.ns, rendered).is_empty();
         let only_reports = self.drift == Drift::Report && part != Part::Secrets && !manifests.is_empty();
         let matched_before = only_reports && self.matched_before(desired, rendered, part);
@@ -129,7 +129,7 @@ impl Comparison<'_> {
 
     /// Returns a message if the workloads that give up a volume are scaled down, but their pods have not ended yet.
     fn ending_workload(&self, rendered: &Rendered) -> Option<String> {
-        let outgoing = old_pods::holding_volumes(self.cluster, self.ns, rendered);
+        let outgoing = outgoing::holding_volumes(self.cluster, self.ns, rendered);
         let (id, _) =
             outgoing.first().filter(|_| outgoing.iter().all(|(_, live)| live.is_none_or(|live| live.held_stopped || live.deleting)))?;
         Some(format!("the old pod of {id} must end before a new pod gets its volume"))

@@ -8,7 +8,7 @@ use roadstead_core::model::Role;
 use roadstead_core::reconcile::{Part, PartSeen, TenantSeen};
 
 use super::desired::desired_body;
-use super::old_pods::holding_volumes;
+use super::outgoing::holding_volumes;
 use crate::interpreter::DesiredTenant;
 use crate::kube::store::{ClusterState, DesiredKey, NamespaceState};
 
