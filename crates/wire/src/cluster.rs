@@ -214,7 +214,8 @@ pub fn orphan_warning(cluster: &str, orphans: u32) -> Option<String> {
     (orphans > 0).then(|| {
         format!(
             "cluster {cluster} has {count} that may still run, and the service neither moves nor stops orphans; find {them} in the \
-             agent's log under `orphaned tenants found`, save the data that you need, and delete {them} by hand"
+             agent's log under `orphaned tenants found`, save the data that you need, and delete {them} by hand, which also ends \
+             any forwarding from this cluster"
         )
     })
 }

@@ -6,8 +6,7 @@ use crate::model::migration::{Side, Stage};
 use crate::model::{Epoch, Name, Role, STILL_FORWARDS, UNFINISHED_COPY};
 
 /// The message for a tenant for which [`finds_orphan`] holds.
-pub const ORPHAN_IN_TARGET: &str =
-    "the target has an orphan of the tenant, which the copy would overwrite; save the data that you need, and delete the orphan by hand";
+pub const ORPHAN_IN_TARGET: &str = "the target has an orphan of the tenant, which the copy would overwrite; save the data that you need, and delete the orphan by hand once no DNS record leads to it";
 
 /// The message for a tenant whose objects are being created or updated.
 const BEING_CREATED: &str = "its objects are being created";
@@ -185,7 +184,8 @@ fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Acti
     let stopped = seen.stopped || seen.namespace == NamespaceSeen::None;
     let (routes, keeps_routes) = (part_seen(seen, Part::Routes), wanted.forward_to().is_some());
     let is_quiescing = !stopped && wanted.is_at(Side::Source, Stage::Quiesce);
-    if !keeps_routes && *routes != PartSeen::Missing {
+    // The target of a move may still forward as an orphan, and needs its routes again in the next stage.
+    if !keeps_routes && *routes != PartSeen::Missing && !wanted.is_at(Side::Target, Stage::Reserve) {
         actions.push(Action::Unroute);
     } else if keeps_routes && is_quiescing && *routes == PartSeen::Differs {
         // Requests must stop arriving before the class's stop steps run.

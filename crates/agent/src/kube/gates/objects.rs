@@ -10,6 +10,7 @@ use kube::Api;
 use kube::api::ListParams;
 use roadstead_class::{FORWARDER, GATE, GATE_LABEL, GATE_ORDER, GATE_ORIGIN, GatePlan, Manifest, ObjectId, TENANT_LABEL, scales};
 use roadstead_core::model::Role;
+use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{NamespaceSeen, Part};
 use roadstead_gate::{Call, PortRules};
 use serde_json::json;
@@ -67,6 +68,15 @@ impl TenantWork<'_> {
                 (NamespaceSeen::None | NamespaceSeen::Terminating(_), _) => false,
             }
         })
+    }
+
+    /// Whether a gate in the target of a move may belong to an orphan. Clients may still use it, so it stays as it is until the copy begins.
+    pub(super) fn may_serve_orphan(&self) -> bool {
+        let intent = &self.desired.intent;
+        let is_claimed = || {
+            self.read(|cluster| observe_namespace(cluster.namespaces.get(&self.namespace), intent.id)) == NamespaceSeen::Ours(intent.epoch)
+        };
+        intent.is_at(Side::Target, Stage::Reserve) || intent.is_at(Side::Target, Stage::RollBack) && !is_claimed()
     }
 
     /// Whether a new agent has yet to list the Services, and so cannot see that they lead to a gate.

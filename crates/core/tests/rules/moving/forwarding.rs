@@ -130,6 +130,11 @@ fn only_a_tenant_that_is_hibernated_in_its_stop_keeps_its_routes_until_the_switc
 }
 
 #[test]
+fn the_routes_of_an_orphan_that_only_forwards_stay_when_a_move_into_it_begins() {
+    assert_eq!(step_of(&fleet_with_hostname(), Side::Target, true, PartSeen::Ready).actions, []);
+}
+
+#[test]
 fn a_deleted_tenant_is_not_forwarded() {
     let mut fleet = fleet_with_hostname();
     advance_to(&mut fleet, Stage::Soak);

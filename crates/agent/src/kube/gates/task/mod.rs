@@ -128,7 +128,7 @@ impl Task {
         if work.awaits_services() {
             return Ok(TICKS[1]);
         }
-        if work.is_intent_outdated() {
+        if work.is_intent_outdated() || wish.job().is_none() && work.may_serve_orphan() {
             self.disconnect();
             return Ok(CALL_EVERY);
         }
