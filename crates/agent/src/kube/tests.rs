@@ -51,6 +51,21 @@ fn pod(owner: &str, node: &str, deleting: bool) -> SlimPod {
 }
 
 #[test]
+fn a_write_is_in_the_store_after_its_answer_even_while_its_watch_event_is_parsed() {
+    let (store, both) = (store(), std::sync::Barrier::new(2));
+    for version in 1..200 {
+        let object = json!({"metadata": {"name": "web", "namespace": NAME, "resourceVersion": version.to_string()}, "spec": vec![0; 1000]});
+        let put = |is_answer| {
+            let object = serde_json::from_value(object.clone()).unwrap();
+            both.wait();
+            store.put(DEPLOYMENT, object, is_answer);
+            assert_eq!(store.read().namespaces[NAME].objects[&DEPLOYMENT]["web"].version, version);
+        };
+        std::thread::scope(|scope| [false, true].map(|is_answer| drop(scope.spawn(move || put(is_answer)))));
+    }
+}
+
+#[test]
 fn a_secret_that_is_being_deleted_must_be_created_again() {
     let store = store();
     let metadata = json!({"name": "db", "namespace": NAME, "labels": {TENANT_LABEL: "0000000000000001"}});

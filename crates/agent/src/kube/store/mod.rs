@@ -187,17 +187,23 @@ impl Store {
 
     /// Stores an object from its watch, or (`is_answer`) from the answer to a request of the agent.
     pub(crate) fn put(&self, kind: KindId, object: DynamicObject, is_answer: bool) {
-        let Some(name) = object.metadata.name.clone() else { return };
         let version = version(object.metadata.resource_version.as_deref());
+        self.insert(kind, object, version, is_answer);
+        // Only now: a writer whose answer is dropped because of this version must find its write in the store.
+        if !is_answer {
+            let state = &mut self.write().kinds[kind];
+            state.newest = state.newest.max(version);
+        }
+    }
+
+    fn insert(&self, kind: KindId, object: DynamicObject, version: u64, is_answer: bool) {
+        let Some(name) = object.metadata.name.clone() else { return };
         let what = {
             let mut cluster = self.write();
             cluster.forget_lookup(kind, object.metadata.namespace.as_deref(), &name);
-            let state = &mut cluster.kinds[kind];
+            let state = &cluster.kinds[kind];
             if is_answer && version <= state.newest {
                 return;
-            }
-            if !is_answer {
-                state.newest = state.newest.max(version);
             }
             let what = state.kind.clone();
             // The agent receives the result of each write twice: as the answer to its request, and from the watch.
