@@ -44,7 +44,9 @@ pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
         wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Reserve | Stage::RollBack));
     let is_unclaimed = matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch) && !seen.receiving;
     let exists = |volume: &VolumeIntent| matches!(seen.volumes.get(&volume.name), Some(VolumeSeen::Present { .. }));
-    let are_unknown = wanted.volumes.iter().any(exists) && wanted.volumes.iter().all(|volume| volume.uid.is_none());
+    // An orphan that only forwards has no volumes, but an abort would delete its gate.
+    let are_unknown =
+        wanted.volumes.iter().any(|volume| exists(volume) || seen.has_gate) && wanted.volumes.iter().all(|volume| volume.uid.is_none());
     is_target && is_unclaimed && are_unknown || finds_unfinished_copy(wanted, seen)
 }
 

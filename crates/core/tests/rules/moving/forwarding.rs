@@ -130,8 +130,18 @@ fn only_a_tenant_that_is_hibernated_in_its_stop_keeps_its_routes_until_the_switc
 }
 
 #[test]
-fn the_routes_of_an_orphan_that_only_forwards_stay_when_a_move_into_it_begins() {
+fn a_target_that_has_routes_keeps_them_when_the_move_begins() {
     assert_eq!(step_of(&fleet_with_hostname(), Side::Target, true, PartSeen::Ready).actions, []);
+}
+
+#[test]
+fn a_move_neither_claims_nor_deletes_an_orphan_that_forwards_after_its_volumes_were_deleted() {
+    let mut fleet = fleet_with_hostname();
+    let orphan = TenantSeen { namespace: NamespaceSeen::Ours(Default::default()), stopped: true, has_gate: true, ..TenantSeen::default() };
+    let step = step_for(&fleet, intent(&fleet, Side::Target), orphan.clone());
+    assert_eq!((step.actions, step.condition), (vec![], Condition::Blocked(reconcile::ORPHAN_IN_TARGET.to_owned())));
+    fleet.must(Ask::ControlMigration { name: name("a"), control: Control::Abort });
+    assert_eq!(step_for(&fleet, intent(&fleet, Side::Target), orphan).actions, []);
 }
 
 #[test]
