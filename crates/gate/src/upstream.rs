@@ -21,8 +21,8 @@ const APPLICATION_CONNECT: Duration = Duration::from_secs(1);
 /// Maximum number of unused connections.
 const MAX_IDLE: usize = 256;
 /// How long an unused connection to an application is used again. A request fails if the backend closes its connection at that moment, and
-/// common web servers do so after two seconds or more.
-const APPLICATION_IDLE: Duration = Duration::from_secs(1);
+/// some web servers do so within a second. A busy connection is used again much sooner.
+const APPLICATION_IDLE: Duration = Duration::from_millis(100);
 /// The same for an entry. Load balancers close unused connections after a minute.
 const ENTRY_IDLE: Duration = Duration::from_secs(30);
 
