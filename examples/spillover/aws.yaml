@@ -1,4 +1,4 @@
-# Rents EKS clusters. The ClusterClass is the flavor eks-nodeadm-clusterclass of Cluster API Provider AWS 2.11, generated with
+# Rents EKS clusters. The ClusterClass is the flavor eks-clusterclass of Cluster API Provider AWS 2.13, generated with
 # CLUSTER_CLASS_NAME=eks. Prices and sizes are examples: enter those of your machine type. See ../../docs/reference/eks.md.
 apiVersion: roadstead.dev/v1
 kind: Pool
@@ -16,7 +16,7 @@ spec:
     cluster: {provider: aws, region: eu-west-1, residency: eu}
     forecastOnly: true     # remove this line to buy
     template:
-      clusterClass: eks
+      clusterClass: eks     # turn network policies on in the class, or its clusters take no tenants
       version: v1.36.0      # enter a patch version that the provider offers today
       workers: {kind: MachineDeployment, class: default-worker}
       # Needs `roadstead spill --credential-program aws-iam-authenticator`, and this program in the image.

@@ -18,7 +18,7 @@ spec:
     cluster: {provider: azure, region: westeurope, residency: eu}
     forecastOnly: true     # remove this line to buy
     template:
-      clusterClass: aks
+      clusterClass: aks     # turn network policies on in the class, or its clusters take no tenants
       version: v1.36.0      # enter a patch version that the provider offers today
       workers: {kind: MachinePool, class: default-worker}
       fixedWorkers: [{name: system, kind: MachinePool, class: default-system, replicas: 1}]

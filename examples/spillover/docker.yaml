@@ -21,7 +21,7 @@ spec:
       variables: {podSecurityStandard: {enabled: false}}
       clusterNetwork: {pods: {cidrBlocks: [192.168.0.0/16]}, services: {cidrBlocks: [10.128.0.0/12]}}
       workers: {kind: MachineDeployment, class: default-worker}
-      addOns: [network-plugin, local-path]
+      addOns: [network-plugin, local-path]     # the plugin must enforce network policies
       join:
       - --image=registry.example.com/roadstead:0.1.0
       - --server=r1.example.com:7420

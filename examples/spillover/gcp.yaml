@@ -21,7 +21,8 @@ spec:
       version: v1.36.0      # enter a patch version that the provider offers today
       workers: {kind: MachinePool, class: default-worker}
       fixedWorkers: [{name: system, kind: MachinePool, class: default-system, replicas: 1}]
-      addOns: [ingress]
+      # The provider cannot turn network policies on, and clusters without them take no tenants.
+      addOns: [ingress, policy-engine]
       secrets: [registry]
       join:
       - --image=registry.example.com/roadstead:0.1.0

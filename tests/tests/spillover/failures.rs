@@ -18,8 +18,30 @@ async fn failed_clusters_are_deleted_and_other_clusters_are_left_alone() -> Resu
     writing::example_pools_pass_a_dry_run(&management).await?;
     writing::writes_change_only_what_was_seen(&management, false).await?;
     writing::writes_change_only_what_was_seen(&management, true).await?;
+    an_expired_version_is_reported_but_still_ordered(&management).await?;
     let fleet = Fleet::new(Group::start(1).await?)?;
     fail_in_every_way(&fleet, &management).await.with_context(|| fleet.log())
+}
+
+async fn an_expired_version_is_reported_but_still_ordered(management: &Management) -> Result<()> {
+    let fleet = Fleet::new(Group::start(1).await?)?;
+    management.add_class_with("dated", "AzureManagedControlPlaneTemplate", &json!({})).await?;
+    let (mut spill, mut spec) = (fleet.start_spill(management)?, pool(1));
+    spec["cloud"]["template"]["clusterClass"] = json!("dated");
+    for (version, has_expired) in [("v1.20.0", true), ("v1.999.0", false), ("v1.21.0", true)] {
+        spec["cloud"]["template"]["version"] = json!(version);
+        fleet.put_pool("dated", &spec).await?;
+        until("the service has the result of the dry run", || async {
+            let spend = fleet.run(&["get", "spend"])?;
+            ensure!(spend.contains("AKS does not offer") == has_expired, "{spend}{}", fleet.log());
+            Ok(())
+        })
+        .await?;
+    }
+    fleet.place("acme")?;
+    let name = fleet.until_order("dated", OrderProgress::Creating, "").await?.name;
+    spill.kill()?;
+    Ok(management.clusters().delete(&name, &DeleteParams::default()).await.map(drop)?)
 }
 
 fn cluster(name: &str, labels: Value) -> Value {

@@ -74,6 +74,11 @@ impl Management {
         self.is_reachable.send_replace(is_reachable);
     }
 
+    /// Runs kubectl as the admin, in the namespace of `roadstead spill`.
+    pub(crate) fn kubectl(&self, arguments: &[&str]) -> Result<String> {
+        kubectl(self.plane.kubeconfig(), &[&["--namespace", NAMESPACE], arguments].concat())
+    }
+
     fn api(&self, api_version: &str, kind: &str) -> Api<DynamicObject> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         Api::namespaced_with(self.admin.clone(), NAMESPACE, &ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)))
@@ -116,12 +121,12 @@ impl Management {
         let manifest =
             json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec});
         std::fs::write(&definition, manifest.to_string())?;
-        kubectl(self.plane.kubeconfig(), &["apply", "--validate=false", &format!("--filename={}", definition.display())]).map(drop)
+        self.kubectl(&["apply", "--validate=false", &format!("--filename={}", definition.display())]).map(drop)
     }
 
-    /// Adds a class whose node pools have a template of the provider for Google Cloud, with this spec.
-    pub(crate) async fn add_gke_class(&self, name: &str, spec: &Value) -> Result<()> {
-        let (api_version, kind) = (format!("{PROVIDERS}/v1beta2"), "GCPManagedMachinePoolTemplate");
+    /// Adds a class whose parts all name one template of a provider, with this kind and spec.
+    pub(crate) async fn add_class_with(&self, name: &str, kind: &str, spec: &Value) -> Result<()> {
+        let api_version = format!("{PROVIDERS}/v1beta2");
         self.define(kind)?;
         let pool = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": {"template": {"spec": spec}}});
         until("the provider's templates are served", || self.apply(pool.clone())).await?;

@@ -4,7 +4,7 @@
 //! Modules in reading order: `management` (the management cluster), `fleet` (the service and `roadstead spill`), `reading` (templates,
 //! status and kubeconfigs, without servers), `writing` (Clusters that the API server accepts), `failures`, `life` (with whole clusters).
 
-mod management;
+pub(crate) mod management;
 mod fleet;
 mod reading;
 mod writing;

@@ -31,7 +31,7 @@ pub(crate) async fn example_pools_pass_a_dry_run(management: &Management) -> Res
     dry_run(1, "pool/eks: secret/registry may not be copied")?;
     management.put_secret("registry", "password", true).await?;
     dry_run(1, "pool/gke: cannot read configmap/ingress")?;
-    for add_on in ["ebs-csi-driver", "gp3", "ingress", "network-plugin", "local-path"] {
+    for add_on in ["ebs-csi-driver", "gp3", "ingress", "policy-engine", "network-plugin", "local-path"] {
         management.put_add_on(add_on, &[json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": add_on}})]).await?;
     }
     dry_run(1, "pool/aks: the management cluster has no clusterclass/aks")?;
@@ -40,10 +40,14 @@ pub(crate) async fn example_pools_pass_a_dry_run(management: &Management) -> Res
     }
     dry_run(0, "pool/docker: the management cluster accepts its clusters")?;
     for (spec, is_warned) in [(json!({"machineType": "e2"}), true), (json!({"scaling": {"enableAutoscaling": false}}), false)] {
-        management.add_gke_class("gke", &spec).await?;
+        management.add_class_with("gke", "GCPManagedMachinePoolTemplate", &spec).await?;
         let printed = cli::run(&group, 1, &["spill", "--dry-run", &kubeconfig])?;
         ensure!(printed.contains("pool/gke: GCPManagedMachinePoolTemplate gke ignores the ordered") == is_warned, "{printed}");
     }
+    management.kubectl(&["delete", "gcpmanagedmachinepooltemplates", "gke"])?;
+    dry_run(1, "pool/gke: clusterclass/gke names GCPManagedMachinePoolTemplate gke of")?;
+    management.kubectl(&["patch", "clusterclasses", "eks", "--type=merge", r#"--patch={"spec": {"kubernetesVersions": ["v1.20.0"]}}"#])?;
+    dry_run(1, "pool/eks: clusterclass/eks does not allow v1.")?;
     ensure!(Clusters::new(&management.account, NAMESPACE).list().await?.is_empty(), "a dry run has created a Cluster");
     let printed = cli::run(&group, 1, &["spill", "--dry-run", "-o", "yaml"])?;
     ensure!(printed.matches("kind: Cluster\n").count() == 4, "{printed}");

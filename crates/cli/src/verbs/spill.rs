@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use roadstead_api::v1;
 use roadstead_client::Client;
-use roadstead_controllers::spill::cloud::{ActionError, Job};
 use roadstead_controllers::spill::cluster_api::{ClusterApi, Settings, manifest, template_of};
+use roadstead_controllers::spill::dry_run::{DryRun, Sample};
+use roadstead_controllers::spill::pool_checks::PoolChecks;
 use roadstead_controllers::spill::round::{Survey, list_orders, round};
 use serde_json::json;
 
@@ -64,20 +64,22 @@ impl Spill {
         if let Some(format) = self.output {
             return print_clusters(&service, &self.namespace, format).await;
         }
-        let timeout = self.connection.timeout;
+        let (timeout, management) = (self.connection.timeout, self.management.connect().await?);
         let cloud = ClusterApi::new(Settings {
-            management: self.management.connect().await?,
+            management: management.clone(),
             namespace: self.namespace.clone(),
             credential_programs: self.credential_programs.clone(),
             context: self.connection.resolve()?,
             connect: Box::new(move |context| unattended(context, timeout)),
             notify: |note| print_note!("{note}"),
         });
+        let dry_run = DryRun { cloud: &cloud, management, namespace: &self.namespace };
         if self.dry_run {
-            return dry_run(&service, &cloud).await;
+            return print_dry_run(&service, &dry_run).await;
         }
         print_note!("carrying out orders in the namespace {}", self.namespace);
         tokio::select! {
+            never = self.keep_checking(&dry_run) => never,
             never = self.keep(service, &cloud) => never,
             _ = tokio::signal::ctrl_c() => Ok(()),
             () = super::dev::terminated() => Ok(()),
@@ -102,46 +104,52 @@ impl Spill {
             tokio::time::sleep(self.every.max(MIN_PAUSE)).await;
         }
     }
+
+    /// Repeats the pools' dry runs beside the rounds, so that they delay no order. Never returns.
+    async fn keep_checking(&self, dry_run: &DryRun<'_>) -> Result<(), Failure> {
+        let (mut service, mut checks) = (self.connection.connect()?, PoolChecks::default());
+        loop {
+            // The rounds print why the service does not answer.
+            if checks.run_due(&service, dry_run, |note| print_note!("{note}")).await.is_err() {
+                service = self.connection.connect().unwrap_or(service);
+            }
+            tokio::time::sleep(self.every.max(MIN_PAUSE)).await;
+        }
+    }
 }
 
-/// For each pool with a cloud: an order of the smallest size, and the pool's template. No real order has the number 0.
-async fn samples(service: &Client) -> Result<Vec<(v1::Order, String)>, Failure> {
-    let sample = |pool: v1::Pool| {
-        let cloud = pool.spec?.cloud?;
-        let order = v1::Order { name: format!("{}-0", pool.name), pool: pool.name, nodes: cloud.min_cluster_nodes, ..v1::Order::default() };
-        Some((order, cloud.template))
-    };
-    let samples: Vec<_> = service.pools(false).await?.into_iter().filter_map(sample).collect();
+async fn samples(service: &Client) -> Result<Vec<Sample>, Failure> {
+    let samples = Sample::of_pools(service).await?;
     if samples.is_empty() {
         print_note!("note: no pool has a `cloud`, so nothing will be ordered; examples/spillover has such pools");
     }
     Ok(samples)
 }
 
-async fn dry_run(service: &Client, cloud: &ClusterApi) -> Result<(), Failure> {
-    for (name, step) in Survey::read(service, cloud).await?.steps() {
+async fn print_dry_run(service: &Client, dry_run: &DryRun<'_>) -> Result<(), Failure> {
+    for (name, step) in Survey::read(service, dry_run.cloud).await?.steps() {
         for text in step.report.iter().map(state).chain(step.action.map(activity)) {
             print_line!("cluster/{name}: {text} (dry run)");
         }
     }
     let (fleet, mut several) = (list_orders(service).await?.fleet, BatchResult::default());
-    for (order, template) in &samples(service).await? {
-        let checked = cloud.create(Job { order, template, fleet: &fleet }, order.nodes, true).await.map_err(|error| match error {
-            ActionError::Refused(why) => Failure::failed(why),
-            ActionError::Failed(error) => error.into(),
-        });
-        let pool = format!("pool/{}", order.pool);
-        several.add(checked.map(|()| print_line!("{pool}: the management cluster accepts its clusters")).map_err(|why| why.at(&pool)))?;
+    for sample in samples(service).await? {
+        let pool = format!("pool/{}", sample.order.pool);
+        let checked = dry_run.check(sample.job(&fleet)).await.map_err(|error| Failure::from(error).at(&pool));
+        if let Ok(Some(warning)) = &checked {
+            print_note!("warning: {pool}: {warning}");
+        }
+        several.add(checked.map(|_| print_line!("{pool}: the management cluster accepts its clusters")))?;
     }
     several.finish()
 }
 
 async fn print_clusters(service: &Client, namespace: &str, format: ManifestFormat) -> Result<(), Failure> {
     let (fleet, mut clusters) = (list_orders(service).await?.fleet, Vec::new());
-    for (order, template) in &samples(service).await? {
-        let job = Job { order, template, fleet: &fleet };
+    for sample in samples(service).await? {
+        let job = sample.job(&fleet);
         let template = template_of(job).map_err(Failure::failed)?;
-        let mut cluster = manifest::new_cluster(job, &template, order.nodes);
+        let mut cluster = manifest::new_cluster(job, &template, job.order.nodes);
         if let Some(metadata) = cluster["metadata"].as_object_mut() {
             // The version is only a precondition of the request.
             metadata.remove("resourceVersion");

@@ -5,7 +5,7 @@
 use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use roadstead_client::ErrorKind;
-use roadstead_documents::template::{ClusterTemplate, TENANT_WORKERS};
+use roadstead_documents::template::{ClusterTemplate, TENANT_WORKERS, WorkerKind};
 use serde_json::{Value, json};
 
 use super::manifest::{self, API_VERSION, MANAGER, items, name};
@@ -61,7 +61,7 @@ impl Clusters {
         created.map(drop).map_err(|error| not_written("create the Cluster", &error))
     }
 
-    pub(super) async fn class(&self, name: &str) -> Result<Value, ActionError> {
+    pub(crate) async fn class(&self, name: &str) -> Result<Value, ActionError> {
         let class = self.classes.get_opt(name).await.map_err(|error| failed(&format!("read clusterclass/{name}"), &error))?;
         class.map(|class| class.data).ok_or_else(|| ActionError::Refused(format!("the management cluster has no clusterclass/{name}")))
     }
@@ -71,9 +71,16 @@ impl Clusters {
         let name = &template.cluster_class;
         let class = self.class(name).await?;
         for (kind, wanted) in template.worker_classes() {
-            if !items(&class["spec"]["workers"][kind.field()]).iter().any(|known| known["class"] == **wanted) {
+            if worker_class(&class, kind, wanted).is_none() {
                 return Err(ActionError::Refused(format!("clusterclass/{name} has no class {wanted:?} in workers.{}", kind.field())));
             }
+        }
+        let versions: Vec<&str> = items(&class["spec"]["kubernetesVersions"]).iter().filter_map(Value::as_str).collect();
+        if !versions.is_empty() && !versions.contains(&template.version.as_str()) {
+            let (version, versions) = (&template.version, versions.join(", "));
+            return Err(ActionError::Refused(super::status::one_line(&format!(
+                "clusterclass/{name} does not allow {version}, only {versions}"
+            ))));
         }
         Ok(())
     }
@@ -100,6 +107,35 @@ impl Clusters {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             Err(error) => Err(failed("delete the Cluster", &error)),
         }
+    }
+}
+
+/// The class of workers with this name in a ClusterClass.
+pub(crate) fn worker_class<'a>(class: &'a Value, kind: WorkerKind, name: &str) -> Option<&'a Value> {
+    items(&class["spec"]["workers"][kind.field()]).iter().find(|known| known["class"] == name)
+}
+
+/// What is known about a provider's template.
+pub(crate) enum Referenced {
+    /// The spec of the objects that are made from the template.
+    Spec(Value),
+    /// The kind and name of a template that does not exist.
+    Missing(String),
+    Unreadable,
+}
+
+/// Reads the template that a part of a ClusterClass names in its `templateRef`.
+pub(crate) async fn referenced(management: &Client, namespace: &str, part: &Value) -> Referenced {
+    let [api_version, kind, name] = ["apiVersion", "kind", "name"].map(|field| part["templateRef"][field].as_str().unwrap_or_default());
+    let Some((group, version)) = api_version.split_once('/') else { return Referenced::Unreadable };
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+    // The account may list the providers' objects, but not get them.
+    let named = ListParams::default().fields(&format!("metadata.name={name}"));
+    let missing = Referenced::Missing(format!("{kind} {name} of {api_version}"));
+    match Api::<DynamicObject>::namespaced_with(management.clone(), namespace, &resource).list(&named).await {
+        Ok(listed) => listed.items.first().map_or(missing, |object| Referenced::Spec(object.data["spec"]["template"]["spec"].clone())),
+        Err(kube::Error::Api(status)) if status.code == 404 => missing,
+        Err(_) => Referenced::Unreadable,
     }
 }
 
