@@ -1,13 +1,14 @@
 //! `cargo xtask dist`: builds what people install. The same program and sources always give the same bytes.
 //!
 //! In reading order: [`archive`] (folders and reproducible archives), [`program`] (the static program and its symbols), [`licences`], [`packages`] (the
-//! tar file and the Debian package), [`image`] (the container image), [`charts`] (the Helm charts).
+//! tar file and the Debian package), [`image`] (the container image), [`index`] (one image for all architectures), [`charts`] (the Helm charts).
 
 pub(crate) mod archive;
 mod program;
 mod licences;
 mod packages;
 mod image;
+mod index;
 mod charts;
 
 use std::path::PathBuf;
@@ -30,6 +31,9 @@ pub(crate) struct Options {
     /// Compress less, and keep no debug symbols.
     #[arg(long)]
     fast: bool,
+    /// Build nothing, but join the images (.oci.tar) for amd64 and arm64 into one image index.
+    #[arg(long, value_name = "IMAGE", num_args = 2, conflicts_with_all = ["from", "fast"])]
+    index: Vec<PathBuf>,
 }
 
 /// What all artefacts are made of, and where they are written.
@@ -44,15 +48,21 @@ struct Release {
     into: PathBuf,
 }
 
-/// Writes all artefacts and their checksums.
+/// Writes all artefacts and their checksums, or only the image index.
 pub(crate) fn build(options: &Options) -> Result<bool> {
+    let into = options.into.clone().unwrap_or_else(|| target().join("dist/packages"));
+    let into = std::path::absolute(&into).with_context(|| format!("failed to resolve {}", into.display()))?;
+    let work = empty_folder(&into.join(".unfinished"))?;
+    if !options.index.is_empty() {
+        let archive = index::write_archive(&options.index, &work, &into);
+        std::fs::remove_dir_all(&work).with_context(|| format!("failed to remove {}", work.display()))?;
+        println!("{}", archive?.display());
+        return Ok(true);
+    }
     let built = match &options.from {
         Some(path) => path.canonicalize().with_context(|| format!("--from {}: failed to find the program", path.display()))?,
         None => program::build()?,
     };
-    let into = options.into.clone().unwrap_or_else(|| target().join("dist/packages"));
-    let into = std::path::absolute(&into).with_context(|| format!("failed to resolve {}", into.display()))?;
-    let work = empty_folder(&into.join(".unfinished"))?;
     let program = Program::strip(&built, &work)?;
     let compression = if options.fast { Compression::Fast } else { Compression::Best };
     let licences = work.join("licences");

@@ -14,6 +14,8 @@ const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The user and the group that the image runs as.
 const USER: u32 = 65532;
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+pub(super) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+pub(super) const VERSION_ANNOTATION: &str = "org.opencontainers.image.ref.name";
 
 /// Writes the archive. Returns its path.
 pub(super) fn write_archive(release: &Release) -> Result<PathBuf> {
@@ -21,11 +23,6 @@ pub(super) fn write_archive(release: &Release) -> Result<PathBuf> {
     let plain = write_layer(release)?;
     let diff_id = format!("sha256:{}", sha256(&plain)?);
     let layer = add_blob(&layout, &gzip(&plain, release.compression)?, "application/vnd.oci.image.layer.v1.tar+gzip")?;
-    let add_json = |content: Value, media_type: &str| {
-        let file = release.work.join("blob.json");
-        write(&file, content.to_string())?;
-        add_blob(&layout, &file, media_type)
-    };
     let config = json!({
         "architecture": program.architecture,
         "os": "linux",
@@ -37,18 +34,26 @@ pub(super) fn write_archive(release: &Release) -> Result<PathBuf> {
         },
         "rootfs": {"type": "layers", "diff_ids": [diff_id]},
     });
-    let config = add_json(config, "application/vnd.oci.image.config.v1+json")?;
-    let mut manifest = add_json(json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer]}), MANIFEST)?;
-    // A kubelet expands `roadstead:VERSION`, the default image of the charts and of `roadstead join`, to this name.
-    let name = format!("docker.io/library/roadstead:{}", program.version);
-    manifest["annotations"] = json!({"io.containerd.image.name": name, "org.opencontainers.image.ref.name": program.version});
+    let config = add_json(&layout, &config, "application/vnd.oci.image.config.v1+json")?;
+    let mut manifest =
+        add_json(&layout, &json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer]}), MANIFEST)?;
     manifest["platform"] = json!({"architecture": program.architecture, "os": "linux"});
-    let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [manifest]});
-    write(&layout.join("index.json"), index.to_string())?;
-    write(&layout.join("oci-layout"), json!({"imageLayoutVersion": "1.0.0"}).to_string())?;
     let archive = release.into.join(format!("{}.oci.tar", program.file_stem()));
-    tar(&layout, &archive)?;
+    write_layout(&layout, manifest, &program.version, &archive)?;
     Ok(archive)
+}
+
+/// Packs a layout, in which the blob with the descriptor `top` has the name of the image.
+pub(super) fn write_layout(layout: &Path, mut top: Value, version: &str, archive: &Path) -> Result<()> {
+    // A kubelet expands `roadstead:VERSION`, the default image of the charts and of `roadstead join`, to this name.
+    top["annotations"] = json!({"io.containerd.image.name": format!("docker.io/library/roadstead:{version}"), VERSION_ANNOTATION: version});
+    write(&layout.join("index.json"), index_of(vec![top]).to_string())?;
+    write(&layout.join("oci-layout"), json!({"imageLayoutVersion": "1.0.0"}).to_string())?;
+    tar(layout, archive)
+}
+
+pub(super) fn index_of(descriptors: Vec<Value>) -> Value {
+    json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": Value::from(descriptors)})
 }
 
 /// Writes the uncompressed layer. Returns its path.
@@ -66,6 +71,13 @@ fn write_layer(release: &Release) -> Result<PathBuf> {
     let layer = release.work.join("layer.tar");
     tar(&folder, &layer)?;
     Ok(layer)
+}
+
+/// Adds a blob to a layout. Returns the blob's descriptor.
+pub(super) fn add_json(layout: &Path, content: &Value, media_type: &str) -> Result<Value> {
+    let file = layout.join("blob.json");
+    write(&file, content.to_string())?;
+    add_blob(layout, &file, media_type)
 }
 
 /// Moves a file into the blobs of a layout. Returns the blob's descriptor.
