@@ -3,6 +3,7 @@
 mod agent_certificates;
 mod agent_pods;
 mod backup_restore;
+mod check;
 mod cluster_profiles;
 mod clusters_up;
 mod compatibility;
@@ -16,6 +17,7 @@ mod inventory;
 mod join;
 mod moving;
 mod network_policies;
+mod platforms;
 mod real_clusters;
 mod spillover;
 mod stop_commands;

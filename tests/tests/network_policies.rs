@@ -71,20 +71,20 @@ async fn allowed(client: &Client, name: &str) -> Result<Vec<u16>> {
 }
 
 /// The routing rules in the network namespace of a pod.
-struct RoutingRules {
-    network: String,
+pub(crate) struct RoutingRules {
+    pub(crate) network: String,
 }
 
 impl RoutingRules {
     /// By default, the rule for local addresses comes first. Moves this rule back, so that added rules take effect.
-    fn of(cluster: &WholeCluster, address: &str) -> Result<Self> {
+    pub(crate) fn of(cluster: &WholeCluster, address: &str) -> Result<Self> {
         let rules = Self { network: format!("--net={}", cluster.network_of(address)?.display()) };
         rules.add(&["pref", "100", "lookup", "local"])?;
         rules.run("del", &["pref", "0"])?;
         Ok(rules)
     }
 
-    fn add(&self, rule: &[&str]) -> Result<()> {
+    pub(crate) fn add(&self, rule: &[&str]) -> Result<()> {
         self.run("add", rule)
     }
 

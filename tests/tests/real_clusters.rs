@@ -3,11 +3,11 @@
 //! permissions and the admission policy that `roadstead join` creates.
 
 mod parts;
-mod site;
+pub(crate) mod site;
 mod notes;
 mod moving;
-mod writes;
-mod websocket;
+pub(crate) mod writes;
+pub(crate) mod websocket;
 mod traffic;
 mod holds;
 mod ports;
@@ -36,7 +36,7 @@ use site::Site;
 /// The namespace of the secrets that classes copy.
 const TEMPLATES: &str = "roadstead-templates";
 
-fn document(name: &str) -> String {
+pub(crate) fn document(name: &str) -> String {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/real_clusters").join(name).display().to_string()
 }
 
@@ -49,7 +49,7 @@ fn shown(group: &Group, kind: &str, name: &str) -> Result<Value> {
     serde_json::from_str(&cli::run(group, 1, &["get", kind, name, "-o", "json"])?).context("the output is not JSON")
 }
 
-fn status(group: &Group, tenant: &str) -> Result<Value> {
+pub(crate) fn status(group: &Group, tenant: &str) -> Result<Value> {
     Ok(shown(group, "tenant", tenant)?["status"].take())
 }
 
@@ -86,7 +86,7 @@ fn change_spec(group: &Group, name: &str, field: &str, value: Value) -> Result<(
     cli::run(group, 1, &["apply", "-f", &file.display().to_string()]).map(drop)
 }
 
-async fn until_reported(group: &Group, cluster: &str) -> Result<()> {
+pub(crate) async fn until_reported(group: &Group, cluster: &str) -> Result<()> {
     until(&format!("the agent of {cluster} has reported its capacity"), || async {
         let status = shown(group, "cluster", cluster)?["status"].take();
         ensure!(status["info"]["readyNodes"] == 1 && !status["capacity"]["allocatable"]["cpu"].is_null(), "{status}");
@@ -132,7 +132,7 @@ fn only_part() -> Option<String> {
 }
 
 /// Starts a relay that the pods of both clusters reach.
-fn start_relay(group: &Group, red: &Site) -> Result<(Process, String)> {
+pub(crate) fn start_relay(group: &Group, red: &Site) -> Result<(Process, String)> {
     let address = SocketAddr::new(red.cluster.plane().address().ip(), free_address()?.port()).to_string();
     let mut command = std::process::Command::new(binary()?);
     command.args(["relay", "--listen", &address]);

@@ -24,15 +24,25 @@ const SIMULATIONS: &str = "simulations";
 /// Suites that need a control plane of Kubernetes, slowest first.
 const CONTROL_PLANE_TESTS: [&str; 6] = ["interpreter", "agent_certificates", "join", "testbed", "inventory", "cluster_profiles"];
 /// Suites that also need nodes with real pods, slowest first.
-const NODE_TESTS: [&str; 8] =
-    ["real_clusters", "installed", "agent_pods", "network_policies", "spillover", "clusters_up", "stop_commands", "whole_clusters"];
+const NODE_TESTS: [&str; 9] = [
+    "real_clusters",
+    "installed",
+    "check",
+    "agent_pods",
+    "network_policies",
+    "spillover",
+    "clusters_up",
+    "stop_commands",
+    "whole_clusters",
+];
 
 /// The step that other steps wait for.
 const BUILD: &str = "build";
 /// The step with the unit tests. Some of them start processes and have time limits, so they must not wait behind all other steps.
 const UNIT: &str = "unit";
-/// The step that runs only if it is named, because the first build of its tools takes minutes.
+/// The steps that run only if they are named, because the first build of their tools takes minutes.
 const CERTIFICATES: &str = "certificates";
+const PLATFORMS: &str = "platforms";
 
 struct Check {
     name: &'static str,
@@ -59,7 +69,7 @@ enum Lane {
 const LANES: [Lane; 3] = [Lane::Computes, Lane::Kubernetes, Lane::Processes];
 
 #[rustfmt::skip]
-const CHECKS: [Check; 22] = [
+const CHECKS: [Check; 23] = [
     Check { name: "rustfmt", what: "formatting", slow: false, lane: Lane::Processes, body: rustfmt },
     Check { name: "purity", what: "allowed dependencies between crates; no I/O, clock or randomness in pure crates", slow: false, lane: Lane::Processes, body: |step, _| purity::check(step) },
     Check { name: "api-docs", what: "docs/reference/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
@@ -76,6 +86,7 @@ const CHECKS: [Check; 22] = [
     Check { name: "tools", what: "the programs of Kubernetes, built once from their sources", slow: true, lane: Lane::Kubernetes, body: kubernetes_tools },
     Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
+    Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6 and traits of OpenShift; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
@@ -99,8 +110,8 @@ pub(crate) fn test(only: &[String], quick: bool, list: bool, verbose: bool) -> R
     let run = |lane: Lane| -> Result<()> {
         for check in CHECKS.iter().filter(|check| check.lane == lane) {
             let named = only.iter().any(|name| name == check.name);
-            if only.is_empty() && check.name == CERTIFICATES {
-                summary.step(check.name, verbose, |_| Ok(Outcome::ByDesign(format!("run `cargo xtask test {CERTIFICATES}`"))))?;
+            if only.is_empty() && [CERTIFICATES, PLATFORMS].contains(&check.name) {
+                summary.step(check.name, verbose, |_| Ok(Outcome::ByDesign(format!("run `cargo xtask test {}`", check.name))))?;
             } else if named || (only.is_empty() && !(quick && check.slow)) {
                 summary.step(check.name, verbose, |step| {
                     // Tests with processes take longest, so steps that only compute run at the lowest priority.
@@ -212,13 +223,14 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.suites(step)?;
     let unit = all.iter().filter(|binary| binary.kind == Kind::Unit).cloned().collect();
     // A test that lacks one of these programs reports itself as not run.
-    let _missing = tools::file_systems(step)?;
+    let _missing = (tools::file_systems(step)?, tools::skopeo(step)?);
     rust_tests::run(step, unit, 1, |_| {})
 }
 
 fn integration(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.suites(step)?;
-    let has_own_step = |name: &str| CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name) || name == SIMULATIONS;
+    let has_own_step =
+        |name: &str| CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name) || [SIMULATIONS, PLATFORMS].contains(&name);
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
     rust_tests::run(step, others, 1, with_processes)
 }
@@ -256,6 +268,14 @@ fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
         with_processes(test);
         test.env("REAL_CLUSTERS_ONLY", CERTIFICATES).env("CHART_CERTIFICATES", "cert-manager");
     })
+}
+
+fn platforms(step: &Step, built: &Built) -> Result<Outcome> {
+    let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::traefik(step)?);
+    if let Err(why) = for_nodes.and(tools::cluster_api(step)?).and(tools::platforms(step)?) {
+        return Ok(Outcome::Missing(why));
+    }
+    rust_tests::run(step, built.named(step, &[PLATFORMS])?, 1, with_processes)
 }
 
 /// Prepares a test binary whose tests start processes.

@@ -7,6 +7,7 @@ mod certificates;
 mod cluster_api;
 mod entry;
 mod helm;
+mod platforms;
 mod solver;
 mod generators;
 mod wordpress;
@@ -24,6 +25,7 @@ pub(crate) use self::entry::{entry, traefik};
 pub(crate) use self::generators::go_generators;
 pub(crate) use self::helm::helm;
 pub(crate) use self::npm::{chromium, typescript, ui_packages};
+pub(crate) use self::platforms::platforms;
 pub(crate) use self::solver::solver;
 pub(crate) use self::wordpress::wordpress;
 use crate::command::{answers, cargo, command, output, root};
@@ -126,6 +128,11 @@ fn debian(step: &Step, present: impl Fn() -> bool, package: &str) -> Result<Resu
 /// strace, which shows whether a program really syncs its files.
 pub(crate) fn strace(step: &Step) -> Result<Tool> {
     Ok(debian(step, || answers("strace", "-V"), "strace")?.map(|()| PathBuf::from("strace")))
+}
+
+/// skopeo, with which a test reads the image index.
+pub(crate) fn skopeo(step: &Step) -> Result<Tool> {
+    Ok(debian(step, || answers("skopeo", "--version"), "skopeo")?.map(|()| PathBuf::from("skopeo")))
 }
 
 /// rsync, with which tests and benchmarks compare the mover.

@@ -3,7 +3,7 @@
 //! In reading order: [`artefacts`] (the files), [`machine`] (tar file and Debian package), [`templates`] (objects of the charts),
 //! [`cluster`] (image and charts on a whole cluster).
 
-mod artefacts;
+pub(crate) mod artefacts;
 mod machine;
 mod templates;
 mod cluster;

@@ -44,7 +44,10 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) async fn start(name: &'static str, volumes: usize) -> Result<Self> {
-        let cluster = WholeCluster::start_with_dns(name).await?;
+        Self::of(name, WholeCluster::start_with_dns(name).await?, volumes).await
+    }
+
+    pub(crate) async fn of(name: &'static str, cluster: WholeCluster, volumes: usize) -> Result<Self> {
         let client = cluster.plane().client().await?;
         let mut folders = BTreeMap::new();
         for number in 0..volumes {
@@ -112,6 +115,12 @@ impl Site {
             arguments.iter_mut().for_each(|argument| *argument = argument.replace(&from, &to));
         }
         Ok(arguments)
+    }
+
+    /// Gives agents that start later these addresses of the entry, which are separated by commas.
+    pub(crate) fn set_entry_addresses(&mut self, addresses: &str) {
+        self.arguments.retain(|argument| !argument.starts_with("--entry-address="));
+        self.arguments.extend(addresses.split(',').map(|address| format!("--entry-address={address}")));
     }
 
     /// Starts a replica of the agent with the same arguments as in its pod.

@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-pub(super) struct WebSocket(TcpStream);
+pub(crate) struct WebSocket(TcpStream);
 
 impl WebSocket {
     /// Connects, and checks that a message comes back.
-    pub(super) async fn open(hostname: &str, address: SocketAddr) -> Result<Self> {
+    pub(crate) async fn open(hostname: &str, address: SocketAddr) -> Result<Self> {
         let (mut stream, mut head) = (TcpStream::connect(address).await?, Vec::new());
         let upgrade =
             "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==";
@@ -27,7 +27,7 @@ impl WebSocket {
     }
 
     /// Waits for a closing frame, and returns its status.
-    pub(super) async fn closed(mut self) -> Result<u16> {
+    pub(crate) async fn closed(mut self) -> Result<u16> {
         let [kind, _length] = self.0.read_u16().await?.to_be_bytes();
         ensure!(kind == 0x88, "the frame has the kind {kind:#x}");
         Ok(self.0.read_u16().await?)

@@ -10,11 +10,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The lines that a tenant has acknowledged.
 #[derive(Default)]
-pub(super) struct Writes(RefCell<Vec<String>>);
+pub(crate) struct Writes(RefCell<Vec<String>>);
 
 impl Writes {
     /// Sends one line after the other until `work` is done and a further line is acknowledged. Fails with the first request that fails.
-    pub(super) async fn during<T>(&self, send: impl AsyncFn(&str) -> Result<String>, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn during<T>(&self, send: impl AsyncFn(&str) -> Result<String>, work: impl Future<Output = Result<T>>) -> Result<T> {
         let result = RefCell::new(None);
         let write = async {
             loop {
@@ -32,7 +32,7 @@ impl Writes {
     }
 
     /// Checks that a log has each line exactly once.
-    pub(super) fn check(&self, log: &str) -> Result<()> {
+    pub(crate) fn check(&self, log: &str) -> Result<()> {
         let found: Vec<&str> = log.split_inclusive('\n').filter(|line| line.starts_with("write ")).collect();
         ensure!(found == *self.0.borrow(), "{} lines were acknowledged, and the log has {found:?}", self.0.borrow().len());
         Ok(())

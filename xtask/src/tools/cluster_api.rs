@@ -8,7 +8,7 @@ use super::{Tool, folder, output_of};
 use crate::command::{answers, command};
 use crate::step::Step;
 
-const MODULE: &str = "sigs.k8s.io/cluster-api@v1.14.2";
+pub(super) const MODULE: &str = "sigs.k8s.io/cluster-api@v1.14.2";
 /// The resources whose definitions the tests need.
 const RESOURCES: [&str; 2] = ["clusters", "clusterclasses"];
 

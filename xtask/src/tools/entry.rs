@@ -1,4 +1,5 @@
-//! Installs Contour and Envoy, which route traffic into the test clusters, and curl as their client. A benchmark also needs Traefik.
+//! Installs Contour and Envoy, which route traffic into the test clusters, and curl as their client. A benchmark and the step
+//! `platforms` also need Traefik.
 
 use std::path::Path;
 
