@@ -73,7 +73,8 @@ fn publish(found: &watch::Sender<Option<ClusterEntry>>, addresses: Vec<String>) 
 }
 
 /// The addresses in the status of a Gateway or an Ingress, sorted.
-fn addresses_in(status: &Value) -> Vec<String> {
+#[must_use]
+pub fn addresses_in(status: &Value) -> Vec<String> {
     let items = [&status["addresses"], &status["loadBalancer"]["ingress"]].into_iter().filter_map(Value::as_array).flatten();
     let items = items.filter(|item| matches!(item["type"].as_str(), None | Some("IPAddress" | "Hostname")));
     let texts = items.filter_map(|item| ["value", "ip", "hostname"].into_iter().find_map(|field| item[field].as_str()));

@@ -15,6 +15,7 @@
 //! - [`mod@inventory`]: the capacity of a cluster;
 //! - [`entry`]: the address at which traffic enters a cluster;
 //! - [`mod@probe`]: tests whether the cluster's network enforces NetworkPolicies;
+//! - [`trial`]: what the pods of `roadstead check` try;
 //! - [`identity`]: the agent's certificate;
 //! - [`session`]: the connection to the placement service;
 //! - [`lease`]: leader election among the agent's replicas;
@@ -37,6 +38,7 @@ pub mod kube;
 pub mod inventory;
 pub mod entry;
 pub mod probe;
+pub mod trial;
 pub mod identity;
 pub mod session;
 pub mod lease;

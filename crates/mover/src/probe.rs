@@ -6,11 +6,11 @@ use std::os::fd::{AsFd, OwnedFd};
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Stat, Uid, XattrFlags};
 use rustix::io::Errno;
 
-use crate::Error;
 use crate::entry::STASH;
 use crate::folder::{Volume, open_beneath};
 use crate::metadata::modified;
 use crate::storable::{Accepted, SECOND_NS, Storable};
+use crate::{Error, VolumePath};
 
 /// The steps in which file systems store times: Linux, Windows, several servers, exFAT, old ext4, FAT.
 const TIME_STEPS_NS: [u32; 7] = [1, 100, 1_000, 1_000_000, 10_000_000, SECOND_NS, 2 * SECOND_NS];
@@ -36,6 +36,26 @@ pub(crate) fn probe(volume: &Volume, accepted: Accepted) -> Result<Option<Storab
         Err(Error::File { cause, .. }) if matches!(Errno::from_io_error(&cause), Some(Errno::NOSPC | Errno::DQUOT)) => Ok(None),
         result => result.map(Some),
     }
+}
+
+/// Tries a volume that no copy uses. Returns what its storage cannot hold, with the names that [`Accepted`] reads.
+///
+/// # Errors
+/// The volume cannot be written.
+pub fn unstorable_kinds(path: &VolumePath) -> Result<Vec<&'static str>, Error> {
+    let volume = Volume::open(path)?;
+    let tried = probe(&volume, Accepted::default());
+    let removed = std::fs::remove_dir_all(path.path.join(&*String::from_utf8_lossy(STASH)));
+    let found = tried?.ok_or_else(|| volume.refused("is full".to_owned()))?;
+    removed.map_err(|error| volume.failed("remove", STASH, error))?;
+    let lacks = [
+        ("owners", found.fixed_user.is_some() || found.fixed_group.is_some() || !found.owns_top),
+        ("modes", found.fixed_modes.is_some()),
+        ("times", found.time_step_ns.is_none()),
+        ("attributes", found.attribute_bytes.is_none() || !found.has_acls),
+        ("hard-links", !found.has_hard_links),
+    ];
+    Ok(lacks.into_iter().filter_map(|(kind, is_lacking)| is_lacking.then_some(kind)).collect())
 }
 
 /// Whether a call was accepted. An error that does not mean a refusal, such as a time-out of a file server, proves nothing and is returned.

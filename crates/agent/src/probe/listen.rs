@@ -33,7 +33,7 @@ pub async fn listen() -> io::Result<()> {
 }
 
 /// Binds a port on all addresses. Pods have IPv4 addresses, IPv6 addresses, or both.
-async fn bind(port: u16) -> io::Result<TcpListener> {
+pub(crate) async fn bind(port: u16) -> io::Result<TcpListener> {
     match TcpListener::bind((IpAddr::V6(Ipv6Addr::UNSPECIFIED), port)).await {
         Ok(listener) => Ok(listener),
         Err(_) => TcpListener::bind((IpAddr::V4(Ipv4Addr::UNSPECIFIED), port)).await,

@@ -13,6 +13,7 @@ mod pods;
 mod run;
 
 pub use dial::dial;
+pub(crate) use listen::bind;
 pub use listen::listen;
 pub use pods::{DIALER, LABEL, LISTENER};
 pub use ports::{NO_EGRESS_PORT, NO_INGRESS_PORT, OPEN_PORT};

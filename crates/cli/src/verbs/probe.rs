@@ -1,16 +1,21 @@
-//! `probe`: two programs that test whether the cluster enforces network policies. The agent runs them in pods; users do not run them.
+//! `probe`: programs that test a cluster. The agent and `roadstead check` run them in pods; users do not run them.
 
 use std::io::Write;
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Subcommand;
 use roadstead_agent::probe::{dial, listen};
+use roadstead_agent::trial::{Trial, serve};
 
 use crate::failure::Failure;
+use crate::output::print_line;
 
 /// File whose content Kubernetes shows in the status of a pod.
 const TERMINATION_LOG: &str = "/dev/termination-log";
+/// The pause after a failed attempt of a trial.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Commands of `roadstead probe`.
 #[derive(Debug, Subcommand)]
@@ -21,6 +26,12 @@ pub enum Probe {
     Dial {
         /// Address of `listen`.
         listener: IpAddr,
+    },
+    /// Repeat a trial until it succeeds, and answer HTTP requests until SIGTERM.
+    Try {
+        /// The trial as JSON.
+        #[arg(value_parser = |text: &str| serde_json::from_str::<Trial>(text))]
+        trial: Trial,
     },
 }
 
@@ -35,6 +46,10 @@ impl Probe {
                 ended = listen() => ended.map_err(|error| Failure::failed(format!("cannot listen: {error}"))),
                 () = super::dev::terminated() => Ok(()),
             },
+            Self::Try { trial } => tokio::select! {
+                ended = try_and_serve(&trial) => ended.map_err(|error| Failure::failed(format!("cannot listen: {error}"))),
+                () = super::dev::terminated() => Ok(()),
+            },
             Self::Dial { listener } => {
                 let found = serde_json::to_string(&dial(listener).await).map_err(|error| Failure::failed(error.to_string()))?;
                 if Path::new(TERMINATION_LOG).exists() {
@@ -44,4 +59,22 @@ impl Probe {
             }
         }
     }
+}
+
+/// The pod becomes ready only after the first attempt, so that a tenant has written its data before it is moved.
+async fn try_and_serve(trial: &Trial) -> std::io::Result<()> {
+    let attempt = async || {
+        let outcome = trial.attempt().await;
+        print_line!("{}", serde_json::json!(outcome));
+        outcome.is_ok()
+    };
+    let mut has_succeeded = attempt().await;
+    let repeat = async {
+        while !has_succeeded {
+            tokio::time::sleep(RETRY_AFTER).await;
+            has_succeeded = attempt().await;
+        }
+        Ok(())
+    };
+    tokio::try_join!(serve(), repeat).map(drop)
 }

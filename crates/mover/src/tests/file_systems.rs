@@ -178,3 +178,12 @@ async fn files_that_were_replaced_fit_into_a_volume_that_is_mostly_full() {
         if name == "b" { fs::remove_file(pair.from(name)) } else { fs::write(pair.from(name), "") }.unwrap();
     }
 }
+
+#[test]
+fn a_trial_names_what_a_share_cannot_store_and_leaves_no_file() {
+    let Some(disk) = or_not_run(Mount::fuse("--chown-ignore --chmod-ignore --xattr-none", None)) else { return };
+    let volume = crate::VolumePath { name: "data".to_owned(), path: disk.folder("data") };
+    let kinds = crate::unstorable_kinds(&volume).unwrap();
+    assert_eq!(kinds, ["owners", "modes", "attributes"]);
+    assert_eq!(fs::read_dir(&volume.path).unwrap().count(), 0);
+}
