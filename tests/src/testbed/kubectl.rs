@@ -31,7 +31,10 @@ impl WholeCluster {
     }
 
     /// Creates objects in this order.
-    pub(super) fn create_objects(&self, objects: &[Value]) -> Result<()> {
+    ///
+    /// # Errors
+    /// If kubectl fails.
+    pub fn create_objects(&self, objects: &[Value]) -> Result<()> {
         let (file, list) = (self.folder().join("objects.json"), json!({"apiVersion": "v1", "kind": "List", "items": objects}));
         std::fs::write(&file, list.to_string()).with_context(|| format!("failed to write {}", file.display()))?;
         self.create_from(&file)

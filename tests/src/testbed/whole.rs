@@ -34,7 +34,7 @@ const NETWORK_PLUGINS: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
 #[derive(Debug)]
 pub struct WholeCluster {
     // Rust drops the fields in this order. Dropping the claim kills the pods. The kubelet must end first, or it would restart the pods.
-    _dns: Option<JoinSet<()>>,
+    dns: Option<JoinSet<()>>,
     added: Vec<AddedNode>,
     kubelet: Process,
     containerd: Process,
@@ -91,7 +91,7 @@ impl WholeCluster {
             dns = Some(serve_dns(claim.address().into(), plane.client().await?).await?);
         }
         let kubelet = start_kubelet(&claim, &plane, name, command, &kubelet_folder(&folder)).await?;
-        let cluster = Self { _dns: dns, added: Vec::new(), kubelet, containerd, plane, name: name.to_owned(), claim };
+        let cluster = Self { dns, added: Vec::new(), kubelet, containerd, plane, name: name.to_owned(), claim };
         cluster.add_storage_class().await?;
         cluster.wait_until_the_node_is_ready(name, cluster.node()).await?;
         Ok(cluster)
@@ -115,6 +115,11 @@ impl WholeCluster {
         self.wait_until_the_node_is_ready(name, [&kubelet, &containerd]).await?;
         self.added.push(AddedNode { _kubelet: kubelet, containerd, name: name.to_owned(), claim });
         Ok(())
+    }
+
+    /// Ends the name server of [`Self::start_with_dns`].
+    pub fn stop_dns(&mut self) {
+        self.dns = None;
     }
 
     /// The name and the containerd of each node.

@@ -9,7 +9,7 @@ pub const GROUPS: [(&str, &[&str]); 8] = [
     ("Work with documents", &["apply", "diff", "simulate", "render", "class", "schema"]),
     ("Change tenants", &["place", "delete", "undelete", "hibernate", "wake", "secret", "rollout", "adopt"]),
     ("Move tenants", &["move", "migration", "drain", "rebalance", "plan"]),
-    ("Manage clusters", &["join", "cordon", "uncordon", "allow-removals", "forget"]),
+    ("Manage clusters", &["join", "check", "cordon", "uncordon", "allow-removals", "forget"]),
     ("Operate", &["server", "admin", "agent", "relay", "spill", "export", "pki"]),
     ("Set up this program", &["config", "version", "completion"]),
 ];

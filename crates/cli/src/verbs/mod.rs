@@ -42,6 +42,7 @@ pub mod mover;
 pub mod forward;
 pub mod agent_files;
 pub mod join;
+pub mod check;
 pub mod export;
 pub mod spill;
 pub mod dev;
@@ -163,7 +164,7 @@ enum Verb {
     Server(server::ServerVerb),
     /// Run the agent of a Kubernetes cluster.
     Agent(Box<agent::Agent>),
-    /// Programs of the two pods with which an agent tests whether network policies are enforced.
+    /// Programs of the pods with which an agent and `check` test a cluster.
     #[command(subcommand, hide = true)]
     Probe(probe::Probe),
     /// Programs of the two pods with which an agent copies the volumes of a tenant.
@@ -179,6 +180,8 @@ enum Verb {
     Relay(mover::Relay),
     /// Join a Kubernetes cluster: print the manifests of its agent, or apply them.
     Join(Box<join::Join>),
+    /// Try what Roadstead needs in a cluster, with a small tenant.
+    Check(check::Check),
     /// Export the fleet to other programs.
     #[command(subcommand, after_help = "Examples:\n  roadstead export cluster-profiles --once --dry-run")]
     Export(export::Export),
@@ -272,6 +275,7 @@ impl Verb {
             Self::Gate(verb) => verb.run().await,
             Self::Relay(verb) => verb.run().await,
             Self::Join(verb) => verb.run().await,
+            Self::Check(verb) => verb.run().await,
             Self::Export(verb) => verb.run().await,
             Self::Spill(verb) => verb.run().await,
             Self::Dev(verb) => verb.run().await,

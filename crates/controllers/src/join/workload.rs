@@ -84,7 +84,7 @@ pub fn manifests(agent: &AgentSpec) -> Vec<Value> {
 
 /// Network policies between the two probe pods. One port is allowed by both policies, one only by the egress policy, and one only by the
 /// ingress policy.
-fn probe_policies() -> [Value; 2] {
+pub(crate) fn probe_policies() -> [Value; 2] {
     let part = |part: &str| json!({"podSelector": {"matchLabels": {LABEL: part}}});
     let ports = |ports: [u16; 2]| json!(ports.map(|port| json!({"port": port, "protocol": "TCP"})));
     let incoming = json!({"from": [part("dialer")], "ports": ports([OPEN_PORT, NO_EGRESS_PORT])});

@@ -1,0 +1,92 @@
+//! Tries what Roadstead needs in a cluster, with a small tenant that the placement service does not know. Only a move needs a tenant of
+//! the service.
+//!
+//! In reading order: `finding` (a result), `volumes` and `run` (the input), `sample` (the class), `pods` (reads their outcomes), `movers`,
+//! `storage`, `entry`, `policies` and `moves` (the checks), `clean_up`, this module (their order), `rented` (for `roadstead spill`).
+
+mod finding;
+mod volumes;
+mod run;
+mod sample;
+mod pods;
+mod movers;
+mod storage;
+mod entry;
+mod policies;
+mod moves;
+mod clean_up;
+pub(crate) mod rented;
+
+use roadstead_class::Rendered;
+use roadstead_core::reconcile::Part;
+
+pub use self::finding::{Finding, Verdict};
+pub use self::run::{Options, Run};
+use self::sample::WEB;
+
+impl Run {
+    /// Makes all checks, and removes what killed runs have left. Call [`Self::clean_up`] afterwards, also if this future was dropped.
+    pub async fn try_all(&self) -> Vec<Finding> {
+        (self.options.progress)(&format!("checking cluster/{} in the namespace {}", self.site.cluster, self.name));
+        let checks = async { tokio::join!(Box::pin(self.findings()), Box::pin(self.remove_dead_runs())) };
+        tokio::select! {
+            (findings, dead) = checks => [findings, dead].concat(),
+            never = self.keep_alive() => match never {},
+        }
+    }
+
+    async fn findings(&self) -> Vec<Finding> {
+        let mut findings = vec![self.report(self.agent())];
+        let rendered = match self.start_tenant().await {
+            Ok(rendered) => rendered,
+            Err(why) => {
+                let remedy = match why.as_str() {
+                    pods::OLD_IMAGE => "upgrade the agent: join --image",
+                    _ => "let the cluster admit tenants' namespaces and pods, and let a node with room pull the agent's image",
+                };
+                findings.push(self.report(Finding::failed("tenant", why, remedy)));
+                let rest = ["dns", "network-policies", "entry", "certificate", "relay", "movers", "storage", "move"];
+                findings.extend(rest.map(|check| Finding::needs(check, "tenant")));
+                return findings;
+            }
+        };
+        findings.push(self.report(Finding::passed("tenant", "its namespace, quota and policies are admitted, and its pod runs")));
+        let (dns, policies, entry, relay, storage) = tokio::join!(
+            async { self.report(self.dns().await) },
+            async { self.report(Box::pin(self.policies()).await) },
+            Box::pin(self.entry_and_certificate(&rendered)),
+            async { self.report(self.relay().await) },
+            Box::pin(self.movers_and_storage(&rendered)),
+        );
+        findings.extend([vec![dns, policies], entry, vec![relay], storage].concat());
+        let moved = Box::pin(self.move_and_return(&findings)).await;
+        findings.push(self.report(moved));
+        findings
+    }
+
+    fn agent(&self) -> Finding {
+        if self.cluster.status.as_ref().is_some_and(|status| status.has_agent && !status.silent) {
+            return Finding::passed("agent", "it reports to the placement service");
+        }
+        let remedy = "read its log: kubectl -n roadstead-system logs deployment/roadstead-agent";
+        Finding::failed("agent", "it does not report to the placement service", remedy)
+    }
+
+    async fn start_tenant(&self) -> Result<Rendered, String> {
+        let rendered = self.render()?;
+        self.create_namespaces(&rendered.namespace.body).await?;
+        for manifest in rendered.part(Part::Bounds) {
+            self.create(&manifest.body).await?;
+        }
+        self.create_workload(&rendered, WEB).await?;
+        self.started(&self.name, WEB).await?;
+        Ok(rendered)
+    }
+
+    async fn dns(&self) -> Finding {
+        match self.outcome(&self.name, WEB).await {
+            Ok(_) => Finding::passed("dns", "the tenant finds its Service by name"),
+            Err(why) => Finding::failed("dns", why, "repair the cluster's DNS, or name its servers: join --dns-namespace or --dns-address"),
+        }
+    }
+}
