@@ -34,7 +34,7 @@ struct Site {
 
 impl Site {
     async fn start(name: &str) -> Result<Self> {
-        let (cluster, mut volumes) = (WholeCluster::start(name).await?, Vec::new());
+        let (cluster, mut volumes) = (WholeCluster::start_with_dns(name).await?, Vec::new());
         for number in 0..TENANTS.len() {
             volumes.push(cluster.add_volume(&format!("v{number}"), 1024).await?);
         }
@@ -76,7 +76,7 @@ async fn a_rented_cluster_joins_takes_tenants_is_emptied_and_is_deleted() -> Res
 
     let mut pool = pool(1);
     let template = &mut pool["cloud"]["template"];
-    template["join"] = json!([rented.join_flags(relay), vec![format!("--image={IMAGE}")]].concat());
+    template["join"] = json!([rented.join_flags(relay), vec![format!("--image={IMAGE}"), "--storage=slow=late".to_owned()]].concat());
     (template["kubeconfig"], template["addOns"], template["secrets"]) = (json!("user"), json!(["entry"]), json!(["registry"]));
     let world = World { fleet, management, home, rented, pool };
     let lived = world.live().await;
@@ -173,7 +173,7 @@ impl World {
         until("the agent is installed", || async { Ok(agents.get(AGENT).await?) }).await.map(drop)
     }
 
-    /// Tenants wait until the agent has connected and the Cluster is available.
+    /// Tenants wait until the agent has connected, the Cluster is available, and the check has passed.
     async fn joins(&self) -> Result<()> {
         let Self { fleet, rented, .. } = self;
         give_the_agent_its_api_server(rented).await?;
@@ -186,6 +186,10 @@ impl World {
         let orders = fleet.orders().await?.orders;
         ensure!(matches!(orders.as_slice(), [order] if order.stage() == OrderStage::Ordered && order.tenants == 0), "{orders:?}");
         self.play("True").await?;
+        let held = fleet.until_order(POOL, OrderProgress::Joining, "the check has failed: storage/late: the StorageClass does not").await?;
+        ensure!(held.stage() == OrderStage::Ordered && held.tenants == 0, "{held:?}");
+        rented.cluster.add_volume("late", 1).await?;
+        rented.cluster.kubectl(&["patch", "persistentvolume", "late", "--patch", r#"{"spec": {"storageClassName": "late"}}"#])?;
         fleet.until_order(POOL, OrderProgress::Ready, "").await.map(drop)
     }
 

@@ -28,6 +28,7 @@ use serde_json::Value;
 use self::clusters::Clusters;
 use self::manifest::{FLEET_LABEL, KUBECONFIG_ANNOTATION, POOL_LABEL, name};
 use super::cloud::{ActionError, Cloud, Job, Sighting, Sightings};
+use crate::check::rented::RentedCheck;
 use crate::error::Error;
 use crate::join::settings::AgentSettings;
 
@@ -60,6 +61,9 @@ pub struct Settings {
 #[derive(Debug, Default)]
 struct Memory {
     equipped_at: Option<Instant>,
+    check: RentedCheck,
+    /// Whether only the check keeps the cluster from being ready.
+    awaits_check: bool,
     clearing_since: Option<Instant>,
     is_cleared: bool,
     /// Why the last attempt to equip or clear the cluster did not finish.
@@ -123,6 +127,7 @@ impl ClusterApi {
         let mut seen = status::seen(cluster, jiff::Timestamp::now());
         if let Seen::Present(rented) = &mut seen {
             self.memory(cluster).add_to(rented, order.is_some_and(|order| order.has_agent));
+            self.memory(cluster).hold_for_check(rented, order);
         }
         seen
     }
@@ -171,8 +176,22 @@ impl ClusterApi {
         Ok(None)
     }
 
+    /// Begins the check of an equipped cluster, unless a check runs or has just failed.
+    async fn check(&self, job: Job<'_>, cluster: &Value) -> Result<(), Error> {
+        if self.memory(cluster).check.is_due() {
+            let (service, rented) = ((self.settings.connect)(&self.settings.context)?, self.connect(cluster).await?);
+            let cloud = service.pools(false).await?.into_iter().find(|pool| pool.name == job.order.pool).and_then(|pool| pool.spec?.cloud);
+            // Such a pool was stored by a release without checks, and must keep working.
+            let only_warns = cloud.is_some_and(|cloud| cloud.isolation() == v1::Isolation::Unspecified);
+            self.memory(cluster).check.begin(service, rented, job.order.name.clone(), only_warns, self.settings.notify);
+        }
+        Ok(())
+    }
+
     /// Returns what the cluster waits for; `None` if it is cleared.
     async fn clear(&self, cluster: &Value) -> Result<Option<String>, Error> {
+        // A check must not create disks or load balancers after the cluster was cleared.
+        self.memory(cluster).check = RentedCheck::default();
         let since = *self.memory(cluster).clearing_since.get_or_insert_with(Instant::now);
         if since.elapsed() > CLEAR_TIMEOUT {
             let why = self.memory(cluster).waits_for.clone().unwrap_or_default();
@@ -199,6 +218,16 @@ impl ClusterApi {
 }
 
 impl Memory {
+    /// A new cluster counts as equipped only after its check.
+    fn hold_for_check(&mut self, rented: &mut Rented, order: Option<&v1::Order>) {
+        let is_new = order.is_some_and(|order| order.has_agent && order.stage() == v1::OrderStage::Ordered);
+        let obstacle = self.check.obstacle().filter(|_| is_new && rented.is_available && rented.contents == Contents::Equipped);
+        self.awaits_check = obstacle.is_some();
+        if let Some(obstacle) = obstacle {
+            (rented.contents, rented.message) = (Contents::Unchecked, status::one_line(&obstacle));
+        }
+    }
+
     fn add_to(&self, rented: &mut Rented, has_agent: bool) {
         let every = if has_agent { EQUIP_EVERY } else { EQUIP_EVERY_WITHOUT_AGENT };
         if self.is_cleared {
@@ -232,6 +261,7 @@ impl Cloud for ClusterApi {
         match (action, cluster) {
             (Action::Create(nodes), _) => self.create(job, nodes, false).await,
             (Action::Resize(nodes), Some(cluster)) => self.clusters.resize(cluster, nodes).await,
+            (Action::Equip, Some(cluster)) if self.memory(cluster).awaits_check => Ok(self.check(job, cluster).await?),
             (Action::Equip, Some(cluster)) => self.remember(cluster, self.equip(job, cluster).await),
             (Action::Clear, Some(cluster)) => self.remember(cluster, self.clear(cluster).await),
             (Action::Delete, Some(cluster)) => Ok(self.clusters.delete(cluster).await?),
