@@ -43,7 +43,7 @@ pub fn next(state: &State, now: Timestamp) -> Option<Forecast> {
 /// The model of a segment; `None` if the history gives no usable model.
 fn fit(segment: &Segment, first: Hour, series: &Series) -> Option<SegmentForecast> {
     let arrivals = model::best(&series.arrivals)?;
-    let growth: Vec<_> = (0..RESOURCE_COUNT).map(|resource| model::best(&series.hourly_growth(resource))).collect::<Option<_>>()?;
+    let growth = model::best_of_each(&Vec::from_iter((0..RESOURCE_COUNT).map(|resource| series.hourly_growth(resource))))?;
     let mut week = vec![ExpectedHour::default(); WEEK_HOURS];
     let now = first.0 as usize + series.arrivals.len();
     for ahead in 0..WEEK_HOURS {

@@ -9,6 +9,8 @@ use stlrs::{Mstl, Stl};
 const DAY_HOURS: usize = 24;
 /// A richer model is used if its squared error is at most this share of the error of the simpler model.
 const CLEARLY_BETTER: f64 = 0.95;
+/// Values that differ by this share count as equal.
+const ROUNDING: f64 = 1e-12;
 
 /// A forecast of one series.
 #[derive(Debug)]
@@ -32,6 +34,20 @@ pub(crate) fn best(series: &[f64]) -> Option<Fitted> {
         }
     }
     Some(Fitted { model, next_week: predict(&series, model)? })
+}
+
+/// Like [`best`] for several series. A multiple of an earlier series is not fitted again: tenants of one size use all resources alike.
+pub(crate) fn best_of_each(all: &[Vec<f64>]) -> Option<Vec<Fitted>> {
+    let mut fitted = Vec::<Fitted>::new();
+    for series in all {
+        let scaled = all.iter().zip(&fitted).find_map(|(earlier, known)| {
+            let factor = series.iter().zip(earlier).find(|(_, earlier)| **earlier != 0.0).map(|(own, earlier)| own / earlier)?;
+            let is_multiple = series.iter().zip(earlier).all(|(own, earlier)| (own - factor * earlier).abs() <= own.abs() * ROUNDING);
+            is_multiple.then(|| Fitted { model: known.model, next_week: known.next_week.iter().map(|value| value * factor).collect() })
+        });
+        fitted.push(scaled.or_else(|| best(series))?);
+    }
+    Some(fitted)
 }
 
 /// Limits the greatest and the smallest value to the next ones. One import of many tenants must not become a trend or a pattern.

@@ -43,6 +43,7 @@ impl WorkingCopy {
                         self.retry_after_change_of(state, before, changed);
                     }
                 }
+                self.renting.pods.follow(before, after);
                 self.waiting.follow(before, after);
             }
             Change::Cluster { before, after: Some(after) } => {

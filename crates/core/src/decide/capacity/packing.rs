@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{Bytes, ClusterId, Millicores, PodSize, Requests, Resources, Revision, Share, place_in};
+use crate::model::{Bytes, ClusterId, Millicores, PodSize, Requests, Resources, Share, Tenant, place_in, places};
 use crate::state::State;
 
 /// The number of pods of each size in one cluster.
@@ -15,12 +15,18 @@ struct Pods(BTreeMap<PodSize, u64>);
 impl Pods {
     fn of(state: &State, cluster: ClusterId) -> Self {
         let mut pods = Self::default();
-        for tenant in state.tenants_of_cluster(cluster).filter(|it| place_in(it, cluster).is_some_and(|place| place.share == Share::Full)) {
-            let Requests { total, largest_pod } = tenant.spec.requests;
-            let count = copies(largest_pod, PodSize { cpu: total.cpu, memory: total.memory }).min(total.pods);
-            *pods.0.entry(largest_pod).or_default() += count;
-        }
+        state.tenants_of_cluster(cluster).for_each(|tenant| pods.count(&tenant, cluster, u64::saturating_add));
         pods
+    }
+
+    /// Adds or subtracts the pods that a tenant has in the cluster.
+    fn count(&mut self, tenant: &Tenant, cluster: ClusterId, change: fn(u64, u64) -> u64) {
+        if place_in(tenant, cluster).is_some_and(|place| place.share == Share::Full) {
+            let Requests { total, largest_pod } = tenant.spec.requests;
+            let own = copies(largest_pod, PodSize { cpu: total.cpu, memory: total.memory }).min(total.pods);
+            let all = change(self.0.remove(&largest_pod).unwrap_or(0), own);
+            self.0.extend((all > 0).then_some((largest_pod, all)));
+        }
     }
 
     /// Packs the largest pods first, each on the first node with room. A pod that is larger than a node takes a whole node.
@@ -49,22 +55,29 @@ fn copies(pod: PodSize, room: PodSize) -> u64 {
     by(room.cpu.0, pod.cpu.0).min(by(room.memory.0, pod.memory.0))
 }
 
-/// The pods of the rented clusters, each with the generation of its cluster. A pass reads only the tenants of clusters that have changed.
+/// The pods of the rented clusters. The tenants of a cluster are read once, and followed from then on.
 #[derive(Clone, Debug, Default)]
-pub(super) struct KnownPods(BTreeMap<ClusterId, (Revision, Pods)>);
+pub(in crate::decide) struct KnownPods(BTreeMap<ClusterId, Pods>);
 
 impl KnownPods {
     pub(super) fn update(&mut self, state: &State) {
-        let mut known = std::mem::take(&mut self.0);
-        for cluster in state.orders().filter_map(|order| state.cluster(order.name.as_str())) {
-            let generation = state.generation(cluster.id);
-            let unchanged = known.remove(&cluster.id).filter(|(known, _)| *known == generation);
-            self.0.insert(cluster.id, unchanged.unwrap_or_else(|| (generation, Pods::of(state, cluster.id))));
+        self.0.retain(|id, _| state.cluster_by_id(*id).is_some());
+        for cluster in state.clusters().filter(|cluster| cluster.rented.is_some()) {
+            self.0.entry(cluster.id).or_insert_with(|| Pods::of(state, cluster.id));
+        }
+    }
+
+    pub(in crate::decide) fn follow(&mut self, before: Option<&Tenant>, after: Option<&Tenant>) {
+        for (tenant, change) in [(before, u64::saturating_sub as fn(u64, u64) -> u64), (after, u64::saturating_add)] {
+            let Some(tenant) = tenant.filter(|_| !self.0.is_empty()) else { continue };
+            for cluster in places(tenant).into_iter().map(|place| place.binding.cluster) {
+                self.0.entry(cluster).and_modify(|pods| pods.count(tenant, cluster, change));
+            }
         }
     }
 
     /// Whether a cluster's pods fit on `nodes` equal nodes that have the room `all` together.
     pub(super) fn fit(&self, cluster: ClusterId, nodes: u32, all: Resources) -> bool {
-        self.0.get(&cluster).is_none_or(|(_, pods)| pods.fit(nodes, all))
+        self.0.get(&cluster).is_none_or(|pods| pods.fit(nodes, all))
     }
 }

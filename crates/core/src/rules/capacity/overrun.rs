@@ -30,6 +30,7 @@ fn closing_limit(state: &State, order: &Order, now: Timestamp) -> Option<&'stati
         return None;
     }
     let (pool, cloud) = (&order.pool, state.cloud(&order.pool)?);
+    cloud.limit.hour.or(cloud.limit.month)?;
     let rent = rent_of_ordered_nodes(state, pool, cloud);
     if cloud.limit.hour.is_some_and(|limit| rent > limit) {
         return Some("hour");
