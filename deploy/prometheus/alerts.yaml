@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: Pool {{ $labels.pool }} has rented {{ $value }} clusters that do not enforce network policies.
           description: Their tenants can reach each other and the metadata service. Turn enforcement on in the ClusterClass, and drain them.
+      - alert: RoadsteadPoolCannotBeOrdered
+        expr: max by (pool) (roadstead_cloud_dry_run_failed) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The dry run of pool {{ $labels.pool }} has failed, so its next order may fail too.
+          description: "`roadstead get spend` shows the cause. Mend the pool's template before capacity is needed."
       - alert: RoadsteadCloudCapacityMissing
         expr: max(roadstead_cloud_shortage_nodes{cause=~"quota|failure"}) > 0
         for: 15m

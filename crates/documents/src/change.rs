@@ -70,7 +70,9 @@ impl Change {
                 }
                 Object::Policy(v1::Policy { spec: Some(wire), revision: None })
             }
-            (Spec::Pool(spec), _) => Object::Pool(v1::Pool { spec: Some(whole_pool(&name, spec)), name, revision: None }),
+            (Spec::Pool(spec), current) => {
+                Object::Pool(v1::Pool { spec: Some(whole_pool(&name, spec, current.as_ref())), name, revision: None })
+            }
             (Spec::Window(spec), _) => Object::Window(v1::MaintenanceWindow { name, spec: Some(spec.into()), ..Default::default() }),
             (Spec::Class(spec), _) => Object::Class(Box::new(spec.to_wire(&name))),
             (Spec::Cluster(spec), current) => {
@@ -138,8 +140,11 @@ fn whole_policy(spec: &PolicySpec) -> v1::PolicySpec {
 }
 
 /// A pool with the defaults of its cloud settings. Invalid settings stay as they are, and the service names their problems.
-fn whole_pool(name: &str, spec: &PoolSpec) -> v1::PoolSpec {
-    let wire = v1::PoolSpec::from(spec);
+fn whole_pool(name: &str, spec: &PoolSpec, current: Option<&Object>) -> v1::PoolSpec {
+    let mut wire = v1::PoolSpec::from(spec);
+    // Only the service knows which defaults its feature level gives a pool that begins to rent.
+    let Some(Object::Pool(v1::Pool { spec: Some(v1::PoolSpec { cloud: Some(stored), .. }), .. })) = current else { return wire };
+    wire.cloud = wire.cloud.map(|wanted| cloud::with_defaults(wanted, stored.isolation == 0));
     let checked = Name::new(name).ok().and_then(|name| cloud::cloud(&mut Check::default(), &name, wire.cloud.as_ref()));
     match checked.flatten().flatten() {
         Some(cloud) => v1::PoolSpec { cloud: Some(cloud::wire(&cloud)), ..wire },

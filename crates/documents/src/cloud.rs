@@ -48,7 +48,14 @@ pub struct Cloud {
     /// How long nothing is ordered after a failure; 15m if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after: Option<Span>,
-    /// Probability in percent that capacity is there when it is needed, from 50 to 99.9; 99 if omitted.
+    /// How many new tenants may wait for capacity. If this and `probability` are omitted: 1 % for longer than a minute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<Waiting>,
+    /// Whether rented clusters must enforce network policies; `required` if omitted in a new pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<Isolation>,
+    /// Probability in percent that capacity is there when it is needed, from 50 to 99.9; 99 if omitted. With `waiting`, it applies only until
+    /// the history has enough arrivals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probability: Option<f64>,
     /// Show what would be bought, but buy nothing.
@@ -69,6 +76,28 @@ pub struct Cloud {
     /// How `roadstead spill` creates a cluster.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub template: serde_json::Value,
+}
+
+/// How many new tenants may wait for capacity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Waiting {
+    /// Their share of all new tenants, from 0.1 to 50; 1 if omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub percent: Option<f64>,
+    /// Shorter waits do not count; 1m if omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub longer_than: Option<Span>,
+}
+
+/// What follows if a rented cluster does not enforce network policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Isolation {
+    /// The cluster takes no tenants.
+    Required,
+    /// The cluster takes tenants.
+    Waived,
 }
 
 /// What a provider charges.
@@ -225,6 +254,9 @@ impl Cloud {
         if self.probability.is_some_and(|percent| !(50.0..=99.9).contains(&percent)) {
             findings.add("spec.cloud.probability", "must be a percentage from 50 to 99.9");
         }
+        if self.waiting.and_then(|goal| goal.percent).is_some_and(|percent| !(0.1..=50.0).contains(&percent)) {
+            findings.add("spec.cloud.waiting.percent", "must be from 0.1 to 50");
+        }
         if let Err(why) = self.join_flags().and_then(|flags| flags.map_or(Ok(()), |flags| check_join(&flags))) {
             findings.add("spec.cloud.template", why);
         }
@@ -277,6 +309,7 @@ impl Cloud {
 
 impl From<&Cloud> for v1::CloudSpec {
     fn from(doc: &Cloud) -> Self {
+        let permille = |percent: Option<f64>| percent.map_or(0, |percent| (percent * 10.0).round() as u32);
         let lead = |lead: LeadTime| v1::LeadTime { p50: Some(duration_to_wire(lead.p50)), p99: Some(duration_to_wire(lead.p99)) };
         Self {
             currency: doc.prices.currency.clone(),
@@ -301,7 +334,15 @@ impl From<&Cloud> for v1::CloudSpec {
             node_lead_time: doc.lead_time.node.map(lead),
             give_up_after: doc.give_up_after.map(duration_to_wire),
             retry_after: doc.retry_after.map(duration_to_wire),
-            probability_permille: doc.probability.map_or(0, |percent| (percent * 10.0).round() as u32),
+            probability_permille: permille(doc.probability),
+            waiting: doc
+                .waiting
+                .map(|goal| v1::WaitingGoal { permille: permille(goal.percent), longer_than: goal.longer_than.map(duration_to_wire) }),
+            isolation: i32::from(match doc.isolation {
+                None => v1::Isolation::Unspecified,
+                Some(Isolation::Required) => v1::Isolation::Required,
+                Some(Isolation::Waived) => v1::Isolation::Waived,
+            }),
             forecast_only: doc.forecast_only,
             home_after: doc.home_after.map(duration_to_wire),
             home_soak: doc.home_soak.map(duration_to_wire),
@@ -315,6 +356,7 @@ impl From<&Cloud> for v1::CloudSpec {
 impl From<&v1::CloudSpec> for Cloud {
     fn from(wire: &v1::CloudSpec) -> Self {
         let some = |number: u32| (number != 0).then_some(number);
+        let percent = |permille| some(permille).map(|permille| f64::from(permille) / 10.0);
         let span = |duration: Option<prost_types::Duration>| duration.as_ref().map(duration_from_wire);
         let lead = |lead: v1::LeadTime| Some(LeadTime { p50: span(lead.p50)?, p99: span(lead.p99)? });
         let node = wire.node.unwrap_or_default();
@@ -343,7 +385,13 @@ impl From<&v1::CloudSpec> for Cloud {
             lead_time: LeadTimes { cluster: wire.cluster_lead_time.and_then(lead), node: wire.node_lead_time.and_then(lead) },
             give_up_after: span(wire.give_up_after),
             retry_after: span(wire.retry_after),
-            probability: some(wire.probability_permille).map(|permille| f64::from(permille) / 10.0),
+            probability: percent(wire.probability_permille),
+            waiting: wire.waiting.map(|goal| Waiting { percent: percent(goal.permille), longer_than: span(goal.longer_than) }),
+            isolation: match wire.isolation() {
+                v1::Isolation::Unspecified => None,
+                v1::Isolation::Required => Some(Isolation::Required),
+                v1::Isolation::Waived => Some(Isolation::Waived),
+            },
             forecast_only: wire.forecast_only,
             home_after: span(wire.home_after),
             home_soak: span(wire.home_soak),

@@ -102,6 +102,7 @@ pub const TABLE: &[(&str, &[Role])] = &[
     ("roadstead.v1.SpillService/ListOrders", READERS),
     ("roadstead.v1.SpillService/ReportOrder", OPERATORS),
     ("roadstead.v1.SpillService/ConfirmOrders", OPERATORS),
+    ("roadstead.v1.SpillService/ReportPool", OPERATORS),
     ("roadstead.v1.SpillService/GetForecast", READERS),
     ("roadstead.v1.SpillService/GetFillHistory", READERS),
     ("roadstead.v1.SpillService/GetSpend", READERS),

@@ -5,9 +5,8 @@ use std::sync::atomic::AtomicU64;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use roadstead_core::model::Enforced;
 use roadstead_core::model::capacity::{Obstacle, OrderStage};
-use roadstead_core::rules::capacity::{bills, month_overrun};
+use roadstead_core::rules::capacity::{bills, is_unisolated, month_overrun};
 use roadstead_core::state::State;
 
 /// All stages of an order with their labels, so that stages without orders are reported as 0.
@@ -33,6 +32,7 @@ pub(crate) struct CapacityMetrics {
     spent: Gauges,
     overrun: Gauges,
     unisolated: Gauges,
+    failed_dry_run: Gauges,
 }
 
 impl CapacityMetrics {
@@ -47,6 +47,11 @@ impl CapacityMetrics {
             "cloud_unisolated_clusters",
             "Rented clusters that do not enforce network policies, by pool",
             metrics.unisolated.clone(),
+        );
+        registry.register(
+            "cloud_dry_run_failed",
+            "1 if the last dry run could not order a cluster, by pool",
+            metrics.failed_dry_run.clone(),
         );
         metrics
     }
@@ -65,18 +70,15 @@ impl CapacityMetrics {
         self.spent.clear();
         self.overrun.clear();
         self.unisolated.clear();
+        self.failed_dry_run.clear();
         for (pool, _) in state.clouds() {
             let spent = bills(state, pool, state.time()).first().map_or(0, |bill| bill.total());
             set(&self.rent, "pool", pool.as_str(), state.account(pool).rent.total() as f64 / MICROS);
             set(&self.spent, "pool", pool.as_str(), spent as f64 / MICROS);
             set(&self.overrun, "pool", pool.as_str(), month_overrun(state, pool, state.time()) as f64 / MICROS);
-            let unisolated = state.orders().filter(|order| order.pool == *pool && ignores_policies(state, order.name.as_str()));
+            let unisolated = state.orders_of(pool).filter(|order| is_unisolated(state, order));
             set(&self.unisolated, "pool", pool.as_str(), unisolated.count() as f64);
+            set(&self.failed_dry_run, "pool", pool.as_str(), f64::from(!state.account(pool).problem.is_empty()));
         }
     }
-}
-
-fn ignores_policies(state: &State, cluster: &str) -> bool {
-    let known = state.cluster(cluster).and_then(|cluster| state.details_of(cluster.id));
-    known.is_some_and(|known| [known.details.policies.ingress, known.details.policies.egress].contains(&Enforced::No))
 }

@@ -126,7 +126,7 @@ pub fn wire_spend(state: &State, pool: &Name, cloud: &Cloud, now: Timestamp) -> 
         cluster_lead_time: Some(wire_lead_time(account.cluster_lead(cloud.cluster_lead))),
         node_lead_time: Some(wire_lead_time(account.node_lead(cloud.node_lead))),
         last_failure: account.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default(),
-        warnings: limit_warning(state, pool, now).into_iter().collect(),
+        warnings: pool_warnings(state, pool, now),
     }
 }
 
@@ -187,8 +187,19 @@ pub fn warnings(state: &State) -> Vec<String> {
         )),
         OrderStage::Ordered | OrderStage::Ready | OrderStage::Released => None,
     };
-    let limits = state.clouds().filter_map(|(pool, _)| limit_warning(state, pool, state.time()));
-    shortage_messages(state).chain(limits).chain(state.orders().filter_map(warning)).collect()
+    let pools = state.clouds().flat_map(|(pool, _)| pool_warnings(state, pool, state.time()));
+    shortage_messages(state).chain(pools).chain(state.orders().filter_map(warning)).collect()
+}
+
+fn pool_warnings(state: &State, pool: &Name, now: Timestamp) -> Vec<String> {
+    let problem = &state.account(pool).problem;
+    let problem = (!problem.is_empty()).then(|| format!("the next order of pool {pool} may fail: {problem}"));
+    let unisolated = state.orders_of(pool).filter(|order| capacity::is_unisolated(state, order)).map(|Order { name, .. }| {
+        format!(
+            "rented cluster {name} does not enforce network policies, so its tenants can reach each other; turn enforcement on, or drain it"
+        )
+    });
+    limit_warning(state, pool, now).into_iter().chain(problem).chain(unisolated).collect()
 }
 
 fn limit_warning(state: &State, pool: &Name, now: Timestamp) -> Option<String> {

@@ -2,7 +2,7 @@
 
 use prost_types::Duration;
 use roadstead_api::v1;
-use roadstead_core::model::capacity::{Cloud, CloudQuota, LeadTime, Prices, SpendingLimit};
+use roadstead_core::model::capacity::{Cloud, CloudQuota, Isolation, LeadTime, Prices, SpendingLimit, WaitingGoal};
 use roadstead_core::model::{Millis, Name};
 
 use crate::check::{At, Check};
@@ -17,6 +17,18 @@ pub fn cloud(check: &mut Check, pool: &Name, wire: Option<&v1::CloudSpec>) -> Op
     check.optional(At::Top("pool.spec.cloud"), wire, |check, at, wire| {
         if *wire == v1::CloudSpec::default() { Some(None) } else { settings(check, at, pool, wire).map(Some) }
     })
+}
+
+/// Adds the defaults of `isolation` and `waiting`. A pool that `is_older` than these fields behaves as before, until it names its isolation.
+#[must_use]
+pub fn with_defaults(mut wire: v1::CloudSpec, is_older: bool) -> v1::CloudSpec {
+    if wire.isolation == 0 && !is_older && wire != v1::CloudSpec::default() {
+        wire.set_isolation(v1::Isolation::Required);
+    }
+    if wire.isolation != 0 && wire.probability_permille == 0 {
+        wire.waiting.get_or_insert_default();
+    }
+    wire
 }
 
 fn settings(check: &mut Check, at: At<'_>, pool: &Name, wire: &v1::CloudSpec) -> Option<Cloud> {
@@ -41,6 +53,16 @@ fn settings(check: &mut Check, at: At<'_>, pool: &Name, wire: &v1::CloudSpec) ->
         home_soak: duration(check, at.field("home_soak"), wire.home_soak, defaults.home_soak)?,
         shrink_after: duration(check, at.field("shrink_after"), wire.shrink_after, defaults.shrink_after)?,
         template: wire.template.clone(),
+        waiting: check.optional(at.field("waiting"), wire.waiting, |check, at, wire| {
+            let default = WaitingGoal::default();
+            let longer_than = duration(check, at.field("longer_than"), wire.longer_than, default.longer_than)?;
+            Some(WaitingGoal { permille: or(wire.permille, default.permille), longer_than })
+        })?,
+        isolation: match check.known(at.field("isolation"), wire.isolation)? {
+            v1::Isolation::Unspecified => Isolation::Unstated,
+            v1::Isolation::Required => Isolation::Required,
+            v1::Isolation::Waived => Isolation::Waived,
+        },
         ..defaults
     })
 }
@@ -96,9 +118,36 @@ pub fn wire(cloud: &Cloud) -> v1::CloudSpec {
         shrink_after: Some(wire_duration(cloud.shrink_after)),
         cluster: Some(cluster::wire_spec(&cloud.cluster)),
         template: cloud.template.clone(),
+        waiting: cloud.waiting.map(|goal| v1::WaitingGoal { permille: goal.permille, longer_than: Some(wire_duration(goal.longer_than)) }),
+        isolation: i32::from(match cloud.isolation {
+            Isolation::Unstated => v1::Isolation::Unspecified,
+            Isolation::Required => v1::Isolation::Required,
+            Isolation::Waived => v1::Isolation::Waived,
+        }),
     }
 }
 
 pub(crate) fn wire_lead_time(lead: LeadTime) -> v1::LeadTime {
     v1::LeadTime { p50: Some(wire_duration(lead.p50)), p99: Some(wire_duration(lead.p99)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use v1::Isolation::{Required, Unspecified, Waived};
+
+    use super::*;
+
+    #[test]
+    fn an_older_pool_gets_the_newer_defaults_only_when_it_names_its_isolation() {
+        for (is_older, isolation, probability_permille, expected) in [
+            (true, Unspecified, 0, (Unspecified, false)),
+            (true, Waived, 0, (Waived, true)),
+            (false, Unspecified, 0, (Required, true)),
+            (false, Unspecified, 950, (Required, false)),
+        ] {
+            let wire = v1::CloudSpec { max_nodes: 1, isolation: isolation.into(), probability_permille, ..Default::default() };
+            let wire = with_defaults(wire, is_older);
+            assert_eq!((wire.isolation(), wire.waiting.is_some()), expected);
+        }
+    }
 }

@@ -10,7 +10,7 @@
 //!   [`cloud`], [`pool`], [`capacity`] (rented and forecast);
 //! - agents: [`intent`], [`report`], [`observation`], [`notices`], [`secret`], [`movers`];
 //! - tenants and their moves: [`old_copy`], [`move_troubles`], [`migration`], [`tenant`], [`explain`];
-//! - operations: [`rollout`], [`plan_policy`], [`plan`], [`policy`], [`request_id`].
+//! - operations: [`rollout`], [`plan_policy`], [`plan`], [`policy`], [`request_id`], [`fleet_requests`].
 
 pub mod identity;
 pub mod errors;
@@ -49,6 +49,7 @@ pub mod plan_policy;
 pub mod plan;
 pub mod policy;
 pub mod request_id;
+pub mod fleet_requests;
 
 #[cfg(test)]
 mod round_trips;

@@ -298,6 +298,8 @@ fn a_pool_stays_the_same() {
         shrink_after: duration(20),
         cluster: Some(pattern),
         template: "kind: Cluster".into(),
+        waiting: Some(v1::WaitingGoal { permille: 24, longer_than: duration(25) }),
+        isolation: v1::Isolation::Waived.into(),
     };
     let spec = v1::PoolSpec {
         kind: v1::pool_spec::Kind::Burst.into(),

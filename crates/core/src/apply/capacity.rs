@@ -7,7 +7,7 @@ use super::applier::{Applier, CommandResult};
 use crate::ledger::Site;
 use crate::model::capacity::{
     Account, Arrival, BilledCurrency, CapacityAsk, CapacityCommand, Cloud, Failure, Obstacle, Order, OrderNumber, OrderReport, OrderStage,
-    Progress, RoomAtHome, Shortage,
+    PoolReport, Progress, RoomAtHome, Shortage,
 };
 use crate::model::{Cluster, FeatureLevel, Millis, Name, PutPool, Rejection};
 use crate::rules::capacity::{Size, billed_currency, check_capacity_ask, is_leaving, obstacle};
@@ -36,6 +36,9 @@ impl Applier<'_> {
             CapacityAsk::Report { order, pool, report } => self.report_order(order, pool, report),
             CapacityAsk::PutForecast(forecast) => self.state.records.forecast.insert((), forecast.clone()),
             CapacityAsk::ConfirmOrders { incarnation } => self.confirm_orders(*incarnation),
+            CapacityAsk::ReportPool(PoolReport::V1 { pool, problem }) => {
+                self.change_account(pool, |account| account.problem.clone_from(problem))
+            }
         }
         Ok(self.done())
     }

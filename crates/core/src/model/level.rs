@@ -164,9 +164,12 @@ impl FeatureLevel {
 
     /// The end of a predicted range follows the mean of the recent stops instead of their median.
     pub const MEAN_STOPS: Self = Self(15);
+
+    /// Pools state how many tenants may wait, and whether their clusters must enforce network policies. Failed dry runs are recorded.
+    pub const CHECKED_POOLS: Self = Self(16);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(15);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(16);

@@ -1,6 +1,6 @@
 //! What the state adds to the ledger's checks of a place, and which constraints a place breaks.
 
-use super::capacity::overrun_refusal;
+use super::capacity::{isolation_refusal, overrun_refusal};
 use super::group;
 use super::orphans::orphan_refusal;
 use super::static_volumes::static_volume_refusal;
@@ -51,7 +51,8 @@ impl State {
         cluster: ClusterId,
         arrivals: impl IntoIterator<Item = &'a TenantSpec>,
     ) -> Option<Refusal> {
-        let refusal = orphan_refusal(self, spec).or_else(|| overrun_refusal(self, spec, cluster));
+        let refusal =
+            orphan_refusal(self, spec).or_else(|| overrun_refusal(self, spec, cluster)).or_else(|| isolation_refusal(self, cluster));
         refusal.or_else(|| static_volume_refusal(self, spec, cluster, arrivals))
     }
 }

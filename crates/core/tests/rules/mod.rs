@@ -40,6 +40,7 @@ mod queue;
 mod rebalancing;
 mod removals;
 mod renting;
+mod isolation;
 mod renting_fleet;
 mod restore;
 mod restore_fleet;

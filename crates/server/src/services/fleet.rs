@@ -11,17 +11,17 @@ use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::identity::Role;
 use roadstead_wire::values::{wire_duration, wire_revision, wire_timestamp};
-use roadstead_wire::{class, cluster, maintenance, policy, pool, report};
+use roadstead_wire::{class, cluster, fleet_requests, maintenance, policy, pool, report};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::change::{ChangeCall, ChangeMessage};
 use super::class_checks::check_class;
+use super::cluster_facts;
 use super::context::Context;
 use super::dry_run::{commit_or_try, try_request};
 use super::listing::PageRequest;
 use super::try_changes::{self, misplaced_tenants};
-use super::{cluster_facts, fleet_requests};
 use crate::auth::Access;
 use crate::handle::LastContacts;
 

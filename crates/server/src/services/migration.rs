@@ -20,6 +20,7 @@ use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::cluster::orphan_warning;
 use roadstead_wire::errors::ApiError;
+use roadstead_wire::fleet_requests::{NO_BOUNDED_STOPS, NO_HAND_OVER};
 use roadstead_wire::move_troubles::with_last_obstacle;
 use roadstead_wire::values::{cluster_names, explain_rejection, wire_duration, wire_revision, wire_timestamp};
 use roadstead_wire::{migration, plan_policy, shared_storage};
@@ -27,7 +28,6 @@ use tonic::{Code, Request, Response, Status};
 
 use super::change::ChangeCall;
 use super::context::Context;
-use super::fleet_requests::NO_HAND_OVER;
 use super::listing::PageRequest;
 use super::move_checks::{self, WantedMove, class_obstacle};
 use super::move_warnings::move_warnings;
@@ -190,7 +190,7 @@ impl MigrationService for Migrations {
         })?;
         let way = self.supported_way(way).await?;
         if options.deadline.is_some() && self.context.state(true).await?.level() < FeatureLevel::BOUNDED_STOPS {
-            return Err(ApiError::invalid("options.deadline", super::fleet_requests::NO_BOUNDED_STOPS).into());
+            return Err(ApiError::invalid("options.deadline", NO_BOUNDED_STOPS).into());
         }
         let wanted = WantedMove { name: &name, with: &with, to: to.as_ref(), way };
         if call.message.dry_run {

@@ -6,7 +6,7 @@
 //!   change something), [`dry_run`], [`listing`] (pages), `schema_cache` and `class_checks`,
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
 //! - `SecretService`: [`secret`],
-//! - `FleetService`: [`fleet`], `fleet_requests`, `cluster_facts`, `try_changes`,
+//! - `FleetService`: [`fleet`], `cluster_facts`, `try_changes`,
 //! - `AgentService`: `reported_versions`, [`agent`], `intents`,
 //! - `MigrationService`: [`migration`], `move_warnings`, `move_checks` (obstacles before a move),
 //! - `RolloutService`: [`rollout`],
@@ -34,7 +34,6 @@ mod watch_route;
 pub mod secret;
 
 pub mod fleet;
-mod fleet_requests;
 mod cluster_facts;
 mod try_changes;
 
@@ -53,6 +52,8 @@ mod automatic_plans;
 pub mod spill;
 pub mod join;
 pub mod admin;
+
+pub use move_checks::class_obstacle;
 
 use std::sync::Arc;
 

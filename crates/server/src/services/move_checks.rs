@@ -65,7 +65,8 @@ impl Answers {
 }
 
 /// Why the tenant's class prevents every move; `None` if the class allows moves.
-pub(super) fn class_obstacle(state: &State, tenant: &Tenant) -> Option<String> {
+#[must_use]
+pub fn class_obstacle(state: &State, tenant: &Tenant) -> Option<String> {
     // If the class cannot be parsed, leave it to the agents to report the error.
     let class = Class::parse(state.class(tenant.spec.class.as_str(), &tenant.spec.version)?).ok()?;
     let volume = class.block_volumes().next()?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::spill_service_server::SpillService;
-use roadstead_core::model::capacity::{CapacityAsk, FillHistory, HISTORY_HOURS, Hour, WEEK_HOURS};
-use roadstead_core::model::{Ask, Cluster, FeatureLevel, Kind, Timestamp};
+use roadstead_core::model::capacity::{CapacityAsk, FillHistory, HISTORY_HOURS, Hour, MAX_ORDER_MESSAGE_BYTES, PoolReport, WEEK_HOURS};
+use roadstead_core::model::{Ask, Cluster, FeatureLevel, Kind, Timestamp, one_line};
 use roadstead_core::state::State;
 use roadstead_wire::capacity;
 use roadstead_wire::check::{At, Check};
@@ -92,6 +92,22 @@ impl SpillService for Spill {
             self.context.submit(&access.caller().principal, None, ask).await?;
         }
         Ok(Response::new(v1::ConfirmOrdersResponse {}))
+    }
+
+    async fn report_pool(&self, request: Request<v1::ReportPoolRequest>) -> Result<Response<v1::ReportPoolResponse>, Status> {
+        let (access, message) = (Access::of_request(&request)?, request.get_ref());
+        let pool = Check::all(|check| check.name(At::Top("pool"), &message.pool))?;
+        if self.context.state(true).await?.level() < FeatureLevel::CHECKED_POOLS {
+            return Err(ApiError::new(
+                Code::FailedPrecondition,
+                "REFUSED",
+                "not every replica records dry runs yet; upgrade all replicas first",
+            )
+            .into());
+        }
+        let report = PoolReport::V1 { pool, problem: one_line(&message.problem, MAX_ORDER_MESSAGE_BYTES) };
+        self.context.submit(&access.caller().principal, None, Ask::Capacity(CapacityAsk::ReportPool(report))).await?;
+        Ok(Response::new(v1::ReportPoolResponse {}))
     }
 
     async fn get_forecast(&self, request: Request<v1::GetForecastRequest>) -> Result<Response<v1::GetForecastResponse>, Status> {

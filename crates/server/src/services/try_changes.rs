@@ -11,13 +11,12 @@ use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::values::cluster_names;
-use roadstead_wire::{class, report, tenant};
+use roadstead_wire::{class, fleet_requests, report, tenant};
 use tonic::Status;
 
 use super::class_checks::{check_class_in, check_values_with, schema_in};
 use super::context::Context;
 use super::dry_run::StateCopy;
-use super::fleet_requests;
 use crate::auth::Access;
 
 /// The most changes in one call. They take less than a second together.

@@ -57,6 +57,7 @@ async fn cloud_settings_stay_unless_a_request_replaces_or_removes_them() {
         async |cloud| world.fleet.put_pool(put_burst(cloud)).await.map(|answer| answer.into_inner().pool.unwrap().spec.unwrap().cloud);
     let stored = put(Some(cloud())).await.unwrap().unwrap();
     assert_eq!((stored.probability_permille, stored.max_cluster_nodes, &stored.template), (990, 5, &cloud().template));
+    assert_eq!((stored.isolation(), stored.waiting.map(|goal| goal.permille)), (v1::Isolation::Required, Some(10)));
     assert_eq!(put(None).await.unwrap(), Some(stored));
     let error = put(Some(v1::CloudSpec { node_hour_micros: u64::MAX, ..cloud() })).await.unwrap_err();
     assert_eq!(fields(&error), ["pool.spec.cloud.node_hour_micros"]);
@@ -98,6 +99,11 @@ async fn waiting_tenants_cause_an_order_and_a_reached_limit_shows_everywhere() {
     assert!(world.get("second").await.status.unwrap().reason.ends_with(&shortage.message));
     let status = world.admin.get_status(v1::GetStatusRequest::default()).await.unwrap().into_inner();
     assert_eq!(status.capacity_warnings, [shortage.message]);
+
+    for (problem, expected) in [("no\nclass", &["the next order of pool aws may fail: no class"][..]), ("", &[])] {
+        spill.report_pool(v1::ReportPoolRequest { pool: "aws".into(), problem: problem.into() }).await.unwrap();
+        assert_eq!(spill.get_spend(v1::GetSpendRequest::default()).await.unwrap().into_inner().pools[0].warnings, expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

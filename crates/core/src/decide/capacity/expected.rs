@@ -2,13 +2,17 @@
 //!
 //! Room is counted in whole tenants and cluster by cluster, so gaps that no tenant fits into do not count.
 
+use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::sync::Arc;
 
+use super::backtest::Backtest;
 use super::draft::pattern;
 use crate::ledger::Ledger;
 use crate::model::capacity::{Cloud, Forecast, LeadTime, OrderStage};
-use crate::model::{Cluster, ClusterState, Constraints, Desired, Name, Owner, PodSize, Requests, Resources, TenantSpec, Timestamp};
+use crate::model::{
+    Cluster, ClusterState, Constraints, Desired, Millis, Name, Owner, PodSize, RESOURCE_COUNT, Requests, Resources, TenantSpec, Timestamp,
+};
 use crate::rules::capacity::{Pattern, Size, obstacle_to_buying, transient_permille};
 use crate::state::State;
 
@@ -17,14 +21,28 @@ const MAX_EXPECTED: usize = 2000;
 /// The probability of the median, in thousandths.
 const MEDIAN_PERMILLE: u32 = 500;
 
-/// The transient share of bursts, and the time of the forecast that it belongs to.
+/// What takes the whole history to measure, and is therefore kept until the next forecast.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Transient(Option<(Timestamp, u32)>);
+pub(super) struct Measured {
+    made_at: Option<Timestamp>,
+    transient_permille: u32,
+    /// By region, size of a node, lead time and goal.
+    probabilities: BTreeMap<(String, [u64; RESOURCE_COUNT], Millis, u32), Option<u32>>,
+}
 
-impl Transient {
-    fn permille(&mut self, state: &State, forecast: &Forecast) -> u32 {
-        self.0.take_if(|(made_at, _)| *made_at != forecast.made_at);
-        self.0.get_or_insert_with(|| (forecast.made_at, transient_permille(state, forecast))).1
+impl Measured {
+    fn follow(&mut self, state: &State, forecast: &Forecast) {
+        if self.made_at != Some(forecast.made_at) {
+            *self = Self { made_at: Some(forecast.made_at), transient_permille: transient_permille(state, forecast), ..Self::default() };
+        }
+    }
+
+    /// How far a pool must look ahead, and the probability of its margin.
+    fn margin(&mut self, backtest: &Backtest<'_>, cloud: &Cloud, lead: LeadTime) -> (Millis, u32) {
+        let Some(goal) = cloud.waiting else { return (lead.p99, cloud.probability_permille) };
+        let ahead = Millis(lead.p99.0.saturating_sub(goal.longer_than.0));
+        let known = self.probabilities.entry((backtest.margins.region.clone(), cloud.node.to_array(), ahead, goal.permille));
+        (ahead, known.or_insert_with(|| backtest.probability(cloud.node, ahead, goal.permille)).unwrap_or(cloud.probability_permille))
     }
 }
 
@@ -71,29 +89,33 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    pub(super) fn new(state: &State, ledger: &Ledger, transient: &mut Transient, now: Timestamp) -> Self {
+    pub(super) fn new(state: &State, ledger: &Ledger, measured: &mut Measured, now: Timestamp) -> Self {
         let mut expected = Self::default();
         let Some(forecast) = state.forecast() else { return expected };
+        measured.follow(state, forecast);
         let size = average_tenant(ledger, state.clusters()).unwrap_or(Resources { pods: 1, ..Resources::default() });
         for margins in &forecast.margins {
             let (average, is_whole_fleet) = (stand_in(size, &margins.region), margins.region.is_empty());
-            let outlook = Pattern::new(forecast, &margins.region, transient.permille(state, forecast)).present(state, now);
+            let pattern = Pattern::new(forecast, &margins.region, measured.transient_permille);
+            let outlook = pattern.present(state, now);
             // The whole fleet includes the tenants of the regions, which have their groups already.
             let counted = expected.groups.iter().filter(|_| is_whole_fleet).map(Group::requests);
             let counted = counted.fold(Resources::default(), Resources::saturating_add);
-            let not_rented = state.clusters().filter(|cluster| cluster.rented.is_none());
-            let accepting: Vec<_> =
-                not_rented.filter(|cluster| ledger.site(cluster.id).is_some_and(|site| site.accepts(&average))).collect();
+            let accepting = state.clusters().filter(|cluster| ledger.site(cluster.id).is_some_and(|site| site.accepts(&average)));
+            let (rented, accepting): (Vec<_>, Vec<_>) = accepting.partition(|cluster| cluster.rented.is_some());
+            let abroad: i128 = rented.iter().map(|cluster| i128::from(ledger.tenants(cluster.id))).sum();
+            let room_at_home = i128::from(room_for(ledger, accepting.iter().copied(), size)) - abroad;
+            let backtest = Backtest { state, forecast, margins, pattern: &pattern, tenant: size, room_at_home };
             let group = |rise: Resources| Group::new(ledger, &accepting, &average, rise.saturating_sub(counted));
             let mut rises = Vec::new();
             for (pool, cloud) in likely_pools(state, &average, now) {
-                let rise = |lead: LeadTime, permille| forecast.rise(margins, &outlook, now, lead.p99, permille);
+                let rise = |(ahead, permille)| forecast.rise(margins, &outlook, now, ahead, permille);
                 let cluster_lead = state.account(pool).cluster_lead(cloud.cluster_lead);
-                let until_cluster = group(rise(cluster_lead, cloud.probability_permille));
+                let until_cluster = group(rise(measured.margin(&backtest, cloud, cluster_lead)));
                 expected.needs_cluster |= until_cluster.count > 0;
                 let can_grow = until_cluster.fits_by_growth(state, ledger, pool, cloud);
                 let lead = if can_grow { state.account(pool).node_lead(cloud.node_lead) } else { cluster_lead };
-                rises.push((rise(lead, cloud.probability_permille), rise(lead, MEDIAN_PERMILLE)));
+                rises.push((rise(measured.margin(&backtest, cloud, lead)), rise((lead.p99, MEDIAN_PERMILLE))));
             }
             let Some((rise, median)) = rises.into_iter().max_by_key(|(rise, _)| rise.to_array()) else { continue };
             expected.groups.push(group(rise));

@@ -7,9 +7,9 @@ use super::draft::{self, Draft, Limits};
 use super::expected::Expected;
 use crate::decide::working_copy::Decided;
 use crate::decide::{Decision, WorkingCopy, admission, headroom_to_keep};
-use crate::model::capacity::{CapacityAsk, CapacityCommand, OrderStage};
-use crate::model::{Command, Millis, Tenant, TenantSpec, Timestamp, WhenShort};
-use crate::rules::capacity::{check_capacity_ask, is_new_order_report, overrun_clusters};
+use crate::model::capacity::{CapacityAsk, CapacityCommand, OrderStage, PoolReport};
+use crate::model::{Command, FeatureLevel, Millis, Tenant, TenantSpec, Timestamp, WhenShort};
+use crate::rules::capacity::{check_capacity_ask, held_report, is_new_order_report, overrun_clusters};
 use crate::rules::{self, quota_reason};
 use crate::state::State;
 
@@ -23,11 +23,24 @@ const MAX_EXAMINED: usize = 10_000;
 /// Decides a request about rented capacity. A report that changes nothing is answered without a log entry.
 pub(in crate::decide) fn decide_capacity(state: &State, ask: &CapacityAsk) -> Decided {
     check_capacity_ask(state, ask)?;
-    let is_known = matches!(ask, CapacityAsk::Report { order, report, .. } if !is_new_order_report(state, order, report));
-    if is_known || matches!(ask, CapacityAsk::ConfirmOrders { incarnation } if !rules::ends_wait_for_orders(state, *incarnation)) {
+    let mut ask = ask.clone();
+    let is_news = match &mut ask {
+        CapacityAsk::Report { order, report, .. } => {
+            if let Some(held) = state.order(order.as_str()).and_then(|order| held_report(state, order, report)) {
+                *report = held;
+            }
+            is_new_order_report(state, order, report)
+        }
+        CapacityAsk::ConfirmOrders { incarnation } => rules::ends_wait_for_orders(state, *incarnation),
+        CapacityAsk::ReportPool(PoolReport::V1 { pool, problem }) => {
+            state.level() >= FeatureLevel::CHECKED_POOLS && state.account(pool).problem != *problem
+        }
+        CapacityAsk::PutPool { .. } | CapacityAsk::PutForecast(_) => true,
+    };
+    if !is_news {
         return Ok(Decision::unchanged(state.revision()));
     }
-    Ok(Decision::Propose(Command::Capacity(CapacityCommand::Request(ask.clone()))))
+    Ok(Decision::Propose(Command::Capacity(CapacityCommand::Request(ask))))
 }
 
 impl WorkingCopy {
@@ -51,7 +64,7 @@ impl WorkingCopy {
     fn follow_demand(&mut self, state: &State, now: Timestamp) -> Vec<CapacityCommand> {
         let waiting = self.waiting_for_capacity(state);
         let drained = self.drained_without_room(state, now);
-        let expected = Expected::new(state, &self.ledger, &mut self.renting.transient, now);
+        let expected = Expected::new(state, &self.ledger, &mut self.renting.measured, now);
         let residents = self.proposed.combined_with(state);
         let mut draft = Draft::new(state, &self.ledger, &residents, now);
         self.renting.pods.update(state);

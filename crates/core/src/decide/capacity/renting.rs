@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::expected::Transient;
+use super::expected::Measured;
 use super::give_back::Surpluses;
 use super::packing::KnownPods;
 use crate::model::capacity::{CapacityCommand, Obstacle};
@@ -18,8 +18,8 @@ pub(in crate::decide) struct Renting {
     pub(super) next_pass: Timestamp,
     next_shortage_update: Timestamp,
     pub(super) surpluses: Surpluses,
-    pub(super) transient: Transient,
-    pub(super) pods: KnownPods,
+    pub(super) measured: Measured,
+    pub(in crate::decide) pods: KnownPods,
 }
 
 impl Renting {

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Arrival, HOUR, LeadTime, Month};
+use crate::model::grown::Grown;
 use crate::model::{Millis, Timestamp};
 
 /// The number of monthly bills that are kept: a year, and the present month.
@@ -107,6 +108,7 @@ pub struct Shortage {
 
 /// The account of one pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredAccount", into = "StoredAccount")]
 pub struct Account {
     /// Bills until `settled`, the newest first.
     bills: Vec<Bill>,
@@ -121,6 +123,23 @@ pub struct Account {
     pub failure: Option<Failure>,
     /// What the pool does not rent although it is needed.
     pub shortage: Option<Shortage>,
+    /// Why an order would fail, by the last dry run; empty if it would not. Requires [`crate::model::FeatureLevel::CHECKED_POOLS`].
+    pub problem: String,
+}
+
+type StoredAccount = (Vec<Bill>, Timestamp, Rent, Vec<Millis>, Vec<Millis>, Option<Failure>, Grown<Shortage, String>);
+
+impl From<Account> for StoredAccount {
+    fn from(Account { bills, settled, rent, cluster_leads, node_leads, failure, shortage, problem }: Account) -> Self {
+        (bills, settled, rent, cluster_leads, node_leads, failure, Grown::of(shortage, problem))
+    }
+}
+
+impl From<StoredAccount> for Account {
+    fn from((bills, settled, rent, cluster_leads, node_leads, failure, grown): StoredAccount) -> Self {
+        let (shortage, problem) = grown.split();
+        Self { bills, settled, rent, cluster_leads, node_leads, failure, shortage, problem }
+    }
 }
 
 impl Account {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::grown::Grown;
 use crate::model::{ClusterSpec, Millis, Name, PoolKind, PoolSpec, Rejection, Resources};
 
 /// The largest quota of nodes: the number that Kubernetes supports in one cluster.
@@ -54,8 +55,36 @@ pub struct LeadTime {
     pub p99: Millis,
 }
 
+/// How many new tenants may wait for capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitingGoal {
+    /// Their share of all new tenants, in thousandths.
+    pub permille: u32,
+    /// Shorter waits do not count.
+    pub longer_than: Millis,
+}
+
+impl Default for WaitingGoal {
+    fn default() -> Self {
+        Self { permille: 10, longer_than: Millis::from_secs(60) }
+    }
+}
+
+/// What follows if a rented cluster does not enforce network policies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Isolation {
+    /// A warning. Only pools that were stored below [`crate::model::FeatureLevel::CHECKED_POOLS`] have this value.
+    #[default]
+    Unstated,
+    /// The cluster takes no tenants.
+    Required,
+    /// Nothing.
+    Waived,
+}
+
 /// How a pool rents clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredCloud", into = "StoredCloud")]
 pub struct Cloud {
     pub prices: Prices,
     pub limit: SpendingLimit,
@@ -89,10 +118,59 @@ pub struct Cloud {
     pub cluster: ClusterSpec,
     /// Text for the program that creates the clusters. This crate does not read it.
     pub template: String,
+    /// Replaces `probability_permille` once the history has enough arrivals. This field and the next require
+    /// [`crate::model::FeatureLevel::CHECKED_POOLS`].
+    pub waiting: Option<WaitingGoal>,
+    pub isolation: Isolation,
+}
+
+type StoredCloud = (
+    (Prices, Option<u64>, Option<u64>, Grown<Millis, (Option<WaitingGoal>, Isolation)>),
+    (CloudQuota, u32, u32, Resources, LeadTime, LeadTime, Millis, Millis),
+    (u32, bool, Millis, Millis, Millis, ClusterSpec, String),
+);
+
+impl From<Cloud> for StoredCloud {
+    fn from(it: Cloud) -> Self {
+        (
+            (it.prices, it.limit.hour, it.limit.month, Grown::of(it.limit.horizon, (it.waiting, it.isolation))),
+            (it.quota, it.min_nodes, it.max_nodes, it.node, it.cluster_lead, it.node_lead, it.give_up_after, it.retry_after),
+            (it.probability_permille, it.is_forecast_only, it.home_after, it.home_soak, it.shrink_after, it.cluster, it.template),
+        )
+    }
+}
+
+impl From<StoredCloud> for Cloud {
+    fn from(((prices, hour, month, grown), orders, rest): StoredCloud) -> Self {
+        let (horizon, (waiting, isolation)) = grown.split();
+        let (quota, min_nodes, max_nodes, node, cluster_lead, node_lead, give_up_after, retry_after) = orders;
+        let (probability_permille, is_forecast_only, home_after, home_soak, shrink_after, cluster, template) = rest;
+        Self {
+            prices,
+            limit: SpendingLimit { hour, month, horizon },
+            quota,
+            min_nodes,
+            max_nodes,
+            node,
+            cluster_lead,
+            node_lead,
+            give_up_after,
+            retry_after,
+            probability_permille,
+            is_forecast_only,
+            home_after,
+            home_soak,
+            shrink_after,
+            cluster,
+            template,
+            waiting,
+            isolation,
+        }
+    }
 }
 
 impl Cloud {
-    /// Settings without a spending limit, and with the default for everything that is not an argument.
+    /// Settings without a spending limit, and with the default that every feature level has for everything that is not an argument.
     #[must_use]
     pub fn new(cluster: ClusterSpec, node: Resources, prices: Prices, quota: CloudQuota) -> Self {
         let minutes = |minutes: u64| Millis::from_secs(60 * minutes);
@@ -114,6 +192,8 @@ impl Cloud {
             shrink_after: minutes(10),
             cluster,
             template: String::new(),
+            waiting: None,
+            isolation: Isolation::Unstated,
         }
     }
 
@@ -149,6 +229,7 @@ impl Cloud {
             (self.node_lead.p50 <= self.node_lead.p99, ".node_lead_time", "p50 must not be above p99".to_owned()),
             (self.give_up_after.0 > 0, ".give_up_after", "must be more than 0".to_owned()),
             ((500..=999).contains(&self.probability_permille), ".probability_permille", "must be from 500 to 999".to_owned()),
+            (self.waiting.is_none_or(|goal| (1..=500).contains(&goal.permille)), ".waiting.permille", "must be from 1 to 500".to_owned()),
             (self.template.len() <= MAX_CLOUD_TEMPLATE_BYTES, ".template", format!("may have at most {MAX_CLOUD_TEMPLATE_BYTES} bytes")),
         ];
         match rules.into_iter().find(|(holds, ..)| !holds) {

@@ -33,6 +33,15 @@ pub enum CapacityAsk {
         /// The incarnation in which the orders were read before these reports.
         incarnation: Incarnation,
     },
+    /// Record the result of a pool's dry run. Requires [`crate::model::FeatureLevel::CHECKED_POOLS`].
+    ReportPool(PoolReport),
+}
+
+/// The result of a pool's dry run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PoolReport {
+    /// `problem` is empty if the pool can be ordered.
+    V1 { pool: Name, problem: String },
 }
 
 /// A command about rented capacity.

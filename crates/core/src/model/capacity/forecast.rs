@@ -96,6 +96,13 @@ pub struct Margins {
     pub excess: [[Resources; MARGIN_PERMILLES.len()]; MARGIN_STEPS.len()],
 }
 
+impl Margins {
+    pub(crate) fn at(&self, resource: usize, lead: Millis, permille: u32) -> u64 {
+        let by_length = self.excess.map(|row| between(&MARGIN_PERMILLES, &row.map(|sum| sum.to_array()[resource]), permille.into()));
+        between(&MARGIN_STEPS.map(|steps| steps * STEP.0), &by_length, lead.0)
+    }
+}
+
 /// The forecast of the whole fleet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forecast {
@@ -112,13 +119,7 @@ impl Forecast {
     /// frees no capacity.
     #[must_use]
     pub fn rise(&self, margins: &Margins, outlook: &Outlook, now: Timestamp, lead: Millis, permille: u32) -> Resources {
-        let steps = MARGIN_STEPS.map(|steps| steps * STEP.0);
-        let margin = |resource: usize| {
-            let by_length = margins.excess.map(|row| between(&MARGIN_PERMILLES, &row.map(|sum| sum.to_array()[resource]), permille.into()));
-            let margin = i128::from(between(&steps, &by_length, lead.0)) * i128::from(outlook.activity_permille) / 1000;
-            let most = margin * i128::from(MAX_LEAVING_PERCENT) / 100;
-            margin - i128::from(outlook.leaving[resource]).clamp(-most, most)
-        };
+        let margin = |resource| outlook.adapt(margins.at(resource, lead, permille), resource);
         let expected = self.expected_growth(&margins.region, now, lead.min(Millis(HOUR.0 * WEEK_HOURS as u64)));
         Resources::from_array(std::array::from_fn(|resource| {
             u64::try_from(expected[resource].max(0) + margin(resource)).unwrap_or(u64::MAX)
@@ -173,4 +174,13 @@ pub struct Outlook {
     pub activity_permille: u64,
     /// The recent growth that is expected to leave again soon. Negative after a dip.
     pub leaving: Growth,
+}
+
+impl Outlook {
+    /// The margin of a resource at this moment.
+    pub(crate) fn adapt(&self, usual: u64, resource: usize) -> i128 {
+        let margin = i128::from(usual) * i128::from(self.activity_permille) / 1000;
+        let most = margin * i128::from(MAX_LEAVING_PERCENT) / 100;
+        margin - i128::from(self.leaving[resource]).clamp(-most, most)
+    }
 }

@@ -12,8 +12,8 @@ mod forecast;
 mod command;
 
 pub use account::{Account, Bill, BilledCurrency, Failure, Obstacle, Rent, Shortage};
-pub use cloud::{Cloud, CloudQuota, LeadTime, MAX_CLOUD_NODES, MAX_CLOUD_TEMPLATE_BYTES, Prices, SpendingLimit};
-pub use command::{CapacityAsk, CapacityCommand};
+pub use cloud::{Cloud, CloudQuota, Isolation, LeadTime, MAX_CLOUD_NODES, MAX_CLOUD_TEMPLATE_BYTES, Prices, SpendingLimit, WaitingGoal};
+pub use command::{CapacityAsk, CapacityCommand, PoolReport};
 pub use forecast::{
     ExpectedHour, Forecast, ForecastError, MARGIN_PERMILLES, MARGIN_STEPS, MAX_LEAVING_PERCENT, Margins, Model, Outlook, SegmentForecast,
     WEEK_HOURS,

@@ -1,6 +1,6 @@
 //! Checks requests about rented capacity.
 
-use crate::model::capacity::{CapacityAsk, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, OrderReport, Progress};
+use crate::model::capacity::{CapacityAsk, MAX_CLOUD_NODES, MAX_ORDER_MESSAGE_BYTES, OrderReport, PoolReport, Progress};
 use crate::model::{FeatureLevel, Kind, Name, PutPool, Rejection, in_use, invalid, not_found};
 use crate::rules::check_pool;
 use crate::state::State;
@@ -26,6 +26,12 @@ pub(crate) fn check_capacity_ask(state: &State, ask: &CapacityAsk) -> Result<(),
         CapacityAsk::Report { order, pool, report } => check_order_report(state, order, pool, report),
         CapacityAsk::PutForecast(forecast) => forecast.check(),
         CapacityAsk::ConfirmOrders { .. } => Ok(()),
+        CapacityAsk::ReportPool(PoolReport::V1 { problem, .. }) if problem.len() > MAX_ORDER_MESSAGE_BYTES => {
+            Err(invalid("problem", "is too long"))
+        }
+        CapacityAsk::ReportPool(PoolReport::V1 { pool, .. }) => {
+            state.cloud(pool).map(drop).ok_or_else(|| not_found(Kind::Pool, pool.as_str()))
+        }
     }
 }
 

@@ -1,26 +1,27 @@
 //! Checks the messages that declare clusters, pools and the policy, and converts them to requests of the core.
 
 use roadstead_api::v1;
-use roadstead_core::model::capacity::CapacityAsk;
+use roadstead_core::model::capacity::{CapacityAsk, Isolation};
 use roadstead_core::model::plan::{PlanPolicy, PlanRequest};
 use roadstead_core::model::shared_storage::StorageAsk;
 use roadstead_core::model::{Ask, EgressPrice, FeatureLevel, MovePolicy, Name};
 use roadstead_core::state::State;
-use roadstead_wire::check::{At, Check};
-use roadstead_wire::{cloud, cluster, maintenance, plan_policy, policy, pool, shared_storage};
 
-pub(super) const NO_BOUNDED_STOPS: &str = "not every replica knows deadlines and gates yet; upgrade all replicas first";
+use crate::check::{At, Check};
+use crate::{cloud, cluster, maintenance, plan_policy, policy, pool, shared_storage};
+
+pub const NO_BOUNDED_STOPS: &str = "not every replica knows deadlines and gates yet; upgrade all replicas first";
 /// The problem of a field that needs the feature level at which tenants can move.
 const NOT_UPGRADED: &str = "not every replica can move tenants yet; upgrade all replicas first";
 /// The problem of a field that needs the feature level at which volumes are handed over.
-pub(super) const NO_HAND_OVER: &str = "not every replica can hand over volumes yet; upgrade all replicas first";
+pub const NO_HAND_OVER: &str = "not every replica can hand over volumes yet; upgrade all replicas first";
 /// The problem of a field that needs the feature level at which pools rent clusters.
 const CANNOT_RENT: &str = "not every replica can rent clusters yet; upgrade all replicas first";
 /// The problem of a field that needs the feature level at which plans exist.
 const NO_PLANS: &str = "not every replica supports plans yet; upgrade all replicas first";
 
 /// The cluster's name, and a request that a leader at this feature level understands.
-pub(super) fn put_cluster(check: &mut Check, message: &v1::PutClusterRequest, level: FeatureLevel) -> Option<(Name, Ask)> {
+pub fn put_cluster(check: &mut Check, message: &v1::PutClusterRequest, level: FeatureLevel) -> Option<(Name, Ask)> {
     let expected = check.expected_revision(message.expected_revision.as_ref());
     let (at, wire) = (At::Top("cluster.spec.shared_storage"), message.cluster.as_ref());
     let spec = cluster::cluster(check, wire);
@@ -36,12 +37,18 @@ pub(super) fn put_cluster(check: &mut Check, message: &v1::PutClusterRequest, le
 }
 
 /// The pool's name, and a request that a leader at the feature level of `state` understands.
-pub(super) fn put_pool(check: &mut Check, message: &v1::PutPoolRequest, state: &State) -> Option<(Name, Ask)> {
+pub fn put_pool(check: &mut Check, message: &v1::PutPoolRequest, state: &State) -> Option<(Name, Ask)> {
     let expected = check.expected_revision(message.expected_revision.as_ref());
     let (spec, egress) = (pool::pool(check, message.pool.as_ref()), pool::egress(check, message.pool.as_ref()));
     let (expected, spec, egress) = (expected?, spec?, egress?);
     let (name, level) = (spec.name.clone(), state.level());
-    match cloud::cloud(check, &name, message.pool.as_ref()?.spec.as_ref()?.cloud.as_ref())? {
+    let is_older = level < FeatureLevel::CHECKED_POOLS || state.cloud(&name).is_some_and(|known| known.isolation == Isolation::Unstated);
+    let wire = message.pool.as_ref()?.spec.as_ref()?.cloud.clone().map(|wire| cloud::with_defaults(wire, is_older));
+    match cloud::cloud(check, &name, wire.as_ref())? {
+        Some(Some(cloud)) if level < FeatureLevel::CHECKED_POOLS && (cloud.waiting.is_some() || cloud.isolation != Isolation::Unstated) => {
+            return check
+                .refuse(At::Top("pool.spec.cloud"), "not every replica knows `waiting` and `isolation` yet; upgrade all replicas first");
+        }
         Some(cloud) if level >= FeatureLevel::SPILLOVER => {
             let (egress, cloud) = (egress.unwrap_or_else(|| state.egress_price(&name)), cloud.map(Box::new));
             return Some((name, Ask::Capacity(CapacityAsk::PutPool { spec, egress, cloud, expected })));
@@ -58,7 +65,7 @@ pub(super) fn put_pool(check: &mut Check, message: &v1::PutPoolRequest, state: &
 }
 
 /// A request that a leader at this feature level understands.
-pub(super) fn put_policy(check: &mut Check, message: &v1::PutPolicyRequest, level: FeatureLevel) -> Option<Ask> {
+pub fn put_policy(check: &mut Check, message: &v1::PutPolicyRequest, level: FeatureLevel) -> Option<Ask> {
     let expected = check.expected_revision(message.expected_revision.as_ref());
     let (spec, moves) = (policy::policy(check, message.policy.as_ref()), policy::moves(check, message.policy.as_ref()));
     let plans = plan_policy::plans(check, message.policy.as_ref());
@@ -81,7 +88,7 @@ pub(super) fn put_policy(check: &mut Check, message: &v1::PutPolicyRequest, leve
 }
 
 /// The window's name, and the request.
-pub(super) fn put_window(check: &mut Check, message: &v1::PutMaintenanceWindowRequest) -> Option<(Name, Ask)> {
+pub fn put_window(check: &mut Check, message: &v1::PutMaintenanceWindowRequest) -> Option<(Name, Ask)> {
     let expected = check.expected_revision(message.expected_revision.as_ref());
     let (expected, spec) = expected.zip(maintenance::spec(check, message.window.as_ref()))?;
     Some((spec.name.clone(), Ask::Plan(PlanRequest::PutWindow { spec: Box::new(spec), expected })))
