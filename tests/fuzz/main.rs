@@ -17,8 +17,9 @@ static PARSER: LazyLock<fn(&[u8])> = LazyLock::new(|| match std::env::var("FUZZ_
     Ok("frames") => frames,
     Ok("expressions") => expressions,
     Ok("documents") => documents,
+    Ok("trace") => trace,
     Ok("websocket") => websocket,
-    _ => panic!("set FUZZ_PARSER to frames, expressions, documents or websocket"),
+    _ => panic!("set FUZZ_PARSER to frames, expressions, documents, trace or websocket"),
 });
 
 #[cfg(feature = "libfuzzer")]
@@ -31,6 +32,13 @@ fn main() -> std::io::Result<()> {
 
 fn frames(bytes: &[u8]) {
     roadstead_mover::decode_frames(bytes);
+}
+
+fn trace(bytes: &[u8]) {
+    for file in [bytes, &[b"name,created,deleted\n", bytes].concat()] {
+        let entries = roadstead_replay::trace::read(file, None).into_iter().flat_map(|trace| trace.entries);
+        entries.for_each(|entry| assert!(entry.deleted.is_none() || entry.deleted >= entry.created, "{entry:?}"));
+    }
 }
 
 fn websocket(bytes: &[u8]) {

@@ -16,6 +16,8 @@ pub(crate) enum Parser {
     Expressions,
     /// The files that `apply` reads.
     Documents,
+    /// The CSV files that `simulate --trace` reads.
+    Trace,
     /// The frames of a WebSocket, which a gate closes between two of them.
     Websocket,
 }
@@ -26,6 +28,7 @@ pub(crate) fn run(parser: Parser, minutes: u32) -> Result<bool> {
         Parser::Frames => ("frames", None),
         Parser::Expressions => ("expressions", Some("-dict=tests/fuzz/expressions.dict")),
         Parser::Documents => ("documents", Some("examples")),
+        Parser::Trace => ("trace", Some("examples/history")),
         Parser::Websocket => ("websocket", None),
     };
     let mut build = cargo(&["build", "--workspace", "--example", "fuzz", "--features", "roadstead-tests/libfuzzer"]);

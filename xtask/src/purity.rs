@@ -20,10 +20,11 @@ const PURE: [(&str, &[&str]); 4] = [
 ];
 
 /// The crates of this workspace that each crate may depend on. Lower crates never depend on higher ones.
-const DIRECTION: [(&str, &[&str]); 19] = [
+const DIRECTION: [(&str, &[&str]); 20] = [
     ("roadstead-core", &[]),
     ("roadstead-consensus", &["roadstead-core"]),
     ("roadstead-forecast", &["roadstead-core"]),
+    ("roadstead-replay", &["roadstead-core", "roadstead-forecast"]),
     ("roadstead-api", &[]),
     ("roadstead-relay", &[]),
     ("roadstead-mover", &["roadstead-relay"]),
@@ -74,6 +75,7 @@ const DIRECTION: [(&str, &[&str]); 19] = [
             "roadstead-documents",
             "roadstead-gate",
             "roadstead-mover",
+            "roadstead-replay",
             "roadstead-server",
             "roadstead-wire",
         ],
@@ -94,6 +96,7 @@ const DIRECTION: [(&str, &[&str]); 19] = [
             "roadstead-forecast",
             "roadstead-gate",
             "roadstead-mover",
+            "roadstead-replay",
             "roadstead-server",
             "roadstead-wire",
         ],

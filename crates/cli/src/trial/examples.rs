@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::failure::Failure;
 
 /// Path of each file below `examples/`, and the file's content.
-const FILES: [(&str, &str); 32] = [
+const FILES: [(&str, &str); 35] = [
     ("README.md", include_str!("../../../../examples/README.md")),
     ("policy.yaml", include_str!("../../../../examples/policy.yaml")),
     ("pools.yaml", include_str!("../../../../examples/pools.yaml")),
@@ -36,6 +36,9 @@ const FILES: [(&str, &str); 32] = [
     ("spillover/gcp.yaml", include_str!("../../../../examples/spillover/gcp.yaml")),
     ("spillover/azure.yaml", include_str!("../../../../examples/spillover/azure.yaml")),
     ("spillover/docker.yaml", include_str!("../../../../examples/spillover/docker.yaml")),
+    ("history/fleet.yaml", include_str!("../../../../examples/history/fleet.yaml")),
+    ("history/more-racks.yaml", include_str!("../../../../examples/history/more-racks.yaml")),
+    ("history/signups.csv", include_str!("../../../../examples/history/signups.csv")),
     ("website/site.yaml", include_str!("../../../../examples/website/site.yaml")),
     ("what-if/unplaceable.yaml", include_str!("../../../../examples/what-if/unplaceable.yaml")),
 ];

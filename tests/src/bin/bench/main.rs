@@ -31,7 +31,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 23] = [
+const BENCHES: [(&str, &str); 24] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -41,10 +41,8 @@ const BENCHES: [(&str, &str); 23] = [
     ("restart", "time until a replica with 1,000,000 tenants answers, and its memory"),
     ("join", "time until an empty replica has caught up with 1,000,000 tenants"),
     ("trace", "smallest fleet in which no tenant waits, 100 copies of a real trace, against the lower bound"),
-    (
-        "spill",
-        "waiting tenants and the bill of a fleet that rents cloud capacity for a real trace, against a planner that knows the future",
-    ),
+    ("spill", "waiting tenants and the bill of a fleet that rents cloud capacity for real traces, against a planner that knows the future"),
+    ("simulate", "time of `roadstead simulate --trace` for 50,000 tenants and a year"),
     ("plan", "time of a plan for 1,000,000 tenants, and its distance from the bound of a linear program"),
     ("plan-small", "how many plans for small fleets equal the optimum of an integer program"),
     ("drain", "time of a plan that empties a cluster into nine nearly full ones, and the tenants that it strands needlessly"),
@@ -93,6 +91,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "restart" => runtime.block_on(restart::restart(arguments)).map(Some),
         "join" => runtime.block_on(restart::join(arguments)).map(Some),
         "trace" => trace::run(arguments).map(Some),
+        "simulate" => spill::year().map(Some),
         "spill" => spill::run(arguments).map(Some),
         "plan" => plan::large(arguments).map(Some),
         "plan-small" => plan::small(arguments).map(Some),

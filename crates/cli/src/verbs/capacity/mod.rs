@@ -48,7 +48,7 @@ pub(super) async fn spend(client: &Client, stale: bool, style: Style) -> Result<
 }
 
 /// Millionths of the currency, rounded to hundredths.
-fn money(micros: u64) -> String {
+pub(super) fn money(micros: u64) -> String {
     let hundredths = micros.saturating_add(5000) / 10_000;
     format!("{}.{:02}", hundredths / 100, hundredths % 100)
 }

@@ -1,318 +1,148 @@
-//! The placement service in virtual time: a leader without followers, which decides and applies each request at once.
+//! Writes a history and a fleet to files, and runs `roadstead simulate` on them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::process::Command;
 
-use anyhow::{Result, bail, ensure};
-use roadstead_core::apply::{Change, apply};
-use roadstead_core::decide::planning::Automatic;
-use roadstead_core::decide::{Contacts, Decision, WorkingCopy};
-use roadstead_core::model::capacity::{CapacityAsk, Cloud, CloudQuota, LeadTime, Prices, SpendingLimit};
-use roadstead_core::model::{
-    Ask, Batch, Bytes, ClassVersion, ClusterSpec, Command, Desired, EgressPrice, Envelope, Millis, Name, Owner, Phase, PodSize, PoolKind,
-    PoolPolicy, PoolSpec, Request, Requests, Resources, Revision, SUPPORTED_LEVEL, TenantSpec, Timestamp, leader_principal,
-};
-use roadstead_core::rules::capacity::bills;
-use roadstead_core::state::State;
+use anyhow::{Context, Result, ensure};
+use roadstead_core::model::{Bytes, Millicores, PodSize};
+use roadstead_tests::group::binary;
+use serde_json::{Value, json};
 
-use super::parts::Parts;
-use super::provider::{CLUSTER_HOUR, LEAD_S, MEAN_LEAD_S, NODE, NODE_HOUR, Provider};
-use super::{DAY_S, HOUR_S, LENGTH_S, agents};
-use crate::trace::data::{Event, Load};
+pub(super) const HOUR_S: i64 = 3600;
+pub(super) const DAY_S: i64 = 24 * HOUR_S;
+/// 1 January 2024, for histories without dates.
+pub(super) const START_S: i64 = 1_704_067_200;
+pub(super) const NODE: PodSize = PodSize { cpu: Millicores(16_000), memory: Bytes(64 << 30) };
+/// Prices per hour, near the list prices of large providers.
+pub(super) const NODE_HOUR: f64 = 0.77;
+pub(super) const CLUSTER_HOUR: f64 = 0.1;
+/// Clusters and nodes alike take 10 to 33 minutes.
+pub(super) const MEAN_LEAD_S: i64 = (10 + 33) * 30;
 
-/// The replay begins on 1 January 2024.
-const START: Timestamp = Timestamp(1_704_067_200_000);
-/// The provider and the agents report at this interval, so each stage of a move takes this time.
-const TICK_S: u64 = 60;
-/// A tenant counts as having waited after this time.
-const PATIENCE: Millis = Millis::from_secs(60);
-/// The limit per hour pays for this share of the peak, in percent: twice what own machines lack.
-const LIMIT_PERCENT: u64 = 40;
-/// The limit per month pays for this number of hours at the limit per hour.
-const LIMIT_HOURS: u64 = 400;
-const CLOUD: &str = "cloud";
-
-/// What a replay has measured. Money is in units of the currency.
-#[derive(Debug, Default)]
-pub(super) struct Outcome {
-    pub(super) waited: u64,
-    pub(super) moves: u64,
-    pub(super) clusters: u32,
-    /// The provider's bill.
-    pub(super) bill: f64,
-    pub(super) parts: Parts,
-    /// The bill that the service has recorded.
-    pub(super) recorded_bill: f64,
-    /// The highest share of the limit per hour or per month that the provider has billed.
-    pub(super) limit_share: f64,
-    pub(super) hours_until_home: f64,
-    pub(super) forecast_error_percent: Option<u64>,
-    pub(super) forecast_model: Option<&'static str>,
+/// A tenant. Times are seconds since 1970.
+#[derive(Clone, Copy)]
+pub(super) struct Row {
+    pub(super) size: PodSize,
+    pub(super) created: Option<i64>,
+    pub(super) deleted: Option<i64>,
 }
 
-/// The service, and the world around it.
+pub(super) struct History(pub(super) Vec<Row>);
+
+impl History {
+    /// The sums of all requests after each arrival and deletion.
+    pub(super) fn levels(&self) -> Vec<(i64, PodSize)> {
+        let arrivals = self.0.iter().map(|row| (row.created.unwrap_or(0), 1, row.size));
+        let mut changes: Vec<_> = arrivals.chain(self.0.iter().filter_map(|row| Some((row.deleted?, -1, row.size)))).collect();
+        changes.sort_unstable();
+        let (mut cpu, mut memory) = (0_i64, 0_i64);
+        let level = |(second, sign, size): (i64, i64, PodSize)| {
+            (cpu, memory) = (cpu + sign * size.cpu.0 as i64, memory + sign * size.memory.0 as i64);
+            (second, PodSize { cpu: Millicores(cpu.max(0) as u64), memory: Bytes(memory.max(0) as u64) })
+        };
+        changes.into_iter().map(level).collect()
+    }
+
+    /// The end of the last day.
+    pub(super) fn end(&self) -> i64 {
+        (self.0.iter().filter_map(|row| row.deleted.or(row.created)).max().unwrap_or(0) / DAY_S + 1) * DAY_S
+    }
+}
+
+#[derive(Clone, Default)]
 pub(super) struct Fleet {
-    state: State,
-    working: WorkingCopy,
-    plans: Automatic,
-    now: Timestamp,
-    provider: Provider,
-    own: PodSize,
-    cloud: Cloud,
-    /// The ready nodes that each cluster's agent has reported.
-    reported_nodes: BTreeMap<Name, u32>,
-    outcome: Outcome,
+    /// The sizes of own clusters.
+    pub(super) own: Vec<PodSize>,
+    /// When own clusters are doubled.
+    pub(super) doubled: Option<i64>,
+    /// The fields of the pool's `cloud` beyond prices, sizes and lead times.
+    pub(super) settings: Value,
+    pub(super) seed: u64,
 }
+
+/// One of the `runs` that `roadstead simulate` prints.
+pub(super) struct Replayed(pub(super) Value);
 
 impl Fleet {
-    /// A fleet with one own cluster, one pool that rents clusters, and one class with a version for each size of a tenant.
-    pub(super) fn new(load: &Load, own: PodSize, probability_permille: u32, seed: u64) -> Result<Self> {
-        let (state, cloud) = (State::default(), cloud(load.peak, probability_permille)?);
-        let mut fleet = Self {
-            working: WorkingCopy::new(&state),
-            state,
-            plans: Automatic::default(),
-            now: START,
-            provider: Provider::new(seed, START),
-            own,
-            cloud: cloud.clone(),
-            reported_nodes: BTreeMap::new(),
-            outcome: Outcome::default(),
-        };
-        fleet.apply(vec![Envelope {
-            principal: leader_principal(),
-            retry: None,
-            command: Command::RaiseLevel { level: SUPPORTED_LEVEL },
-        }])?;
-        let home = PoolSpec { name: Name::new("own")?, kind: PoolKind::Home, order: 0, price_micros: 0, policy: PoolPolicy::Pack };
-        let spec = PoolSpec { name: Name::new(CLOUD)?, kind: PoolKind::Burst, order: 1, ..home.clone() };
-        fleet.ask(Ask::Capacity(CapacityAsk::PutPool { spec, egress: EgressPrice(0), cloud: Some(Box::new(cloud)), expected: None }))?;
-        fleet.ask(Ask::PutPool { spec: home.clone(), expected: None })?;
-        fleet.ask(Ask::PutCluster { spec: Box::new(cluster("own")?), expected: None })?;
-        fleet.ask_all(agents::report_cluster(&home.name, resources(own, u32::MAX.into())))?;
-        for size in load.sizes.iter().collect::<BTreeSet<_>>() {
-            fleet.ask(Ask::PutClass { class: Box::new(class(*size)?) })?;
-        }
-        Ok(fleet)
-    }
-
-    /// Replays a load to its end.
-    pub(super) fn replay(mut self, load: &Load) -> Result<Outcome> {
-        let (peak, mut home_again) = (time_of_peak(load), None);
-        let mut events = load.events.iter().peekable();
-        for second in (0..LENGTH_S).step_by(TICK_S as usize) {
-            while let Some(event) = events.next_if(|event| event.second <= second as i64) {
-                self.now = time(event.second);
-                self.follow(event, load.sizes[event.tenant])?;
-                self.lead()?;
-            }
-            self.now = time(second as i64);
-            self.tick()?;
-            self.outcome.parts.add(&self.state, self.own, TICK_S as f64 / HOUR_S as f64);
-            if home_again.is_none() && self.now >= peak && self.is_everyone_home() {
-                home_again = Some(self.now);
-            }
-        }
-        let problems = self.state.check_invariants();
-        ensure!(problems.is_empty(), "{problems:?}");
-        // If tenants are still abroad at the end, the figure misses every limit.
-        let until_home = home_again.map_or(Millis::from_secs(LENGTH_S), |at| at.since(peak));
-        self.outcome.hours_until_home = until_home.0 as f64 / (1000 * HOUR_S) as f64;
-        self.finish()
-    }
-
-    fn finish(mut self) -> Result<Outcome> {
-        self.provider.bill(self.now);
-        let share = |spent: f64, limit: Option<u64>| limit.map_or(0.0, |limit| spent * 1e6 / limit as f64);
-        let months = self.provider.bills.values().map(|bill| share(*bill, self.cloud.limit.month));
-        let forecast = self.state.forecast().and_then(|forecast| forecast.segments.first());
-        Ok(Outcome {
-            waited: self.outcome.waited + self.state.pending_count() as u64,
-            clusters: self.provider.created,
-            bill: self.provider.bills.values().sum(),
-            recorded_bill: bills(&self.state, &Name::new(CLOUD)?, self.now).iter().map(|bill| bill.total() as f64 / 1e6).sum(),
-            limit_share: months.fold(share(self.provider.highest_rent, self.cloud.limit.hour), f64::max),
-            forecast_error_percent: forecast.and_then(|forecast| forecast.error.percent()),
-            forecast_model: forecast.map(|forecast| forecast.model.name()),
-            ..self.outcome
-        })
-    }
-
-    fn is_everyone_home(&self) -> bool {
-        let mut rented = self.state.clusters().filter(|cluster| cluster.rented.is_some());
-        self.state.pending_count() == 0 && rented.all(|cluster| self.state.resident_count(cluster.id) == 0)
-    }
-
-    fn follow(&mut self, event: &Event, size: PodSize) -> Result<()> {
-        let name = Name::new(&format!("t{}", event.tenant))?;
-        if event.arrives {
-            return self.ask(Ask::PlaceTenant { spec: Box::new(tenant(name, size)?), wait: true });
-        }
-        self.ask(Ask::ReleaseTenant { name: name.clone(), purge: true, expected: None })?;
-        let reports = self.state.tenant(name.as_str()).map(|tenant| agents::report_tenant(&self.state, &tenant));
-        self.ask_all(reports.unwrap_or_default())
-    }
-
-    /// What happens once a minute: agents report their moves, and the leader's background tasks run.
-    fn tick(&mut self) -> Result<()> {
-        let moving = self.state.migrations().filter_map(|(id, _)| self.state.tenant_by_id(id));
-        let reports: Vec<Ask> = moving.flat_map(|tenant| agents::report_tenant(&self.state, &tenant)).collect();
-        self.ask_all(reports)?;
-        if self.now.0.is_multiple_of(1000 * HOUR_S)
-            && let Some(forecast) = roadstead_forecast::next(&self.state, self.now)
+    pub(super) fn simulate(&self, history: &History) -> Result<Replayed> {
+        let (folder, cell) = (tempfile::tempdir()?, |at: Option<i64>| at.map(|at| at.to_string()).unwrap_or_default());
+        let line =
+            |(index, row): (usize, &Row)| format!("t{index},{},{},app@{}\n", cell(row.created), cell(row.deleted), version(row.size));
+        let trace = format!("name,created,deleted,class\n{}", history.0.iter().enumerate().map(line).collect::<String>());
+        let classes: String = history.0.iter().map(|row| row.size).collect::<BTreeSet<_>>().into_iter().map(class).collect();
+        for (name, text) in
+            [("trace.csv", trace), ("fleet.yaml", self.pools() + &classes + &self.clusters("own")), ("more.yaml", self.clusters("new"))]
         {
-            self.ask(Ask::Capacity(CapacityAsk::PutForecast(Box::new(forecast))))?;
+            std::fs::write(folder.path().join(name), text)?;
         }
-        if let Some(request) = self.plans.next(&self.state, self.now) {
-            self.ask(Ask::Plan(request))?;
-        }
-        self.lead()
+        let mut command = Command::new(std::path::absolute(binary()?)?);
+        command.current_dir(&folder).args(["simulate", "--trace=trace.csv", "-f=fleet.yaml", "-o=json", &format!("--seed={}", self.seed)]);
+        let output = command.args(self.doubled.map(|at| format!("--then={at}=more.yaml"))).output()?;
+        ensure!(output.status.success(), "roadstead simulate has failed: {}", String::from_utf8_lossy(&output.stderr));
+        let run = Replayed(serde_json::from_slice::<Value>(&output.stdout)?["runs"][0].take());
+        eprintln!("replayed {} tenants: {} waited, the bill is {:.0}", history.0.len(), run.0["waiting"]["waited"], run.bill()?);
+        Ok(run)
     }
 
-    /// Lets the leader and the provider act until neither has anything left to do.
-    fn lead(&mut self) -> Result<()> {
-        let contacts = Contacts { term_began: Timestamp(u64::MAX), ..Contacts::default() };
-        loop {
-            self.follow_orders()?;
-            let commands = self.working.advance(&self.state, &contacts, self.now);
-            if commands.is_empty() {
-                return Ok(());
-            }
-            self.apply(commands)?;
-        }
+    fn pools(&self) -> String {
+        let lead = json!({"p50": format!("{MEAN_LEAD_S}s"), "p99": "33m"});
+        let mut cloud = json!({
+            "prices": {"currency": "USD", "nodeHour": NODE_HOUR, "clusterHour": CLUSTER_HOUR}, "quota": {"clusters": 100, "nodes": 5000},
+            "node": {"cpu": format!("{}m", NODE.cpu.0), "memory": NODE.memory.0, "storage": 0},
+            "leadTime": {"cluster": lead, "node": lead}, "cluster": {"provider": "cloud", "region": "cloud"},
+        });
+        self.settings.as_object().into_iter().flatten().for_each(|(field, value)| cloud[field] = value.clone());
+        document("Pool", "own", &json!({"kind": "home"}))
+            + &document("Pool", "cloud", &json!({"kind": "burst", "order": 1, "policy": "pack", "cloud": cloud}))
     }
 
-    fn follow_orders(&mut self) -> Result<()> {
-        self.provider.bill(self.now);
-        for order in self.state.orders().cloned().collect::<Vec<_>>() {
-            let report = self.provider.follow(&order, self.now);
-            if report.ready_nodes > 0 && self.reported_nodes.insert(order.name.clone(), report.ready_nodes) != Some(report.ready_nodes) {
-                self.ask_all(agents::report_cluster(&order.name, self.cloud.resources_of(report.ready_nodes)))?;
-            }
-            self.ask(Ask::Capacity(CapacityAsk::Report { order: order.name, pool: order.pool, report }))?;
-        }
-        Ok(())
-    }
-
-    fn ask_all(&mut self, asks: impl IntoIterator<Item = Ask>) -> Result<()> {
-        asks.into_iter().try_for_each(|ask| self.ask(ask))
-    }
-
-    fn ask(&mut self, ask: Ask) -> Result<()> {
-        let request = Request { principal: leader_principal(), retry: None, ask };
-        match self.working.decide(&self.state, &request, self.now) {
-            Ok(Decision::Propose(command)) => self.apply(vec![Envelope { principal: request.principal, retry: None, command }]),
-            Ok(Decision::Answer(_)) => Ok(()),
-            Err(rejection) => bail!("{:?} was rejected: {rejection}", request.ask),
-        }
-    }
-
-    fn apply(&mut self, commands: Vec<Envelope>) -> Result<()> {
-        let (batch, index) = (Batch { level: self.state.level(), time: self.now, commands }, self.state.revision().index + 1);
-        let applied = apply(&mut self.state, index, &batch);
-        ensure!(applied.alarms.is_empty(), "{:?}", applied.alarms);
-        self.working.applied(&self.state, &batch, &applied, true);
-        for change in &applied.changes {
-            let Change::Tenant { before: Some(before), after, .. } = change else { continue };
-            match (before.phase, after.as_ref().map(|tenant| tenant.phase)) {
-                (Phase::Pending { .. }, Some(Phase::Pending { .. })) => {}
-                (Phase::Pending { since }, _) => self.outcome.waited += u64::from(self.now.since(since) > PATIENCE),
-                (Phase::Bound { .. }, Some(Phase::Moving(_))) => self.outcome.moves += 1,
-                _ => {}
-            }
-        }
-        Ok(())
+    fn clusters(&self, prefix: &str) -> String {
+        let cluster = |(index, size): (usize, &PodSize)| {
+            let capacity = json!({"allocatable": {"cpu": format!("{}m", size.cpu.0), "memory": size.memory.0, "pods": 100_000}});
+            document(
+                "Cluster",
+                &format!("{prefix}-{index}"),
+                &json!({"pool": "own", "provider": "own", "region": "own", "capacity": capacity}),
+            )
+        };
+        self.own.iter().enumerate().map(cluster).collect()
     }
 }
 
-fn time(second: i64) -> Timestamp {
-    START.after(Millis::from_secs(second.max(0).unsigned_abs()))
+impl Replayed {
+    pub(super) fn number(&self, pointer: &str) -> Result<f64> {
+        self.0.pointer(pointer).and_then(Value::as_f64).with_context(|| format!("the result has no {pointer}"))
+    }
+
+    pub(super) fn bill(&self) -> Result<f64> {
+        Ok(self.number("/bill/totalMicros")? / 1e6)
+    }
+
+    /// The highest share of a spending limit that was used.
+    pub(super) fn limit_share(&self, fleet: &Fleet) -> Result<f64> {
+        let limit = |field: &str| fleet.settings["spendingLimit"][field].as_f64().map(|limit| limit * 1e6).context("the pool has no limit");
+        let months = self.0["bill"]["months"].as_array().into_iter().flatten().filter_map(|month| month["totalMicros"].as_f64());
+        Ok((months.fold(0.0, f64::max) / limit("month")?).max(self.number("/bill/peakHourMicros")? / limit("hour")?))
+    }
+
+    /// The hours from a second until rented clusters have no tenant; those until `end` if that never happens.
+    pub(super) fn hours_until_home(&self, from: i64, end: i64) -> f64 {
+        let until = |spill: &Value| spill["until"].as_str().and_then(roadstead_replay::trace::time).map_or(end, |at| at.0 as i64 / 1000);
+        let home = self.0["spills"].as_array().into_iter().flatten().map(until).find(|until| *until >= from);
+        (home.unwrap_or(from) - from) as f64 / HOUR_S as f64
+    }
 }
 
-/// When the tenants request the most CPU.
-fn time_of_peak(load: &Load) -> Timestamp {
-    let mut cpu = 0;
-    let at_peak = load.events.iter().find(|event| {
-        let size = load.sizes[event.tenant].cpu.0;
-        cpu = if event.arrives { cpu + size } else { cpu - size };
-        cpu == load.peak.cpu.0
-    });
-    time(at_peak.map_or(0, |event| event.second))
-}
-
-fn resources(size: PodSize, pods: u64) -> Resources {
-    Resources { cpu: size.cpu, memory: size.memory, pods, storage: Bytes(0), attachments: 0 }
-}
-
-fn cloud(peak: PodSize, probability_permille: u32) -> Result<Cloud> {
-    let prices = Prices { currency: "USD".to_owned(), node_hour: NODE_HOUR, cluster_hour: CLUSTER_HOUR, gb_month: 0 };
-    let hour = CLUSTER_HOUR + NODE_HOUR * (peak.cpu.0 * LIMIT_PERCENT / 100).div_ceil(NODE.cpu.0);
-    let lead = LeadTime { p50: Millis::from_secs(MEAN_LEAD_S), p99: Millis::from_secs(LEAD_S.end) };
-    Ok(Cloud {
-        limit: SpendingLimit { hour: Some(hour), month: Some(LIMIT_HOURS * hour), horizon: Some(Millis::from_secs(DAY_S)) },
-        cluster_lead: lead,
-        node_lead: lead,
-        probability_permille,
-        home_after: Millis::from_secs(600),
-        home_soak: Millis(0),
-        ..Cloud::new(cluster(CLOUD)?, resources(NODE, 110), prices, CloudQuota { clusters: 2, nodes: 1000 })
-    })
-}
-
-/// A cluster whose name is also that of its pool, provider and region.
-fn cluster(name: &str) -> Result<ClusterSpec> {
-    Ok(ClusterSpec {
-        name: Name::new(name)?,
-        uid: String::new(),
-        provider: name.to_owned(),
-        region: name.to_owned(),
-        zones: Vec::new(),
-        residency: String::new(),
-        labels: BTreeMap::new(),
-        taints: Vec::new(),
-        pool: Name::new(name)?,
-        dedicated_to: Vec::new(),
-        tenant_cap: 10_000,
-        high_water: 10_000,
-        shard_cap: 100,
-        max_shards: 100,
-        overcommit_percent: [100; 5],
-        cordoned: false,
-        draining: false,
-    })
+fn document(kind: &str, name: &str, spec: &Value) -> String {
+    format!("---\n{}\n", json!({"apiVersion": "roadstead.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}))
 }
 
 fn version(size: PodSize) -> String {
-    format!("{}-{}", size.cpu.0, size.memory.0 >> 20)
+    format!("{}.{}.0", size.cpu.0, size.memory.0 >> 20)
 }
 
 /// The class version of a size. Its largest pod is empty, so only the sums count, as they do for the peer.
-fn class(size: PodSize) -> Result<ClassVersion> {
-    Ok(ClassVersion {
-        name: Name::new("pod")?,
-        version: version(size),
-        requests: Requests { total: resources(size, 1), largest_pod: PodSize::default() },
-        volumes: Vec::new(),
-        retain: Millis(0),
-        values_schema: String::new(),
-        template: String::new(),
-        created: Revision::default(),
-    })
-}
-
-fn tenant(name: Name, size: PodSize) -> Result<TenantSpec> {
-    Ok(TenantSpec {
-        owner: Owner::new(name.as_str())?,
-        name,
-        class: Name::new("pod")?,
-        version: version(size),
-        values: "{}".to_owned(),
-        hostnames: Vec::new(),
-        volumes: Vec::new(),
-        desired: Desired::Running,
-        priority: 0,
-        deletion_protection: false,
-        deadline: None,
-        constraints: Default::default(),
-        requests: Requests::default(),
-    })
+fn class(size: PodSize) -> String {
+    let requests = json!({"cpu": format!("{}m", size.cpu.0), "memory": size.memory.0, "pods": 1, "largestPod": {"cpu": 0, "memory": 0}});
+    document("Class", "app", &json!({"version": version(size), "requests": requests, "retain": "0s"}))
 }

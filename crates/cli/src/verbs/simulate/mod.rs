@@ -1,4 +1,14 @@
-//! `simulate`: where new tenants would be placed.
+//! `simulate`: where new tenants would be placed, or with `--trace`, what a fleet would have done with a history of tenants.
+//!
+//! Modules for `--trace`, in reading order: `fleet` (the documents), `variants` (`--vary`), `tenants` (the rows of the trace), `report`
+//! (tables and JSON), `page` (HTML), `replay` (the flags).
+
+mod fleet;
+mod variants;
+mod tenants;
+mod report;
+mod page;
+mod replay;
 
 use clap::Args;
 use roadstead_api::v1;
@@ -18,16 +28,24 @@ const MAX_NAME_LEN: usize = 63;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   roadstead simulate -f new-tenants.yaml         # where would they be placed?
-  roadstead simulate -f shop.yaml --count 200    # do 200 such tenants fit?")]
+  roadstead simulate -f shop.yaml --count 200    # do 200 such tenants fit?
+  # replay a history: who waits, when are clusters full, what does it cost?
+  roadstead simulate --trace signups.csv -f fleet.yaml --html report.html
+  roadstead simulate --trace signups.csv -f fleet.yaml --vary waiting.percent=0.5,1,5
+  roadstead simulate --trace signups.csv -f fleet.yaml --then 2031-03-01=more-racks.yaml
+
+--trace needs no server. examples/history has such files; see docs/guides/simulate.md.")]
 pub struct Simulate {
     #[command(flatten)]
     input: Input,
     /// Place each tenant this many times.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, conflicts_with = "trace", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     count: u32,
     /// List each cluster separately instead of grouping equal refusals.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "trace")]
     every_cluster: bool,
+    #[command(flatten)]
+    replay: replay::Replay,
     #[command(flatten)]
     connection: Connection,
 }
@@ -39,6 +57,12 @@ impl Simulate {
     /// A document is not valid, or the call fails.
     pub async fn run(self) -> Result<(), Failure> {
         let loaded = self.input.load()?;
+        if let Some(trace) = &self.replay.trace {
+            return self.replay.run(trace, loaded);
+        }
+        if !self.replay.report.format.is_for_people() {
+            return Err(Failure::usage("--output needs --trace"));
+        }
         let client = self.connection.connect()?;
         let mut tenants = Vec::new();
         for item in &loaded {

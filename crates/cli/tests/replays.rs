@@ -1,0 +1,60 @@
+//! `simulate --trace`, which needs no server.
+
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+fn simulate(arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_roadstead"));
+    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/history"));
+    command.args(["simulate", "-f=fleet.yaml", "-o=json"]).args(arguments).output().expect("the program starts")
+}
+
+fn runs(arguments: &[&str]) -> Value {
+    let output = simulate(arguments);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice::<Value>(&output.stdout).expect("JSON")["runs"].take()
+}
+
+#[test]
+fn a_stricter_goal_lets_fewer_tenants_wait_and_costs_more() {
+    let runs = runs(&["--trace=signups.csv", "--vary=waiting.percent=1,30"]);
+    let both = |pointer| [0, 1].map(|run| runs[run].pointer(pointer).and_then(Value::as_f64).expect("a number"));
+    let ([strict, lax], [dear, cheap]) = (both("/waiting/percent"), both("/bill/totalMicros"));
+    assert!(strict <= 1.0 && 1.0 < lax && lax <= 30.0 && dear > cheap, "{strict} % for {dear}, {lax} % for {cheap}");
+}
+
+#[test]
+fn tenants_come_home_once_when_own_machines_are_added() {
+    let arguments = ["--trace=signups.csv", "--then=2031-03-18=more-racks.yaml"];
+    let run = &runs(&arguments)[0];
+    assert!(run["moves"]["total"].as_u64() > Some(10) && run["moves"]["total"] == run["moves"]["tenants"], "{}", run["moves"]);
+    assert!(run["clusters"][0]["released"].as_str().is_some_and(|at| at.starts_with("2031-03-18")), "{}", run["clusters"]);
+    assert_eq!(*run, runs(&arguments)[0], "the same input gives the same result");
+}
+
+#[test]
+fn the_bill_and_the_wait_follow_from_prices_and_lead_times_and_the_page_shows_text_as_text() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [trace, page] = ["trace.csv", "page.html"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&trace, "name;created;region;<b>\na;1.3.2031 14:00;eu-west-1\n").expect("written");
+    let run = &runs(&["--trace", &trace, "--html", &page, "--vary=prices.gbMonth=0"])[0];
+    assert_eq!((&run["bill"]["totalMicros"], &run["waiting"]["waited"]), (&(10 * 490_000).into(), &1.into()));
+    assert!(run["waiting"]["longestSeconds"].as_u64().is_some_and(|seconds| (300..=2100).contains(&seconds)));
+    assert!(std::fs::read_to_string(page).expect("a page").contains("not used: &lt;b>"));
+}
+
+#[test]
+fn a_mistake_is_named_before_anything_is_replayed() {
+    for (argument, expected) in [
+        ("--vary=probabilty=90", "unknown field `probabilty`"),
+        ("--vary=probability=100", "from 50 to 99.9"),
+        ("--class=mall", "signups.csv:2: the class \"mall\" is unknown; the fleet has shop@1.0.0"),
+        ("--then=2030-01-01=more-racks.yaml", "the trace begins on 2031-03-01"),
+        ("--html=.", "does not end in .html"),
+    ] {
+        let output = simulate(&["--trace=signups.csv", argument]);
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && message.contains(expected), "{argument}: {message}");
+    }
+}
