@@ -10,6 +10,8 @@ use super::finding::Finding;
 use super::run::Run;
 use super::sample::{WEB, set_trial};
 
+const ADMIT: &str = "let the cluster admit pods with root and hostPath in roadstead-movers";
+
 impl Run {
     /// Runs a trial in a mover, which sees the volumes of `beside`.
     pub(super) async fn try_as_mover(&self, purpose: &str, trial: &Trial, beside: Option<&Pod>) -> Outcome {
@@ -35,7 +37,7 @@ impl Run {
         match started.await {
             Ok(_) => Finding::passed("movers", "a mover is admitted, and finds the kubelet's folder"),
             Err(why) if why.contains("hostPath type check") => Finding::failed("movers", why, "name the folder: join --kubelet-folder"),
-            Err(why) => Finding::failed("movers", why, &format!("let the cluster admit pods with root and hostPath in {MOVER_NAMESPACE}")),
+            Err(why) => Finding::failed("movers", why, ADMIT),
         }
     }
 
@@ -45,6 +47,7 @@ impl Run {
         };
         match self.try_as_mover("relay", &Trial::Relay { address: address.clone() }, None).await {
             Ok(_) => Finding::passed("relay", format!("a mover sends data through {address}")),
+            Err(why) if why.starts_with("cannot write Pod/") => Finding::failed("relay", why, ADMIT),
             Err(why) => {
                 let remedy = "run `roadstead relay` where movers reach it, or correct join --copy-relay";
                 Finding::failed("relay", format!("{address}: {why}"), remedy)
