@@ -62,6 +62,11 @@ impl Run {
         for (run, namespace) in self.namespaces(&format!("{RUN_LABEL},{RUN_LABEL}!={}", self.name)).await.unwrap_or_default() {
             runs.entry(run).or_default().extend(namespace.annotations().get(ALIVE_ANNOTATION).cloned());
         }
+        // A driver may have finished a volume after the namespace of its claim was gone.
+        let volumes = Api::<PersistentVolume>::all(self.kube.clone()).list(&ListParams::default()).await.into_iter().flatten();
+        for run in volumes.filter_map(|it| it.spec?.claim_ref?.namespace).filter(|run| id_of(run).is_some() && *run != self.name) {
+            runs.entry(run).or_default();
+        }
         runs
     }
 

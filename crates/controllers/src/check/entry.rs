@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::select_ok;
+use futures::future::{Either, select};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind};
 use roadstead_agent::entry::addresses_in;
@@ -51,7 +51,7 @@ impl Run {
         };
         match self.send("entry", &Trial::Enter { address: address.clone(), hostname: self.hostname() }).await {
             Ok(from) => Ok((address, from)),
-            Err(why) if self.options.domain.is_none() && why.starts_with("HTTP: the entry itself answers 30") => {
+            Err(why) if self.options.domain.is_none() && why.contains("HTTP: the entry itself answers 30") => {
                 Err(Finding::skipped("entry", "it redirects HTTP, and HTTPS needs a certificate: add --domain"))
             }
             Err(why) => {
@@ -125,7 +125,12 @@ impl Run {
             tokio::time::sleep(POD_AFTER).await;
             self.try_in(&self.outside, purpose, json!({"spec": self.pod(trial)})).await.map(|_| "a pod")
         };
-        select_ok([here.boxed(), inside.boxed()]).await.map(|(from, _)| from)
+        let (here, inside) = match select(here.boxed(), inside.boxed()).await {
+            Either::Left((Ok(from), _)) | Either::Right((Ok(from), _)) => return Ok(from),
+            Either::Left((here, inside)) => (here, inside.await),
+            Either::Right((inside, here)) => (here.await, inside),
+        };
+        here.or_else(|here| inside.map_err(|inside| if here == inside { here } else { format!("{here}; from a pod: {inside}") }))
     }
 
     async fn status(&self, (group, kind, plural): (&str, &str, &str), namespace: &str, name: &str) -> Result<Value, String> {

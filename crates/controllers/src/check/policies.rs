@@ -13,7 +13,7 @@ const CHECK: &str = "network-policies";
 
 impl Run {
     pub(super) async fn policies(&self) -> Finding {
-        if !self.options.tries_policies {
+        if !self.options.tries_everything {
             return Finding::skipped(CHECK, "left to the agent");
         }
         for mut policy in probe_policies() {

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use roadstead_client::Client;
 use tokio::task::JoinSet;
 
-use super::{Options, Run, Verdict};
+use super::pods::OLD_IMAGE;
+use super::{Finding, Options, Run, Verdict};
 
-/// Time limit of each step. The first load balancer of a new cluster takes minutes.
-const STEP_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time limit of each step. A new load balancer can take ten minutes, and every check needs a new one if each Ingress has its own.
+const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// The pause after a failed check.
 const REPEAT_AFTER: Duration = Duration::from_secs(15);
 
@@ -45,8 +46,8 @@ impl RentedCheck {
         self.only_warns = only_warns;
         self.running.spawn(async move {
             // The placement service holds a cluster back whose network policies are not enforced.
-            let options = Options { move_to: None, domain: None, within: STEP_TIMEOUT, tries_policies: false, progress: |_| {} };
-            let run = match Run::prepare(service, kube, &name, options).await {
+            let options = Options { move_to: None, domain: None, within: STEP_TIMEOUT, tries_everything: false, progress: |_| {} };
+            let mut run = match Run::prepare(service, kube, &name, options).await {
                 Ok(run) => run,
                 Err(error) => {
                     notify(&format!("cluster/{name}: warning: it cannot be checked: {error}"));
@@ -54,11 +55,18 @@ impl RentedCheck {
                 }
             };
             let mut findings = run.try_all().await;
+            // Tenants wait for this cluster, and Kubernetes finishes the removal by itself.
+            run.options.within = Duration::ZERO;
             findings.push(run.clean_up().await);
             for it in findings.iter().filter(|it| !it.remedy.is_empty()) {
                 notify(&format!("cluster/{name}: warning: check {}: {} -> {}", it.check, it.detail, it.remedy));
             }
-            findings.iter().filter(|it| it.result == Verdict::Failed).map(|it| format!("{}: {}", it.check, it.detail)).collect()
+            findings.iter().filter(|it| keeps_tenants_out(it)).map(|it| format!("{}: {}", it.check, it.detail)).collect()
         });
     }
+}
+
+/// The relay and the pool's image are the same for the next cluster, and tenants can start without them.
+fn keeps_tenants_out(finding: &Finding) -> bool {
+    finding.result == Verdict::Failed && finding.check != "relay" && finding.detail != OLD_IMAGE
 }

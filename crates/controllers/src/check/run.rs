@@ -35,7 +35,8 @@ pub struct Options {
     pub domain: Option<String>,
     /// Time limit of each step.
     pub within: Duration,
-    pub tries_policies: bool,
+    /// Whether network policies are tried, and storage that no class uses.
+    pub tries_everything: bool,
     /// Receives lines for people while the checks run.
     pub progress: fn(&str),
 }
@@ -81,7 +82,7 @@ impl Run {
         let classes = Api::all(kube.clone()).list(&all).await.map_err(|error| failed("list StorageClasses", &error))?;
         let existing = Api::all(kube.clone()).list(&all).await.map_err(|error| failed("list PersistentVolumes", &error))?;
         let (site, id) = (settings.site.site(&cluster.name), TenantId(rand::random()));
-        let (volumes, untried_storage) = volumes::choose(&site, &used, &classes.items, &existing.items);
+        let (volumes, untried_storage) = volumes::choose(&site, &used, &classes.items, &existing.items, options.tries_everything);
         let (name, outside) = (format!("{OWNER}-{id}"), format!("{OWNER}-{id}-outside"));
         Ok(Self { service, kube, options, cluster, settings, site, volumes, untried_storage, id, name, outside })
     }

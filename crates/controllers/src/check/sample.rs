@@ -95,8 +95,10 @@ impl Run {
     /// Renders the tenant as the agent would. Each volume has its own pod, so that one kind of storage cannot hold up other checks.
     pub(super) fn render(&self) -> Result<Rendered, String> {
         let service = json!({"selector": {POD_LABEL: WEB}, "ports": [{"port": 80, "targetPort": PORT}]});
+        // Without this annotation, GKE's Ingress may need a NodePort.
+        let metadata = json!({"name": WEB, "annotations": {"cloud.google.com/neg": r#"{"ingress": true}"#}});
         let mut objects = vec![
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": WEB}, "spec": service}),
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service}),
             self.deployment(WEB, &Trial::Resolve { name: WEB.to_owned() }, &[]),
         ];
         objects.extend(self.volumes.chunks(1).map(|one| self.writer(&one[0].name, one)));

@@ -30,11 +30,12 @@ pub(super) fn choose(
     used: &[v1::Class],
     classes: &[StorageClass],
     existing: &[PersistentVolume],
+    tries_unused: bool,
 ) -> (Vec<Volume>, Vec<Finding>) {
     let mut kinds: Vec<(u64, &str)> = used.iter().flat_map(|class| &class.volumes).map(|it| (it.size_bytes, it.storage.as_str())).collect();
     kinds.sort_unstable();
-    kinds.extend(site.storage.keys().map(|kind| (UNUSED_KIND_BYTES, kind.as_str())));
-    if kinds.is_empty() || site.other_storage.is_some() {
+    kinds.extend(site.storage.keys().filter(|_| tries_unused).map(|kind| (UNUSED_KIND_BYTES, kind.as_str())));
+    if tries_unused && (kinds.is_empty() || site.other_storage.is_some()) {
         kinds.push((UNUSED_KIND_BYTES, ""));
     }
     let default = classes.iter().filter(|class| class.annotations().get(IS_DEFAULT).is_some_and(|value| value == "true"));
