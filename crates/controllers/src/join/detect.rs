@@ -6,7 +6,7 @@ use super::needs::ClassNeeds;
 use super::rights::NON_ROOT_CONSTRAINT;
 use super::settings::AgentSettings;
 use super::site::SiteSettings;
-use super::{adjustments, controller, entry, https, kubelet};
+use super::{adjustments, controller, dns, entry, https, kubelet};
 use crate::error::Error;
 
 /// Completes the settings and the needs with what the cluster shows. Returns notes for the user.
@@ -18,6 +18,7 @@ pub async fn detect(kube: &KubeCluster, settings: &mut AgentSettings, needed: &m
         find_openshift(kube, &mut settings.site).await,
         kubelet::find_folder(kube, &mut settings.moves).await?,
         entry::find_sources(kube, &mut settings.site).await,
+        dns::find_cache(kube, &mut settings.site).await,
         https::check(kube, &settings.site).await,
     ];
     let of_controller = controller::detect(kube, &mut settings.site).await;

@@ -8,7 +8,7 @@
 //!   network policies), [`settings`] (from flags, or from an existing agent), `manifests` (all in order);
 //! - the cluster: [`cluster`] (reads and writes objects), [`kubelet`] (finds the kubelets' folder), [`controller`] (of the entry), [`entry`]
 //!   (sources of traffic), [`https`] (whether the entry can serve certificates), [`adjustments`] (whether the cluster changes resources),
-//!   [`detect`] (all of them), [`rejoin`] (notes about kept and removed settings).
+//!   `dns` (its caches), [`detect`] (all of them), [`rejoin`] (notes about kept and removed settings).
 
 pub mod names;
 pub mod site;
@@ -30,6 +30,7 @@ mod manifests;
 
 pub mod cluster;
 pub mod kubelet;
+mod dns;
 pub mod controller;
 pub mod entry;
 pub mod https;
