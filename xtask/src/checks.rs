@@ -24,17 +24,8 @@ const SIMULATIONS: &str = "simulations";
 /// Suites that need a control plane of Kubernetes, slowest first.
 const CONTROL_PLANE_TESTS: [&str; 6] = ["interpreter", "agent_certificates", "join", "testbed", "inventory", "cluster_profiles"];
 /// Suites that also need nodes with real pods, slowest first.
-const NODE_TESTS: [&str; 9] = [
-    "real_clusters",
-    "installed",
-    "check",
-    "agent_pods",
-    "network_policies",
-    "spillover",
-    "clusters_up",
-    "stop_commands",
-    "whole_clusters",
-];
+const NODE_TESTS: [&str; 8] =
+    ["real_clusters", "installed", "agent_pods", "network_policies", "spillover", "clusters_up", "stop_commands", "whole_clusters"];
 
 /// The step that other steps wait for.
 const BUILD: &str = "build";
@@ -43,6 +34,7 @@ const UNIT: &str = "unit";
 /// The steps that run only if they are named, because the first build of their tools takes minutes.
 const CERTIFICATES: &str = "certificates";
 const PLATFORMS: &str = "platforms";
+const PLATFORM_TESTS: [&str; 2] = [PLATFORMS, "check"];
 
 struct Check {
     name: &'static str,
@@ -86,7 +78,7 @@ const CHECKS: [Check; 23] = [
     Check { name: "tools", what: "the programs of Kubernetes, built once from their sources", slow: true, lane: Lane::Kubernetes, body: kubernetes_tools },
     Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
-    Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6 and traits of OpenShift; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
+    Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
@@ -229,8 +221,9 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
 
 fn integration(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.suites(step)?;
-    let has_own_step =
-        |name: &str| CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name) || [SIMULATIONS, PLATFORMS].contains(&name);
+    let has_own_step = |name: &str| {
+        CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name) || PLATFORM_TESTS.contains(&name) || name == SIMULATIONS
+    };
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
     rust_tests::run(step, others, 1, with_processes)
 }
@@ -272,10 +265,10 @@ fn certificates(step: &Step, built: &Built) -> Result<Outcome> {
 
 fn platforms(step: &Step, built: &Built) -> Result<Outcome> {
     let for_nodes = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::traefik(step)?);
-    if let Err(why) = for_nodes.and(tools::cluster_api(step)?).and(tools::platforms(step)?) {
+    if let Err(why) = for_nodes.and(tools::cluster_api(step)?).and(tools::storage(step)?).and(tools::platforms(step)?) {
         return Ok(Outcome::Missing(why));
     }
-    rust_tests::run(step, built.named(step, &[PLATFORMS])?, 1, with_processes)
+    rust_tests::run(step, built.named(step, &PLATFORM_TESTS)?, 1, with_processes)
 }
 
 /// Prepares a test binary whose tests start processes.

@@ -27,6 +27,8 @@ pub const PORT: u16 = 8080;
 const HEADER: &str = "roadstead-check";
 /// Time limit of one attempt, and of one request to [`serve`].
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Some network plugins allow everything in the first seconds of a pod.
+const POLICIES_APPLY_AFTER: Duration = Duration::from_secs(4);
 /// The most bytes of a request that are read.
 const MAX_REQUEST_BYTES: u64 = 64 << 10;
 
@@ -66,7 +68,10 @@ impl Trial {
     async fn run(self) -> Result<String, Failure> {
         match self {
             Self::Start => {}
-            Self::Resolve { name } => drop(lookup_host((name, PORT)).await?),
+            Self::Resolve { name } => {
+                tokio::time::sleep(POLICIES_APPLY_AFTER).await;
+                drop(lookup_host((name, PORT)).await?);
+            }
             Self::Append { folders, word } => return spawn_blocking(move || append(&folders, &word)).await?,
             Self::Store { pod, volume } => {
                 let volume = VolumePath { path: mount_point(&pod, &volume)?, name: volume };

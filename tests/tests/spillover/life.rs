@@ -76,6 +76,9 @@ async fn a_rented_cluster_joins_takes_tenants_is_emptied_and_is_deleted() -> Res
 
     let mut pool = pool(1);
     let template = &mut pool["cloud"]["template"];
+    let requests = json!({"cpu": "1m", "memory": "1Mi", "pods": 1, "largestPod": {"cpu": "1m", "memory": "1Mi"}});
+    let volumes = json!([{"name": "data", "size": "1Mi", "storage": "slow"}]);
+    fleet.apply("Class", "archive", &json!({"version": "1.0.0", "requests": requests, "volumes": volumes}))?;
     template["join"] = json!([rented.join_flags(relay), vec![format!("--image={IMAGE}"), "--storage=slow=late".to_owned()]].concat());
     (template["kubeconfig"], template["addOns"], template["secrets"]) = (json!("user"), json!(["entry"]), json!(["registry"]));
     let world = World { fleet, management, home, rented, pool };

@@ -62,7 +62,7 @@ impl Check {
             return Err(Failure::usage(format!("--move-to must name another cluster than {cluster}")));
         }
         let (service, kube) = (connection.connect()?, kube_api::connect(kubeconfig.as_deref(), kube_context.as_deref()).await?);
-        let options = Options { move_to, domain, within, tries_policies: true, progress: |text| print_note!("{text}") };
+        let options = Options { move_to, domain, within, tries_everything: true, progress: |text| print_note!("{text}") };
         let run = Run::prepare(service, kube, &cluster, options).await?;
         let left = || Failure::new(Exit::Interrupted, "interrupted").hint("the next `roadstead check` removes what is left");
         let findings = unless_interrupted(run.try_all()).await;

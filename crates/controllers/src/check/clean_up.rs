@@ -30,7 +30,10 @@ impl Run {
     /// Removes everything that this run has created, and waits until it is gone.
     pub async fn clean_up(&self) -> Finding {
         (self.options.progress)("cleaning up");
-        self.remove(&self.name).await.unwrap_or_else(|| Finding::passed(CHECK, "the tenant and its volumes are removed"))
+        tokio::select! {
+            left = Box::pin(self.remove(&self.name)) => left.unwrap_or_else(|| Finding::passed(CHECK, "the tenant and its volumes are removed")),
+            never = self.keep_alive() => match never {},
+        }
     }
 
     pub(super) async fn keep_alive(&self) -> Infallible {
@@ -62,9 +65,13 @@ impl Run {
         for (run, namespace) in self.namespaces(&format!("{RUN_LABEL},{RUN_LABEL}!={}", self.name)).await.unwrap_or_default() {
             runs.entry(run).or_default().extend(namespace.annotations().get(ALIVE_ANNOTATION).cloned());
         }
-        // A driver may have finished a volume after the namespace of its claim was gone.
+        // Movers and volumes outlive namespaces that were deleted by hand, and a driver may finish a volume late.
+        let movers = Api::<Pod>::namespaced(self.kube.clone(), MOVER_NAMESPACE).list(&ListParams::default().labels(RUN_LABEL)).await;
+        let movers = movers.into_iter().flatten().filter_map(|pod| pod.metadata.labels?.remove(RUN_LABEL));
         let volumes = Api::<PersistentVolume>::all(self.kube.clone()).list(&ListParams::default()).await.into_iter().flatten();
-        for run in volumes.filter_map(|it| it.spec?.claim_ref?.namespace).filter(|run| id_of(run).is_some() && *run != self.name) {
+        for run in
+            volumes.filter_map(|it| it.spec?.claim_ref?.namespace).chain(movers).filter(|run| id_of(run).is_some() && *run != self.name)
+        {
             runs.entry(run).or_default();
         }
         runs

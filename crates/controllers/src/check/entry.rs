@@ -51,7 +51,11 @@ impl Run {
         };
         match self.send("entry", &Trial::Enter { address: address.clone(), hostname: self.hostname() }).await {
             Ok(from) => Ok((address, from)),
-            Err(why) if self.options.domain.is_none() && why.contains("HTTP: the entry itself answers 30") => {
+            Err(why)
+                if self.options.domain.is_none()
+                    && why.contains("HTTP: the entry itself answers 30")
+                    && !why.contains("itself answers 5") =>
+            {
                 Err(Finding::skipped("entry", "it redirects HTTP, and HTTPS needs a certificate: add --domain"))
             }
             Err(why) => {

@@ -17,12 +17,16 @@ mod moves;
 mod clean_up;
 pub(crate) mod rented;
 
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::Api;
 use roadstead_class::Rendered;
 use roadstead_core::reconcile::Part;
 
 pub use self::finding::{Finding, Verdict};
 pub use self::run::{Options, Run};
+use self::run::{api_text, until};
 use self::sample::WEB;
+use crate::join::names::{AGENT, NAMESPACE};
 
 impl Run {
     /// Makes all checks, and removes what killed runs have left. Call [`Self::clean_up`] afterwards, also if this future was dropped.
@@ -36,7 +40,7 @@ impl Run {
     }
 
     async fn findings(&self) -> Vec<Finding> {
-        let mut findings = vec![self.report(self.agent())];
+        let mut findings = vec![self.report(self.agent().await)];
         let rendered = match self.start_tenant().await {
             Ok(rendered) => rendered,
             Err(why) => {
@@ -64,12 +68,20 @@ impl Run {
         findings
     }
 
-    fn agent(&self) -> Finding {
-        if self.cluster.status.as_ref().is_some_and(|status| status.has_agent && !status.silent) {
-            return Finding::passed("agent", "it reports to the placement service");
+    /// The service notices only after a while that an agent is gone, so its pods count too.
+    async fn agent(&self) -> Finding {
+        let remedy = "see why: kubectl -n roadstead-system describe deployment/roadstead-agent, and the log of its pods";
+        if !self.cluster.status.as_ref().is_some_and(|status| status.has_agent && !status.silent) {
+            return Finding::failed("agent", "it does not report to the placement service", remedy);
         }
-        let remedy = "read its log: kubectl -n roadstead-system logs deployment/roadstead-agent";
-        Finding::failed("agent", "it does not report to the placement service", remedy)
+        let is_ready = until(self.options.within, || async {
+            let agent = Api::<Deployment>::namespaced(self.kube.clone(), NAMESPACE).get(AGENT).await.map_err(api_text)?;
+            agent.status.and_then(|it| it.ready_replicas).filter(|pods| *pods > 0).ok_or_else(|| "none of its pods is ready".to_owned())
+        });
+        match is_ready.await {
+            Ok(_) => Finding::passed("agent", "it is ready, and reports to the placement service"),
+            Err(why) => Finding::failed("agent", why, remedy),
+        }
     }
 
     async fn start_tenant(&self) -> Result<Rendered, String> {

@@ -10,7 +10,7 @@ use super::finding::Finding;
 use super::run::Run;
 use super::sample::{WEB, set_trial};
 
-const ADMIT: &str = "let the cluster admit pods with root and hostPath in roadstead-movers";
+const ADMIT: &str = "let admission and quotas allow pods with root and hostPath in roadstead-movers";
 
 impl Run {
     /// Runs a trial in a mover, which sees the volumes of `beside`.

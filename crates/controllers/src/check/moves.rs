@@ -89,7 +89,12 @@ impl Run {
             let stage = until(self.options.within, || self.next_stage(target, &seen)).await?;
             seen.push(match stage {
                 Some(stage) => stage,
-                None => return Err(format!("the move to {target} was aborted: {}", self.last_events().await?)),
+                None => {
+                    return Err(format!(
+                        "the move to {target} was aborted, or replaced by a drain or plan; the last events: {}",
+                        self.last_events().await?
+                    ));
+                }
             });
         }
         Ok(())

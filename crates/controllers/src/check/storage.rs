@@ -17,7 +17,7 @@ impl Run {
         let (movers, written) = tokio::join!(async { self.report(self.movers().await) }, join_all(written));
         let files: Vec<_> = self.volumes.iter().zip(&written).map(|(volume, storage)| self.files(volume, [storage, &movers])).collect();
         let files = join_all(files).await;
-        [vec![movers], written, self.untried_storage.clone(), files].concat()
+        [vec![movers], written, self.untried_storage.iter().map(|it| self.report(it.clone())).collect(), files].concat()
     }
 
     async fn storage(&self, rendered: &Rendered, volume: &Volume) -> Finding {
