@@ -45,6 +45,12 @@ fn the_bill_and_the_wait_follow_from_prices_and_lead_times_and_the_page_shows_te
 }
 
 #[test]
+fn no_nodes_are_rented_ahead_that_are_too_small_for_every_expected_pod() {
+    let run = &runs(&["--trace=signups.csv", "--vary=node.cpu=400m"])[0];
+    assert!(run["bill"]["totalMicros"] == 0 && run["waiting"]["pendingAtEnd"].as_u64() > Some(0), "{}", run["bill"]);
+}
+
+#[test]
 fn a_mistake_is_named_before_anything_is_replayed() {
     for (argument, expected) in [
         ("--vary=probabilty=90", "unknown field `probabilty`"),

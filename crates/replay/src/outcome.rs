@@ -85,8 +85,6 @@ impl Meter {
     }
 
     pub(crate) fn begin(&mut self, state: &State) {
-        let goals = state.clouds().filter_map(|(_, cloud)| Some(cloud.waiting?.longer_than));
-        self.outcome.waits.longer_than = goals.min().unwrap_or(WaitingGoal::default().longer_than);
         self.earlier_bills = totals(state, self.start).collect();
         self.outcome.moves.clear();
     }
@@ -161,6 +159,8 @@ impl Meter {
     }
 
     pub(crate) fn follow_pools(&mut self, state: &State) {
+        let goals = state.clouds().filter_map(|(_, cloud)| Some(cloud.waiting?.longer_than));
+        self.outcome.waits.longer_than = goals.min().unwrap_or(WaitingGoal::default().longer_than);
         self.outcome.peak_rent = self.outcome.peak_rent.max(state.clouds().map(|(pool, _)| state.account(pool).rent.total()).sum());
         for found in state.shortages().map(|(pool, shortage)| (pool.clone(), shortage.obstacle)) {
             if !self.obstacles.contains(&found) {

@@ -19,7 +19,13 @@ pub async fn put(client: &Client, change: &Change, mode: ApplyOptions) -> Result
     let what = what(change);
     match request(change, mode)? {
         Request::PutPolicy(request) => Ok(send!(client, &what, fleet, put_policy, request).map(|_| String::new())?),
-        Request::PutPool(request) => Ok(send!(client, &what, fleet, put_pool, request).map(|_| String::new())?),
+        Request::PutPool(request) => {
+            let is_stated = has_goal_or_isolation(request.pool.as_ref());
+            if !has_goal_or_isolation(send!(client, &what, fleet, put_pool, request)?.pool.as_ref()) && is_stated {
+                print_note!("warning: {what}: this service ignores `isolation` and `waiting`; upgrade all replicas, and apply it again");
+            }
+            Ok(String::new())
+        }
         Request::PutMaintenanceWindow(request) => Ok(send!(client, &what, fleet, put_maintenance_window, request).map(|_| String::new())?),
         Request::PutClass(request) => Ok(send!(client, &what, fleet, put_class, request).map(|_| String::new())?),
         Request::PutCluster(request) => {
@@ -81,6 +87,10 @@ pub(super) fn request(change: &Change, mode: ApplyOptions) -> Result<Request, Fa
             Request::PlaceTenant(v1::PlaceTenantRequest { request_id, name: tenant.name, spec: tenant.spec, wait, dry_run })
         }
     })
+}
+
+fn has_goal_or_isolation(pool: Option<&v1::Pool>) -> bool {
+    pool.and_then(|pool| pool.spec.as_ref()?.cloud.as_ref()).is_some_and(|cloud| cloud.isolation != 0 || cloud.waiting.is_some())
 }
 
 /// Whether a policy has settings for plans that are not the defaults.

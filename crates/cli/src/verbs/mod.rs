@@ -136,7 +136,7 @@ enum Verb {
     Ui(crate::ui::Ui),
     /// Explain why a tenant is where it is, or why it waits.
     Explain(explain::Explain),
-    /// Show where tenants would be placed. Changes nothing.
+    /// Show where tenants would be placed, or replay a history. Changes nothing.
     Simulate(simulate::Simulate),
     /// Show a tenant's history.
     Events(events::Events),

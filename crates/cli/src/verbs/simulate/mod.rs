@@ -30,9 +30,9 @@ const MAX_NAME_LEN: usize = 63;
   roadstead simulate -f new-tenants.yaml         # where would they be placed?
   roadstead simulate -f shop.yaml --count 200    # do 200 such tenants fit?
   # replay a history: who waits, when are clusters full, what does it cost?
-  roadstead simulate --trace signups.csv -f fleet.yaml --html report.html
-  roadstead simulate --trace signups.csv -f fleet.yaml --vary waiting.percent=0.5,1,5
-  roadstead simulate --trace signups.csv -f fleet.yaml --then 2031-03-01=more-racks.yaml
+  roadstead simulate --trace in.csv -f fleet.yaml --html report.html
+  roadstead simulate --trace in.csv -f fleet.yaml --vary waiting.percent=1,5
+  roadstead simulate --trace in.csv -f fleet.yaml --then 2031-03-01=racks.yaml
 
 --trace needs no server. examples/history has such files; see docs/guides/simulate.md.")]
 pub struct Simulate {

@@ -52,7 +52,9 @@ impl Backtest<'_> {
                 let lacking = risk.surprise - risk.outlook.adapt(usual, resource);
                 (0..SLACKS).map(|part| (lacking - i128::from(node[resource]) * part / SLACKS).clamp(0, risk.exposed)).sum::<i128>()
             };
-            risks.iter().map(unserved).sum::<i128>() > allowed
+            // A margin that is fitted to a few bursts is too small for the next ones. So the worst step counts twice.
+            let (sum, worst) = risks.iter().map(unserved).fold((0, 0), |(sum, worst), more| (sum + more, more.max(worst)));
+            sum + worst > allowed
         };
         let [lowest, .., highest] = MARGIN_PERMILLES.map(|permille| permille as u32);
         Some(lowest + Vec::from_iter(lowest..highest).partition_point(is_missed) as u32)

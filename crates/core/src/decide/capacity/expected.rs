@@ -26,6 +26,8 @@ const MEDIAN_PERMILLE: u32 = 500;
 pub(super) struct Measured {
     made_at: Option<Timestamp>,
     transient_permille: u32,
+    /// Every expected tenant has a pod of at least this size, so smaller nodes would stay empty.
+    pod: PodSize,
     /// By region, size of a node, lead time and goal.
     probabilities: BTreeMap<(String, [u64; RESOURCE_COUNT], Millis, u32), Option<u32>>,
 }
@@ -33,7 +35,15 @@ pub(super) struct Measured {
 impl Measured {
     fn follow(&mut self, state: &State, forecast: &Forecast) {
         if self.made_at != Some(forecast.made_at) {
-            *self = Self { made_at: Some(forecast.made_at), transient_permille: transient_permille(state, forecast), ..Self::default() };
+            let is_expected = |name: &Name| forecast.segments.iter().any(|it| it.segment.class.as_ref().is_none_or(|class| class == name));
+            let pods = state.classes().filter(|class| is_expected(&class.name)).map(|class| class.requests.largest_pod);
+            let pod = pods.reduce(|one, other| PodSize { cpu: one.cpu.min(other.cpu), memory: one.memory.min(other.memory) });
+            *self = Self {
+                pod: pod.unwrap_or_default(),
+                made_at: Some(forecast.made_at),
+                transient_permille: transient_permille(state, forecast),
+                ..Self::default()
+            };
         }
     }
 
@@ -95,7 +105,8 @@ impl Expected {
         measured.follow(state, forecast);
         let size = average_tenant(ledger, state.clusters()).unwrap_or(Resources { pods: 1, ..Resources::default() });
         for margins in &forecast.margins {
-            let (average, is_whole_fleet) = (stand_in(size, &margins.region), margins.region.is_empty());
+            let (average, is_whole_fleet) =
+                (stand_in(Requests { total: size, largest_pod: measured.pod }, &margins.region), margins.region.is_empty());
             let pattern = Pattern::new(forecast, &margins.region, measured.transient_permille);
             let outlook = pattern.present(state, now);
             // The whole fleet includes the tenants of the regions, which have their groups already.
@@ -181,7 +192,7 @@ fn likely_pools<'a>(state: &'a State, spec: &TenantSpec, now: Timestamp) -> Vec<
 }
 
 /// A tenant that stands for the expected tenants of a region, or of the whole fleet.
-fn stand_in(total: Resources, region: &str) -> TenantSpec {
+fn stand_in(requests: Requests, region: &str) -> TenantSpec {
     let name = Name::new("expected").expect("a legal name");
     let regions = if region.is_empty() { Vec::new() } else { vec![region.to_owned()] };
     TenantSpec {
@@ -197,6 +208,6 @@ fn stand_in(total: Resources, region: &str) -> TenantSpec {
         deletion_protection: false,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),
-        requests: Requests { total, largest_pod: PodSize::default() },
+        requests,
     }
 }
