@@ -93,7 +93,6 @@ const DIRECTION: [(&str, &[&str]); 20] = [
             "roadstead-controllers",
             "roadstead-core",
             "roadstead-documents",
-            "roadstead-forecast",
             "roadstead-gate",
             "roadstead-mover",
             "roadstead-replay",

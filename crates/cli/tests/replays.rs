@@ -45,6 +45,19 @@ fn the_bill_and_the_wait_follow_from_prices_and_lead_times_and_the_page_shows_te
 }
 
 #[test]
+fn all_waits_are_measured_by_the_strictest_limit_even_if_it_comes_later() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [trace, later] = ["trace.csv", "later.yaml"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&trace, "name,created,region\na,2031-03-01 14:00,eu-west-1\nb,2031-03-03 14:00,\n").expect("written");
+    let fleet = include_str!("../../../examples/history/fleet.yaml");
+    for (limit, expected) in [("2h", 60), ("5s", 5)] {
+        std::fs::write(&later, fleet.replace("  cloud:\n", &format!("  cloud:\n    waiting: {{longerThan: {limit}}}\n"))).expect("written");
+        let run = &runs(&["--trace", &trace, &format!("--then=2031-03-02={later}")])[0];
+        assert_eq!((&run["waiting"]["longerThanSeconds"], &run["waiting"]["waited"]), (&expected.into(), &1.into()));
+    }
+}
+
+#[test]
 fn no_nodes_are_rented_ahead_that_are_too_small_for_every_expected_pod() {
     let run = &runs(&["--trace=signups.csv", "--vary=node.cpu=400m"])[0];
     assert!(run["bill"]["totalMicros"] == 0 && run["waiting"]["pendingAtEnd"].as_u64() > Some(0), "{}", run["bill"]);

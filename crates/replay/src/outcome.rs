@@ -14,7 +14,7 @@ pub struct Waits {
     pub arrivals: u64,
     /// The arrivals from [`Outcome::own_full_at`] on.
     pub arrivals_when_full: u64,
-    /// The shortest time in the goal of any pool, or the default.
+    /// The shortest time in any goal that a pool has had during the replay, or the default.
     pub longer_than: Millis,
     /// Tenants that waited for longer than that, or were refused.
     pub waited: u64,
@@ -77,6 +77,9 @@ pub(crate) struct Meter {
     placed: [u64; 2],
     earlier_bills: BTreeMap<(Month, Name), u64>,
     obstacles: Vec<(Name, Obstacle)>,
+    /// The end and the length of each wait. They are counted at the end, because a later goal may be stricter.
+    waits: Vec<(Timestamp, Millis)>,
+    longer_than: Option<Millis>,
 }
 
 impl Meter {
@@ -87,6 +90,9 @@ impl Meter {
     pub(crate) fn begin(&mut self, state: &State) {
         self.earlier_bills = totals(state, self.start).collect();
         self.outcome.moves.clear();
+        if state.pending_count() > 0 {
+            self.outcome.warnings.insert(format!("tenants that exist at the start and have no place then: {}", state.pending_count()));
+        }
     }
 
     pub(crate) fn count_arrival(&mut self, is_refused: bool, now: Timestamp) {
@@ -147,9 +153,19 @@ impl Meter {
         if let Phase::Pending { since } = tenant.phase
             && since >= self.start
         {
-            let waits = &mut self.outcome.waits;
-            waits.waited += u64::from(now.since(since) > waits.longer_than);
-            waits.longest = waits.longest.max(now.since(since));
+            self.waits.push((now, now.since(since)));
+        }
+    }
+
+    /// Adds the long waits to the refusals, which were counted at once.
+    fn count_waits(&mut self) {
+        let Outcome { waits, samples, .. } = &mut self.outcome;
+        waits.longer_than = self.longer_than.unwrap_or(WaitingGoal::default().longer_than);
+        waits.longest = self.waits.iter().map(|(_, length)| *length).max().unwrap_or_default();
+        self.waits.retain(|(_, length)| *length > waits.longer_than);
+        waits.waited += self.waits.len() as u64;
+        for sample in samples {
+            sample.waited += self.waits.partition_point(|(end, _)| *end <= sample.at) as u64;
         }
     }
 
@@ -160,7 +176,7 @@ impl Meter {
 
     pub(crate) fn follow_pools(&mut self, state: &State) {
         let goals = state.clouds().filter_map(|(_, cloud)| Some(cloud.waiting?.longer_than));
-        self.outcome.waits.longer_than = goals.min().unwrap_or(WaitingGoal::default().longer_than);
+        self.longer_than = goals.chain(self.longer_than).min();
         self.outcome.peak_rent = self.outcome.peak_rent.max(state.clouds().map(|(pool, _)| state.account(pool).rent.total()).sum());
         for found in state.shortages().map(|(pool, shortage)| (pool.clone(), shortage.obstacle)) {
             if !self.obstacles.contains(&found) {
@@ -186,6 +202,7 @@ impl Meter {
     pub(crate) fn finish(mut self, state: &State, now: Timestamp) -> Outcome {
         state.pending_tenants().for_each(|tenant| self.end_wait(tenant, now));
         self.sample(state, now);
+        self.count_waits();
         self.outcome.warnings.extend(self.obstacles.iter().map(|(pool, obstacle)| match obstacle {
             Obstacle::Failure => format!("pool {pool} has given up orders; raise giveUpAfter above its lead times"),
             Obstacle::HourLimit | Obstacle::MonthLimit | Obstacle::Quota | Obstacle::ForecastOnly => {

@@ -160,8 +160,12 @@ impl Run<'_> {
             Event::Declare(index) => (self.scenario.declare)(index, &mut self.service)?,
             Event::Arrive(index) => {
                 let placed = self.service.ask(Ask::PlaceTenant { spec: Box::new(spec(index, &self.scenario.tenants[index])), wait: true });
-                if let Err(rejection @ (Rejection::Invalid { .. } | Rejection::NotFound { .. })) = placed {
-                    return Err(rejection.into());
+                match placed {
+                    Err(rejection @ Rejection::NotFound { .. }) => {
+                        return Err(Error::Refused(format!("{rejection} yet when its first tenant arrives: declare it earlier")));
+                    }
+                    Err(rejection @ Rejection::Invalid { .. }) => return Err(rejection.into()),
+                    _ => {}
                 }
                 self.follow_changes();
                 self.meter.count_arrival(placed.is_err(), self.service.now);

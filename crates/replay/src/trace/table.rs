@@ -17,7 +17,9 @@ const HEADINGS: [&[&str]; 5] = [
     &["region"],
 ];
 /// How exports write a missing value.
-const MISSING: [&str; 12] = ["null", "none", "<none>", "nil", "n/a", "#n/a", "na", "nan", "nat", "\\n", "-", "\u{2014}"];
+const MISSING: [&str; 7] = ["null", "<none>", "n/a", "#n/a", "\\n", "-", "\u{2014}"];
+/// These count only in place of a time, because they may also be names: `NA` is a common region.
+const MISSING_TIME: [&str; 5] = ["none", "nil", "na", "nan", "nat"];
 
 /// A problem of the file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,7 +61,8 @@ pub(super) fn rows(bytes: &[u8], notes: &mut Vec<String>) -> Result<Vec<Row>, Pr
     }
     let (mut rows, mut skipped) = (Vec::new(), Vec::new());
     for (line, record) in records.filter(|(_, it)| *it != headings && it.iter().any(|cell| !cell.is_empty() && cell != "\x1a")) {
-        let cell = |at: Option<usize>| record.get(at?).filter(|cell| !MISSING.iter().any(|word| cell.eq_ignore_ascii_case(word)));
+        let missing = |at| MISSING.iter().chain(MISSING_TIME.iter().filter(move |_| columns[1..3].contains(&at)));
+        let cell = |at: Option<usize>| record.get(at?).filter(|cell| !missing(at).any(|word| cell.eq_ignore_ascii_case(word)));
         let cells = columns.map(|at| cell(at).unwrap_or_default().to_owned());
         // An open quotation mark swallows the following rows.
         if record.iter().any(|cell| cell.lines().skip(1).any(|line| line.split(char::from(separator)).count() >= headings.len()))

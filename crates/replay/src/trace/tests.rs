@@ -63,6 +63,12 @@ fn a_doubtful_row_is_refused_with_its_line() {
 }
 
 #[test]
+fn na_is_a_missing_time_but_a_name_in_other_columns() {
+    let entry = read(b"name,created,deleted,class,region\na,2031-04-30,NA,na,NA", None).unwrap().entries.remove(0);
+    assert_eq!((entry.deleted, &*entry.class, &*entry.region), (None, "na", "NA"));
+}
+
+#[test]
 fn dates_without_times_are_spread_over_their_day() {
     let expected = ["2031-04-30 06:00", "2031-04-30 18:00"].map(time);
     assert_eq!(created(b"name,created,deleted\na,2031-04-30\nb,2031-04-30,2031-04-30"), expected);

@@ -16,6 +16,8 @@ const WIDTH: f64 = 440.0;
 const HEIGHT: f64 = 180.0;
 /// The gaps between the labels of an axis.
 const GAPS: u64 = 4;
+/// A date stands where its day begins.
+const DAY_MS: u64 = 24 * 3_600_000;
 const DASHES: [&str; 3] = ["none", "7 3", "2 3"];
 
 pub(super) fn page(results: &Results) -> String {
@@ -59,7 +61,7 @@ fn plot(results: &Results, title: &str, value: fn(&Sample) -> u64) -> String {
         |value: u64| HEIGHT * (1.0 - value as f64 / (GAPS * step) as f64),
     );
     let labels = (0..=GAPS).map(|gap| {
-        let (at, value) = (Timestamp(start.0 + (length - 1) * gap / GAPS), gap * step);
+        let (at, value) = (Timestamp(start.0 + length * gap / GAPS / DAY_MS * DAY_MS), gap * step);
         let (x, y, day) = (x(at), y(value), date(at));
         format!(
             "<line x2='{WIDTH}' y1='{y}' y2='{y}'/><text x='-8' y='{y}' dy='4' text-anchor='end'>{value}</text>\
