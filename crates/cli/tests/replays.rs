@@ -38,6 +38,7 @@ fn the_bill_and_the_wait_follow_from_prices_and_lead_times_and_the_page_shows_te
     let folder = tempfile::tempdir().expect("a folder");
     let [trace, page] = ["trace.csv", "page.html"].map(|name| folder.path().join(name).display().to_string());
     std::fs::write(&trace, "name;created;region;<b>\na;1.3.2031 14:00;eu-west-1\n").expect("written");
+    std::fs::write(&page, "an earlier page").expect("written");
     let run = &runs(&["--trace", &trace, "--html", &page, "--vary=prices.gbMonth=0"])[0];
     assert_eq!((&run["bill"]["totalMicros"], &run["waiting"]["waited"]), (&(10 * 490_000).into(), &1.into()));
     assert!(run["waiting"]["longestSeconds"].as_u64().is_some_and(|seconds| (300..=2100).contains(&seconds)));

@@ -17,7 +17,7 @@ use super::{fleet, page, tenants};
 use crate::failure::Failure;
 use crate::output::flags::Report;
 use crate::output::print_note;
-use crate::whole_file::WholeFile;
+use crate::whole_file::{self, USUAL_MODE, WholeFile};
 
 #[derive(Debug, Args)]
 pub(super) struct Replay {
@@ -74,15 +74,14 @@ impl Replay {
         for variant in &variants {
             fleet::declare(&variant.documents.concat(), &mut Service::new(period.0)).map_err(failure)?;
         }
-        let html = self.html.as_deref().map(begin_page).transpose()?;
+        self.html.as_deref().map(check_page).transpose()?;
 
         let runs = self.replay_all(variants, &tenants, period, &changes)?;
         let results = Results { period, existing: tenants.iter().filter(|it| it.created.is_none()).count(), notes, runs };
         self.report.text(&results.text());
         results.remarks().for_each(|remark| print_note!("{remark}"));
-        if let Some(mut html) = html {
-            html.append(page::page(&results).as_bytes())?;
-            html.finish()?;
+        if let Some(path) = &self.html {
+            whole_file::replace(path, page::page(&results).as_bytes(), USUAL_MODE)?;
         }
         self.report.document(&results.document())
     }
@@ -135,12 +134,12 @@ fn read(file: &Path) -> io::Result<Vec<u8>> {
     source.take(trace::MAX_BYTES as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
 }
 
-/// The page must not replace a trace or a document by mistake.
-fn begin_page(path: &Path) -> Result<WholeFile, Failure> {
+/// The page's folder must be writable, and the page must not replace a trace or a document by mistake.
+fn check_page(path: &Path) -> Result<(), Failure> {
     if path.exists() && path.extension().is_none_or(|end| end != "html" && end != "htm") {
         return Err(Failure::usage(format!("--html {}: it exists, and its name does not end in .html", path.display())));
     }
-    WholeFile::begin(path, 0o644).map_err(|error| Failure::usage(format!("--html {}: {error}", path.display())))
+    WholeFile::begin(path, USUAL_MODE).map(drop).map_err(|error| Failure::usage(format!("--html {}: {error}", path.display())))
 }
 
 fn failure(error: Error) -> Failure {
