@@ -59,6 +59,17 @@ fn all_waits_are_measured_by_the_strictest_limit_even_if_it_comes_later() {
 }
 
 #[test]
+fn a_steady_forecast_does_not_release_and_rent_a_cluster_every_hour() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [trace, small] = ["trace.csv", "small.yaml"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&trace, "name,created\na,2031-03-01 10:00\nb,2031-03-01 10:00\nc,2031-03-03 10:00\n").expect("written");
+    let fleet = include_str!("../../../examples/history/fleet.yaml");
+    std::fs::write(&small, fleet.replace("  provider: own\n", "  provider: own\n  tenantCap: 4\n")).expect("written");
+    let clusters = &runs(&["--trace", &trace, &format!("--then=2031-03-02={small}")])[0]["clusters"];
+    assert_eq!(clusters.as_array().map(Vec::len), Some(2), "{clusters}");
+}
+
+#[test]
 fn no_nodes_are_rented_ahead_that_are_too_small_for_every_expected_pod() {
     let run = &runs(&["--trace=signups.csv", "--vary=node.cpu=400m"])[0];
     assert!(run["bill"]["totalMicros"] == 0 && run["waiting"]["pendingAtEnd"].as_u64() > Some(0), "{}", run["bill"]);

@@ -137,11 +137,12 @@ impl Forecast {
             let overlap = end.min(hour.start().after(HOUR)).since(now.max(hour.start()));
             for segment in self.segments_of(region) {
                 for (sum, growth) in sum.iter_mut().zip(segment.at(hour).growth) {
-                    *sum += i128::from(growth) * i128::from(overlap.0) / i128::from(HOUR.0);
+                    *sum += i128::from(growth) * i128::from(overlap.0);
                 }
             }
         }
-        sum
+        // If each hour were rounded, a steady forecast would dip whenever the time spans two hours.
+        sum.map(|sum| sum / i128::from(HOUR.0))
     }
 
     /// Checks that the forecast has a bounded size.
