@@ -7,7 +7,7 @@ use crate::model::notice::NoticeReport;
 use crate::model::orphans::OrphansReport;
 use crate::model::static_volumes::VolumesReport;
 use crate::model::{
-    Cluster, Command, DetailsReport, EntryReport, FeatureLevel, GrowthReport, Observation, ObservedPhase, ObservedTenant, Phase, Report,
+    Cluster, Command, DetailsReport, Enforced, EntryReport, FeatureLevel, GrowthReport, Observation, ObservedPhase, ObservedTenant, Phase, Report,
     place_in, places,
 };
 use crate::rules::migration::{check_copies, check_findings, is_new_progress, old_copy_ending, record_after, side_with_news};
@@ -44,9 +44,19 @@ pub(super) fn observe(state: &State, observation: &Observation) -> Decided {
 pub(super) fn report_details(state: &State, report: &DetailsReport) -> Decided {
     let cluster = reporting_cluster(state, &report.cluster, &report.uid)?;
     rules::check_details(&report.details)?;
-    let is_known = state.details_of(cluster.id).is_some_and(|known| known.details == report.details);
+    let (mut report, known) = (report.clone(), state.details_of(cluster.id));
+    // A restarted agent has no result of its probe yet. That must not open a rented cluster that an earlier probe has closed.
+    if let Some(known) = known.filter(|_| cluster.rented.is_some()) {
+        let (new, old) = (&mut report.details.policies, &known.details.policies);
+        for (new, old) in [(&mut new.ingress, old.ingress), (&mut new.egress, old.egress)] {
+            if (*new, old) == (Enforced::Unknown, Enforced::No) {
+                *new = old;
+            }
+        }
+    }
+    let is_known = known.is_some_and(|known| known.details == report.details);
     let is_news = !is_known && state.level() >= FeatureLevel::CLUSTER_DETAILS;
-    Ok(propose_if(is_news, cluster, || Command::ReportDetails(Box::new(report.clone()))))
+    Ok(propose_if(is_news, cluster, || Command::ReportDetails(Box::new(report))))
 }
 
 /// While the feature level does not support growth, the report is dropped. The agent repeats it later.

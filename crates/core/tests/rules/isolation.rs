@@ -30,6 +30,7 @@ fn a_new_cluster_takes_tenants_only_when_its_probe_satisfies_its_pool() {
 fn a_cluster_that_loses_its_isolation_keeps_its_tenants_and_takes_no_more() {
     let mut fleet = spilled_fleet(Cloud { isolation: Isolation::Required, ..cloud() }, 1);
     fleet.must(report_details("aws-1", No, Yes));
+    fleet.must(report_details("aws-1", Unknown, Unknown));
     arrive(&mut fleet, "more", 1);
     assert_eq!((orders(&fleet), fleet.state.pending_count()), (vec![("aws-1", Ready, 1), ("aws-2", Ordered, 1)], 1));
     fleet.must(report_details("aws-1", Yes, Yes));
