@@ -59,7 +59,7 @@ pub(super) fn rows(bytes: &[u8], notes: &mut Vec<String>) -> Result<Vec<Row>, Pr
     if !unused.is_empty() {
         notes.push(format!("these columns are not used: {}", unused.join(", ")));
     }
-    let (mut rows, mut skipped) = (Vec::new(), Vec::new());
+    let (mut rows, mut skipped, mut short) = (Vec::new(), Vec::new(), None);
     for (line, record) in records.filter(|(_, it)| *it != headings && it.iter().any(|cell| !cell.is_empty() && cell != "\x1a")) {
         let missing = |at| MISSING.iter().chain(MISSING_TIME.iter().filter(move |_| columns[1..3].contains(&at)));
         let cell = |at: Option<usize>| record.get(at?).filter(|cell| !missing(at).any(|word| cell.eq_ignore_ascii_case(word)));
@@ -76,12 +76,14 @@ pub(super) fn rows(bytes: &[u8], notes: &mut Vec<String>) -> Result<Vec<Row>, Pr
         } else if rows.len() == MAX_ROWS {
             return Err(problem(line, &format!("a trace may have at most {MAX_ROWS} tenants")));
         } else {
+            short = short.or((Some(record.len()) <= columns[1]).then_some(line));
             rows.push(Row { line, cells });
         }
     }
     notes.extend(
         skipped.first().map(|line| format!("rows that are left out as remarks or totals: {}, the first in line {line}", skipped.len())),
     );
+    notes.extend(short.map(|line| format!("rows that end before `created`, as in line {line}, count as tenants that exist at the start")));
     Ok(rows)
 }
 

@@ -45,6 +45,12 @@ fn titles_totals_and_encodings_change_no_tenant() {
 }
 
 #[test]
+fn a_row_that_is_cut_short_is_named() {
+    let notes = read(b"name,created\na,1935324300\nb,\nc", None).unwrap().notes;
+    assert!(matches!(&notes[..], [note] if note.contains("line 4")), "{notes:?}");
+}
+
+#[test]
 fn a_doubtful_row_is_refused_with_its_line() {
     for (rows, expected) in [
         ("\na,03/04/2031", "3: \"03/04/2031\" may begin with the day"),
