@@ -7,8 +7,8 @@ use crate::model::notice::NoticeReport;
 use crate::model::orphans::OrphansReport;
 use crate::model::static_volumes::VolumesReport;
 use crate::model::{
-    Cluster, Command, DetailsReport, Enforced, EntryReport, FeatureLevel, GrowthReport, Observation, ObservedPhase, ObservedTenant, Phase, Report,
-    place_in, places,
+    Cluster, Command, DetailsReport, Enforced, EntryReport, FeatureLevel, GrowthReport, Observation, ObservedPhase, ObservedTenant, Phase,
+    Report, place_in, places,
 };
 use crate::rules::migration::{check_copies, check_findings, is_new_progress, old_copy_ending, record_after, side_with_news};
 use crate::rules::{self, find_cluster, reporting_cluster};

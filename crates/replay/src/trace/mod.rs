@@ -57,8 +57,9 @@ pub fn read(bytes: &[u8], order: Option<DateOrder>) -> Result<Trace, Problem> {
     let mut notes = Vec::new();
     let rows = table::rows(bytes, &mut notes)?;
     let mut moments = order.map_or_else(|| in_any_order(&rows), |order| in_order(&rows, order))?;
-    // Spreadsheets and databases add midnight to plain dates.
-    if moments.iter().flatten().flatten().all(|moment| moment.at.0.is_multiple_of(DAY_MS)) {
+    // Spreadsheets and databases add midnight to plain dates, but after a space.
+    let is_exact = rows.iter().any(|row| row.cells[1].contains("T0"));
+    if !is_exact && moments.iter().flatten().flatten().all(|moment| moment.at.0.is_multiple_of(DAY_MS)) {
         moments.iter_mut().flatten().flatten().for_each(|moment| moment.has_time = false);
     }
     let is_reversed = |[created, deleted]: &[Option<Moment>; 2]| {
@@ -69,7 +70,8 @@ pub fn read(bytes: &[u8], order: Option<DateOrder>) -> Result<Trace, Problem> {
     }
     if spread_over_days(&mut moments) {
         notes.push(
-            "dates without a time are spread evenly over their day, so bursts are missing, and more tenants may really wait".to_owned(),
+            "dates without a time are spread evenly over their day, so bursts are missing, and more tenants may really wait; for midnight, \
+             write 2031-04-30T00:00:00Z".to_owned(),
         );
     }
     let entry = |(Row { line, cells: [name, _, _, class, region] }, moments): (Row, [Option<Moment>; 2])| {

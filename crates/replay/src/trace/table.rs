@@ -76,14 +76,17 @@ pub(super) fn rows(bytes: &[u8], notes: &mut Vec<String>) -> Result<Vec<Row>, Pr
         } else if rows.len() == MAX_ROWS {
             return Err(problem(line, &format!("a trace may have at most {MAX_ROWS} tenants")));
         } else {
-            short = short.or((Some(record.len()) <= columns[1]).then_some(line));
+            let is_joined = cells[1].is_empty() && cells[0].contains(SEPARATORS.map(char::from));
+            short = short.or((is_joined || Some(record.len()) <= columns[1]).then_some(line));
             rows.push(Row { line, cells });
         }
     }
     notes.extend(
         skipped.first().map(|line| format!("rows that are left out as remarks or totals: {}, the first in line {line}", skipped.len())),
     );
-    notes.extend(short.map(|line| format!("rows that end before `created`, as in line {line}, count as tenants that exist at the start")));
+    notes.extend(short.map(|line| {
+        format!("rows that end before `created` or have another separator, as in line {line}, count as tenants that exist at the start")
+    }));
     Ok(rows)
 }
 

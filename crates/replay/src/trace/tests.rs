@@ -46,8 +46,15 @@ fn titles_totals_and_encodings_change_no_tenant() {
 
 #[test]
 fn a_row_that_is_cut_short_is_named() {
-    let notes = read(b"name,created\na,1935324300\nb,\nc", None).unwrap().notes;
-    assert!(matches!(&notes[..], [note] if note.contains("line 4")), "{notes:?}");
+    for row in ["c", "c;1935324300,"] {
+        let notes = read(format!("name,created\na,1935324300\nb,\n{row}").as_bytes(), None).unwrap().notes;
+        assert!(matches!(&notes[..], [note] if note.contains("line 4")), "{notes:?}");
+    }
+}
+
+#[test]
+fn a_batch_at_midnight_stays_one_burst() {
+    assert_eq!(created(b"name,created\na,2031-04-30T00:00:00Z\nb,2031-04-30T00:00:00Z"), [Some(Timestamp(AT.0 - AT.0 % DAY_MS)); 2]);
 }
 
 #[test]

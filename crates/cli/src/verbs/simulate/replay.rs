@@ -69,6 +69,9 @@ impl Replay {
         let (changes, mut documents) = self.changes(loaded, period)?;
         notes.extend(documents.iter_mut().flat_map(fleet::prepare));
         let tenants = tenants::lives(&entries, &documents, self.class.as_deref()).map_err(in_file)?;
+        if !self.vary.is_empty() && !self.then.is_empty() {
+            notes.push("--vary also replaces its fields in the files of --then".to_owned());
+        }
         let variants = variants::all(documents, &self.vary)?;
         // A mistake shows before the first replay, which may take a minute.
         for variant in &variants {
