@@ -70,6 +70,15 @@ fn a_steady_forecast_does_not_release_and_rent_a_cluster_every_hour() {
 }
 
 #[test]
+fn a_tenant_that_never_gets_a_place_shows_however_short_its_wait() {
+    let trace = tempfile::NamedTempFile::new().expect("a file");
+    let rows = "name,created,deleted,region\na,2031-03-01 10:00:00,2031-03-01 10:00:20,eu-west-1\nb,2031-03-01 23:59:30,,eu-west-1\n";
+    std::fs::write(&trace, rows).expect("written");
+    let run = &runs(&["--trace", &trace.path().display().to_string()])[0];
+    assert!(run["waiting"]["waited"] == 1 && run["warnings"].to_string().contains("before they got a place: 1"), "{}", run["warnings"]);
+}
+
+#[test]
 fn no_nodes_are_rented_ahead_that_are_too_small_for_every_expected_pod() {
     let run = &runs(&["--trace=signups.csv", "--vary=node.cpu=400m"])[0];
     assert!(run["bill"]["totalMicros"] == 0 && run["waiting"]["pendingAtEnd"].as_u64() > Some(0), "{}", run["bill"]);

@@ -80,6 +80,8 @@ pub(crate) struct Meter {
     /// The end and the length of each wait. They are counted at the end, because a later goal may be stricter.
     waits: Vec<(Timestamp, Millis)>,
     longer_than: Option<Millis>,
+    /// Tenants that were deleted while they waited.
+    never_placed: u64,
 }
 
 impl Meter {
@@ -121,6 +123,7 @@ impl Meter {
         let is_pending = after.is_some_and(|it| matches!(it.phase, Phase::Pending { .. }));
         if let Some(before) = before.filter(|_| !is_pending) {
             self.end_wait(before, now);
+            self.never_placed += u64::from(after.is_none() && matches!(before.phase, Phase::Pending { .. }));
         }
         let home = |tenant: Option<&Tenant>| state.cluster_by_id(tenant.filter(|it| !it.phase.is_deleted())?.phase.binding()?.cluster);
         let (from, to) = (home(before), home(after));
@@ -157,12 +160,12 @@ impl Meter {
         }
     }
 
-    /// Adds the long waits to the refusals, which were counted at once.
-    fn count_waits(&mut self) {
+    /// Adds the long waits to the refusals, which were counted at once. A wait that the `end` of the replay cuts off counts as long.
+    fn count_waits(&mut self, end: Timestamp) {
         let Outcome { waits, samples, .. } = &mut self.outcome;
         waits.longer_than = self.longer_than.unwrap_or(WaitingGoal::default().longer_than);
         waits.longest = self.waits.iter().map(|(_, length)| *length).max().unwrap_or_default();
-        self.waits.retain(|(_, length)| *length > waits.longer_than);
+        self.waits.retain(|(at, length)| *length > waits.longer_than || *at == end);
         waits.waited += self.waits.len() as u64;
         for sample in samples {
             sample.waited += self.waits.partition_point(|(end, _)| *end <= sample.at) as u64;
@@ -202,7 +205,10 @@ impl Meter {
     pub(crate) fn finish(mut self, state: &State, now: Timestamp) -> Outcome {
         state.pending_tenants().for_each(|tenant| self.end_wait(tenant, now));
         self.sample(state, now);
-        self.count_waits();
+        self.count_waits(now);
+        if self.never_placed > 0 {
+            self.outcome.warnings.insert(format!("tenants that were deleted before they got a place: {}", self.never_placed));
+        }
         self.outcome.warnings.extend(self.obstacles.iter().map(|(pool, obstacle)| match obstacle {
             Obstacle::Failure => format!("pool {pool} has given up orders; raise giveUpAfter above its lead times"),
             Obstacle::HourLimit | Obstacle::MonthLimit | Obstacle::Quota | Obstacle::ForecastOnly => {
