@@ -66,7 +66,13 @@ impl Check {
         let run = Run::prepare(service, kube, &cluster, options).await?;
         let left = || Failure::new(Exit::Interrupted, "interrupted").hint("the next `roadstead check` removes what is left");
         let findings = unless_interrupted(run.try_all()).await;
-        let cleaned = unless_interrupted(run.clean_up()).await.ok_or_else(left)?;
+        let mut cleaning = Box::pin(run.clean_up());
+        let mut cleaned = unless_interrupted(&mut cleaning).await;
+        if cleaned.is_none() && findings.is_some() {
+            print_note!("still cleaning up; a second Ctrl-C ends at once");
+            cleaned = unless_interrupted(cleaning).await;
+        }
+        let cleaned = cleaned.ok_or_else(left)?;
         let Some(mut findings) = findings else {
             return Err(if cleaned.result == Verdict::Passed { Failure::new(Exit::Interrupted, "interrupted") } else { left() });
         };

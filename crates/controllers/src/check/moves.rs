@@ -50,7 +50,7 @@ impl Run {
         if self.volumes.is_empty() || visited == [home, other, home] {
             return Ok(());
         }
-        Err(format!("after the return, the volumes contain only what was written in {}", visited.join(", ")))
+        Err(format!("data was lost: after the return, the volumes have only the writes of these stays: {}", visited.join(", ")))
     }
 
     /// Creates the class and the tenant. Returns the tenant's namespace.
