@@ -17,7 +17,9 @@ const HEADINGS: [&[&str]; 5] = [
     &["region"],
 ];
 /// How exports write a missing value.
-const MISSING: [&str; 7] = ["null", "<none>", "n/a", "#n/a", "\\n", "-", "\u{2014}"];
+const MISSING: [&str; 6] = ["null", "<none>", "n/a", "\\n", "-", "\u{2014}"];
+/// A failed lookup in a spreadsheet. In `created`, it would turn a sign-up into a tenant that exists at the start.
+const NOT_FOUND: &str = "#n/a";
 /// These count only in place of a time, because they may also be names: `NA` is a common region.
 const MISSING_TIME: [&str; 5] = ["none", "nil", "na", "nan", "nat"];
 
@@ -62,6 +64,7 @@ pub(super) fn rows(bytes: &[u8], notes: &mut Vec<String>) -> Result<Vec<Row>, Pr
     let (mut rows, mut skipped, mut short) = (Vec::new(), Vec::new(), None);
     for (line, record) in records.filter(|(_, it)| *it != headings && it.iter().any(|cell| !cell.is_empty() && cell != "\x1a")) {
         let missing = |at| MISSING.iter().chain(MISSING_TIME.iter().filter(move |_| columns[1..3].contains(&at)));
+        let missing = |at| missing(at).chain((at != columns[1]).then_some(&NOT_FOUND));
         let cell = |at: Option<usize>| record.get(at?).filter(|cell| !missing(at).any(|word| cell.eq_ignore_ascii_case(word)));
         let cells = columns.map(|at| cell(at).unwrap_or_default().to_owned());
         // An open quotation mark swallows the following rows.

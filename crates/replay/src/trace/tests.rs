@@ -62,6 +62,7 @@ fn a_doubtful_row_is_refused_with_its_line() {
     for (rows, expected) in [
         ("\na,03/04/2031", "3: \"03/04/2031\" may begin with the day"),
         ("a,30/04/2031\nb,04/30/2031", "3: `created` is \"04/30/2031\""),
+        ("a,2031-04-30,#N/A\nb,#N/A", "3: `created` is"),
         ("a,2031-02-30", "2: `created` is"),
         ("a,1.93532E+09", "2: `created` is"),
         ("a,2031-04-30,2031-04-29", "2: `deleted` is before"),
