@@ -459,6 +459,7 @@ fn removal_intent(id: TenantId, home: &NamespaceSeen) -> Option<TenantIntent> {
         volumes: Vec::new(),
         requests: Requests::default(),
         removal_approved: false,
+        adoption: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

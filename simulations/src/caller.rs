@@ -243,6 +243,7 @@ pub fn tenant(name: &Name, owner: u64, class: &str, value: u64) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Constraints::default().into(),
         requests: Requests::default(),

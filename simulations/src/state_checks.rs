@@ -159,7 +159,7 @@ fn is_person(principal: &Principal) -> bool {
 fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name) -> bool, now: Timestamp) -> bool {
     let by_a_person = is_person(&envelope.principal);
     match &envelope.command {
-        Command::ReleaseTenant { name, .. } => by_a_person && *name == before.spec.name,
+        Command::ReleaseTenant { name, .. } | Command::ControlAdoption(name, _) => by_a_person && *name == before.spec.name,
         Command::UpdateTenant { spec, .. } | Command::Rollout(RolloutCommand::Override { spec, .. }) => {
             by_a_person && spec.name == before.spec.name
         }

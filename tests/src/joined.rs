@@ -1,10 +1,11 @@
 //! Joins whole clusters to a placement service with `roadstead join`. As in production, the agent runs in pods of a Deployment.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::json;
@@ -62,4 +63,31 @@ pub async fn join(cluster: &WholeCluster, group: &Group, name: &str, flags: &[&s
     deployments.patch(AGENT, &PatchParams::default(), &Patch::Merge(patch)).await?;
     cluster.let_pods_start(true).await?;
     Ok(output)
+}
+
+/// Returns the arguments of the container in the agent's pods. Writes the files that the pods would mount to a folder, and changes the
+/// arguments accordingly. Scales the agent's Deployment to 0, so that a process can take the place of its pods.
+///
+/// # Errors
+/// If the cluster has not joined.
+pub async fn arguments_of_pods(client: &kube::Client, folder: &Path) -> Result<Vec<String>> {
+    let deployments: Api<Deployment> = Api::namespaced(client.clone(), SYSTEM);
+    let none = Patch::Merge(json!({"spec": {"replicas": 0}}));
+    let pod = deployments.patch(AGENT, &PatchParams::default(), &none).await?.spec.and_then(|spec| spec.template.spec);
+    let pod = pod.context("a Deployment has no pods")?;
+    let container = pod.containers.into_iter().next().context("a pod has no container")?;
+    let mut arguments = container.args.context("an agent has no arguments")?;
+    for mount in container.volume_mounts.into_iter().flatten() {
+        let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name);
+        let secret = volume.and_then(|volume| volume.secret.as_ref()?.secret_name.as_deref()).context("a volume is not a Secret")?;
+        let to = folder.join(&mount.name);
+        std::fs::create_dir_all(&to)?;
+        let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
+        for (file, content) in secrets.get(secret).await?.data.into_iter().flatten() {
+            std::fs::write(to.join(file), content.0)?;
+        }
+        let (from, to) = (format!("={}/", mount.mount_path), format!("={}/", to.display()));
+        arguments.iter_mut().for_each(|argument| *argument = argument.replace(&from, &to));
+    }
+    Ok(arguments)
 }

@@ -3,6 +3,7 @@
 mod agent_certificates;
 mod agent_pods;
 mod backup_restore;
+mod adoption;
 mod check;
 mod cluster_profiles;
 mod clusters_up;

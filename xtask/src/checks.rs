@@ -34,6 +34,8 @@ const UNIT: &str = "unit";
 /// The steps that run only if they are named, because the first build of their tools takes minutes.
 const CERTIFICATES: &str = "certificates";
 const PLATFORMS: &str = "platforms";
+/// It also runs only if it is named, because it needs two whole clusters of its own for minutes.
+const ADOPTION: &str = "adoption";
 const PLATFORM_TESTS: [&str; 2] = [PLATFORMS, "check"];
 
 struct Check {
@@ -61,7 +63,7 @@ enum Lane {
 const LANES: [Lane; 3] = [Lane::Computes, Lane::Kubernetes, Lane::Processes];
 
 #[rustfmt::skip]
-const CHECKS: [Check; 23] = [
+const CHECKS: [Check; 24] = [
     Check { name: "rustfmt", what: "formatting", slow: false, lane: Lane::Processes, body: rustfmt },
     Check { name: "purity", what: "allowed dependencies between crates; no I/O, clock or randomness in pure crates", slow: false, lane: Lane::Processes, body: |step, _| purity::check(step) },
     Check { name: "api-docs", what: "docs/reference/api.md matches the protos", slow: false, lane: Lane::Processes, body: |step, _| reference::check(step) },
@@ -79,6 +81,7 @@ const CHECKS: [Check; 23] = [
     Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
     Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
+    Check { name: ADOPTION, what: "namespaces of Helm and kubectl are adopted, moved, updated and released; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: adoption },
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
@@ -102,7 +105,7 @@ pub(crate) fn test(only: &[String], quick: bool, list: bool, verbose: bool) -> R
     let run = |lane: Lane| -> Result<()> {
         for check in CHECKS.iter().filter(|check| check.lane == lane) {
             let named = only.iter().any(|name| name == check.name);
-            if only.is_empty() && [CERTIFICATES, PLATFORMS].contains(&check.name) {
+            if only.is_empty() && [CERTIFICATES, PLATFORMS, ADOPTION].contains(&check.name) {
                 summary.step(check.name, verbose, |_| Ok(Outcome::ByDesign(format!("run `cargo xtask test {}`", check.name))))?;
             } else if named || (only.is_empty() && !(quick && check.slow)) {
                 summary.step(check.name, verbose, |step| {
@@ -222,7 +225,10 @@ fn unit(step: &Step, built: &Built) -> Result<Outcome> {
 fn integration(step: &Step, built: &Built) -> Result<Outcome> {
     let all = built.suites(step)?;
     let has_own_step = |name: &str| {
-        CONTROL_PLANE_TESTS.contains(&name) || NODE_TESTS.contains(&name) || PLATFORM_TESTS.contains(&name) || name == SIMULATIONS
+        CONTROL_PLANE_TESTS.contains(&name)
+            || NODE_TESTS.contains(&name)
+            || PLATFORM_TESTS.contains(&name)
+            || [ADOPTION, SIMULATIONS].contains(&name)
     };
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
     rust_tests::run(step, others, 1, with_processes)
@@ -269,6 +275,16 @@ fn platforms(step: &Step, built: &Built) -> Result<Outcome> {
         return Ok(Outcome::Missing(why));
     }
     rust_tests::run(step, built.named(step, &PLATFORM_TESTS)?, 1, with_processes)
+}
+
+fn adoption(step: &Step, built: &Built) -> Result<Outcome> {
+    if let Err(why) = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::helm(step)?) {
+        return Ok(Outcome::Missing(why));
+    }
+    rust_tests::run(step, built.named(step, &[ADOPTION])?, 1, |test| {
+        with_processes(test);
+        test.env("RUST_TEST_THREADS", "1");
+    })
 }
 
 /// Prepares a test binary whose tests start processes.

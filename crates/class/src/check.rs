@@ -17,7 +17,7 @@ use crate::manifest_text;
 use crate::manifests::{FILE_LIMITS, VERBATIM, named};
 use crate::open_ports::OpenPort;
 use crate::operator_quota;
-use crate::pod_requests::sum;
+use crate::pod_requests::{sum, total_requests};
 use crate::pods;
 use crate::reachability;
 use crate::references::unresolved;
@@ -50,12 +50,10 @@ pub fn check(class: &Class) -> Vec<Finding> {
             Ok(rendered) => {
                 references(class, &rendered, &mut findings);
                 objects(class, &rendered, &mut findings);
-                unresolved(class, &rendered).refusals.into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
-                reachability::check(class, &rendered, &mut findings);
-                pods::check(class, &rendered, &mut findings);
-                requests(class, sample, &rendered, &mut excess, &mut findings);
-                find_shared(class, &sample.name, &rendered, &mut shared);
-                find_hidden(&rendered, false, &mut findings);
+                if !class.template.is_adopted {
+                    workloads(class, sample, &rendered, &mut shared, &mut findings);
+                }
+                requests(class, sample, &rendered, &mut excess);
                 check_replicas(class, &sample.name, &rendered, &mut findings);
                 first.compare(&rendered, "values", &mut findings);
                 if index == 0 {
@@ -80,6 +78,16 @@ pub fn check(class: &Class) -> Vec<Finding> {
     findings.0
 }
 
+/// Checks pods and their Services. An adopted class could not be corrected without a restart, so it only gets warnings.
+fn workloads(class: &Class, sample: &Sample, rendered: &Rendered, shared: &mut Shared, findings: &mut Findings) {
+    unresolved(class, rendered).refusals.into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
+    reachability::check(class, rendered, findings);
+    pods::check(class, rendered, findings);
+    sum(rendered, &mut |id: &ObjectId, problem: String| findings.add("spec.manifests", format!("{id}: {problem}")));
+    find_shared(class, &sample.name, rendered, shared);
+    find_hidden(rendered, false, findings);
+}
+
 /// Returns problems that the author of a new class should know about, but that do not cause a refusal.
 #[must_use]
 pub fn warnings(class: &Class) -> Vec<Finding> {
@@ -88,6 +96,11 @@ pub fn warnings(class: &Class) -> Vec<Finding> {
     let Some(rendered) = rendered else { return Vec::new() };
     let mut findings =
         Findings([overlapping_updates(class, &rendered), unresolved(class, &rendered).warnings, foreign_braces(class)].concat());
+    if class.template.is_adopted {
+        let mut shared = Shared::default();
+        workloads(class, &samples[0], &rendered, &mut shared, &mut findings);
+        findings.0.extend(shared.into_values());
+    }
     find_hidden(&rendered, true, &mut findings);
     unmounted(class, &rendered).into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
     secrets::warnings(&class.template.secrets, &mut findings);
@@ -253,9 +266,8 @@ type Format = fn(u64) -> String;
 type Excess = BTreeMap<usize, (u64, Finding)>;
 
 /// Compares the pods' requests with the class's `requests`.
-fn requests(class: &Class, sample: &Sample, rendered: &Rendered, excess: &mut Excess, findings: &mut Findings) {
-    let mut report = |id: &ObjectId, problem: String| findings.add("spec.manifests", format!("{id}: {problem}"));
-    let (requested, declared) = (sum(rendered, &mut report), class.requests);
+fn requests(class: &Class, sample: &Sample, rendered: &Rendered, excess: &mut Excess) {
+    let (requested, declared) = (total_requests(rendered), class.requests);
     let millicores: Format = |cpu| format!("{cpu}m");
     let together: [(&str, u64, u64, Format); 5] = [
         ("cpu", requested.total.cpu.0, declared.total.cpu.0, millicores),

@@ -1,14 +1,18 @@
 //! A class version, parsed and ready to render.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::model::{ClassVersion, Name, Requests, VolumeSpec};
+use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
+use roadstead_core::model::{Bytes, ClassVersion, Name, Owner, Requests, Revision, Role, ShardId, TENANT_NAME, TenantId, VolumeSpec};
+use roadstead_core::reconcile::Part;
 
 use crate::digest::hex;
 use crate::expression;
+use crate::fields::change_texts;
 use crate::finding::{Finding, Findings};
 use crate::given_secret::GivenSecret;
-use crate::kinds::scales;
+use crate::kinds::{replaced_part, scales};
 use crate::manifests::{self, Object, OnChange};
 use crate::rendered::{SecretSource, StopStep, has_probes};
 use crate::schema::Schema;
@@ -29,7 +33,14 @@ pub struct Class {
     /// Schema of tenants' values.
     pub schema: Schema,
     pub(crate) template: Template,
+    /// The objects of the manifests, except `routes` and `bounds`.
     pub(crate) objects: Vec<Object>,
+    /// They replace the routes that Roadstead would write.
+    pub(crate) routes: Vec<Object>,
+    /// The network policies, quotas and limits that an adopted tenant has until it is confined.
+    pub(crate) bounds: Vec<Object>,
+    /// The text of the template, if the class contains [`TENANT_NAME`].
+    pub(crate) with_tenant_name: Option<String>,
 }
 
 impl Class {
@@ -41,7 +52,10 @@ impl Class {
         let mut findings = Findings::default();
         let schema = Schema::parse(&version.values_schema).map_err(|problem| findings.add("spec.values", problem)).ok();
         let template = Template::parse(&version.template, &mut findings);
-        let objects = manifests::parse(&template.files, &mut findings);
+        let replaceable = template.expose.iter().map(|_| Part::Routes).chain(template.is_adopted.then_some(Part::Bounds));
+        let mut objects = manifests::parse(&template.files, &Vec::from_iter(replaceable), &mut findings);
+        let [routes, bounds] = [Part::Routes, Part::Bounds]
+            .map(|part| objects.extract_if(.., |object| replaced_part(&object.api_version, &object.kind) == Some(part)).collect());
         for name in template.volumes.volumes.keys().filter(|name| !version.volumes.iter().any(|volume| volume.name.as_str() == **name)) {
             findings.add("spec.volumes", format!("{name} has settings, but the class has no such volume"));
         }
@@ -68,8 +82,61 @@ impl Class {
                 schema,
                 template,
                 objects,
+                routes,
+                bounds,
+                with_tenant_name: version.template.contains(TENANT_NAME).then(|| version.template.clone()),
             }),
             Some(_) | None => Err(findings.0),
+        }
+    }
+
+    /// The class with a tenant's name in place of [`TENANT_NAME`].
+    ///
+    /// # Errors
+    /// The first setting that this name makes invalid.
+    pub fn for_tenant(&self, name: &Name) -> Result<Cow<'_, Self>, Finding> {
+        let Some(text) = &self.with_tenant_name else { return Ok(Cow::Borrowed(self)) };
+        let mut findings = Findings::default();
+        let template = Template::parse(&text.replace(TENANT_NAME, name.as_str()), &mut findings);
+        let mut own = Self { template, with_tenant_name: None, ..self.clone() };
+        own.volumes.iter_mut().for_each(|volume| volume.name = volume.name_for(name));
+        for object in own.objects.iter_mut().chain(&mut own.routes).chain(&mut own.bounds) {
+            change_texts(&mut object.body, &|text| *text = text.replace(TENANT_NAME, name.as_str()));
+        }
+        findings.0.into_iter().next().map_or(Ok(Cow::Owned(own)), Err)
+    }
+
+    /// The intent of a tenant without values and hostnames that is not placed yet. `size_of` returns a volume's size if it differs from the class.
+    #[must_use]
+    pub fn unplaced_tenant(&self, name: Name, size_of: impl Fn(&str) -> Option<Bytes>) -> TenantIntent {
+        let volume = |spec: &VolumeSpec| {
+            let name = spec.name_for(&name);
+            VolumeIntent { size: size_of(name.as_str()).unwrap_or(spec.size), name, storage: spec.storage.clone(), uid: None }
+        };
+        let volumes: Vec<VolumeIntent> = self.volumes.iter().map(volume).collect();
+        let mut requests = self.requests;
+        requests.total.storage.0 = volumes.iter().fold(requests.total.storage.0, |sum, volume| sum.saturating_add(volume.size.0));
+        requests.total.attachments = requests.total.attachments.saturating_add(volumes.len() as u64);
+        TenantIntent {
+            id: TenantId(0),
+            epoch: Revision::default(),
+            shard: ShardId(0),
+            role: Role::Run,
+            owner: Owner::new(name.as_str()).expect("every name is also a valid owner"),
+            name,
+            class: self.name.clone(),
+            version: self.version.clone(),
+            values: String::new(),
+            hostnames: Vec::new(),
+            volumes,
+            requests,
+            removal_approved: false,
+            adoption: None,
+            links: Default::default(),
+            restore: Default::default(),
+            vacated: Default::default(),
+            secrets: Default::default(),
+            copy: None,
         }
     }
 

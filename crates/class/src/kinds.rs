@@ -1,5 +1,7 @@
 //! Kinds of objects: which kinds every tenant gets, and which kinds a class may contain.
 
+use roadstead_core::reconcile::Part;
+
 use crate::nearest::closest_name;
 
 /// Whether a class may contain a kind.
@@ -182,7 +184,16 @@ pub(crate) fn refusal(api_version: &str, kind: &str, why: &str) -> String {
     format!("{kind} ({api_version}) cannot be part of a class: {why}")
 }
 
-/// Whether a class may contain a kind.
+/// The part of a tenant in which a class's object of this kind replaces Roadstead's own objects. Only some classes may contain such a kind.
+pub(crate) fn replaced_part(api_version: &str, kind: &str) -> Option<Part> {
+    match (api_version, kind) {
+        ("networking.k8s.io/v1", "Ingress") | ("gateway.networking.k8s.io/v1", "HTTPRoute") => Some(Part::Routes),
+        ("networking.k8s.io/v1", "NetworkPolicy") | ("v1", "ResourceQuota" | "LimitRange") => Some(Part::Bounds),
+        _ => None,
+    }
+}
+
+/// Whether every class may contain a kind.
 pub(crate) fn verdict(api_version: &str, kind: &str) -> Verdict {
     if let Some((_, _, order)) = ALLOWED.iter().find(|(api, name, _)| (*api, *name) == (api_version, kind)) {
         return Verdict::Allowed(*order);

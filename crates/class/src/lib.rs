@@ -10,10 +10,10 @@
 //! 3. the result of rendering, in `given_secret`, `rendered` and `cede`, and the cluster's settings in `site`;
 //! 4. reading a class: `manifests` (its objects), `template` (its settings) with `entries`, `volumes`, `operator_volumes`, `secrets`,
 //!    `expose` and `open_ports`, and `class`;
-//! 5. `render`, with `pod_requests` (the sum of what pods request), `references` and `services`;
+//! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services` and `route_rules`;
 //! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
 //!    `change` with `untried` (from an earlier version), and `check`;
-//! 7. `import`, which writes a class for the manifests of an application.
+//! 7. writing classes, with `yaml_text`: `import` for the manifests of an application, and `survey` for running namespaces.
 //!
 //! **Messages.** An agent that cannot render a tenant reports the text of the finding or [`RenderError`], and the placement service stores
 //! this text as the tenant's trouble. The exceptions are the findings of [`check()`] and [`check_change()`], which are never stored.
@@ -49,6 +49,7 @@ mod class;
 mod pod_requests;
 mod references;
 mod services;
+mod route_rules;
 mod render;
 mod pod_security;
 mod pod_limits;
@@ -62,7 +63,9 @@ mod samples;
 mod untried;
 mod change;
 mod check;
+mod yaml_text;
 pub mod import;
+pub mod survey;
 
 pub use budget::{IN_USE_FACTOR, MAX_RENDERED_BYTES, MAX_WORK_BYTES, VALUE_BYTES};
 pub use cede::{adjusted_paths, cede, has_field, selects_item};
@@ -76,7 +79,10 @@ pub use finding::Finding;
 pub use given_secret::{GivenContent, GivenSecret};
 pub use kinds::{RULES as ROLE_RULES, is_custom_resource, reaches_beyond_namespace, scales};
 pub use manifests::{MAX_DEPTH, MAX_NODES, MAX_OBJECTS, RECORD_CONFIG_MAP};
-pub use names::{EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, may_be_namespace_of, namespace_of};
+pub use names::{
+    ADOPTED_LABEL, ADOPTION_SECRET, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, SYSTEM_NAMESPACES, TENANT_LABEL, VOLUME_LABEL,
+    may_be_namespace_of, namespace_for, namespace_of,
+};
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
 pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
@@ -86,6 +92,7 @@ pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};
 pub use render::gate::{GATE_LABEL, GATE_ORDER};
 pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_ORIGIN, origin_of};
+pub use render::unconfined::DEFERRED;
 pub use render::{RenderError, render, try_render};
 pub use rendered::{
     CededField, Exec, GatePlan, GatedPort, GatedService, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,

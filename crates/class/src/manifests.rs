@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_core::reconcile::Part;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -64,8 +65,8 @@ pub(crate) struct Object {
     pub(crate) dropped: Vec<&'static str>,
 }
 
-/// Parses all files.
-pub(crate) fn parse(files: &[File], findings: &mut Findings) -> Vec<Object> {
+/// Parses all files. `replaceable` has the parts for which the class may bring its own objects.
+pub(crate) fn parse(files: &[File], replaceable: &[Part], findings: &mut Findings) -> Vec<Object> {
     let (mut objects, mut nodes) = (Vec::new(), 0);
     for file in files {
         let at = format!("{}: ", file.file);
@@ -85,7 +86,7 @@ pub(crate) fn parse(files: &[File], findings: &mut Findings) -> Vec<Object> {
                 findings.add("spec.manifests", format!("{at}is nested deeper than {MAX_DEPTH}, or there are more than {MAX_NODES} values"));
                 return objects;
             }
-            match object(file, body) {
+            match object(file, replaceable, body) {
                 Ok(object) => {
                     for problem in problems(&object.kind, &object.body) {
                         findings.add("spec.manifests", format!("{at}{}: {problem}", named(&object)));
@@ -153,13 +154,14 @@ pub(crate) fn scalars(value: &Value, path: &mut String, visit: &mut impl FnMut(&
     }
 }
 
-fn object(file: &File, mut body: Value) -> Result<Object, String> {
+fn object(file: &File, replaceable: &[Part], mut body: Value) -> Result<Object, String> {
     let text = |field: &str| body.get(field).and_then(Value::as_str).filter(|text| !text.is_empty() && !text.contains("{{"));
     let (Some(api_version), Some(kind)) = (text("apiVersion"), text("kind")) else {
         return Err("contains a document without a plain apiVersion and kind".to_owned());
     };
     let order = match kinds::verdict(api_version, kind) {
         Verdict::Allowed(order) => order,
+        Verdict::Refused(_) if kinds::replaced_part(api_version, kind).is_some_and(|part| replaceable.contains(&part)) => 0,
         Verdict::Refused(why) => {
             let other_version = kinds::current_version(kind).map(|current| format!("this apiVersion is not supported: write {current}"));
             return Err(kinds::refusal(api_version, kind, other_version.as_deref().unwrap_or(why)));
@@ -257,6 +259,9 @@ pub(crate) fn problems(kind: &str, body: &Value) -> Vec<String> {
     match kind {
         "Role" => role(body, &mut found),
         "RoleBinding" => binding(body, &mut found),
+        "Ingress" if body["spec"]["defaultBackend"].is_object() => {
+            found.push("spec.defaultBackend would receive requests for other tenants' hostnames: use a rule with the path /".to_owned());
+        }
         _ => {}
     }
     if let Some(path) = kinds::pod_template(kind) {

@@ -1,5 +1,6 @@
 //! The names and labels that identify a tenant's objects in a cluster, and the rules of Kubernetes for names.
 
+use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::orphans::NAME_IN_NAMESPACE;
 use roadstead_core::model::{Name, TenantId};
 
@@ -19,8 +20,20 @@ pub const EPOCH_LABEL: &str = "roadstead.dev/epoch";
 pub const OWNER_LABEL: &str = "roadstead.dev/owner";
 /// Label with the volume's name, on its claim.
 pub const VOLUME_LABEL: &str = "roadstead.dev/volume";
+/// Label of an adopted tenant's namespace. Its value is the namespace's own name, so that a copy under another name does not count.
+pub const ADOPTED_LABEL: &str = "roadstead.dev/adopted";
+/// The Secret in an adopted namespace with what its earlier owner needs when it is released. It moves with the tenant.
+pub const ADOPTION_SECRET: &str = "roadstead-adoption";
+/// Names of namespaces that belong to Kubernetes, its distributions or Roadstead begin with one of these texts.
+pub const SYSTEM_NAMESPACES: [&str; 3] = ["kube-", "openshift", "roadstead-"];
 
-/// Name of a tenant's namespace: the first characters of the tenant's name, and its UID, which makes the name unique.
+/// Name of the namespace that a tenant was adopted in, or else [`namespace_of`].
+#[must_use]
+pub fn namespace_for(tenant: &TenantIntent) -> String {
+    tenant.adoption.as_ref().map_or_else(|| namespace_of(&tenant.name, tenant.id), |adoption| adoption.namespace.to_string())
+}
+
+/// Name of a namespace that Roadstead creates: the first characters of the tenant's name, and its UID, which makes the name unique.
 #[must_use]
 pub fn namespace_of(name: &Name, id: TenantId) -> String {
     let head: String = name.as_str().chars().take(NAME_IN_NAMESPACE).collect();

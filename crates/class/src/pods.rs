@@ -8,7 +8,7 @@ use roadstead_core::reconcile::Part;
 use serde_json::Value;
 
 use crate::class::Class;
-use crate::fields::{at, containers, list, text};
+use crate::fields::{at, containers, list, selects, text};
 use crate::finding::Findings;
 use crate::kinds;
 use crate::pod_limits;
@@ -74,24 +74,6 @@ fn controller(manifest: &Manifest, template: &Value, report: &mut impl FnMut(Str
     {
         report("spec.selector does not match the labels of the pod template: use the same labels in both".to_owned());
     }
-}
-
-/// Whether a selector matches these labels.
-pub(crate) fn selects(selector: &Value, labels: &Value) -> bool {
-    let named = selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let holds = |expression: &Value| {
-        let label = expression.get("key").and_then(Value::as_str).and_then(|key| labels.get(key));
-        let among = || label.is_some_and(|label| list(expression, "values").any(|value| value == label));
-        match expression.get("operator").and_then(Value::as_str) {
-            Some("In") => among(),
-            Some("NotIn") => !among(),
-            Some("Exists") => label.is_some(),
-            Some("DoesNotExist") => label.is_none(),
-            // The API server reports unknown operators.
-            Some(_) | None => true,
-        }
-    };
-    named.into_iter().all(|(key, value)| labels.get(key) == Some(value)) && list(selector, "matchExpressions").all(holds)
 }
 
 /// Checks that the scheduler decides where pods run, and that the pods cannot evict pods of other tenants.

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 
 use crate::class::Class;
+use crate::fields::selects;
 use crate::fields::{at, containers, list};
 use crate::finding::Findings;
 use crate::kinds;
 use crate::manifests::scalars;
 use crate::open_ports::{OpenPort, Sources};
-use crate::pods::selects;
 use crate::references::secret_of;
 use crate::rendered::{Manifest, Rendered};
 use crate::services;

@@ -191,6 +191,8 @@ pub struct Rendered {
     pub digest: String,
     pub class_digest: String,
     pub namespace: Manifest,
+    /// Whether the tenant was adopted with its namespace.
+    pub is_adopted: bool,
     /// Objects by part, in the order in which they are created, without secrets and volumes.
     pub parts: BTreeMap<Part, Vec<Manifest>>,
     /// For each object in which a value of the tenant is escaped: the body that earlier releases rendered. An agent keeps this body until

@@ -1,7 +1,7 @@
 //! The sets of values with which a class is checked, and the tenant and cluster that they are rendered for.
 
-use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
-use roadstead_core::model::{Incarnation, Owner, Revision, Role, ShardId, TenantId};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{Incarnation, Name, Revision, TENANT_NAME, TenantId};
 use serde_json::{Value, json};
 
 use crate::class::Class;
@@ -96,7 +96,10 @@ pub(crate) fn rendered(class: &Class, values: &Value) -> Result<Rendered, Render
 }
 
 pub(crate) fn in_epoch(class: &Class, values: &Value, epoch: Revision) -> Result<Rendered, RenderError> {
-    let entry = TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() };
+    let entry = match class.routes.first().is_some_and(|route| route.kind == "HTTPRoute") {
+        true => TrafficEntry::Gateway { name: "any".to_owned(), namespace: "any".to_owned() },
+        false => TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() },
+    };
     tenant_of(class, values, vec!["tenant.example".to_owned()], entry, epoch)
 }
 
@@ -107,35 +110,10 @@ pub(crate) fn tenant_of(
     entry: TrafficEntry,
     epoch: Revision,
 ) -> Result<Rendered, RenderError> {
-    let volume = |spec: &roadstead_core::model::VolumeSpec| VolumeIntent {
-        name: spec.name.clone(),
-        size: spec.size,
-        storage: spec.storage.clone(),
-        uid: None,
-    };
-    let volumes: Vec<VolumeIntent> = class.volumes.iter().map(volume).collect();
-    let mut requests = class.requests;
-    requests.total.storage.0 = volumes.iter().fold(requests.total.storage.0, |sum, volume| sum.saturating_add(volume.size.0));
-    let tenant = TenantIntent {
-        id: TenantId::new(Incarnation(0), 1),
-        epoch,
-        shard: ShardId(0),
-        role: Role::Run,
-        name: class.name.clone(),
-        owner: Owner::new(class.name.as_str()).expect("every name is also a valid owner"),
-        class: class.name.clone(),
-        version: class.version.clone(),
-        values: values.to_string(),
-        hostnames,
-        volumes,
-        requests,
-        removal_approved: false,
-        links: Default::default(),
-        restore: Default::default(),
-        vacated: Default::default(),
-        secrets: Default::default(),
-        copy: None,
-    };
+    // With this name, the rendered objects have the names that the class's settings use.
+    let name = class.with_tenant_name.as_ref().and_then(|_| Name::new(TENANT_NAME).ok()).unwrap_or_else(|| class.name.clone());
+    let id = TenantId::new(Incarnation(0), 1);
+    let tenant = TenantIntent { id, epoch, values: values.to_string(), hostnames, ..class.unplaced_tenant(name, |_| None) };
     let site = Site {
         cluster: "any".to_owned(),
         region: "any".to_owned(),

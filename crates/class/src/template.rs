@@ -83,6 +83,8 @@ pub(crate) struct Template {
     pub(crate) open: Vec<OpenPort>,
     pub(crate) egress: Vec<Egress>,
     pub(crate) pod_security: PodSecurity,
+    /// Whether the manifests were found running, so that correcting them would restart pods.
+    pub(crate) is_adopted: bool,
     pub(crate) files: Vec<File>,
     pub(crate) ceded: Vec<CededField>,
     pub(crate) ready_within: Option<Millis>,
@@ -175,6 +177,7 @@ impl Template {
                 "secrets" => template.secrets = secrets::parse(&field, value, findings),
                 "network" => template.network(&field, value, findings),
                 "podSecurity" => template.pod_security = read(&field, value, findings).unwrap_or_default(),
+                "adopted" => template.is_adopted = read(&field, value, findings).unwrap_or_default(),
                 "manifests" => template.files = each(&field, value, findings, read),
                 "cede" => template.ceded = each(&field, value, findings, ceded),
                 "ready" => template.ready(&field, value, findings),

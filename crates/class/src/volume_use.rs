@@ -7,11 +7,11 @@ use roadstead_core::model::{Name, VolumeSpec};
 use serde_json::Value;
 
 use crate::class::Class;
+use crate::fields::selects;
 use crate::fields::{at, containers, list, text};
 use crate::finding::{Finding, Findings};
 use crate::kinds;
 use crate::pod_requests::{most_pods, whole};
-use crate::pods::selects;
 use crate::rendered::{Manifest, ObjectId, Rendered};
 use crate::volumes::AccessMode;
 

@@ -73,7 +73,7 @@ pub(crate) struct VolumeSettings {
 /// The volumes of a StatefulSet's replicas: one volume for each replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReplicaVolumes {
-    /// Name in the document, under which the pods use their volume.
+    /// The name under which the pods use their volume.
     pub(crate) name: String,
     /// Name of the StatefulSet.
     pub(crate) stateful_set: String,
@@ -112,8 +112,9 @@ struct VolumeDoc {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct PerReplicaDoc {
+    mounted_as: Option<String>,
     of: String,
     count: u32,
 }
@@ -126,7 +127,7 @@ pub(crate) fn parse(field: &str, value: Value, findings: &mut Findings) -> Setti
         let field = format!("{field}.{name}");
         let Some(VolumeDoc { access_mode, volume_mode, per_replica }) = read(&field, value, findings) else { continue };
         let modes = VolumeSettings { access_mode, volume_mode };
-        let Some(PerReplicaDoc { of, count }) = per_replica else {
+        let Some(PerReplicaDoc { of, count, mounted_as }) = per_replica else {
             settings.volumes.insert(name, modes);
             continue;
         };
@@ -138,6 +139,7 @@ pub(crate) fn parse(field: &str, value: Value, findings: &mut Findings) -> Setti
             findings.add(format!("{field}.perReplica.count"), format!("must be between 1 and {MAX_REPLICA_VOLUMES}"));
             continue;
         }
+        let name = mounted_as.unwrap_or(name);
         settings.volumes.extend((0..count).map(|number| (replica_volume(&name, stateful_set, number), modes)));
         settings.replicas.push(ReplicaVolumes { name, stateful_set: stateful_set.to_owned(), count, settings: modes });
     }

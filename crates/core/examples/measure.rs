@@ -55,6 +55,7 @@ fn spec(number: usize) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Arc::new(constraints),
         requests: Requests::default(),

@@ -26,8 +26,8 @@ use roadstead_core::model::migration::{Control, Findings, MoveOptions, MoverStat
 use roadstead_core::model::notice::NoticeKind;
 use roadstead_core::model::orphans::OrphansReport;
 use roadstead_core::model::{
-    Ask, Batch, Command, Constraints, EgressPrice, Enforced, Epoch, FeatureLevel, Incarnation, MovePolicy, MovesAtOnce, ObservedPhase,
-    ObservedTenant, Phase, Report, SUPPORTED_LEVEL, TenantSpec, Timestamp, TroubleKind,
+    AdoptionControl, Ask, Batch, Command, Constraints, EgressPrice, Enforced, Epoch, FeatureLevel, Incarnation, MovePolicy, MovesAtOnce,
+    ObservedPhase, ObservedTenant, Phase, Report, SUPPORTED_LEVEL, TenantSpec, Timestamp, TroubleKind,
 };
 use roadstead_core::state::State;
 
@@ -89,6 +89,7 @@ fn number(command: &Command) -> usize {
         Command::Drain(_) => 46,
         Command::Group(_) => 47,
         Command::ReportOrphans(_) => 48,
+        Command::ControlAdoption(..) => 49,
     }
 }
 
@@ -170,6 +171,12 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
             stops::bound_stops(&mut fleet);
         }
         drains::drain_and_move_together(&mut fleet);
+    }
+    if level >= FeatureLevel::ADOPTION {
+        for (tenant, control) in [("confined", AdoptionControl::Confine(true)), ("given-back", AdoptionControl::GiveBack)] {
+            fleet.must(Ask::AdoptTenant { spec: Box::new(adopted(tenant)), cluster: name("c0"), shard: None });
+            fleet.must(Ask::ControlAdoption(name(tenant), control));
+        }
     }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {
@@ -281,7 +288,8 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4)].into_iter().filter(|(since, _)| level >= *since);
+        let since =
+            [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1)].into_iter().filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();
         assert_eq!(commands.len(), known, "level {level}: every command occurs");
         let (mut straight, mut copied) = (State::default(), State::default());

@@ -84,7 +84,13 @@ impl Change {
                 let kept = current.and_then(|cluster| cluster.spec.as_ref());
                 Object::Cluster(Box::new(v1::Cluster { name, spec: Some(whole_cluster(spec, kept)), ..v1::Cluster::default() }))
             }
-            (Spec::Tenant(spec), _) => Object::Tenant(Box::new(v1::Tenant { name, spec: Some((&**spec).into()), ..v1::Tenant::default() })),
+            (Spec::Tenant(spec), current) => {
+                let mut wire = v1::TenantSpec::from(&**spec);
+                if let (None, Some(Object::Tenant(stored))) = (&spec.namespace, current) {
+                    wire.namespace = stored.spec.as_ref().map(|it| it.namespace.clone()).unwrap_or_default();
+                }
+                Object::Tenant(Box::new(v1::Tenant { name, spec: Some(wire), ..v1::Tenant::default() }))
+            }
         };
         Self { current, desired, report }
     }

@@ -52,6 +52,9 @@ pub struct ClassSpec {
     /// Pod Security level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_security: Option<PodSecurity>,
+    /// The manifests were found running. Checks of their pods only warn, and they may contain network policies, quotas and limits.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub adopted: bool,
     /// Kubernetes manifests: file patterns relative to the document, which `apply` replaces by the content of the files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub manifests: Vec<Manifest>,
@@ -114,6 +117,9 @@ pub struct PerReplica {
     pub of: String,
     /// Number of replicas.
     pub count: u32,
+    /// The name under which pods mount the volume, and with which its claims begin; the volume's name if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mounted_as: Option<String>,
 }
 
 impl PerReplica {
@@ -121,7 +127,8 @@ impl PerReplica {
     fn volumes(&self, name: &str) -> impl Iterator<Item = String> {
         let stateful_set = self.of.strip_prefix("StatefulSet/").unwrap_or(&self.of);
         // A count above the maximum is refused when the template is parsed.
-        (0..self.count.min(MAX_REPLICA_VOLUMES)).map(move |number| replica_volume(name, stateful_set, number))
+        (0..self.count.min(MAX_REPLICA_VOLUMES))
+            .map(move |number| replica_volume(self.mounted_as.as_deref().unwrap_or(name), stateful_set, number))
     }
 }
 
@@ -201,6 +208,8 @@ struct Template {
     network: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pod_security: Option<PodSecurity>,
+    #[serde(skip_serializing_if = "is_default")]
+    adopted: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     manifests: Vec<Manifest>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -351,6 +360,7 @@ fn template_of(spec: &ClassSpec) -> String {
         secrets: spec.secrets.clone(),
         network: spec.network.clone(),
         pod_security: spec.pod_security,
+        adopted: spec.adopted,
         manifests: spec.manifests.clone(),
         cede: spec.cede.clone(),
         ready: spec.ready.clone(),
@@ -397,6 +407,7 @@ impl From<&v1::Class> for ClassSpec {
             secrets: template.secrets,
             network: template.network,
             pod_security: template.pod_security,
+            adopted: template.adopted,
             manifests: template.manifests,
             cede: template.cede,
             ready: template.ready,

@@ -5,7 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use roadstead_api::v1;
-use roadstead_core::model::MAX_VALUES_BYTES;
+use roadstead_class::Class;
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{self, Adoption, MAX_VALUES_BYTES, Name, Owner};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -24,6 +26,9 @@ pub struct TenantSpec {
     pub owner: OwnerName,
     /// Class and version, as in `shop@3.2.0`.
     pub class: String,
+    /// The namespace in which the tenant runs already. Only `adopt` sets it, and it never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<Label>,
     /// Whether the tenant should run.
     #[serde(default)]
     pub desired: Desired,
@@ -106,6 +111,26 @@ impl TenantSpec {
         self.constraints.check("spec.constraints", findings);
     }
 
+    /// The intent for this tenant before it is placed.
+    ///
+    /// # Errors
+    /// The name of the wrong field, and its problem.
+    pub fn intent(&self, class: &Class, name: &str) -> Result<TenantIntent, (&'static str, String)> {
+        let valid = |field, text: &str| Name::new(text).map_err(|error| (field, error.to_string()));
+        let plain = class.unplaced_tenant(valid("metadata.name", name)?, |volume| Some(model::Bytes(self.volumes.get(volume)?.0)));
+        if let Some(other) = self.volumes.keys().find(|name| plain.is_detached(name)) {
+            return Err(("spec.volumes", format!("class {} has no volume `{other}`", self.class)));
+        }
+        let namespace = self.namespace.as_ref().map(|namespace| valid("spec.namespace", &namespace.0)).transpose()?;
+        Ok(TenantIntent {
+            owner: Owner::new(&self.owner.0).map_err(|error| ("spec.owner", error.to_string()))?,
+            values: Value::Object(self.values.clone()).to_string(),
+            hostnames: self.hostnames.clone(),
+            adoption: namespace.map(|namespace| Box::new(Adoption { namespace, is_confined: false })),
+            ..plain
+        })
+    }
+
     /// The values as JSON text; empty without values.
     fn values_text(&self) -> String {
         if self.values.is_empty() { String::new() } else { Value::Object(self.values.clone()).to_string() }
@@ -139,6 +164,7 @@ impl From<&TenantSpec> for v1::TenantSpec {
             owner: doc.owner.0.clone(),
             class: class.name,
             version: class.version,
+            namespace: doc.namespace.clone().unwrap_or_default().0,
             values_json: doc.values_text(),
             hostnames: doc.hostnames.clone(),
             volumes: volumes.collect(),
@@ -161,6 +187,7 @@ impl From<&v1::TenantSpec> for TenantSpec {
         Self {
             owner: OwnerName(wire.owner.clone()),
             class: ClassRef { name: wire.class.clone(), version: wire.version.clone() }.to_string(),
+            namespace: (!wire.namespace.is_empty()).then(|| Label(wire.namespace.clone())),
             desired,
             values: serde_json::from_str(&wire.values_json).unwrap_or_default(),
             hostnames: wire.hostnames.clone(),

@@ -242,6 +242,7 @@ fn spec(index: usize, life: &Life) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: life.constraints.clone(),
         requests: Requests::default(),

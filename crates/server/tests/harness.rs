@@ -412,6 +412,7 @@ pub(crate) fn place(name: &str) -> Ask {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Arc::default(),
         requests: requests(),

@@ -11,7 +11,7 @@ use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::secret::{PublicKey, SecretIntent, SecretsIntent};
 use roadstead_core::model::shared_storage::{ReattachIntent, Vacated};
-use roadstead_core::model::{Bytes, Millis, Name, Owner, Role, ShardId};
+use roadstead_core::model::{Adoption, Bytes, Millis, Name, Owner, Role, ShardId};
 
 use crate::errors::Unknown;
 use crate::values::{requests_unchecked, revision, tenant_id, wire_duration, wire_requests, wire_revision};
@@ -36,6 +36,7 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         volumes,
         requests: requests_unchecked(wire.requests.as_ref()),
         removal_approved: wire.removal_agreed,
+        adoption: wire.adoption.as_ref().map(adoption).transpose()?,
         restore: RestoreGuard {
             awaits_reports: wire.awaits_reports,
             class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
@@ -59,7 +60,12 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         uid: intent.id.to_string(),
         epoch: Some(wire_revision(intent.epoch)),
         shard: u32::from(intent.shard.0),
-        role: wire_role(intent.role).into(),
+        role: if intent.adoption.is_some() { WireRole::Unspecified } else { wire_role(intent.role) }.into(),
+        adoption: intent.adoption.as_ref().map(|it| v1::AdoptionIntent {
+            namespace: it.namespace.to_string(),
+            confined: it.is_confined,
+            role: wire_role(intent.role).into(),
+        }),
         name: intent.name.to_string(),
         owner: intent.owner.to_string(),
         class: intent.class.to_string(),
@@ -218,8 +224,12 @@ pub(crate) fn wire_stage(stage: Stage) -> v1::MigrationStage {
     }
 }
 
+fn adoption(wire: &v1::AdoptionIntent) -> Result<Box<Adoption>, Unknown> {
+    Ok(Box::new(Adoption { namespace: Name::new(&wire.namespace).map_err(|_| Unknown("adoption.namespace"))?, is_confined: wire.confined }))
+}
+
 fn role(wire: &v1::TenantIntent) -> Result<Role, Unknown> {
-    match WireRole::try_from(wire.role) {
+    match WireRole::try_from(wire.adoption.as_ref().map_or(wire.role, |adoption| adoption.role)) {
         Ok(WireRole::Run) => Ok(Role::Run),
         Ok(WireRole::Hold) => Ok(Role::Hold),
         Ok(WireRole::Receive) => Ok(Role::Receive),

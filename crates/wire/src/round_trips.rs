@@ -69,6 +69,7 @@ fn an_intent_stays_the_same() {
         reattach: Some(v1::ReattachIntent { peer: "eu-2".into(), volumes: vec!["data".into()] }),
     };
     let wire = v1::TenantIntent {
+        adoption: None,
         uid: TENANT_UID.into(),
         epoch: revision(2),
         shard: 7,
@@ -123,6 +124,7 @@ fn a_tenants_spec_stays_the_same() {
         desired: v1::Desired::Hibernated.into(),
         priority: 3,
         deletion_protection: true,
+        namespace: "legacy".to_owned(),
         deadline: Some(Timestamp { seconds: 1_800_000_000, nanos: 5_000_000 }),
         constraints: Some(v1::Constraints { regions: vec!["eu".into()], ..v1::Constraints::default() }),
     };

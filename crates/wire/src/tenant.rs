@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_core::model::{
-    Binding, Bytes, ClusterId, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Name, Phase, Requests, Tenant, TenantFacts, TenantSpec, Trouble,
-    TroubleKind, VolumeUid,
+    Adoption, Binding, Bytes, ClusterId, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Name, Phase, Requests, Tenant, TenantFacts, TenantSpec,
+    Trouble, TroubleKind, VolumeUid,
 };
 use roadstead_core::rules::hostnames::duplicates;
 use roadstead_core::schedule;
@@ -40,6 +40,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
     let desired = desired(check, at.field("desired"), wire.desired);
     let deadline = check.optional(at.field("deadline"), wire.deadline.as_ref(), Check::timestamp);
     let constraints = constraints::constraints(check, at.field("constraints"), wire.constraints.as_ref());
+    let namespace = if wire.namespace.is_empty() { None } else { Some(check.name(at.field("namespace"), &wire.namespace)?) };
     Some(TenantSpec {
         name: name?,
         owner: owner?,
@@ -54,6 +55,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
         deadline: deadline?,
         constraints: Arc::new(constraints?),
         requests: Requests::default(),
+        adoption: namespace.map(|namespace| Box::new(Adoption { namespace, is_confined: false })),
     })
 }
 
@@ -122,6 +124,14 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
             misplaced: tenant.misplaced,
             purge: tenant.phase.is_purged(),
             old_copies: Vec::new(),
+            deferred: tenant
+                .spec
+                .adoption
+                .iter()
+                .filter(|it| !it.is_confined)
+                .flat_map(|_| roadstead_class::DEFERRED)
+                .map(str::to_owned)
+                .collect(),
             cluster_silent: false,
             restoring: false,
             requests: Some(wire_requests(&tenant.spec.requests)),
@@ -202,6 +212,7 @@ pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
         deletion_protection: spec.deletion_protection,
         deadline: spec.deadline.map(wire_timestamp),
         constraints: constraints::wire(&spec.constraints),
+        namespace: spec.adoption.as_ref().map(|it| it.namespace.to_string()).unwrap_or_default(),
     }
 }
 

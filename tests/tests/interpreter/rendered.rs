@@ -97,6 +97,7 @@ impl Shop {
             volumes: class.volumes.iter().map(volume).collect(),
             requests: class.requests,
             removal_approved: false,
+            adoption: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

@@ -360,6 +360,7 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         volumes: vec![VolumeIntent { name: name("data"), size: Bytes(GIB), storage: "fast".to_owned(), uid: None }],
         requests: Requests::default(),
         removal_approved: false,
+        adoption: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolumeClaim, Pod, Secret};
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolumeClaim, Pod};
+use kube::api::{ListParams, PostParams};
 use kube::{Api, Client};
 use roadstead_tests::cli;
 use roadstead_tests::group::{Group, binary};
@@ -80,7 +79,7 @@ impl Site {
         let output = until(&format!("{} joins", self.name), || async { cli::run(group, 1, arguments) }).await?;
         ensure!(output.contains("secret/roadstead-agent-join created"), "{output}");
         self.kubeconfig = self.cluster.plane().kubeconfig_for_account(SYSTEM, AGENT).await?;
-        self.arguments = self.arguments_of_pods(&group.folder().join(self.name)).await?;
+        self.arguments = roadstead_tests::joined::arguments_of_pods(&self.client, &group.folder().join(self.name)).await?;
         let account = self.cluster.plane().client_for_account(SYSTEM, AGENT).await?;
         let maps: Api<ConfigMap> = Api::namespaced(account, "default");
         let map: ConfigMap = serde_json::from_value(json!({"metadata": {"name": "asked"}}))?;
@@ -91,30 +90,6 @@ impl Site {
             }
         })
         .await
-    }
-
-    /// Returns the arguments of the container in the agent's pods. Writes the files that the pods would mount to a folder, and changes the
-    /// arguments accordingly. Scales the agent's Deployment to 0, because its pods cannot run on this node.
-    async fn arguments_of_pods(&self, folder: &Path) -> Result<Vec<String>> {
-        let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), SYSTEM);
-        let none = Patch::Merge(json!({"spec": {"replicas": 0}}));
-        let pod = deployments.patch(AGENT, &PatchParams::default(), &none).await?.spec.and_then(|spec| spec.template.spec);
-        let pod = pod.context("a Deployment has no pods")?;
-        let container = pod.containers.into_iter().next().context("a pod has no container")?;
-        let mut arguments = container.args.context("an agent has no arguments")?;
-        for mount in container.volume_mounts.into_iter().flatten() {
-            let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name);
-            let secret = volume.and_then(|volume| volume.secret.as_ref()?.secret_name.as_deref()).context("a volume is not a Secret")?;
-            let to = folder.join(&mount.name);
-            std::fs::create_dir_all(&to)?;
-            let secrets: Api<Secret> = Api::namespaced(self.client.clone(), SYSTEM);
-            for (file, content) in secrets.get(secret).await?.data.into_iter().flatten() {
-                std::fs::write(to.join(file), content.0)?;
-            }
-            let (from, to) = (format!("={}/", mount.mount_path), format!("={}/", to.display()));
-            arguments.iter_mut().for_each(|argument| *argument = argument.replace(&from, &to));
-        }
-        Ok(arguments)
     }
 
     /// Gives agents that start later these addresses of the entry, which are separated by commas.

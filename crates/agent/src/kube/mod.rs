@@ -6,6 +6,7 @@
 //! | `kind`, `drift` | the kinds that are watched; what to do about manual changes |
 //! | `client`, `requests`, `errors` | build the client; send a request with a timeout; turn errors into messages |
 //! | `record` | the record of what was created for a tenant, kept in its namespace |
+//! | `adopted` | the record and the Secrets of a namespace that the agent has not created |
 //! | `object` | facts about one object: managed fields, readiness, type |
 //! | `disks` | what is recorded and sent about disks that two clusters reach |
 //! | `store` | the state of the cluster as the watches last reported it |
@@ -27,6 +28,7 @@ mod client;
 mod errors;
 mod requests;
 mod record;
+mod adopted;
 mod object;
 mod disks;
 mod store;
@@ -62,6 +64,7 @@ use crate::copier::{CopyPart, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals, Uncounted};
 
 pub use self::actions::PULL_SECRET_TYPE;
+pub use self::adopted::adopted_record;
 pub use self::client::{client, client_through, retrying_client};
 pub use self::cluster::{KubeInterpreter, OnUncounted, Settings};
 pub use self::custom_kinds::custom_kinds;

@@ -15,7 +15,7 @@ use roadstead_class::{Manifest, Rendered, SecretSource, TENANT_LABEL, scales};
 use roadstead_core::model::Role;
 use roadstead_core::model::intent::CopyIntent;
 use roadstead_core::model::migration::{Side, Stage};
-use roadstead_core::reconcile::Part;
+use roadstead_core::reconcile::{NamespaceSeen, Part};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ use super::errors;
 use super::object::secrets::no_template;
 use super::observe::differences::has_secret;
 use super::observe::kinds::listed;
-use super::observe::namespace::{namespace_body, namespace_of};
+use super::observe::namespace::{namespace_body, namespace_of, observe_namespace};
 use super::observe::stop_blockers::foreign_work;
 use super::preflight::admission::{self, ANY_UID, Admission};
 use super::preflight::nodes::Needs;
@@ -89,6 +89,10 @@ async fn before_copy(
     let movers: Api<Pod> = Api::namespaced(writer.client.clone(), MOVER_NAMESPACE);
     let mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
     let mut checks = vec![unreachable_relay(settings, copy).await, try_to_create(&movers, "the pod that copies volumes", mover).await];
+    let namespace = namespace_of(desired);
+    if let NamespaceSeen::Foreign(what) = observe_namespace(writer.store.read().namespaces.get(&namespace), desired.intent.id) {
+        return vec![Ok(vec![format!("the name of its namespace, {namespace}, is taken by {what}")])];
+    }
     match copy.side {
         Side::Source => {
             checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);

@@ -40,6 +40,8 @@ pub(crate) struct Record {
     /// Whether the record was created before the tenant had volumes. If a record is lost, the agent creates a new record, which does not
     /// contain earlier objects.
     pub(crate) whole: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) adopted: bool,
     /// All objects except secrets and volumes.
     pub(crate) objects: BTreeSet<RecordedObject>,
     /// The tenant's volumes, by name.
@@ -243,7 +245,7 @@ impl Record {
     /// Returns a copy of the record to which all rendered objects are added.
     pub(crate) fn with(&self, tenant: TenantId, namespace_uid: &str, rendered: &Rendered) -> Self {
         let mut record = self.clone();
-        record.tenant = tenant.to_string();
+        (record.tenant, record.adopted) = (tenant.to_string(), rendered.is_adopted);
         namespace_uid.clone_into(&mut record.namespace_uid);
         for (part, manifests) in &rendered.parts {
             record.objects.extend(manifests.iter().map(|manifest| RecordedObject::new(*part, &manifest.id)));
@@ -306,8 +308,9 @@ impl Record {
     /// exists nowhere else.
     pub(crate) fn stale<'a>(&'a self, part: Part, rendered: &'a Rendered) -> impl Iterator<Item = ObjectId> {
         let objects = self.objects.iter().filter(move |object| object.part == PartName::from(part) && !object.is_rendered(rendered));
-        let is_stale =
-            move |name: &str, secret: &RecordedSecret| part == Part::Secrets && !secret.generated && !renders_secret(rendered, name);
+        // After a restore, the service may no longer know that an adopted Secret was given.
+        let is_kept = move |name: &str| renders_secret(rendered, name) || rendered.is_adopted && rendered.moving_secrets.contains(name);
+        let is_stale = move |name: &str, secret: &RecordedSecret| part == Part::Secrets && !secret.generated && !is_kept(name);
         let secrets = self.secrets.iter().filter(move |(name, secret)| is_stale(name, secret));
         objects.map(RecordedObject::id).chain(secrets.map(|(name, _)| core_object("Secret", name)))
     }

@@ -161,6 +161,30 @@ pub(super) fn extract(secrets: &mut Secrets, draft: &mut Draft) -> Result<(), Ve
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
+/// The objects and fields that seem to contain a credential.
+pub(crate) fn in_plain_text(secrets: &[&Value], objects: &[Value]) -> BTreeSet<String> {
+    let object =
+        |body: &Value| Object { kind: text(body, "/kind").to_owned(), name: text(body, "/metadata/name").to_owned(), body: body.clone() };
+    let draft = Draft { objects: objects.iter().map(object).collect(), ..Draft::default() };
+    let secrets: Secrets = secrets.iter().flat_map(|secret| decode(&[object(secret)])).flatten().collect();
+    let (searched, mut found) = (searched(&secrets, &draft), BTreeSet::new());
+    for object in &draft.objects {
+        // A variable's value follows its name, and a flag's value follows the flag.
+        let mut previous = String::new();
+        scalars(&object.body, &mut String::new(), &mut |path, text| {
+            let is_data = path.starts_with("data.") || path.to_ascii_lowercase().ends_with("password");
+            let is_named = path.ends_with("].value") && is_plain_credential(&previous, text)
+                || is_data && (is_plain_credential(path, text) || text.lines().any(|line| credential_set_by(line).is_some()));
+            let is_credential = is_named && !secrets.contains_key(text) || flag_password(&previous, text).is_some();
+            if is_credential || !passwords_in(text, &searched).is_empty() {
+                found.insert(format!("{object}: {path}"));
+            }
+            text.clone_into(&mut previous);
+        });
+    }
+    found
+}
+
 /// Adds a note for each line of a ConfigMap's file that seems to set a credential. This is no refusal, because the format of the file is
 /// unknown and the author could not overrule a wrong guess.
 fn note_configuration_files(draft: &mut Draft) {

@@ -5,21 +5,20 @@ use std::collections::BTreeMap;
 use roadstead_core::model::{Bytes, ClassVersion, Millis, Name, Requests, Revision, VolumeSpec};
 use serde_json::{Map, Value, json};
 
-use super::draft::{Draft, Note, Object, Topic, valid_name};
+use super::draft::{Draft, Note, Topic, valid_name};
 use super::volumes::Volume;
 use crate::check::{check, warnings};
 use crate::class::Class;
 use crate::finding::{Finding, Findings};
-use crate::manifest_text::{self, Booleans};
-use crate::manifests::FILE_LIMITS;
 use crate::operator_volumes::{OperatorVolume, totals};
 use crate::pod_requests::total_requests;
 use crate::samples::{rendered, samples};
 use crate::template::PodSecurity;
 use crate::units::bytes_text;
+use crate::yaml_text::{manifests, one_line, yaml};
 
 /// How long the volumes of a deleted tenant are kept. Without this field, they would be deleted at once.
-const RETAIN: &str = "7d";
+pub(crate) const RETAIN: &str = "7d";
 /// The headings of the comments.
 const HEADINGS: [(Topic, &str); 3] = [(Topic::ToDo, "To do"), (Topic::LeftOut, "Left out"), (Topic::Changed, "Changed")];
 
@@ -41,7 +40,7 @@ pub(super) fn finish(settings: &Settings, mut draft: Draft) -> Result<Imported, 
         found.into_iter().map(|finding| if finding.field == "spec.manifests" { finding.problem } else { finding.to_string() }).collect()
     };
     let files: Vec<(String, String)> =
-        draft.objects.iter().map(|object| (format!("{}.yaml", valid_name(&object.to_string())), yaml(object))).collect();
+        draft.objects.iter().map(|object| (format!("{}.yaml", valid_name(&object.to_string())), yaml(&object.body))).collect();
     let mut class = Class::parse(&version(settings, &files)).map_err(messages)?;
     // The last sample has the largest values. If it cannot be rendered, the check reports the reason.
     let largest = samples(&class, &mut Findings::default()).pop().and_then(|sample| rendered(&class, &sample.values).ok());
@@ -128,47 +127,6 @@ fn fields(settings: &Settings, Requests { total, largest_pod }: Requests) -> Vec
     lines.extend((!settings.network.is_empty()).then(|| format!("  network: {}", one_line(&json!(settings.network)))));
     lines.push(format!("  podSecurity: {}\n  retain: {RETAIN}", settings.pod_security.name()));
     lines
-}
-
-fn manifests(files: &[(String, String)]) -> Vec<String> {
-    let mut lines = vec!["  manifests:".to_owned()];
-    for (file, content) in files {
-        lines.push(format!("  - file: {file}\n    content: |"));
-        lines.extend(content.lines().map(|line| if line.is_empty() { String::new() } else { format!("      {line}") }));
-    }
-    lines
-}
-
-/// A setting in the flow style of YAML, with its name first.
-fn one_line(value: &Value) -> String {
-    if let Some(fields) = value.as_object() {
-        let mut fields: Vec<_> = fields.iter().collect();
-        fields.sort_by_key(|(key, _)| (*key != "name", !matches!(key.as_str(), "type" | "service" | "of"), *key != "port"));
-        let fields: Vec<String> =
-            fields.into_iter().map(|(key, field)| format!("{}: {}", one_line(&json!(key)), one_line(field))).collect();
-        return format!("{{{}}}", fields.join(", "));
-    }
-    if let Some(items) = value.as_array() {
-        return format!("[{}]", items.iter().map(one_line).collect::<Vec<_>>().join(", "));
-    }
-    let plain =
-        value.as_str().filter(|text| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_/".contains(c)) && is_read_as(text, value));
-    plain.map_or_else(|| value.to_string(), str::to_owned)
-}
-
-fn is_read_as(text: &str, value: &Value) -> bool {
-    manifest_text::read(text, Booleans::LikeKubectl, FILE_LIMITS).is_ok_and(|read| read == std::slice::from_ref(value))
-}
-
-/// Writes an object as YAML that can be embedded in a literal block. If YAML would change one of the object's texts, returns JSON.
-fn yaml(object: &Object) -> String {
-    let needs_escape = |c: char| (c.is_control() && !"\n\t".contains(c)) || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(c);
-    let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
-    let written = serde_saphyr::to_string_with_options(&object.body, options).map(|text| format!("{}\n", text.trim_end()));
-    written.ok().filter(|text| !text.contains(needs_escape) && is_read_as(text, &object.body)).unwrap_or_else(|| {
-        let escaped = |c: char| if needs_escape(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
-        format!("{:#}\n", object.body).chars().map(escaped).collect()
-    })
 }
 
 /// An imported class.

@@ -8,6 +8,7 @@ use roadstead_core::model::{MAX_NAME_LEN, Name};
 use serde_json::{Value, json};
 
 use crate::fields::{at, text};
+pub(super) use crate::fields::{items_mut, remove};
 use crate::kinds;
 use crate::manifests::scalars;
 
@@ -128,17 +129,6 @@ pub(super) fn containers_mut(pod: &mut Value) -> impl Iterator<Item = &mut Value
     lists.filter_map(|(_, list)| list.as_array_mut()).flatten()
 }
 
-/// The items of the list at a JSON pointer.
-pub(super) fn items_mut<'v>(owner: &'v mut Value, pointer: &str) -> impl Iterator<Item = &'v mut Value> + use<'v> {
-    owner.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
-}
-
-/// Removes the field at a JSON pointer, and returns its value.
-pub(super) fn remove(owner: &mut Value, pointer: &str) -> Option<Value> {
-    let (parent, field) = pointer.rsplit_once('/')?;
-    owner.pointer_mut(parent)?.as_object_mut()?.remove(field)
-}
-
 /// Sets a field, and creates the maps on its path.
 pub(super) fn set(owner: &mut Value, path: &[&str], value: Value) {
     if let Some(field) = path.iter().try_fold(owner, |owner, step| Some(owner.as_object_mut()?.entry(*step).or_insert_with(|| json!({})))) {
@@ -164,14 +154,14 @@ pub(super) fn add_variables(container: &mut Value, variables: Vec<Value>) {
 }
 
 /// The valid name that is most similar to a text.
-pub(super) fn valid_name(text: &str) -> Name {
+pub(crate) fn valid_name(text: &str) -> Name {
     let letters = text.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' });
     let name: String = letters.take(MAX_NAME_LEN).collect();
     Name::new(name.trim_matches('-')).or_else(|_| Name::new("app")).expect("app is a valid name")
 }
 
 /// A valid name that is similar to a text and is not taken.
-pub(super) fn free_name(text: &str, is_taken: impl Fn(&str) -> bool) -> String {
+pub(crate) fn free_name(text: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let name = valid_name(text).to_string();
     let numbered = (2_u32..).map(|number| {
         let end = format!("-{number}");

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::draft::{Draft, Object, Topic, remove, set};
 use super::network::Network;
 use super::volumes::claims_of;
+use crate::fields::selects;
 use crate::manifests::VERBATIM;
-use crate::pods::selects;
 
 const HOSTNAME: &str = "{{ hostnames[0] | default('localhost') }}";
 const NAMESPACE: &str = "{{ namespace }}";

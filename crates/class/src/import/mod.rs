@@ -24,8 +24,11 @@ mod document;
 
 use roadstead_core::model::Name;
 
+pub(crate) use credentials::in_plain_text;
 pub use document::Imported;
+pub(crate) use document::RETAIN;
 pub use draft::{Note, Topic};
+pub(crate) use draft::{free_name, valid_name};
 pub use input::{MAX_INPUT_BYTES, Source};
 
 /// The choices of the class's author.

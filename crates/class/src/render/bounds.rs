@@ -64,7 +64,8 @@ impl Renderer<'_> {
         let (cpu, memory) = DEFAULT_REQUEST;
         let mut limit = json!({"type": "Container", "defaultRequest": {"cpu": format!("{cpu}m"), "memory": bytes_text(memory)}});
         // No container requests more than the largest pod, so this default limit is never below a request.
-        if largest.memory.0 > 0 {
+        // Adopted containers without a limit may need more, and would be killed.
+        if largest.memory.0 > 0 && !self.class.template.is_adopted {
             limit["default"] = json!({"memory": bytes_text(largest.memory.0)});
             limit["defaultRequest"]["memory"] = json!(bytes_text(memory.min(largest.memory.0)));
         }
@@ -101,11 +102,17 @@ impl Renderer<'_> {
             policies.push(policy("egress", json!({"podSelector": all_pods, "policyTypes": ["Egress"], "egress": egress})));
         }
         if let (Some(from), Some(expose)) = (self.entry_peers()?, &self.class.template.expose) {
-            let unknown = || RenderError::Expose { service: expose.service.clone(), port: expose.port };
-            let (selector, port) = self.exposed(objects, &expose.service, expose.port).ok_or_else(unknown)?;
-            let ingress = json!([{"from": from, "ports": [{"protocol": "TCP", "port": port}]}]);
-            policies
-                .push(policy("entry", json!({"podSelector": {"matchLabels": selector}, "policyTypes": ["Ingress"], "ingress": ingress})));
+            let further = self
+                .further_backends(expose, objects)?
+                .into_iter()
+                .map(|(service, port)| (format!("entry-{service}-{port}"), service, port));
+            for (name, service, port) in [("entry".to_owned(), expose.service.as_str(), expose.port)].into_iter().chain(further) {
+                let unknown = || RenderError::Expose { service: service.to_owned(), port };
+                let (selector, port) = self.exposed(objects, service, port).ok_or_else(unknown)?;
+                let ingress = json!([{"from": from, "ports": [{"protocol": "TCP", "port": port}]}]);
+                policies
+                    .push(policy(&name, json!({"podSelector": {"matchLabels": selector}, "policyTypes": ["Ingress"], "ingress": ingress})));
+            }
         }
         Ok(policies)
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::error::RenderError;
 use super::renderer::Renderer;
 use crate::rendered::Manifest;
+use crate::route_rules;
 use crate::site::{CERTIFICATE, LISTENER_SET, TrafficEntry};
 
 /// Label of the Certificates that Roadstead creates for hostnames.
@@ -71,6 +72,10 @@ impl Renderer<'_> {
     /// Names of the Secrets with the certificates of the hostnames.
     pub(super) fn certificate_secrets(&self) -> Vec<String> {
         let own = self.class.template.expose.iter().filter_map(|expose| expose.certificate.clone());
-        own.chain(self.issued_hostnames().iter().map(|hostname| certificate_name(hostname))).collect()
+        let mut all: Vec<String> = own.chain(self.issued_hostnames().iter().map(|hostname| certificate_name(hostname))).collect();
+        for name in self.own_routes.iter().flat_map(|route| route_rules::certificates(&route.body)) {
+            all.extend(all.iter().all(|known| known != name).then(|| name.to_owned()));
+        }
+        all
     }
 }

@@ -60,7 +60,15 @@ impl Renderer<'_> {
         let mut egress = hostname.as_ref().map_or(json!([]), |_| egress_to_entries(&Cidr::ALL, &denied));
         let links = self.tenant.links.to.iter().chain(&self.tenant.links.from).filter(|_| !open_ports.is_empty());
         links.flat_map(|link| egress_to(&link.relay, &denied)).for_each(|rule| push(&mut egress, rule));
-        let ingress: Value = listened.values().flat_map(|(port, taken)| ingress_of(port, taken, bounds)).cloned().collect();
+        let mut ingress: Value = listened.values().flat_map(|(port, taken)| ingress_of(port, taken, bounds)).cloned().collect();
+        if !self.is_confined() {
+            services
+                .iter()
+                .flat_map(|taken| self.own_ingress(&taken.workloads).unwrap_or(vec![json!({})]))
+                .for_each(|rule| push(&mut ingress, rule));
+            let general = bounds.iter().filter(|policy| ["within", "dns"].contains(&policy.id.name.as_str()));
+            general.flat_map(|policy| list(&policy.body["spec"], "egress")).for_each(|rule| push(&mut egress, rule.clone()));
+        }
         let pods = json!({"matchLabels": {GATE_LABEL: "true"}});
         let policy = json!({"podSelector": pods, "policyTypes": ["Ingress", "Egress"], "ingress": ingress, "egress": egress});
         let mut objects = vec![self.own("networking.k8s.io/v1", "NetworkPolicy", GATE, json!({"spec": policy}))];

@@ -3,7 +3,8 @@
 //! Modules in reading order: `error`, `escapes` (values stay text), `evaluation` (expressions), `renderer` (the input), `restarts` (after a
 //! change of a ConfigMap), `workloads` (settings that Roadstead adds to a class's objects), `peers`, `certificates`, `secrets`, `bounds`
 //! (quota, limits, network policies), `open_ports`, `controller` (of the entry), `forwarder` (requests for a tenant that has moved), `gate`
-//! (holds requests, too), `route_settings`, `routes` (hostnames), this module (namespace, volumes, and the whole tenant).
+//! (holds requests, too), `unconfined` (the bounds of adopted tenants), `route_settings`, `own_routes` (those in a class), `routes`
+//! (hostnames), this module (namespace, volumes, and the whole tenant).
 
 mod error;
 pub(crate) mod escapes;
@@ -20,7 +21,9 @@ mod controller;
 pub(crate) mod forwarder;
 pub(crate) mod gated;
 pub(crate) mod gate;
+pub(crate) mod unconfined;
 mod route_settings;
+mod own_routes;
 mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,9 +42,10 @@ use crate::class::Class;
 use crate::digest::hex;
 use crate::expression::{self, Engine, ExpressionError, Failure};
 use crate::finding::Finding;
-use crate::manifests::problems;
+use crate::manifests::{Object, problems};
 use crate::names::{
-    EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name, namespace_of,
+    ADOPTED_LABEL, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name,
+    namespace_for,
 };
 use crate::rendered::{LocalProcess, Manifest, ObjectId, Rendered, SecretSource};
 use crate::site::Site;
@@ -69,14 +73,20 @@ pub fn try_render(class: &Class, tenant: &TenantIntent, site: &Site) -> Result<R
 
 fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, site: &Site) -> Result<Rendered, RenderError> {
     let values = values_of(class, tenant)?;
-    let renderer = Renderer { class, tenant, site, namespace: namespace_of(&tenant.name, tenant.id), uid: tenant.id.to_string() };
+    let class =
+        &*class.for_tenant(&tenant.name).map_err(|found| RenderError::Setting { field: "metadata.name", problem: found.to_string() })?;
+    let (namespace, uid) = (namespace_for(tenant), tenant.id.to_string());
+    let mut renderer = Renderer { class, tenant, site, namespace, uid, own_routes: Vec::new(), own_bounds: Vec::new() };
     let engine = expression::engine(budget_factor);
     let context = renderer.context(&engine, &values, |volume| volume.name.to_string());
-    let mut objects = renderer.objects(&engine, &context)?;
+    let mut objects = renderer.objects(&class.objects, &engine, &context)?;
+    renderer.own_routes = renderer.objects(&class.routes, &engine, &context)?;
+    renderer.own_bounds = renderer.objects(&class.bounds, &engine, &context)?;
     let mut rendered = Rendered {
         digest: String::new(),
         class_digest: class.digest.clone(),
         namespace: renderer.namespace(),
+        is_adopted: tenant.adoption.is_some(),
         parts: BTreeMap::new(),
         unescaped: BTreeMap::new(),
         secrets: renderer.secrets(&engine, &context)?,
@@ -95,8 +105,9 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         gate: None,
         local: renderer.local(&engine, &values)?,
     };
-    rendered.parts.insert(Part::Bounds, [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat());
-    rendered.gate = renderer.gate(&objects, &rendered.parts[&Part::Bounds])?;
+    let bounds = [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat();
+    rendered.gate = renderer.gate(&objects, &bounds)?;
+    rendered.parts.insert(Part::Bounds, if renderer.is_confined() { bounds } else { renderer.bounds_until_confined(bounds, &objects) });
     rendered.parts.insert(Part::Routes, renderer.routes(&objects, matches!(&rendered.gate, Some(Ok(plan)) if plan.hostname.is_some()))?);
     let insertions: Vec<Insertions> = objects.iter_mut().map(|object| std::mem::take(&mut object.insertions)).collect();
     let mut workloads = renderer.workloads(objects);
@@ -150,9 +161,9 @@ impl Renderer<'_> {
         names.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    fn objects(&self, engine: &Engine, context: &minijinja::Value) -> Result<Vec<RenderedObject>, RenderError> {
-        let (mut made, mut seen) = (Vec::with_capacity(self.class.objects.len()), BTreeSet::new());
-        for object in &self.class.objects {
+    fn objects(&self, written: &[Object], engine: &Engine, context: &minijinja::Value) -> Result<Vec<RenderedObject>, RenderError> {
+        let (mut made, mut seen) = (Vec::with_capacity(written.len()), BTreeSet::new());
+        for object in written {
             let evaluation = Evaluation { engine, context, object };
             let mut insertions = Insertions::new();
             let body = evaluation.values(&object.body, &mut String::new(), &mut insertions)?;
@@ -224,6 +235,9 @@ impl Renderer<'_> {
         label(EPOCH_LABEL, &tenant.epoch.to_string());
         if is_label_value(tenant.owner.as_str()) {
             label(OWNER_LABEL, tenant.owner.as_str());
+        }
+        if tenant.adoption.is_some() {
+            label(ADOPTED_LABEL, &self.namespace);
         }
         for mode in ["enforce", "warn", "audit"] {
             label(&format!("pod-security.kubernetes.io/{mode}"), level);

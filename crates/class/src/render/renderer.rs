@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::escapes::Insertions;
 use crate::class::Class;
+use crate::fields::entry;
 use crate::names::TENANT_LABEL;
 use crate::rendered::{Manifest, ObjectId};
 use crate::site::Site;
@@ -26,9 +27,27 @@ pub(super) struct Renderer<'a> {
     pub(super) site: &'a Site,
     pub(super) namespace: String,
     pub(super) uid: String,
+    /// See [`Class::routes`].
+    pub(super) own_routes: Vec<RenderedObject>,
+    /// See [`Class::bounds`].
+    pub(super) own_bounds: Vec<RenderedObject>,
 }
 
 impl Renderer<'_> {
+    pub(super) fn is_confined(&self) -> bool {
+        self.tenant.adoption.as_ref().is_none_or(|adoption| adoption.is_confined)
+    }
+
+    /// An object of the class with the tenant's namespace and label.
+    pub(super) fn labelled(&self, object: &RenderedObject) -> Manifest {
+        let mut body = object.body.clone();
+        if let Some(metadata) = body["metadata"].as_object_mut() {
+            metadata.insert("namespace".to_owned(), json!(self.namespace));
+            entry(metadata, "labels").insert(TENANT_LABEL.to_owned(), json!(self.uid));
+        }
+        Manifest { id: object.id.clone(), body }
+    }
+
     /// An object in the tenant's namespace that Roadstead creates itself. `fields` contains all fields except apiVersion, kind and
     /// metadata.
     pub(super) fn own(&self, api_version: &str, kind: &str, name: &str, fields: Value) -> Manifest {

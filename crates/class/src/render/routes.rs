@@ -11,6 +11,7 @@ use super::error::RenderError;
 use super::forwarder::{FORWARDER, FORWARDER_PORT};
 use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
+use crate::fields::entry;
 use crate::rendered::Manifest;
 use crate::site::{LISTENER_SET, TrafficEntry};
 
@@ -28,21 +29,21 @@ impl Renderer<'_> {
             return Ok(Vec::new());
         }
         Ok(match self.tenant.forward_to() {
-            None => [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)].concat(),
+            None => [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)?].concat(),
             // Clients may keep the source's address for longer than its certificates are valid.
             Some(_) if has_gate && self.tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source) => {
-                [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)].concat()
+                [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)?].concat()
             }
-            Some(_) if has_gate => self.routes_to(expose, &expose.service, expose.port),
+            Some(_) if has_gate => self.routes_to(expose, &expose.service, expose.port)?,
             // Do not forward if an object of the class has the forwarder's name, because the forwarder would overwrite this object.
             Some(_) if objects.iter().any(|object| object.id.name == FORWARDER) => Vec::new(),
-            Some(addresses) => [self.forwarder(addresses)?, self.routes_to(expose, FORWARDER, FORWARDER_PORT)].concat(),
+            Some(addresses) => [self.forwarder(addresses)?, self.routes_to(expose, FORWARDER, FORWARDER_PORT)?].concat(),
         })
     }
 
-    fn routes_to(&self, expose: &Expose, service: &str, port: u16) -> Vec<Manifest> {
+    fn routes_to(&self, expose: &Expose, service: &str, port: u16) -> Result<Vec<Manifest>, RenderError> {
         let (hostnames, mut listeners) = (&self.tenant.hostnames, None);
-        let mut routes = match &self.site.entry {
+        let usual = match &self.site.entry {
             TrafficEntry::None => Vec::new(),
             TrafficEntry::Ingress { class, .. } => {
                 let backend = json!({"service": {"name": service, "port": {"number": port}}});
@@ -78,20 +79,30 @@ impl Renderer<'_> {
                 hostnames.chunks(HOSTNAMES_OF_ROUTE).enumerate().map(route).collect()
             }
         };
+        let mut routes = self.with_own_routes(usual, (service == FORWARDER || self.elsewhere().is_some()).then_some((service, port)))?;
         if let Some((name, value)) = self.dns_annotation() {
-            for route in &mut routes {
-                for prefix in DNS_PREFIXES {
-                    route.body["metadata"]["annotations"][format!("{prefix}/{name}")] = json!(value);
+            let names = DNS_PREFIXES.map(|prefix| format!("{prefix}/{name}"));
+            let of_entry = routes.iter_mut().filter(|route| name != "target" || self.is_of_entry(&route.body));
+            for metadata in of_entry.filter_map(|route| route.body["metadata"].as_object_mut()) {
+                let annotations = entry(metadata, "annotations");
+                // A class's own target may be a CDN.
+                if names.iter().all(|name| !annotations.contains_key(name)) {
+                    annotations.extend(names.clone().map(|name| (name, json!(value))));
                 }
             }
         }
-        listeners.into_iter().chain(routes).collect()
+        Ok(listeners.into_iter().chain(routes).collect())
+    }
+
+    /// The addresses of the other cluster, if the tenant runs there.
+    fn elsewhere(&self) -> Option<&[String]> {
+        let is_elsewhere = self.tenant.copy.as_ref().is_some_and(|copy| (copy.side == Side::Source) == copy.stage.is_switched());
+        self.tenant.forward_to().filter(|_| is_elsewhere)
     }
 
     /// The annotation for external-dns, without its prefix. A cluster that the tenant has left never publishes its own address.
     fn dns_annotation(&self) -> Option<(&'static str, String)> {
-        let is_elsewhere = self.tenant.copy.as_ref().is_some_and(|copy| (copy.side == Side::Source) == copy.stage.is_switched());
-        let elsewhere = self.tenant.forward_to().filter(|_| is_elsewhere);
+        let elsewhere = self.elsewhere();
         let addresses = elsewhere.unwrap_or(&self.site.entry_addresses);
         // For an HTTPRoute, external-dns reads the target only from the Gateway.
         if matches!(self.site.entry, TrafficEntry::Ingress { .. }) && !addresses.is_empty() {

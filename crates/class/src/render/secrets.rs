@@ -33,7 +33,14 @@ impl Renderer<'_> {
                 restart_on_change: secret.on_change == Some(OnChange::Restart),
             })
         };
-        self.class.template.secrets.written.iter().map(plan).collect()
+        self.class.template.secrets.written.iter().filter(|secret| !self.stays_as_found(secret)).map(plan).collect()
+    }
+
+    /// An adopted tenant keeps its Secret until a caller sets or deletes it.
+    fn stays_as_found(&self, secret: &Secret) -> bool {
+        let known = &self.tenant.secrets;
+        let is_known = known.given.iter().any(|given| given.name == secret.name) || known.deleted.contains(&secret.name);
+        self.tenant.adoption.is_some() && secret.given().is_some() && !is_known
     }
 
     /// See [`crate::Rendered::moving_secrets`].
@@ -41,6 +48,8 @@ impl Renderer<'_> {
         let public = objects.iter().filter_map(|object| secret_of(&object.body).filter(|_| self.may_need_traffic(&object.body, objects)));
         let mut moves: BTreeMap<String, bool> = public.map(|secret| (secret.to_owned(), true)).collect();
         moves.extend(self.class.template.secrets.moves.clone());
+        let found = self.class.template.secrets.written.iter().filter(|secret| self.stays_as_found(secret));
+        moves.extend(found.map(|secret| (secret.name.to_string(), true)));
         let of_routes = self.certificate_secrets();
         moves.into_iter().filter(|(name, moves)| *moves && !of_routes.contains(name)).map(|(name, _)| name).collect()
     }

@@ -49,7 +49,11 @@ impl Renderer<'_> {
             }
         }
         if let Some(template) = kinds::pod_template(&id.kind).and_then(|path| at_mut(&mut body, path)) {
-            self.label(entry(template, "metadata"));
+            // Both would restart the pods of an adopted tenant, and agents find pods by their namespace.
+            if self.tenant.adoption.is_none() {
+                self.label(entry(template, "metadata"));
+                entry(template, "spec").entry("serviceAccountName").or_insert_with(|| json!(ACCOUNT));
+            }
             self.pod(entry(template, "spec"));
         }
         if id.kind == "StatefulSet" {
@@ -66,7 +70,6 @@ impl Renderer<'_> {
     }
 
     fn pod(&self, pod: &mut Map<String, Value>) {
-        pod.entry("serviceAccountName").or_insert_with(|| json!(ACCOUNT));
         let declared: BTreeSet<String> = names(pod.get("volumes")).map(str::to_owned).collect();
         let containers = || ["initContainers", "containers"].into_iter().filter_map(|field| pod.get(field)?.as_array()).flatten();
         let used = |field: &str| containers().flat_map(|container| names(container.get(field))).collect::<BTreeSet<&str>>();
@@ -94,7 +97,7 @@ impl Renderer<'_> {
     /// A disruption budget that allows one pod at a time to be evicted, unless the class has its own budget for the same pods. The budget
     /// has the same name as the workload. If a workload of another kind has this name, too, the budget's name begins with the kind.
     fn budget(&self, workload: &RenderedObject, all: &[RenderedObject], made: &[Manifest]) -> Option<Manifest> {
-        if !kinds::scales(&workload.id.kind) || least(workload, all) < BUDGET_FROM {
+        if !self.is_confined() || !kinds::scales(&workload.id.kind) || least(workload, all) < BUDGET_FROM {
             return None;
         }
         let selector = workload.body.pointer("/spec/selector")?;

@@ -132,6 +132,7 @@ pub(crate) fn tenant(class: &Class, values: &Value) -> TenantIntent {
         volumes: class.volumes.iter().map(volume).collect(),
         requests,
         removal_approved: false,
+        adoption: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -12,6 +12,8 @@ mod operator_volumes;
 mod restarts;
 mod escapes;
 mod routes;
+mod own_routes;
+mod survey;
 mod gates;
 mod given_secrets;
 mod https;

@@ -48,6 +48,7 @@ fn one(number: usize, owners: usize, random: &mut StdRng) -> DemoTenant {
         volumes: std::collections::BTreeMap::new(),
         priority: 0,
         deletion_protection: false,
+        namespace: None,
         deadline: None,
         constraints: Constraints::default(),
     };

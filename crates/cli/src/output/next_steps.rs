@@ -20,6 +20,11 @@ fn for_tenant(tenant: &v1::Tenant) -> String {
     let name = &tenant.name;
     let next = match status.trouble.as_ref().map(v1::Trouble::kind) {
         None if status.phase() == v1::Phase::Pending => format!("see why no cluster takes the tenant:\n  roadstead explain {name}"),
+        None if !status.deferred.is_empty() && status.phase() == v1::Phase::Running => {
+            format!(
+                "check that `network.egress` in the class is complete, then apply what `status.deferred` lists:\n  roadstead confine {name}"
+            )
+        }
         // The message of a trouble `HeldBack` already contains the next command.
         None
         | Some(v1::trouble::Kind::Unspecified | v1::trouble::Kind::Waits | v1::trouble::Kind::HeldBack | v1::trouble::Kind::Warning) => {

@@ -107,6 +107,9 @@ pub fn is_unheard(status: &v1::ClusterStatus) -> bool {
 #[must_use]
 pub fn namespace(tenant: &v1::Tenant) -> Option<String> {
     tenant.status.as_ref()?.binding.as_ref()?;
+    if let Some(spec) = tenant.spec.as_ref().filter(|spec| !spec.namespace.is_empty()) {
+        return Some(spec.namespace.clone());
+    }
     let id = u64::from_str_radix(&tenant.uid, 16).ok()?;
     Some(namespace_of(&Name::new(&tenant.name).ok()?, TenantId(id)))
 }
@@ -178,6 +181,8 @@ struct TenantStatus {
     volumes: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     old_copies: Vec<super::old_copies::OldCopy>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deferred: Vec<String>,
 }
 
 /// What keeps a tenant from its desired state.
@@ -207,6 +212,7 @@ pub fn tenant(tenant: &v1::Tenant) -> Option<serde_json::Value> {
         reason: status.reason.clone(),
         misplaced: status.misplaced,
         purge: status.purge,
+        deferred: status.deferred.clone(),
         cluster_silent: status.cluster_silent,
         requests: status.requests.as_ref().map(Into::into),
         retained_until: status.retained_until.as_ref().map(timestamp_from_wire),

@@ -1,4 +1,4 @@
-//! `apply`, `diff` and `adopt`: commands that read documents and send them to the service.
+//! `apply` and `diff`: commands that read documents and send them to the service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use roadstead_api::v1;
-use roadstead_client::{Client, request_id, send};
+use roadstead_client::{Client, send};
 use roadstead_documents::change::{Change, Difference};
 use roadstead_documents::class::ClassSpec;
 use roadstead_documents::document::{Kind, Spec};
@@ -18,7 +18,6 @@ use roadstead_documents::tree;
 use super::settling::until_settled_as_is;
 use super::waiting::{WaitFlags, Waiting};
 use crate::apply::compare::compare;
-use crate::apply::put::place_of;
 use crate::apply::volumes::ClassVolumes;
 use crate::apply::{ApplyOptions, CONCURRENCY, apply_all, outdated};
 use crate::connection::Connection;
@@ -32,7 +31,7 @@ use crate::{input, lookup};
 pub struct Input {
     /// File or folder with documents, or - for stdin; repeatable.
     #[arg(short, long = "file", required = true, value_name = "FILE")]
-    files: Vec<PathBuf>,
+    pub(super) files: Vec<PathBuf>,
 }
 
 impl Input {
@@ -435,54 +434,4 @@ fn spec_text(object: &Object) -> Result<String, Failure> {
     let text = yaml(&[objects::document(object, false)])?;
     let is_set_by_server = |line: &str| ["  revision:", "  uid:", "  created:"].iter().any(|field| line.starts_with(field));
     Ok(text.lines().filter(|line| !is_set_by_server(line)).map(|line| format!("{line}\n")).collect())
-}
-
-/// Arguments of `roadstead adopt`.
-#[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  roadstead adopt -f legacy-tenants.yaml --cluster eu-1\n  roadstead adopt -f acme.yaml --cluster eu-1 --shard 3\n\nOnly for clusters without an agent. An agent cannot take over a running application: it would start a second\ninstance with empty volumes, also if it joins later."
-)]
-pub struct Adopt {
-    #[command(flatten)]
-    input: Input,
-    /// Cluster in which the tenants run.
-    #[arg(long)]
-    cluster: String,
-    /// Shard of the tenants; chosen by the service if omitted.
-    #[arg(long)]
-    shard: Option<u32>,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-impl Adopt {
-    /// Records tenants that already run in a cluster, even if the cluster's tenant cap is exceeded.
-    ///
-    /// # Errors
-    /// A document is not valid or not a tenant, or the service refuses a tenant.
-    pub async fn run(self) -> Result<(), Failure> {
-        let (client, loaded) = self.input.load_checked(&self.connection).await?;
-        if let Some(other) = loaded.iter().find(|item| item.document.spec.kind() != Kind::Tenant) {
-            return Err(Failure::usage(format!("{}: only tenants can be adopted; apply other documents first", other.document.identity())));
-        }
-        for (adopted, item) in loaded.into_iter().enumerate() {
-            let Spec::Tenant(spec) = &item.document.spec else { continue };
-            let place = item.place();
-            let request = v1::AdoptTenantRequest {
-                request_id: request_id(),
-                name: item.document.name.clone(),
-                spec: Some((&**spec).into()),
-                cluster: self.cluster.clone(),
-                shard: self.shard,
-            };
-            let what = format!("adopt tenant/{}", item.document.name);
-            let answer = send!(client, &what, placement, adopt_tenant, request).map_err(Failure::from);
-            let answer = answer.map_err(|failure| failure.at(&place));
-            let answer = answer.map_err(|failure| if adopted > 0 { failure.after_changes() } else { failure })?;
-            let tenant = answer.tenant.unwrap_or_default();
-            let place = tenant.status.as_ref().map(place_of).unwrap_or_default();
-            out(&format!("tenant/{} adopted {place}\n", tenant.name));
-        }
-        Ok(())
-    }
 }

@@ -82,6 +82,12 @@ impl Delete {
                 all.add(Err(failure.hint(format!("to delete it anyway: roadstead delete tenant {name}"))))?;
                 continue;
             }
+            if let Some(spec) = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).filter(|spec| !spec.namespace.is_empty()) {
+                print_note!(
+                    "note: a purge of tenant/{name} deletes its namespace {}, also the objects that its adoption has left out",
+                    spec.namespace
+                );
+            }
             let is_protected = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).is_some_and(|spec| spec.deletion_protection);
             let mut deleted = self.one(&client, kind, &name).await;
             // The service deletes a limited client's tenant only in the revision whose owner it has checked.

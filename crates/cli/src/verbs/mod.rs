@@ -31,6 +31,7 @@ pub mod simulate;
 pub mod top;
 mod manifests;
 pub mod render;
+pub mod adopt;
 pub mod class;
 pub mod rollout;
 pub mod watch;
@@ -142,8 +143,12 @@ enum Verb {
     Events(events::Events),
     /// Print every change, in order, also when replicas fail.
     Watch(watch::Watch),
-    /// Record tenants that already run in a cluster.
-    Adopt(apply::Adopt),
+    /// Take over namespaces that already run, without a restart.
+    Adopt(adopt::Adopt),
+    /// Give adopted tenants the network policies and quota of their class.
+    Confine(adopt::afterwards::Confine),
+    /// Give adopted tenants back. They keep running.
+    Release(adopt::afterwards::Release),
     /// Remove a cluster that is lost for good.
     Forget(clusters::Forget),
     /// Manage the replicas of the placement service.
@@ -265,6 +270,8 @@ impl Verb {
             Self::Events(verb) => verb.run().await,
             Self::Watch(verb) => verb.run().await,
             Self::Adopt(verb) => verb.run().await,
+            Self::Confine(verb) => verb.run().await,
+            Self::Release(verb) => verb.run().await,
             Self::Forget(verb) => verb.run().await,
             Self::Admin(verb) => verb.run().await,
             Self::Server(verb) => verb.run().await,

@@ -6,13 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 use roadstead_api::v1;
 use roadstead_class::{Class, RenderError, Site, TrafficEntry, render};
-use roadstead_core::model::intent::{TenantIntent, VolumeIntent};
-use roadstead_core::model::{Bytes, Name, Owner, Revision, Role, ShardId, TenantId, VolumeSpec};
 use roadstead_documents::class::ClassSpec;
 use roadstead_documents::document::Spec;
 use roadstead_documents::files::{BadInput, Loaded};
-use roadstead_documents::tenant::{ClassRef, TenantSpec};
-use serde_json::Value;
+use roadstead_documents::tenant::ClassRef;
 
 use super::apply::Input;
 use crate::connection::Connection;
@@ -109,7 +106,7 @@ impl Render {
             }
             let problem = |field: &str, message: String| BadInput(vec![item.problem(field, message)]);
             let class = classes.get(&wanted).ok_or_else(|| problem("spec.class", format!("class `{wanted}` does not exist")))?;
-            let tenant = tenant(class, &item.document.name, spec).map_err(|(field, message)| problem(field, message))?;
+            let tenant = spec.intent(class, &item.document.name).map_err(|(field, message)| problem(field, message))?;
             let rendered = render(class, &tenant, &self.site(class));
             let rendered = rendered.map_err(|error| match error {
                 RenderError::Values { field, problem: why } => problem(&field, why),
@@ -176,7 +173,7 @@ impl Render {
     }
 }
 
-fn parsed(spec: &ClassSpec, name: &str) -> Result<Class, Failure> {
+pub(super) fn parsed(spec: &ClassSpec, name: &str) -> Result<Class, Failure> {
     let class = || format!("class {name}@{}", spec.version);
     match spec.parsed(name) {
         Ok(Some(class)) => Ok(class),
@@ -186,39 +183,4 @@ fn parsed(spec: &ClassSpec, name: &str) -> Result<Class, Failure> {
             Err(Failure::failed(format!("{}: {}", class(), found.join("; "))))
         }
     }
-}
-
-/// The intent for a tenant that is not placed yet. An error contains the name of the wrong field and the problem.
-fn tenant(class: &Class, name: &str, spec: &TenantSpec) -> Result<TenantIntent, (&'static str, String)> {
-    if let Some(other) = spec.volumes.keys().find(|name| !class.volumes.iter().any(|volume| volume.name.as_str() == **name)) {
-        return Err(("spec.volumes", format!("class {} has no volume `{other}`", spec.class)));
-    }
-    let volume = |volume: &VolumeSpec| {
-        let size = spec.volumes.get(volume.name.as_str()).map_or(volume.size, |size| Bytes(size.0));
-        VolumeIntent { name: volume.name.clone(), size, storage: volume.storage.clone(), uid: None }
-    };
-    let volumes: Vec<VolumeIntent> = class.volumes.iter().map(volume).collect();
-    let mut requests = class.requests;
-    requests.total.storage.0 = volumes.iter().fold(requests.total.storage.0, |sum, volume| sum.saturating_add(volume.size.0));
-    requests.total.attachments = requests.total.attachments.saturating_add(volumes.len() as u64);
-    Ok(TenantIntent {
-        id: TenantId(0),
-        epoch: Revision::default(),
-        shard: ShardId(0),
-        role: Role::Run,
-        name: Name::new(name).map_err(|error| ("metadata.name", error.to_string()))?,
-        owner: Owner::new(&spec.owner.0).map_err(|error| ("spec.owner", error.to_string()))?,
-        class: class.name.clone(),
-        version: class.version.clone(),
-        values: Value::Object(spec.values.clone()).to_string(),
-        hostnames: spec.hostnames.clone(),
-        volumes,
-        requests,
-        removal_approved: false,
-        links: Default::default(),
-        restore: Default::default(),
-        vacated: Default::default(),
-        secrets: Default::default(),
-        copy: None,
-    })
 }

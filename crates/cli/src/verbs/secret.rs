@@ -84,7 +84,9 @@ impl Target {
         let tenant = client.tenant(&self.tenant, false).await?;
         let spec = tenant.spec.clone().unwrap_or_default();
         let class = client.class(&spec.class, &spec.version, false).await?;
-        if should_stop(&tenant) || parsed(&class).is_ok_and(|class| class.restarts_for(&self.name)) {
+        let restarts =
+            || Some(parsed(&class).ok()?.for_tenant(&roadstead_core::model::Name::new(&self.tenant).ok()?).ok()?.restarts_for(&self.name));
+        if should_stop(&tenant) || restarts() == Some(true) {
             return Ok(client);
         }
         Err(Failure::usage(format!("a change of {} restarts no pod, so no wait can show that the pods have it", self.what()))

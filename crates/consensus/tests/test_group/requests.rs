@@ -97,6 +97,7 @@ pub fn place(number: u64, wait: bool) -> Request {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Default::default(),
         requests: Requests::default(),

@@ -7,7 +7,7 @@ use kube::Api;
 use kube::api::ListParams;
 use roadstead_api::v1;
 use roadstead_class::{PULL_SECRET, Site, TENANT_LABEL};
-use roadstead_client::{Client, ErrorKind};
+use roadstead_client::Client;
 use roadstead_core::model::TenantId;
 use serde_json::{Value, json};
 
@@ -68,16 +68,7 @@ impl Run {
         if let Some(other) = &options.move_to {
             service.cluster(other, false).await?;
         }
-        let select = format!("select the context of {} with --kube-context", cluster.name);
-        let Some(settings) = rejoin::read(&joined).await? else {
-            let error = Error::new(ErrorKind::NotFound, "the kubeconfig's cluster has no Deployment of an agent");
-            return Err(error.hint(select).hint(format!("or install the agent: roadstead join {} --from-service --apply", cluster.name)));
-        };
-        settings.check_cluster(&cluster.name).map_err(|why| Error::invalid(why).hint(&select))?;
-        let uid = joined.uid().await?;
-        if cluster.spec.as_ref().is_some_and(|spec| !spec.uid.is_empty() && spec.uid != uid) {
-            return Err(Error::invalid(format!("the kubeconfig's cluster has another UID than cluster/{}", cluster.name)).hint(select));
-        }
+        let settings = rejoin::read_of(&joined, &cluster).await?;
         let (all, used) = (ListParams::default(), service.classes(false).await?);
         let classes = Api::all(kube.clone()).list(&all).await.map_err(|error| failed("list StorageClasses", &error))?;
         let existing = Api::all(kube.clone()).list(&all).await.map_err(|error| failed("list PersistentVolumes", &error))?;

@@ -122,6 +122,7 @@ impl Run {
             volumes: class.volumes.iter().map(volume).collect(),
             requests,
             removal_approved: false,
+            adoption: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

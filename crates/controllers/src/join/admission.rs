@@ -10,7 +10,7 @@ use roadstead_agent::kube::copies::MoveSettings;
 use roadstead_agent::kube::copies::manifests::{CAPABILITIES, COMMAND, MOVER_NAMESPACE};
 use roadstead_agent::kube::{DISK_LABEL, KEY_SECRET, PULL_SECRET_TYPE};
 use roadstead_agent::probe::{DIALER, LISTENER};
-use roadstead_class::{PULL_SECRET, TENANT_LABEL};
+use roadstead_class::{ADOPTED_LABEL, PULL_SECRET, SYSTEM_NAMESPACES, TENANT_LABEL};
 use serde_json::{Value, json};
 
 use super::names::{AGENT, IDENTITY_SECRET, MANAGER, NAMESPACE, REASON_ANNOTATION, labels};
@@ -41,7 +41,15 @@ pub fn is_privileged(policy: &Value) -> bool {
 /// [`OUTSIDE`] contained all rules, so the policy [`KINDS`] must exist before rules are removed from [`OUTSIDE`].
 #[must_use]
 pub fn manifests(privileged: bool, moves: Option<&MoveSettings>) -> Vec<Value> {
-    vec![policy_of_kinds(privileged), binding(KINDS), policy_outside(moves), binding(OUTSIDE), priority(), flow(), flow_of_leases()]
+    vec![
+        policy_of_kinds(privileged, moves.is_some()),
+        binding(KINDS),
+        policy_outside(moves),
+        binding(OUTSIDE),
+        priority(),
+        flow(),
+        flow_of_leases(),
+    ]
 }
 
 /// A validation: an expression that must be true, and the message for requests that violate it.
@@ -82,7 +90,7 @@ fn rule(group: &str, resources: &[&str]) -> Value {
 }
 
 /// The policy [`KINDS`]. The agent may write tenants' namespaces but no other namespaces, and may bind Roles but no ClusterRoles.
-fn policy_of_kinds(privileged: bool) -> Value {
+fn policy_of_kinds(privileged: bool, moves: bool) -> Value {
     let levels = if privileged { ALL_LEVELS } else { LEVELS };
     let level = "pod-security.kubernetes.io/enforce";
     let variables = json!([
@@ -98,13 +106,22 @@ fn policy_of_kinds(privileged: bool) -> Value {
             ),
         },
     ]);
+    // An adopted tenant keeps its namespace's name when it moves here. An existing namespace with this name stays out of reach.
+    let is_adopted = format!(
+        " || (variables.tenant != '' && '{ADOPTED_LABEL}' in object.metadata.labels && \
+         object.metadata.labels['{ADOPTED_LABEL}'] == object.metadata.name && !object.metadata.name.matches('^({})'))",
+        SYSTEM_NAMESPACES.join("|")
+    );
     let validations = [
         check(
             "!variables.isNamespace || !has(request.subResource) || request.subResource == ''",
             "The agent may not change finalizers or the status of namespaces: `kubectl describe namespace` shows why the namespace is not deleted.",
         ),
         check(
-            "!variables.isNamespace || request.operation != 'CREATE' || variables.hasNameOfLabel",
+            &format!(
+                "!variables.isNamespace || request.operation != 'CREATE' || variables.hasNameOfLabel{}",
+                if moves { &is_adopted } else { "" }
+            ),
             &format!(
                 "The agent creates tenants' namespaces only. Their label {TENANT_LABEL} is the tenant's UID, and their name ends with it. Use \
                  another account for other namespaces."

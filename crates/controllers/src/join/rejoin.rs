@@ -32,6 +32,24 @@ pub async fn read(kube: &KubeCluster) -> Result<Option<AgentSettings>, Error> {
     read.map(Some)
 }
 
+/// The settings of a cluster's agent.
+///
+/// # Errors
+/// `joined` is another cluster, it has no agent, or a request fails.
+pub async fn read_of(joined: &KubeCluster, cluster: &roadstead_api::v1::Cluster) -> Result<AgentSettings, Error> {
+    let select = format!("select the context of {} with --kube-context", cluster.name);
+    let Some(settings) = read(joined).await? else {
+        let error = Error::new(roadstead_client::ErrorKind::NotFound, "the kubeconfig's cluster has no Deployment of an agent");
+        return Err(error.hint(select).hint(format!("or install the agent: roadstead join {} --from-service --apply", cluster.name)));
+    };
+    settings.check_cluster(&cluster.name).map_err(|why| Error::invalid(why).hint(&select))?;
+    let uid = joined.uid().await?;
+    if cluster.spec.as_ref().is_some_and(|spec| !spec.uid.is_empty() && spec.uid != uid) {
+        return Err(Error::invalid(format!("the kubeconfig's cluster has another UID than cluster/{}", cluster.name)).hint(select));
+    }
+    Ok(settings)
+}
+
 /// Checks that the existing agent belongs to `cluster`. Otherwise its settings must not be used.
 ///
 /// # Errors

@@ -87,6 +87,7 @@ impl<'a> Applier<'a> {
             }
             Command::Rollout(command) => self.rollout(command),
             Command::ReleaseTenant { name, purge, expected } => self.release_tenant(name, *purge, *expected),
+            Command::ControlAdoption(name, control) => self.control_adoption(name, *control),
             Command::UndeleteTenant { name } => self.undelete_tenant(name),
             Command::AdoptTenant { spec, cluster, shard } => self.adopt_tenant(spec, *cluster, *shard),
             Command::PutCluster { spec, expected } => self.put_cluster(spec, *expected),
@@ -158,6 +159,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::UpdateTenant { .. }
         | Command::ReleaseTenant { .. }
         | Command::UndeleteTenant { .. }
+        | Command::ControlAdoption(..)
         | Command::DeleteCluster { .. }
         | Command::DeletePool { .. }
         | Command::DeleteClass { .. }

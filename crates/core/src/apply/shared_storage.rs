@@ -57,9 +57,9 @@ impl Applier<'_> {
         let Some(mut record) = self.state.records.reattachments.get(&tenant.id).cloned() else { return };
         let class = self.state.class(tenant.spec.class.as_str(), &tenant.spec.version);
         let Some((choices, class)) = record.choices.as_mut().zip(class) else { return };
-        for volume in &class.volumes {
-            if choices.iter().all(|choice| choice.volume != volume.name) {
-                choices.push(Choice { volume: volume.name.clone(), is_reattached: false, why: "it was added after the switch".to_owned() });
+        for volume in class.volumes.iter().map(|volume| volume.name_for(&tenant.spec.name)) {
+            if choices.iter().all(|choice| choice.volume != volume) {
+                choices.push(Choice { volume, is_reattached: false, why: "it was added after the switch".to_owned() });
             }
         }
         self.state.records.reattachments.insert(tenant.id, record);

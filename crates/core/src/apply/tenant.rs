@@ -3,11 +3,11 @@
 use super::applier::{Applier, CommandResult};
 use crate::ledger::Ledger;
 use crate::model::{
-    Binding, Cluster, ClusterId, Done, EventKind, FeatureLevel, Kind, MAX_REASON_BYTES, Name, Phase, Placement, Rejection, Revision,
-    ShardId, Tenant, TenantId, TenantSpec, expect, in_use,
+    AdoptionControl, Binding, Cluster, ClusterId, Done, EventKind, FeatureLevel, Kind, MAX_REASON_BYTES, Name, Phase, Placement, Rejection,
+    Revision, ShardId, Tenant, TenantId, TenantSpec, expect, in_use,
 };
 use crate::rules::migration::{changes_shape, cluster_without_room};
-use crate::rules::{check_adopt, check_new, check_quota, check_undelete, check_update, find_tenant, hostnames};
+use crate::rules::{adoption, check_adopt, check_new, check_quota, check_undelete, check_update, find_tenant, hostnames};
 
 impl Applier<'_> {
     pub(super) fn create_tenant(&mut self, spec: &TenantSpec, placement: &Result<Placement, Vec<u8>>) -> CommandResult {
@@ -58,7 +58,7 @@ impl Applier<'_> {
         expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
         // Forgetting the tenant's cluster removed the deadline. Ignore the deadline if the caller's document still contains it.
         let has_ended = tenant.waits_again() && self.state.level() >= FeatureLevel::DEADLINE_ENDS_WITH_PLACEMENT;
-        let spec = &TenantSpec { deadline: spec.deadline.filter(|_| !has_ended), ..spec.clone() };
+        let spec = &TenantSpec { deadline: spec.deadline.filter(|_| !has_ended), adoption: tenant.spec.adoption.clone(), ..spec.clone() };
         if tenant.spec == *spec {
             return Ok(Done::Changed { revision: tenant.changed });
         }
@@ -130,6 +130,19 @@ impl Applier<'_> {
         let mut tenant = self.new_tenant(spec, Phase::Bound { binding, running: false }, Vec::new());
         tenant.misplaced = self.misplaced(None, &tenant);
         Ok(self.keep_and_answer(tenant, EventKind::Adopted { cluster, shard }))
+    }
+
+    pub(super) fn control_adoption(&mut self, name: &Name, control: AdoptionControl) -> CommandResult {
+        let mut tenant = adoption::check_control(self.state, name, control)?;
+        match (control, &mut tenant.spec.adoption) {
+            (AdoptionControl::GiveBack, _) => self.drop_tenant(tenant.id),
+            (AdoptionControl::Confine(wanted), Some(adoption)) if adoption.is_confined != wanted => {
+                adoption.is_confined = wanted;
+                self.keep_tenant(tenant, Some(EventKind::Updated));
+            }
+            (AdoptionControl::Confine(_), _) => return Ok(Done::Changed { revision: tenant.changed }),
+        }
+        Ok(self.done())
     }
 
     fn pending_tenant(&self, id: TenantId) -> Result<Tenant, Rejection> {

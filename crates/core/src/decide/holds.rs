@@ -83,6 +83,7 @@ impl WorkingCopy {
                     self.falling_silent.remove(cluster);
                 }
                 Command::ReleaseTenant { .. }
+                | Command::ControlAdoption(..)
                 | Command::Rollout(_)
                 | Command::Plan(_)
                 | Command::Group(GroupCommand::V1(GroupMove::Queue { .. }))

@@ -35,7 +35,7 @@ impl MoveForecast {
     pub fn leave_out_reattached(&mut self, state: &State, tenant: &Tenant, choices: &[Choice]) {
         let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version);
         let is_reattached = |name: &Name| choices.iter().any(|choice| choice.is_reattached && choice.volume == *name);
-        let copied = class.iter().flat_map(|class| &class.volumes).filter(|volume| !is_reattached(&volume.name));
+        let copied = class.iter().flat_map(|class| &class.volumes).filter(|volume| !is_reattached(&volume.name_for(&tenant.spec.name)));
         self.bytes = copied.map(|volume| tenant.spec.size_of(volume).0).fold(0, u64::saturating_add);
         self.price_micros = self.target.map_or(0, |target| price(state, self.source, target, self.bytes));
     }

@@ -37,7 +37,14 @@ impl WorkingCopy {
         // Queued moves and drains need no confirmation here: each such move waits for one before a stop that would lose a volume.
         let confirm_stop = |tenant: &Tenant| if accepts_loss { Ok(()) } else { check_stop(state, tenant) };
         Ok(Decision::Propose(match ask {
-            Ask::PlaceTenant { spec, wait } => return self.place(state, spec, *wait, now),
+            Ask::PlaceTenant { spec, wait } => {
+                rules::adoption::check_namespace(spec, None)?;
+                return self.place(state, spec, *wait, now);
+            }
+            Ask::ControlAdoption(name, control) => {
+                rules::adoption::check_control(state, name, *control)?;
+                Command::ControlAdoption(name.clone(), *control)
+            }
             Ask::UpdateTenant { spec, expected } => {
                 if spec.desired != Desired::Running
                     && let Some(tenant) = state.tenant(spec.name.as_str())
@@ -204,6 +211,8 @@ impl WorkingCopy {
         resolve(state, &mut spec)?;
         let tenant = rules::find_tenant(state, &spec.name)?;
         expect(expected, tenant.changed, Kind::Tenant, spec.name.as_str())?;
+        rules::adoption::check_namespace(&spec, Some(&tenant.spec))?;
+        spec.adoption.clone_from(&tenant.spec.adoption);
         if spec.constraints.terms().next().is_some() {
             Arc::make_mut(&mut spec.constraints).keep_targets_of(&tenant.spec.constraints);
         }
@@ -303,6 +312,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::UpdateTenant { .. }
         | Ask::ReleaseTenant { .. }
         | Ask::UndeleteTenant { .. }
+        | Ask::ControlAdoption(..)
         | Ask::DeleteCluster { .. }
         | Ask::DeletePool { .. }
         | Ask::DeleteClass { .. }

@@ -41,3 +41,15 @@ pub struct ClassVersion {
     /// The log entry that created the version.
     pub created: Revision,
 }
+
+/// The word that stands for the tenant's name in a class. Unlike an expression, it is valid in every name.
+pub const TENANT_NAME: &str = "tenant--name";
+
+impl VolumeSpec {
+    /// The name of this volume for a tenant. [`TENANT_NAME`] stays if the name would be too long; such a tenant is refused.
+    #[must_use]
+    pub fn name_for(&self, tenant: &Name) -> Name {
+        let own = self.name.as_str().contains(TENANT_NAME).then(|| Name::new(&self.name.as_str().replace(TENANT_NAME, tenant.as_str())));
+        own.and_then(Result::ok).unwrap_or_else(|| self.name.clone())
+    }
+}

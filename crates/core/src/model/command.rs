@@ -266,6 +266,8 @@ pub enum Command {
     Group(GroupCommand),
     /// Record the orphans of a cluster. Requires [`FeatureLevel::NAMED_ORPHANS`].
     ReportOrphans(Box<OrphansReport>),
+    /// Confine an adopted tenant, or give it back. Requires [`super::FeatureLevel::ADOPTION`].
+    ControlAdoption(Name, super::AdoptionControl),
 }
 
 impl Command {

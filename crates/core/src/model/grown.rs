@@ -17,7 +17,7 @@ impl<Old, New: Default + PartialEq> Grown<Old, New> {
         if new == New::default() { old.map_or(Self::None, Self::Some) } else { Self::V2(old, new) }
     }
 
-    pub(super) fn split(self) -> (Option<Old>, New) {
+    pub(crate) fn split(self) -> (Option<Old>, New) {
         match self {
             Self::None => (None, New::default()),
             Self::Some(old) => (Some(old), New::default()),

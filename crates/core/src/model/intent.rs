@@ -7,7 +7,7 @@ use super::join::Digest;
 use super::migration::{Side, Stage};
 use super::secret::{PublicKey, SecretsIntent};
 use super::shared_storage::{ReattachIntent, Vacated};
-use super::{Bytes, Epoch, Millis, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
+use super::{Adoption, Bytes, Epoch, Millis, Name, Owner, Requests, Revision, Role, ShardId, TenantId, VolumeUid};
 
 /// One of a tenant's volumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +57,7 @@ pub struct TenantIntent {
     pub links: Links,
     /// What keeps an agent from acting on an intent that a restore has made outdated.
     pub restore: RestoreGuard,
+    pub adoption: Option<Box<Adoption>>,
 }
 
 /// See [`TenantIntent::links`].

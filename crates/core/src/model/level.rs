@@ -167,9 +167,12 @@ impl FeatureLevel {
 
     /// Pools state how many tenants may wait, and whether their clusters must enforce network policies. Failed dry runs are recorded.
     pub const CHECKED_POOLS: Self = Self(16);
+
+    /// Tenants keep the namespace in which they were adopted, and the names of volumes may contain their tenant's name.
+    pub const ADOPTION: Self = Self(17);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(16);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(17);

@@ -20,6 +20,7 @@ mod cluster;
 mod pool;
 mod policy;
 mod observed;
+mod adoption;
 mod tenant_spec;
 mod occupancy;
 mod tenant;
@@ -52,7 +53,8 @@ pub mod join;
 pub mod approval;
 pub mod secret;
 
-pub use class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, VolumeSpec};
+pub use adoption::{Adoption, AdoptionControl};
+pub use class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, TENANT_NAME, VolumeSpec};
 pub use cluster::{
     Capacity, Cluster, ClusterSpec, ClusterState, DEFAULT_HIGH_WATER, DEFAULT_SHARD_CAP, DEFAULT_TENANT_CAP, Drain, GrowthRoom,
     MAX_NODE_SIZES, NodeSize,
@@ -64,6 +66,7 @@ pub use constraint::{
 };
 pub use entry::{ClusterEntry, EntrySupport, MAX_SERVED_CLASSES, Served};
 pub use event::{EventKind, MAX_EVENTS_PER_TENANT, MAX_RECURRING_EVENTS, TenantEvent};
+pub(crate) use grown::Grown;
 pub use id::{
     ClusterId, Epoch, Incarnation, MAX_NAME_LEN, MAX_OWNER_LEN, Name, NameError, NotAUid, Owner, Principal, RequestId, Revision, ShardId,
     TenantId, VolumeUid, leader_principal,

@@ -239,6 +239,8 @@ pub enum Ask {
     MoveGroup(Box<GroupRequest>),
     /// Report the orphans of a cluster. Requires [`super::FeatureLevel::NAMED_ORPHANS`].
     ReportOrphans(Box<OrphansReport>),
+    /// Confine an adopted tenant, or give it back. Requires [`super::FeatureLevel::ADOPTION`].
+    ControlAdoption(Name, super::AdoptionControl),
 }
 
 /// A request about a roll-out.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::{AffinityTarget, Bytes, Constraints, Name, Owner, Requests, Timestamp, VolumeSpec};
+use super::grown::Grown;
+use super::{Adoption, AffinityTarget, Bytes, Constraints, Name, Owner, Requests, Timestamp, VolumeSpec};
 
 /// The maximum length of a tenant's `values`, in bytes.
 pub const MAX_VALUES_BYTES: usize = 16 << 10;
@@ -32,7 +33,8 @@ pub enum Desired {
 }
 
 /// The desired state of a tenant, as a client declares it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "StoredSpec")]
 pub struct TenantSpec {
     /// Name, unique among all tenants that exist.
     pub name: Name,
@@ -58,12 +60,52 @@ pub struct TenantSpec {
     pub constraints: Arc<Constraints>,
     /// The requested resources, computed from the class when the tenant is created or updated.
     pub requests: Requests,
+    /// Set when the tenant is adopted. Updates do not change it.
+    pub adoption: Option<Box<Adoption>>,
+}
+
+/// The fields of a [`TenantSpec`] in the order of their encoding.
+type StoredSpec = (
+    (Name, Owner, Name, String, String, Vec<String>, Vec<(Name, Bytes)>),
+    (Desired, i32, bool, Grown<Timestamp, Option<Box<Adoption>>>, Arc<Constraints>, Requests),
+);
+
+impl From<StoredSpec> for TenantSpec {
+    fn from(stored: StoredSpec) -> Self {
+        let ((name, owner, class, version, values, hostnames, volumes), rest) = stored;
+        let (desired, priority, deletion_protection, grown, constraints, requests) = rest;
+        let (deadline, adoption) = grown.split();
+        Self {
+            name,
+            owner,
+            class,
+            version,
+            values,
+            hostnames,
+            volumes,
+            desired,
+            priority,
+            deletion_protection,
+            deadline,
+            constraints,
+            requests,
+            adoption,
+        }
+    }
+}
+
+impl Serialize for TenantSpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let first = (&self.name, &self.owner, &self.class, &self.version, &self.values, &self.hostnames, &self.volumes);
+        let grown = Grown::of(self.deadline, self.adoption.as_ref());
+        (first, (self.desired, self.priority, self.deletion_protection, grown, &self.constraints, self.requests)).serialize(serializer)
+    }
 }
 
 impl TenantSpec {
     /// The size of a volume for this tenant: the size in `volumes`, or else the size in the class.
     #[must_use]
     pub fn size_of(&self, volume: &VolumeSpec) -> Bytes {
-        self.volumes.iter().find(|(name, _)| *name == volume.name).map_or(volume.size, |(_, size)| *size)
+        self.volumes.iter().find(|(name, _)| *name == volume.name_for(&self.name)).map_or(volume.size, |(_, size)| *size)
     }
 }

@@ -14,6 +14,15 @@ const BEING_CREATED: &str = "its objects are being created";
 /// Decides what to do next for a tenant.
 pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
     match &seen.namespace {
+        // An adopted tenant has no UID in the name of its namespace, so others may use this name. Known volumes would still be there.
+        NamespaceSeen::Foreign(_)
+            if wanted.adoption.is_some() && wanted.role == Role::Absent && wanted.volumes.iter().all(|it| it.uid.is_none()) =>
+        {
+            idle(Condition::Absent)
+        }
+        NamespaceSeen::Foreign(what) if wanted.adoption.is_some() && wanted.copy.is_none() && wanted.role != Role::Absent => {
+            idle(Condition::Blocked(format!("it is not taken over yet, and finds {what}: repeat `roadstead adopt`, or release it")))
+        }
         NamespaceSeen::Foreign(what) => idle(Condition::Blocked(format!("the name of its namespace is taken by {what}"))),
         NamespaceSeen::Ours(epoch) if *epoch > wanted.epoch => {
             idle(Condition::Blocked(format!("its namespace has epoch {epoch}, which is newer than epoch {} of the intent", wanted.epoch)))

@@ -36,10 +36,10 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
     // A copy may fill a lost volume again. The cluster in which the tenant runs must not create it.
     let is_binding = |uid: &VolumeUid| *uid != VolumeUid::LOST || tenant.is_served_by(cluster);
     let volume = |volume: &VolumeSpec| VolumeIntent {
-        name: volume.name.clone(),
+        name: volume.name_for(&spec.name),
         size: spec.size_of(volume),
         storage: volume.storage.clone(),
-        uid: known.iter().find(|(name, _)| *name == volume.name).map(|(_, uid)| *uid).filter(is_binding),
+        uid: known.iter().find(|(name, _)| *name == volume.name_for(&spec.name)).map(|(_, uid)| *uid).filter(is_binding),
     };
     let copy = old_copy.map(|copy| as_source(state, tenant, copy)).or_else(|| copy_of(state, tenant, cluster));
     let is_left_behind = copy.is_some() && !tenant.is_served_by(cluster);
@@ -56,6 +56,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         hostnames: tenant.spec.hostnames.clone(),
         volumes: volumes.iter().map(volume).collect(),
         requests: spec.requests,
+        adoption: spec.adoption.clone(),
         // Objects and volumes that a migration leaves behind are removed without an operator's approval.
         removal_approved: role == Role::Absent && (is_left_behind || state.removal_approval(tenant.id, &place).is_some()),
         vacated: vacated_of(state, tenant.id),

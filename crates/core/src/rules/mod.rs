@@ -10,6 +10,7 @@
 mod resolve;
 mod quota;
 mod tenant;
+pub(crate) mod adoption;
 mod placement;
 mod refusing_rules;
 mod cluster;

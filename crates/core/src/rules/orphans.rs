@@ -7,12 +7,16 @@ use crate::model::orphans::{MAX_ORPHANS, NAME_IN_NAMESPACE, Orphans, OrphansRepo
 use crate::model::{Name, TenantId, TenantSpec};
 use crate::state::State;
 
+/// The length of a UID. The name of an adopted namespace may end with a shorter number.
+const UID_DIGITS: usize = 16;
+
 impl OrphansReport {
     /// The reported tenants that a restore has removed from the state; `None` if there are none. Other orphans are copies of known tenants.
     pub(crate) fn lost_by_restore(&self, state: &State) -> Option<Orphans> {
         let Self::V1 { namespaces, .. } = self;
         let parse = |namespace: &String| {
-            let (head, uid) = namespace.rsplit_once('-').filter(|(head, _)| head.len() <= NAME_IN_NAMESPACE)?;
+            let (head, uid) =
+                namespace.rsplit_once('-').filter(|(head, uid)| head.len() <= NAME_IN_NAMESPACE && uid.len() == UID_DIGITS)?;
             Some((head.to_owned(), TenantId(u64::from_str_radix(uid, 16).ok()?)))
         };
         let is_lost = |id: TenantId| id < TenantId::new(state.incarnation(), 0) && state.tenant_by_id(id).is_none();

@@ -1,8 +1,8 @@
 //! Computes a tenant's resource requests from its class, and checks the tenant's spec as far as this is possible without other tenants.
 
 use crate::model::{
-    ClassVersion, Constraints, Kind, MAX_HOSTNAMES, MAX_QUANTITY, MAX_VALUES_BYTES, Name, Operator, Preference, PreferenceTerm, Rejection,
-    Requests, Requirement, TenantSpec, invalid, limits, not_found,
+    ClassVersion, Constraints, FeatureLevel, Kind, MAX_HOSTNAMES, MAX_QUANTITY, MAX_VALUES_BYTES, Name, Operator, Preference,
+    PreferenceTerm, Rejection, Requests, Requirement, TENANT_NAME, TenantSpec, invalid, limits, not_found,
 };
 use crate::state::State;
 
@@ -30,6 +30,7 @@ pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
         }
     }
     check_constraints(&spec.constraints)?;
+    check_names(state, class, spec)?;
     spec.requests = requests_of(class, spec)?;
     Ok(())
 }
@@ -38,14 +39,28 @@ pub(super) fn find_class<'a>(state: &'a State, name: &Name, version: &str) -> Re
     state.class(name.as_str(), version).map(|class| &**class).ok_or_else(|| not_found(Kind::Class, &format!("{name}@{version}")))
 }
 
+fn check_names(state: &State, class: &ClassVersion, spec: &TenantSpec) -> Result<(), Rejection> {
+    let mut named = class.volumes.iter().filter(|volume| volume.name.as_str().contains(TENANT_NAME)).peekable();
+    if state.level() < FeatureLevel::ADOPTION && (spec.adoption.is_some() || named.peek().is_some()) {
+        return Err(invalid("spec", format!("`namespace` and `{TENANT_NAME}` need newer replicas: upgrade all of them")));
+    }
+    for volume in named {
+        let own = volume.name_for(&spec.name);
+        if own == volume.name || class.volumes.iter().filter(|other| other.name_for(&spec.name) == own).count() > 1 {
+            return Err(invalid("name", format!("makes the name of the volume {} too long, or equal to another", volume.name)));
+        }
+    }
+    Ok(())
+}
+
 fn requests_of(class: &ClassVersion, spec: &TenantSpec) -> Result<Requests, Rejection> {
     for (position, (name, size)) in spec.volumes.iter().enumerate() {
         let field = format!("spec.volumes[{position}]");
         if spec.volumes[..position].iter().any(|(other, _)| other == name) {
             return Err(invalid(&field, format!("volume {:?} is named twice", name.as_str())));
         }
-        let Some(volume) = class.volumes.iter().find(|volume| volume.name == *name) else {
-            let known: Vec<&str> = class.volumes.iter().map(|volume| volume.name.as_str()).collect();
+        let Some(volume) = class.volumes.iter().find(|volume| volume.name_for(&spec.name) == *name) else {
+            let known: Vec<String> = class.volumes.iter().map(|volume| volume.name_for(&spec.name).to_string()).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             let problem = format!("class {}@{} has no volume {:?}; its volumes: {known}", class.name, class.version, name.as_str());
             return Err(invalid(&field, problem));

@@ -110,9 +110,10 @@ fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(
         return Err(in_use(Kind::Tenant, after.name.as_str(), problem));
     }
     for volume in &new.volumes {
-        let Some(known) = old.volumes.iter().find(|known| known.name == volume.name) else { continue };
+        let own = volume.name_for(&after.name);
+        let Some(known) = old.volumes.iter().find(|known| known.name_for(&after.name) == own) else { continue };
         let (is, wanted) = (before.size_of(known), after.size_of(volume));
-        let reached = short.iter().find(|(name, _)| *name == volume.name).map_or(is, |(_, bytes)| is.min(*bytes));
+        let reached = short.iter().find(|(name, _)| *name == own).map_or(is, |(_, bytes)| is.min(*bytes));
         if (reached..=is).contains(&wanted) {
             continue;
         }
@@ -122,7 +123,7 @@ fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(
             Ordering::Greater if !volume.grow => "its class does not let it grow in place",
             Ordering::Equal | Ordering::Greater => continue,
         };
-        let name = volume.name.as_str();
+        let name = own.as_str();
         return Err(invalid("spec.volumes", format!("{name:?} has {} bytes and would have {}: {problem}", is.0, wanted.0)));
     }
     Ok(())

@@ -9,8 +9,8 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::model::{
-    AffinityTerm, Bytes, Desired, Extras, Name, Owner, OwnerLimit, Phase, Preference, Requests, Requirement, Revision, TenantId, Timestamp,
-    Toleration,
+    Adoption, AffinityTerm, Bytes, Desired, Extras, Grown, Name, Owner, OwnerLimit, Phase, Preference, Requests, Requirement, Revision,
+    TenantId, Timestamp, Toleration,
 };
 
 /// Parts of a [`crate::model::Tenant`].
@@ -43,7 +43,7 @@ pub(super) struct SpecFacts<'a> {
     pub(super) desired: Desired,
     priority: i32,
     deletion_protection: bool,
-    pub(super) deadline: Option<Timestamp>,
+    pub(super) deadline: Grown<Timestamp, Option<Adoption>>,
     #[serde(borrow)]
     pub(super) constraints: ConstraintFacts<'a>,
     pub(super) requests: Requests,
@@ -143,6 +143,7 @@ mod tests {
                 desired: Desired::Hibernated,
                 priority: -5,
                 deletion_protection: true,
+                adoption: None,
                 deadline: Some(Timestamp(99)),
                 constraints: Arc::new(constraints),
                 requests: Requests { total, largest_pod: PodSize { cpu: Millicores(6), memory: Bytes(7) } },
@@ -168,7 +169,7 @@ mod tests {
         let (spec, expected) = (facts.spec, tenant.spec);
         assert_eq!((spec.name, spec.owner, spec.class), (expected.name, expected.owner, expected.class));
         assert_eq!((spec.version, spec.values), (&expected.version[..], &expected.values[..]));
-        assert_eq!((spec.deadline, spec.requests, spec.priority), (expected.deadline, expected.requests, -5));
+        assert_eq!((spec.deadline.split().0, spec.requests, spec.priority), (expected.deadline, expected.requests, -5));
         assert_eq!(spec.constraints.affinity, expected.constraints.affinity);
         assert_eq!((spec.constraints.residency, spec.constraints.cluster), (Some("eu"), Some(name("alpha"))));
     }

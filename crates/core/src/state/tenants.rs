@@ -73,7 +73,7 @@ impl Loaded {
                 packed,
                 digest,
                 clusters: clusters_of(places),
-                expiry: expiry(phase, spec.deadline),
+                expiry: expiry(phase, spec.deadline.clone().split().0),
                 misplaced: facts.extras.is_misplaced(),
                 has_old_copies: !facts.extras.old_copies().is_empty(),
                 pending,

@@ -98,6 +98,7 @@ pub fn spec(text: &str) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Default::default(),
         requests: Requests::default(),
@@ -429,4 +430,9 @@ pub fn short_volume(cluster: &str, tenant: &Tenant, bytes: Option<u64>) -> Ask {
     let volumes = ShortVolumes(bytes.map(|bytes| (name("data"), Bytes(bytes))).into_iter().collect());
     let short_volumes = vec![(tenant.id, tenant.phase.binding().expect("placed").epoch, volumes)];
     Ask::ReportNotices(Box::new(NoticeReport { cluster: name(cluster), uid: format!("uid-{cluster}"), notices: Vec::new(), short_volumes }))
+}
+
+/// A tenant in a namespace with its own name.
+pub fn adopted(tenant: &str) -> TenantSpec {
+    TenantSpec { adoption: Some(Box::new(roadstead_core::model::Adoption { namespace: name(tenant), is_confined: false })), ..spec(tenant) }
 }

@@ -41,6 +41,7 @@ mod rebalancing;
 mod removals;
 mod renting;
 mod isolation;
+mod adoption;
 mod renting_fleet;
 mod restore;
 mod restore_fleet;

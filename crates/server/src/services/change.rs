@@ -43,6 +43,7 @@ change_messages! {
     "ReleaseTenant": ReleaseTenantRequest,
     "UndeleteTenant": UndeleteTenantRequest,
     "AdoptTenant": AdoptTenantRequest,
+    "ControlAdoption": ControlAdoptionRequest,
     "StartRollout": StartRolloutRequest,
     "ControlRollout": ControlRolloutRequest,
     "UndoRollout": UndoRolloutRequest,

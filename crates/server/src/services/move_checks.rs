@@ -201,7 +201,7 @@ async fn ask_both(
 fn all_copied(state: &State, tenant: &Tenant, why: &str) -> Vec<Choice> {
     let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version);
     let volumes = class.iter().flat_map(|class| &class.volumes);
-    volumes.map(|volume| Choice { volume: volume.name.clone(), is_reattached: false, why: why.to_owned() }).collect()
+    volumes.map(|volume| Choice { volume: volume.name_for(&tenant.spec.name), is_reattached: false, why: why.to_owned() }).collect()
 }
 
 /// The questions about one move.

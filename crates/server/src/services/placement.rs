@@ -70,6 +70,13 @@ impl PlacementService for Placement {
         Ok(Response::new(name_holder(&self.context, &call.access, answer).await?))
     }
 
+    async fn control_adoption(
+        &self,
+        request: Request<v1::ControlAdoptionRequest>,
+    ) -> Result<Response<v1::ControlAdoptionResponse>, Status> {
+        Ok(Response::new(tenant_changes::control_adoption(&self.context, &ChangeCall::receive(request)?).await?))
+    }
+
     async fn diff_tenant(&self, request: Request<v1::DiffTenantRequest>) -> Result<Response<v1::DiffTenantResponse>, Status> {
         let access = Access::of_request(&request)?;
         Ok(Response::new(diff::diff(&self.context, &access, request.into_inner()).await?))

@@ -33,7 +33,10 @@ impl Secrets {
     /// The secrets that a tenant's class asks for, by name.
     async fn asked_for(&self, state: &State, tenant: &Tenant) -> Result<BTreeMap<Name, GivenSecret>, ApiError> {
         let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version).cloned();
-        let parse = move || Ok(class.and_then(|class| Class::parse(&class).ok()).map(|class| class.given_secrets()).unwrap_or_default());
+        let name = tenant.spec.name.clone();
+        let parse = move || {
+            Ok(class.and_then(|class| Some(Class::parse(&class).ok()?.for_tenant(&name).ok()?.given_secrets())).unwrap_or_default())
+        };
         self.context.heavy(parse).await
     }
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roadstead_api::v1;
+use roadstead_api::v1::control_adoption_request::Action;
 use roadstead_api::v1::place_tenants_response::Acknowledgement;
-use roadstead_core::model::{Ask, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
+use roadstead_core::model::{AdoptionControl, Ask, Done, Kind, Name, Outcome, Retry, Revision, ShardId, TenantSpec};
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
@@ -133,23 +134,42 @@ pub(super) async fn adopt(context: &Context, call: &ChangeCall<v1::AdoptTenantRe
         Some((spec?, cluster?, shard?))
     })?;
     check_values(context, &spec).await?;
-    check_without_agent(&*context.state(true).await?, &call.access, &retry, &cluster)?;
+    if spec.adoption.is_none() {
+        check_without_agent(&*context.state(true).await?, &call.access, &retry, &cluster)?;
+    }
     let name = spec.name.clone();
     let ask = Ask::AdoptTenant { spec: Box::new(spec), cluster, shard };
     context.submit(&call.access.caller().principal, Some(retry), ask).await?;
     Ok(v1::AdoptTenantResponse { tenant: Some(current_tenant(context, &name).await?) })
 }
 
-/// Refuses to adopt a tenant in a cluster with an agent. A retry is not refused, because the agent may have joined after the first attempt.
+pub(super) async fn control_adoption(
+    context: &Context,
+    call: &ChangeCall<v1::ControlAdoptionRequest>,
+) -> Result<v1::ControlAdoptionResponse, ApiError> {
+    let (retry, ask) = call.check(|check, message| {
+        let name = check.name(At::Top("name"), &message.name);
+        let control = match check.known::<Action>(At::Top("action"), message.action)? {
+            Action::Unspecified => return check.refuse(At::Top("action"), "is required"),
+            Action::Confine => AdoptionControl::Confine(true),
+            Action::Unconfine => AdoptionControl::Confine(false),
+            Action::GiveBack => AdoptionControl::GiveBack,
+        };
+        Some(Ask::ControlAdoption(name?, control))
+    })?;
+    let revision = commit_or_try(context, &call.access, retry, ask, call.message.dry_run).await?;
+    Ok(v1::ControlAdoptionResponse { revision: Some(wire_revision(revision)) })
+}
+
+/// Refuses to adopt a tenant without a namespace in a cluster with an agent. A retry is not refused, because the agent may have joined after the first attempt.
 fn check_without_agent(state: &State, access: &Access, retry: &Retry, cluster: &Name) -> Result<(), ApiError> {
     let has_agent = state.cluster(cluster.as_str()).is_some_and(|cluster| cluster.has_agent);
     if !has_agent || state.answered(&access.caller().principal, retry).is_some() {
         return Ok(());
     }
     let message = format!(
-        "cluster {cluster} has an agent, which cannot take over a running application and would start a second instance with empty \
-         volumes; create the tenant with `roadstead apply` and `constraints.cluster: {cluster}`, copy the data into its volumes, then \
-         remove the old instance"
+        "cluster {cluster} has an agent, which would start a second instance with empty volumes, because the tenant names no namespace; \
+         write its documents with `roadstead adopt --cluster {cluster} --out FOLDER NAMESPACE`"
     );
     Err(ApiError::new(Code::FailedPrecondition, "HAS_AGENT", message).with("cluster", cluster))
 }

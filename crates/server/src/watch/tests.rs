@@ -47,6 +47,7 @@ pub(super) fn tenant(number: u64) -> Arc<Tenant> {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Arc::default(),
         requests: Requests::default(),

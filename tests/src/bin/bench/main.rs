@@ -23,6 +23,7 @@ mod agent;
 mod moving;
 mod move_live;
 mod gate;
+mod adopt;
 
 use std::process::ExitCode;
 
@@ -31,7 +32,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 24] = [
+const BENCHES: [(&str, &str); 25] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -55,6 +56,7 @@ const BENCHES: [(&str, &str); 24] = [
     ("freeze", "how long a tenant is stopped that moves while its database writes 2 MB/s"),
     ("fleet-move", "time in which 500 tenants leave a cluster, against one copy of the same files"),
     ("move-live", "failed requests and the longest wait while a web program with PostgreSQL moves, against a restart in place"),
+    ("adopt", "time to survey and to take over 1,000 running namespaces, against their creation by kubectl"),
     ("gate", "requests per second through a gate, against nginx, and the memory of 10,000 held requests"),
 ];
 
@@ -105,6 +107,7 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "freeze" => runtime.block_on(moving::freeze::run(arguments)).map(Some),
         "fleet-move" => runtime.block_on(moving::fleet_move::run(arguments)).map(Some),
         "move-live" => runtime.block_on(move_live::run(arguments)).map(Some),
+        "adopt" => runtime.block_on(adopt::run(arguments)).map(Some),
         "gate" => runtime.block_on(gate::run(arguments)).map(Some),
         moving::WRITER => moving::write_forever(arguments).map(|()| None),
         inventory::WATCHER => runtime.block_on(inventory::watch(arguments)).map(|()| None),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use roadstead_class::{TENANT_LABEL, may_be_namespace_of};
+use roadstead_class::{ADOPTED_LABEL, TENANT_LABEL, may_be_namespace_of};
 use roadstead_core::model::{Bytes, Millicores, PodSize, Taint, TaintEffect};
 use serde::{Deserialize, Deserializer};
 
@@ -42,6 +42,7 @@ pub(crate) struct Meta<'a> {
 #[derive(Debug, Default)]
 struct Labels {
     tenant: Option<Box<str>>,
+    adopted: Option<Box<str>>,
     zone: Option<Box<str>>,
     pool: Option<Box<str>>,
 }
@@ -65,6 +66,7 @@ impl<'de> Deserialize<'de> for Labels {
                 while let Some(key) = map.next_key::<String>()? {
                     let slot = match key.as_str() {
                         TENANT_LABEL => &mut labels.tenant,
+                        ADOPTED_LABEL => &mut labels.adopted,
                         ZONE_LABEL => &mut labels.zone,
                         name if POOL_LABELS.contains(&name) => &mut labels.pool,
                         _ => {
@@ -116,7 +118,8 @@ impl Kind for Namespace {
 
     fn read(WireNamespace { metadata }: WireNamespace<'_>) -> (String, Self) {
         let name: Box<str> = metadata.name.into();
-        let tenant = metadata.labels.tenant.filter(|tenant| may_be_namespace_of(&name, tenant));
+        let tenant =
+            metadata.labels.tenant.filter(|tenant| may_be_namespace_of(&name, tenant) || metadata.labels.adopted.as_ref() == Some(&name));
         let namespace = Self { name, uid: metadata.uid.into(), tenant };
         (metadata.resource_version, namespace)
     }

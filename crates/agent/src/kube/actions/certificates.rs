@@ -19,11 +19,17 @@ impl TenantWork<'_> {
     /// Call this method before deleting an object. If the object is the Certificate of one of the tenant's hostnames and owns its Secret,
     /// the method adds the namespace as a second owner. Kubernetes deletes an object only when all of its owners are gone.
     pub(super) async fn keep_secret_of(&self, id: &ObjectId) -> Result<(), Failed> {
-        if id.kind != "Certificate" || !self.rendered().is_ok_and(|rendered| rendered.certificates.contains(&id.name)) {
-            return Ok(());
+        let Ok(rendered) = self.rendered() else { return Ok(()) };
+        // cert-manager makes an annotated Ingress the owner of its Certificates.
+        for name in rendered.certificates.iter().filter(|name| id.kind == "Ingress" || id.kind == "Certificate" && **name == id.name) {
+            self.add_namespace_as_owner(name).await?;
         }
-        let (api, what) = (Api::<Secret>::namespaced(self.writer.client.clone(), &self.namespace), format!("Secret/{}", id.name));
-        let secret = call_opt(&what, api.get_metadata(&id.name)).await?;
+        Ok(())
+    }
+
+    async fn add_namespace_as_owner(&self, name: &str) -> Result<(), Failed> {
+        let (api, what) = (Api::<Secret>::namespaced(self.writer.client.clone(), &self.namespace), format!("Secret/{name}"));
+        let secret = call_opt(&what, api.get_metadata(name)).await?;
         if secret.is_none_or(|secret| secret.owner_references().is_empty()) {
             return Ok(());
         }
@@ -31,6 +37,6 @@ impl TenantWork<'_> {
         let owner = json!({"apiVersion": "v1", "kind": "Namespace", "name": self.namespace, "uid": uid});
         // A strategic merge keeps the other owner. Unlike an apply, it does not create a Secret that was deleted in the meantime.
         let patch = Patch::Strategic(json!({"metadata": {"ownerReferences": [owner]}}));
-        call_opt(&what, api.patch_metadata(&id.name, &patch_as(MANAGER), &patch)).await.map(drop)
+        call_opt(&what, api.patch_metadata(name, &patch_as(MANAGER), &patch)).await.map(drop)
     }
 }

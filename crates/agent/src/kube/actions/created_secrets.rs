@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
-use kube::api::{ObjectMeta, Patch, PatchParams};
+use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
+use kube::{Api, ResourceExt};
 use roadstead_class::certificate_name;
 use serde_json::json;
 
 use super::work::TenantWork;
 use crate::interpreter::Failed;
+use crate::kube::adopted::moves_with_namespace;
 use crate::kube::copies::MOVE_MANAGER;
 use crate::kube::record::renders_secret;
 use crate::kube::requests::call;
@@ -30,23 +31,42 @@ const OTHER_PREFIX: char = '_';
 impl TenantWork<'_> {
     /// The existing Secrets that move, as JSON, by the key under which they are sent.
     pub(super) async fn created_secrets_to_send(&self) -> Result<BTreeMap<String, String>, Failed> {
+        if self.rendered()?.is_adopted {
+            return self.adopted_secrets().await;
+        }
         let mut found = BTreeMap::new();
         for (key, name) in self.moving_secrets()? {
-            found.extend(self.get_secret(name).await?.map(|secret| (key, json!(portable(name, secret)).to_string())));
+            found.extend(self.get_secret(name).await?.map(|secret| (key, json!(portable(name, secret, false)).to_string())));
         }
         Ok(found)
+    }
+
+    /// Nothing could create the Secrets of an adopted tenant again, so all of them move that the agent has not written. A given
+    /// secret moves too, because it may have further keys.
+    async fn adopted_secrets(&self) -> Result<BTreeMap<String, String>, Failed> {
+        let (rendered, record) = (self.rendered()?, self.read_record().await?);
+        let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
+        let all = call("the tenant's Secrets", api.list(&ListParams::default())).await?.into_iter();
+        let is_planned = |name: &str| rendered.secrets.iter().any(|plan| plan.manifest.id.name == name && plan.given().is_none());
+        let is_written = |name: &str| is_planned(name) || record.secrets.get(name).is_some_and(|it| it.generated);
+        let moving =
+            all.filter(|it| moves_with_namespace(&it.metadata)).map(|it| (it.name_any(), it)).filter(|(name, _)| !is_written(name));
+        Ok(moving.map(|(name, secret)| (format!("{OTHER_PREFIX}{name}"), json!(portable(&name, secret, true)).to_string())).collect())
     }
 
     /// Writes the Secrets that [`Self::created_secrets_to_send`] has returned in the other cluster. Their controllers may change the Secrets
     /// afterwards.
     pub(super) async fn put_created_secrets(&self, received: &BTreeMap<String, String>) -> Result<(), Failed> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.namespace);
-        for (key, name) in self.moving_secrets()? {
+        let (is_adopted, all) =
+            (self.rendered()?.is_adopted, received.keys().filter_map(|key| Some((key.clone(), key.strip_prefix(OTHER_PREFIX)?))));
+        let moving: Vec<(String, &str)> = if is_adopted { all.collect() } else { self.moving_secrets()? };
+        for (key, name) in moving {
             let Some(text) = received.get(&key) else { continue };
             // Omit the parser's message, because it may quote the secret's data.
             let unreadable =
                 |_| Failed::Refused(format!("the secret `{name}` has arrived unreadable: run the same version of both agents"));
-            let secret = portable(name, serde_json::from_str(text).map_err(unreadable)?);
+            let secret = portable(name, serde_json::from_str(text).map_err(unreadable)?, is_adopted);
             call(&format!("Secret/{name}"), api.patch(name, &PatchParams::apply(MOVE_MANAGER).force(), &Patch::Apply(&secret))).await?;
         }
         Ok(())
@@ -56,16 +76,23 @@ impl TenantWork<'_> {
     fn moving_secrets(&self) -> Result<Vec<(String, &str)>, Failed> {
         let rendered = self.rendered()?;
         let is_of_hostname = |name: &str| self.desired.intent.hostnames.iter().any(|hostname| certificate_name(hostname) == name);
-        let key = |name: &str| if is_of_hostname(name) { format!("{CERTIFICATE_KEY}.{name}") } else { CERTIFICATE_KEY.to_owned() };
+        let key = |name: &str| {
+            if is_of_hostname(name) || name != rendered.certificates[0] {
+                format!("{CERTIFICATE_KEY}.{name}")
+            } else {
+                CERTIFICATE_KEY.to_owned()
+            }
+        };
         let certificates = rendered.certificates.iter().map(|name| (key(name), name.as_str()));
         let others = rendered.moving_secrets.iter().map(|name| (format!("{OTHER_PREFIX}{name}"), name.as_str()));
         Ok(certificates.chain(others).filter(|(_, name)| !renders_secret(rendered, name)).collect())
     }
 }
 
-/// Returns the Secret without its cluster-specific metadata.
-fn portable(name: &str, secret: Secret) -> Secret {
-    let kept = |all: BTreeMap<String, String>, prefix: &str| all.into_iter().filter(|(key, _)| key.starts_with(prefix)).collect();
+/// Returns the Secret without its cluster-specific metadata. `keeps_all` is about labels and annotations.
+fn portable(name: &str, secret: Secret, keeps_all: bool) -> Secret {
+    let kept =
+        |all: BTreeMap<String, String>, prefix: &str| all.into_iter().filter(|(key, _)| keeps_all || key.starts_with(prefix)).collect();
     let annotations = secret.metadata.annotations.map(|all| kept(all, KEPT_ANNOTATIONS));
     let labels = secret.metadata.labels.map(|all| kept(all, KEPT_LABELS));
     let metadata = ObjectMeta { name: Some(name.to_owned()), annotations, labels, ..ObjectMeta::default() };

@@ -19,7 +19,9 @@ impl TenantWork<'_> {
             (Some(Change::Write(values)), live) => {
                 let (rendered, body) = (self.rendered()?, secrets::body(plan, secrets::data_of(values), None));
                 self.note_readers(rendered, id).await?;
-                self.writer.apply(id, &self.namespace, &body, MANAGER).await?;
+                self.writer
+                    .apply_taking(id, &self.namespace, &body, MANAGER, |other| rendered.is_adopted || self.writer.may_take(other))
+                    .await?;
                 self.note(id, self.read_namespace(|_, ns| note_of_absence(ns, rendered, id, &body)).filter(|_| live.is_none())).await?;
                 self.report_if_repair(id, live.map(|_| "its data or labels"));
             }

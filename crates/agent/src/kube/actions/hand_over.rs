@@ -59,6 +59,11 @@ impl TenantWork<'_> {
         Ok(all)
     }
 
+    /// Writes only the received Secrets that the agent has not generated.
+    pub(crate) async fn put_other_secrets(&self, received: &SecretData) -> Result<(), Failed> {
+        self.put_created_secrets(&received.get(OTHERS).cloned().unwrap_or_default()).await
+    }
+
     /// Creates the generated secrets with the data that another cluster has sent, and records them. The agent never generates these secrets
     /// again. Also stores the created secrets and the values of ceded fields.
     ///

@@ -26,6 +26,9 @@ impl KubeInterpreter {
     /// disk is still attached to a node.
     pub async fn offer_volumes(&self, desired: &DesiredTenant, is_final: bool) -> Result<Vec<MovingVolume>, Failed> {
         let (record, claims) = self.record_and_claims(desired).await?;
+        if desired.intent.adoption.is_some() && !desired.intent.reattached_volumes().is_empty() {
+            return Err(Failed::Refused(format!("{}: abort the move, and give --volumes copy", disks::ADOPTED)));
+        }
         let leave = desired.intent.copy.as_ref().map_or(&[][..], |copy| &copy.leave);
         if let Some(name) = volumes::foreign(&record, &claims, leave).first() {
             return Err(Failed::Refused(format!(
@@ -92,10 +95,15 @@ impl KubeInterpreter {
         let (work, mut facts) = (TenantWork::new(&self.writer, desired), Vec::new());
         for MovingVolume { name, bytes, .. } in volumes::list(&record, &[], &claims, &self.move_settings()?.storage)? {
             let volume = work.volume_of_claim(claim_of(&claims, &name)?).await?;
-            let backing = match volume {
+            let mut backing = match volume {
                 Some(volume) => disks::backing(&volume, &self.node_labels_for(&volume).await?),
                 None => Backing::Unbound,
             };
+            if let Backing::Disk { cluster_tie, .. } = &mut backing
+                && desired.intent.adoption.is_some()
+            {
+                *cluster_tie = Some(disks::ADOPTED.to_owned());
+            }
             facts.extend(Name::new(&name).ok().map(|name| VolumeFacts { name, bytes, backing }));
         }
         Ok(facts)

@@ -53,10 +53,9 @@ impl CopyPods {
         }
         info!(tenant = %desired.intent.name, ?images, node, "pulling images before the stop");
         let (work, mut manifest) = (TenantWork::new(&self.writer, desired), manifests::puller(self.tenant, template, &images, node));
-        let account = work
-            .rendered()?
-            .part(Part::Workloads)
-            .find(|it| it.id.kind == "ServiceAccount" && template["spec"]["serviceAccountName"] == it.id.name);
+        let account = work.rendered()?.part(Part::Workloads).find(|it| {
+            it.id.kind == "ServiceAccount" && template["spec"]["serviceAccountName"].as_str().unwrap_or("default") == it.id.name
+        });
         let secrets = [Some(&template["spec"]), account.map(|account| &account.body)].into_iter().flatten();
         let secrets: Vec<&Value> = secrets.filter_map(|it| it["imagePullSecrets"].as_array()).flatten().collect();
         work.put_early(|name| secrets.iter().any(|secret| secret["name"] == name)).await?;

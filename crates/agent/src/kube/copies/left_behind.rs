@@ -22,6 +22,7 @@ use super::listing::{CustomObjects, MAX_NAMED, first_of, list};
 use crate::copier::killed_note;
 use crate::interpreter::Failed;
 use crate::kube::actions::TenantWork;
+use crate::kube::adopted::moves_with_namespace;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::record::Record;
 
@@ -166,7 +167,8 @@ pub(super) fn foreign_objects<'a>(
             true => kind == "Job",
             false => !left.contains(&format!("{}/{}", owner.kind, owner.name)),
         };
-        if is_left(kind, name) && !object.owner_references.iter().flatten().any(creates_it_again) {
+        let moves = rendered.is_adopted && kind == "Secret" && moves_with_namespace(object);
+        if !moves && is_left(kind, name) && !object.owner_references.iter().flatten().any(creates_it_again) {
             left.push(format!("{kind}/{name}"));
         }
     }

@@ -169,16 +169,27 @@ impl PodCopier {
         Err(errors::retry(format!("the volumes receive no data: {why}")).into())
     }
 
-    async fn receive(&mut self, desired: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
+    /// Pulls the images of pods that get no holder, whose node would pull them. An adopted tenant's pull secrets must arrive first.
+    async fn pull_once(&mut self, desired: &DesiredTenant) -> Result<(), CopyError> {
         let intent = &desired.intent;
-        if intent.is_at(Side::Target, Stage::PreCopy) && !self.has_pulled {
-            // These pods get no holder, whose node would pull their images.
-            let is_free =
-                |it: &Manifest| intent.reattach().is_some() || intent.volumes.iter().all(|volume| !uses_claim(it, volume.name.as_str()));
-            self.shared.pods.pull_images(desired, None, is_free).await;
-            self.has_pulled = true;
+        if self.has_pulled || !intent.is_at(Side::Target, Stage::PreCopy) {
+            return Ok(());
         }
+        if intent.adoption.is_some() {
+            let Some((secrets, _)) = &self.received else { return Ok(()) };
+            self.interpreter.shared.fence.allows(&Action::Put(Part::Secrets)).await?;
+            TenantWork::new(&self.interpreter.writer, desired).put_other_secrets(secrets).await?;
+        }
+        let is_free =
+            |it: &Manifest| intent.reattach().is_some() || intent.volumes.iter().all(|volume| !uses_claim(it, volume.name.as_str()));
+        self.shared.pods.pull_images(desired, None, is_free).await;
+        self.has_pulled = true;
+        Ok(())
+    }
+
+    async fn receive(&mut self, desired: &DesiredTenant, round: Round) -> Result<RoundReport, CopyError> {
         let report = loop {
+            self.pull_once(desired).await?;
             self.use_received_volumes(desired).await?;
             let has_all = self.volumes.as_ref().is_some_and(|volumes| self.reports.len() == volumes::copied(volumes).len() + 1);
             if let Some(report) = combine(&self.reports).filter(|_| has_all) {

@@ -90,3 +90,6 @@ pub(crate) fn waiting_claims(cluster: &ClusterState, namespace: &str) -> Vec<Str
         .filter(|(name, claim)| matches!(claim.extra, Extra::Claim { awaits_disk: true, .. }) && !claim.deleting && is_recorded(name));
     waiting.map(|(name, _)| name.to_string()).collect()
 }
+
+/// Why the disks of an adopted tenant are copied. Admission recognises a tenant's PersistentVolume by the UID in its namespace's name.
+pub(crate) const ADOPTED: &str = "agents may not change the PersistentVolumes of an adopted namespace";

@@ -19,6 +19,15 @@ pub(super) fn own_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered
     if let Some(field) = cluster.object(ns, &manifest.id).and_then(|live| strategy::dropped(manifest, live)) {
         body.to_mut()["spec"][field]["type"] = "RollingUpdate".into();
     }
+    // An adopted StatefulSet has its own templates, which are immutable.
+    let has_own_templates = |live: &LiveObject| live.managed.to_value()["spec"].get("volumeClaimTemplates").is_none();
+    if rendered.is_adopted
+        && manifest.id.kind == "StatefulSet"
+        && cluster.object(ns, &manifest.id).is_some_and(has_own_templates)
+        && let Some(spec) = body.to_mut()["spec"].as_object_mut()
+    {
+        spec.remove("volumeClaimTemplates");
+    }
     if scales(&manifest.id.kind) && follows_holder(cluster, ns, manifest) {
         holder_node::prefer(body.to_mut());
     }

@@ -1,6 +1,6 @@
 //! A tenant's namespace: its name, its labels, and whether it belongs to the tenant.
 
-use roadstead_class::{EPOCH_LABEL, Rendered, SHARD_LABEL, TENANT_LABEL, namespace_of as namespace_of_tenant};
+use roadstead_class::{EPOCH_LABEL, Rendered, SHARD_LABEL, TENANT_LABEL, namespace_for};
 use roadstead_core::model::{Epoch, TenantId};
 use roadstead_core::reconcile::NamespaceSeen;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ const NAME_OF_NAMESPACE: &str = "kubernetes.io/metadata.name";
 pub(crate) fn namespace_of(desired: &DesiredTenant) -> String {
     match &desired.rendered {
         Ok(rendered) => rendered.namespace.id.name.clone(),
-        Err(_) => namespace_of_tenant(&desired.intent.name, desired.intent.id),
+        Err(_) => namespace_for(&desired.intent),
     }
 }
 
@@ -46,7 +46,8 @@ pub(crate) fn observe_namespace(ns: Option<&NamespaceState>, id: TenantId) -> Na
     match (object.tenant, &object.label) {
         (Some(tenant), _) if tenant == id => {}
         // The label was removed by hand, but the record still names the tenant.
-        (None, None) if is_recorded() => {}
+        // In an adopted namespace, the label is the administrator's consent.
+        (None, None) if is_recorded() && !ns.recorded().is_some_and(|record| record.adopted) => {}
         (Some(tenant), _) => return NamespaceSeen::Foreign(format!("a namespace of tenant {tenant}")),
         (None, Some(label)) => return NamespaceSeen::Foreign(format!("a namespace that is labelled {TENANT_LABEL}={label}")),
         (None, None) => return NamespaceSeen::Foreign("a namespace that belongs to no tenant".to_owned()),

@@ -45,17 +45,29 @@ pub(super) fn keep_open_for_service(
 
 /// Keeps the backend of an existing route while it is one of the [`outgoing_services`]. The hostnames change at once.
 pub(super) fn keep_backend(body: &mut Cow<'_, Value>, cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, route: &ObjectId) {
-    let in_rule = if route.kind == "Ingress" { "/http/paths/0/backend/service" } else { "/backendRefs/0" };
-    let backend = |route: &Value| route["spec"]["rules"][0].pointer(in_rule).cloned();
-    // The forwarder is no Service of the class, and takes over at once.
-    let Some(new) = backend(body) else { return };
-    let successor = rendered.part(Part::Workloads).filter(|it| it.id.kind == "Service" && new["name"] == it.id.name);
-    let outgoing: Vec<_> = successor.flat_map(|successor| outgoing_services(cluster, ns, rendered, successor)).collect();
-    let old = cluster.object(ns, route).filter(|_| !outgoing.is_empty()).and_then(|live| backend(&live.managed.to_value()));
-    if let Some(old) = old.filter(|old| outgoing.iter().any(|(id, _)| old["name"] == id.name)) {
-        let rules = body.to_mut()["spec"]["rules"].as_array_mut().into_iter().flatten();
-        rules.filter_map(|rule| rule.pointer_mut(in_rule)).for_each(|new| new.clone_from(&old));
+    let (places, mut seen) = (backend_pointers(body), Vec::new());
+    for place in &places {
+        let Some(new) = body.pointer(place).filter(|new| !seen.contains(*new)).cloned() else { continue };
+        // The forwarder is no Service of the class, and takes over at once.
+        let successor = rendered.part(Part::Workloads).filter(|it| it.id.kind == "Service" && new["name"] == it.id.name);
+        let outgoing: Vec<_> = successor.flat_map(|successor| outgoing_services(cluster, ns, rendered, successor)).collect();
+        let old =
+            cluster.object(ns, route).filter(|_| !outgoing.is_empty()).and_then(|live| live.managed.to_value().pointer(place).cloned());
+        if let Some(old) = old.filter(|old| outgoing.iter().any(|(id, _)| old["name"] == id.name)) {
+            for place in &places {
+                body.to_mut().pointer_mut(place).into_iter().filter(|it| **it == new).for_each(|it| it.clone_from(&old));
+            }
+        }
+        seen.push(new);
     }
+}
+
+/// The JSON pointers to all backends of an Ingress or HTTPRoute.
+fn backend_pointers(route: &Value) -> Vec<String> {
+    let (list, end) = if route["kind"] == "Ingress" { ("/http/paths", "/backend/service") } else { ("/backendRefs", "") };
+    let count = |rule: &Value| rule.pointer(list).and_then(Value::as_array).map_or(0, Vec::len);
+    let rules = route["spec"]["rules"].as_array().into_iter().flatten().enumerate();
+    rules.flat_map(|(index, rule)| (0..count(rule)).map(move |item| format!("/spec/rules/{index}{list}/{item}{end}"))).collect()
 }
 
 /// The Services that are no longer rendered and still lead to a ready pod, while the pods of their `successor` are not ready.

@@ -206,6 +206,7 @@ fn stand_in(requests: Requests, region: &str) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),
         requests,

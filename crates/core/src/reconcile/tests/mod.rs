@@ -40,6 +40,7 @@ fn wanted(id: u64, index: u64, role: Role) -> TenantIntent {
         volumes: vec![volume("data", 10 + index), volume("logs", 5)],
         requests: Requests::default(),
         removal_approved: false,
+        adoption: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -25,7 +25,8 @@ pub fn detached_loss(state: &State, tenant: &Tenant) -> Option<String> {
 
 /// Why a new class version must not mount its volumes, as a message for people: the tenant would be stopped for the loss of one of them.
 pub(crate) fn mounts_lost_volume(state: &State, tenant: &Tenant, class: &ClassVersion) -> Option<String> {
-    let lost = lost_detached(state, tenant.id).find(|lost| class.volumes.iter().any(|volume| volume.name == **lost))?;
+    let lost =
+        lost_detached(state, tenant.id).find(|lost| class.volumes.iter().any(|volume| volume.name_for(&tenant.spec.name) == **lost))?;
     let loss = detached_loss(state, tenant).unwrap_or_else(|| {
         format!("its detached volume {lost} is gone, and no copy has it; for an empty volume, use a version that gives it another name")
     });

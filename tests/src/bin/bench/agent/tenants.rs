@@ -184,6 +184,7 @@ impl Renderer {
             volumes: vec![VolumeIntent { name: name(VOLUME)?, size: Bytes(GIB), storage: STORAGE.to_owned(), uid: None }],
             requests: requests(),
             removal_approved: false,
+            adoption: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

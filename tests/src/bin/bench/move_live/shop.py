@@ -31,7 +31,7 @@ def idle_or(connect):
 
 
 def in_postgres(action, *values):
-    connection = idle_or(lambda: psycopg2.connect(host="db", user="app", dbname="postgres", connect_timeout=3))
+    connection = idle_or(lambda: psycopg2.connect(host=os.environ.get("PGHOST", "db"), user="app", dbname="postgres", connect_timeout=3))
     connection.autocommit = True
     with connection.cursor() as cursor:
         cursor.execute(SQL[action], values)

@@ -175,6 +175,7 @@ fn tenant(name: String, shape: Shape, region: usize) -> Result<TenantSpec> {
         desired: if shape.is_hibernated { Desired::Hibernated } else { Desired::Running },
         priority: 0,
         deletion_protection: false,
+        adoption: None,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),
         requests: Requests::default(),

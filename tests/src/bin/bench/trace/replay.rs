@@ -95,6 +95,7 @@ impl Fleet {
             desired: Desired::Running,
             priority: 0,
             deletion_protection: false,
+            adoption: None,
             deadline: None,
             constraints: Arc::new(Constraints::default()),
             requests: Requests::default(),

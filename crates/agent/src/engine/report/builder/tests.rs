@@ -29,6 +29,7 @@ fn tenant(id: u64) -> TenantIntent {
         volumes: Vec::new(),
         requests: Requests::default(),
         removal_approved: false,
+        adoption: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

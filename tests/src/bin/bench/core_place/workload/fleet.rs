@@ -165,6 +165,7 @@ impl Tenants {
             desired: Desired::Running,
             priority: 0,
             deletion_protection: false,
+            adoption: None,
             deadline: None,
             constraints,
             requests: *self.chance.pick(&self.shapes),

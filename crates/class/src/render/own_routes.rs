@@ -1,0 +1,135 @@
+//! The Ingresses and HTTPRoutes in a class's manifests. They only ever get the tenant's hostnames, and take what they do not state from the
+//! route that Roadstead would write.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::error::RenderError;
+use super::renderer::{RenderedObject, Renderer};
+use crate::expose::Expose;
+use crate::fields::{entry, items_mut, list};
+use crate::rendered::Manifest;
+use crate::route_rules::targets;
+use crate::site::TrafficEntry;
+
+const FIELD: &str = "spec.manifests";
+/// The annotation that named a controller before `ingressClassName`. Kubernetes refuses a new Ingress in which they differ.
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+
+impl Renderer<'_> {
+    /// The Services and ports that routes lead to, except the exposed one.
+    pub(super) fn further_backends(&self, expose: &Expose, objects: &[RenderedObject]) -> Result<BTreeSet<(&str, u16)>, RenderError> {
+        let mut all = BTreeSet::new();
+        for (route, target) in self.own_routes.iter().flat_map(|route| targets(&route.body).map(move |target| (route, target))) {
+            let problem = || format!("{}: the class has no Service {:?} with this port and a selector", route.id, target.service);
+            let port = target
+                .port_in(objects.iter().map(|it| &it.body))
+                .ok_or_else(|| RenderError::Setting { field: FIELD, problem: problem() })?;
+            all.extend(((target.service, port) != (&expose.service, expose.port)).then_some((target.service, port)));
+        }
+        Ok(all)
+    }
+
+    /// Replaces the `usual` routes by those of the class. With `proxy`, all paths lead to this Service and port.
+    pub(super) fn with_own_routes(&self, usual: Vec<Manifest>, proxy: Option<(&str, u16)>) -> Result<Vec<Manifest>, RenderError> {
+        let Some(pattern) = usual.first() else { return Ok(usual) };
+        let kind = &pattern.id.kind;
+        let own: Vec<&RenderedObject> = self.own_routes.iter().filter(|route| route.id.kind == *kind).collect();
+        if own.is_empty() {
+            let Some(other) = self.own_routes.iter().find(|route| !self.is_plain(&route.body)) else { return Ok(usual) };
+            let problem = format!("the entry of cluster {} does not serve {}: add an {kind} to the class", self.site.cluster, other.id);
+            return Err(RenderError::Setting { field: FIELD, problem });
+        }
+        let route = |written: &RenderedObject| {
+            let mut route = self.labelled(written);
+            self.limit_hostnames(&mut route)?;
+            let is_of_entry = self.is_of_entry(&route.body);
+            complete(&mut route.body, &pattern.body, is_of_entry)?;
+            proxy.into_iter().for_each(|(service, port)| lead_to(&mut route.body, service, port));
+            Some(route)
+        };
+        Ok(own.into_iter().filter_map(route).collect())
+    }
+
+    /// An Ingress that names another controller has other addresses and annotations than the cluster's entry.
+    pub(super) fn is_of_entry(&self, route: &Value) -> bool {
+        let TrafficEntry::Ingress { class, .. } = &self.site.entry else { return true };
+        let named = [&route["spec"]["ingressClassName"], &route["metadata"]["annotations"][CLASS_ANNOTATION]];
+        named.iter().all(|name| name.is_null() || *name == class)
+    }
+
+    /// Whether a route only sends all requests to the exposed Service, so that an entry of another kind can do without it.
+    fn is_plain(&self, route: &Value) -> bool {
+        let exposed = self.class.template.expose.as_ref().map(|expose| expose.service.as_str());
+        let has_settings = route["metadata"]["annotations"].as_object().into_iter().flatten().any(|(name, _)| name != CLASS_ANNOTATION);
+        let is_plain =
+            |rule: &Value| rule["filters"].is_null() && list(rule, "matches").all(|it| it.as_object().is_some_and(|it| it.len() == 1));
+        !has_settings
+            && route["spec"]["tls"].is_null()
+            && list(&route["spec"], "rules").all(is_plain)
+            && targets(route).all(|target| matches!(target.path, "" | "/") && Some(target.service) == exposed)
+    }
+
+    /// Drops hostnames that the tenant does not have, and writes all that it has where a route names none. `None` if no rule is left.
+    fn limit_hostnames(&self, route: &mut Manifest) -> Option<()> {
+        let own = |named: &Value| -> Vec<Value> {
+            let all = || self.tenant.hostnames.iter().map(|hostname| json!(hostname));
+            let listed = named.as_array().map_or(std::slice::from_ref(named), Vec::as_slice).iter();
+            if named.is_null() { all().collect() } else { listed.filter(|name| all().any(|own| own == **name)).cloned().collect() }
+        };
+        let spec = route.body.get_mut("spec").filter(|spec| spec.is_object())?;
+        if route.id.kind == "HTTPRoute" {
+            spec["hostnames"] = own(&spec["hostnames"]).into();
+            return spec["hostnames"].get(0).map(drop);
+        }
+        let rules = list(spec, "rules")
+            .flat_map(|rule| own(&rule["host"]).into_iter().map(move |host| json!({"host": host, "http": rule["http"]})));
+        spec["rules"] = rules.collect();
+        if let Some(all) = spec.get_mut("tls").and_then(Value::as_array_mut) {
+            for tls in all.iter_mut().filter(|tls| tls.is_object()) {
+                let covers = |name: &&Value| {
+                    name.as_str()
+                        .and_then(|name| name.strip_prefix('*'))
+                        .is_some_and(|end| self.tenant.hostnames.iter().any(|it| it.ends_with(end)))
+                };
+                let kept: Value = list(tls, "hosts").filter(|name| covers(name) || !own(name).is_empty()).cloned().collect();
+                tls["hosts"] = if tls["hosts"].is_null() { own(&Value::Null).into() } else { kept };
+            }
+            all.retain(|tls| tls["hosts"].get(0).is_some());
+        }
+        spec["rules"].get(0).map(drop)
+    }
+}
+
+/// Adds the entry, certificates and annotations of `pattern`, unless the route has its own. A field that is null stays unset.
+fn complete(route: &mut Value, pattern: &Value, is_of_entry: bool) -> Option<()> {
+    let names_controller = route["metadata"]["annotations"][CLASS_ANNOTATION].is_string();
+    let spec = route["spec"].as_object_mut()?;
+    for field in ["parentRefs", "tls"].into_iter().chain((!names_controller).then_some("ingressClassName")) {
+        spec.entry(field).or_insert_with(|| pattern["spec"][field].clone());
+    }
+    spec.retain(|_, value| !value.is_null());
+    for (name, value) in pattern["metadata"]["annotations"].as_object().filter(|_| is_of_entry).into_iter().flatten() {
+        entry(route["metadata"].as_object_mut()?, "annotations").entry(name).or_insert_with(|| value.clone());
+    }
+    Some(())
+}
+
+/// The other cluster's route chooses the Service and rewrites the request, so this route must do neither.
+fn lead_to(route: &mut Value, service: &str, port: u16) {
+    if let Some(annotations) = route.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
+        annotations.retain(|name, _| !name.ends_with("/rewrite-target"));
+    }
+    for rule in items_mut(route, "/spec/rules") {
+        // Entries fail requests while a backend changes, so a port that is named keeps its name.
+        let backends = items_mut(rule, "/http/paths").filter_map(|path| path.pointer_mut("/backend/service"));
+        for backend in backends.filter(|it| it["name"] != service || it["port"]["number"].is_number()) {
+            *backend = json!({"name": service, "port": {"number": port}});
+        }
+        if let Some(rule) = rule.as_object_mut().filter(|rule| rule.contains_key("backendRefs")) {
+            rule.insert("backendRefs".to_owned(), json!([{"name": service, "port": port}]));
+            rule.remove("filters");
+        }
+    }
+}

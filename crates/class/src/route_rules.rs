@@ -1,0 +1,43 @@
+//! Reads the rules of Ingresses and HTTPRoutes.
+
+use serde_json::Value;
+
+use crate::fields::{list, text};
+
+/// Where a route sends the requests for a path.
+pub(crate) struct Target<'r> {
+    pub(crate) path: &'r str,
+    pub(crate) service: &'r str,
+    /// The port's number or name.
+    port: &'r Value,
+}
+
+impl Target<'_> {
+    /// The number of the port; `None` unless one of these objects is a Service with this port and a selector.
+    pub(crate) fn port_in<'o>(&self, mut objects: impl Iterator<Item = &'o Value>) -> Option<u16> {
+        let spec = &objects.find(|it| it["kind"] == "Service" && it["metadata"]["name"] == self.service)?["spec"];
+        let port = list(spec, "ports").find(|it| it["port"] == *self.port || it["name"] == *self.port)?;
+        u16::try_from(port["port"].as_u64()?).ok().filter(|_| spec["selector"].is_object())
+    }
+}
+
+pub(crate) fn targets(route: &Value) -> impl Iterator<Item = Target<'_>> {
+    list(&route["spec"], "rules").flat_map(|rule| {
+        let of_ingress = list(&rule["http"], "paths").map(|path| {
+            let (service, port) = (text(path, "/backend/service/name"), &path["backend"]["service"]["port"]);
+            Target { path: text(path, "/path"), service, port: port.get("number").unwrap_or(&port["name"]) }
+        });
+        let path = text(rule, "/matches/0/path/value");
+        of_ingress.chain(list(rule, "backendRefs").map(move |it| Target { path, service: text(it, "/name"), port: &it["port"] }))
+    })
+}
+
+/// The hostnames that a route names, in its order.
+pub(crate) fn hostnames(route: &Value) -> impl Iterator<Item = &str> {
+    list(&route["spec"], "hostnames").chain(list(&route["spec"], "rules").map(|rule| &rule["host"])).filter_map(Value::as_str)
+}
+
+/// The names of the Secrets with a route's certificates.
+pub(crate) fn certificates(route: &Value) -> impl Iterator<Item = &str> {
+    list(&route["spec"], "tls").filter_map(|tls| tls["secretName"].as_str())
+}

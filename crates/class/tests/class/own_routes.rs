@@ -1,0 +1,62 @@
+//! Tests of the routes in a class's manifests.
+
+use roadstead_class::{RenderError, Rendered, Site, TrafficEntry, render};
+use roadstead_core::model::migration::Stage;
+use serde_json::{Value, json};
+
+use crate::fixtures::{self, class_of};
+
+const MANIFESTS: &str = "
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: api}, spec: {selector: {app: api}, ports: [{name: rest, port: 81}]}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: shop, annotations: {edge.example/cache: all}}
+spec:
+  tls: [{secretName: own-tls}]
+  rules:
+  - http: {paths: [{path: /api, pathType: Prefix, backend: {service: {name: api, port: {name: rest}}}}]}
+  - host: rival.example
+    http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}
+";
+
+fn rendered(entry: TrafficEntry, stage: Option<Stage>) -> Result<Rendered, RenderError> {
+    let class = class_of(json!({"network": {"expose": {"service": "web", "port": 80}}}), MANIFESTS).expect("a class");
+    let mut tenant = fixtures::tenant(&class, &json!({}));
+    tenant.hostnames = vec!["a.example".to_owned(), "b.example".to_owned()];
+    tenant.copy = stage.map(|stage| fixtures::leaving(&tenant, stage, Some(vec!["192.0.2.1".to_owned()])));
+    render(&class, &tenant, &Site { entry, forwarder_image: Some("roadstead:1".to_owned()), ..fixtures::site() })
+}
+
+fn object(stage: Option<Stage>, id: &str) -> Value {
+    let rendered = rendered(TrafficEntry::Ingress { class: "edge".to_owned(), from_namespace: "edge".to_owned() }, stage).expect("valid");
+    assert_eq!(rendered.certificates, ["own-tls"]);
+    rendered.manifests().find(|it| it.id.to_string() == id).expect(id).body.clone()
+}
+
+#[test]
+fn a_route_keeps_its_annotations_and_gets_the_entry_and_only_the_tenants_hostnames() {
+    let route = object(None, "Ingress/shop");
+    let hosts: Value = route["spec"]["rules"].as_array().expect("rules").iter().map(|rule| rule["host"].clone()).collect();
+    assert!(hosts == json!(["a.example", "b.example"]) && route["spec"]["tls"][0]["hosts"] == hosts, "{route}");
+    assert!(route["spec"]["ingressClassName"] == "edge" && route["metadata"]["annotations"]["edge.example/cache"] == "all", "{route}");
+}
+
+#[test]
+fn the_entry_reaches_every_service_of_a_route() {
+    assert_eq!(object(None, "NetworkPolicy/entry-api-81")["spec"]["podSelector"]["matchLabels"]["app"], "api");
+}
+
+#[test]
+fn all_paths_lead_to_the_gate_only_once_the_tenant_has_left() {
+    let backend = |stage| object(Some(stage), "Ingress/shop")["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"].clone();
+    assert_eq!([backend(Stage::Quiesce), backend(Stage::Soak)], ["api", "web"]);
+}
+
+#[test]
+fn an_entry_of_another_kind_does_not_drop_paths_in_silence() {
+    let error = rendered(TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() }, None).expect_err("no HTTPRoute");
+    assert!(error.to_string().contains("does not serve Ingress/shop"), "{error}");
+}

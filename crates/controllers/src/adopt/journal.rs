@@ -1,0 +1,64 @@
+//! What a namespace's earlier owner needs when it gets the namespace back, and which neither a class nor a move keeps. The journal is a Secret,
+//! so that it moves with the tenant. It is the first object that an adoption writes, and the last that a release deletes.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use roadstead_class::survey::{Found, RELEASE_ANNOTATIONS, id_of};
+use roadstead_class::{ADOPTION_SECRET, NAME_LABEL};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::error::Error;
+
+/// The key of the Secret names the format.
+const KEY: &str = "v1";
+/// Helm finds its releases by the label `owner: helm`. With this value instead, it can neither upgrade nor uninstall them.
+pub(super) const HIDDEN_OWNER: &str = "roadstead";
+
+/// Maps have kinds and names as their keys.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Journal {
+    pub(super) tenant: String,
+    /// The Helm release of each object; `None` if Helm has not created it.
+    pub(super) releases: BTreeMap<String, Option<String>>,
+    /// The labels of the namespace and of its claims.
+    pub(super) labels: BTreeMap<String, Value>,
+    pub(super) claim_templates: BTreeMap<String, Value>,
+    /// The StatefulSets that a release creates again. They are stored first, in case it is interrupted.
+    pub(super) replacements: BTreeMap<String, Value>,
+}
+
+impl Journal {
+    pub(super) fn of(tenant: &str, found: &Found) -> Self {
+        let mut journal = Self { tenant: tenant.to_owned(), ..Self::default() };
+        for object in found.objects.iter().chain([&found.namespace]).filter(|it| it["metadata"]["ownerReferences"].is_null()) {
+            let (id, metadata) = (id_of(object).to_string(), &object["metadata"]);
+            journal.releases.insert(id.clone(), metadata["annotations"][RELEASE_ANNOTATIONS[0]].as_str().map(str::to_owned));
+            journal.claim_templates.extend(object["spec"].get("volumeClaimTemplates").map(|it| (id.clone(), it.clone())));
+            if object["kind"] == "Namespace" || object["kind"] == "PersistentVolumeClaim" {
+                journal.labels.insert(id, metadata["labels"].clone());
+            }
+        }
+        journal
+    }
+
+    pub(super) fn read(found: &Found) -> Result<Option<Self>, Error> {
+        let Some(secret) = found.of_kind("Secret").find(|it| it["metadata"]["name"] == ADOPTION_SECRET) else { return Ok(None) };
+        let read = ByteString::deserialize(&secret["data"][KEY]).and_then(|bytes| serde_json::from_slice(&bytes.0));
+        read.map(Some).map_err(|_| Error::failed(format!("Secret/{ADOPTION_SECRET} is not readable")).hint("use the newest `roadstead`"))
+    }
+
+    pub(super) fn secret(&self, namespace: &str) -> Value {
+        let metadata = json!({"name": ADOPTION_SECRET, "namespace": namespace, "labels": {NAME_LABEL: self.tenant}});
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {KEY: ByteString(json!(self).to_string().into_bytes())}})
+    }
+
+    /// The release that an object returns to. If the namespace had only one, it also gets the objects of later class versions.
+    pub(super) fn release_of(&self, object: &str, is_of_class: bool) -> Option<&str> {
+        let mut all = self.releases.values().flatten();
+        let only = all.next().filter(|first| is_of_class && all.all(|other| other == *first));
+        self.releases.get(object).map_or(only, Option::as_ref).map(String::as_str)
+    }
+}

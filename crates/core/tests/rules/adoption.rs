@@ -1,0 +1,69 @@
+//! Tests that an adopted tenant keeps its namespace and the names of its volumes, and when it can be given back.
+
+use crate::common::*;
+use roadstead_core::model::AdoptionControl::{Confine, GiveBack};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{Ask, Bytes, Command, FeatureLevel, Rejection, TenantSpec, VolumeSpec};
+use roadstead_core::rules::intent;
+
+fn fleet_at(level: FeatureLevel) -> Fleet {
+    let mut fleet = Fleet::with_clusters(2, 5, 1000);
+    fleet.command(Command::RaiseLevel { level });
+    fleet
+}
+
+fn adopt(spec: TenantSpec) -> Ask {
+    Ask::AdoptTenant { spec: Box::new(spec), cluster: name("c0"), shard: None }
+}
+
+fn intent_of(fleet: &Fleet, tenant: &str) -> TenantIntent {
+    intent::of_tenant(&fleet.state, &fleet.tenant(tenant), fleet.state.cluster("c0").expect("declared").id).expect("placed")
+}
+
+#[test]
+fn only_an_adoption_sets_a_namespace_and_only_if_all_replicas_can_store_it() {
+    assert!(matches!(fleet_at(FeatureLevel(16)).refused(adopt(adopted("a"))), Rejection::Invalid { .. }));
+    let mut fleet = fleet_at(FeatureLevel::ADOPTION);
+    assert!(matches!(fleet.refused(place(adopted("a"))), Rejection::Invalid { .. }));
+    fleet.must(place(spec("a")));
+    assert!(matches!(fleet.refused(Ask::UpdateTenant { spec: Box::new(adopted("a")), expected: None }), Rejection::Invalid { .. }));
+}
+
+#[test]
+fn no_update_takes_the_namespace_or_the_confinement_away() {
+    let mut fleet = fleet_at(FeatureLevel::ADOPTION);
+    fleet.must(adopt(adopted("a")));
+    fleet.must(Ask::ControlAdoption(name("a"), Confine(true)));
+    for spec in [TenantSpec { priority: 1, ..spec("a") }, adopted("a")] {
+        fleet.must(Ask::UpdateTenant { spec: Box::new(spec), expected: None });
+        assert!(intent_of(&fleet, "a").adoption.is_some_and(|it| it.is_confined && it.namespace == name("a")));
+    }
+}
+
+#[test]
+fn only_an_adopted_tenant_that_is_not_deleted_is_given_back() {
+    let mut fleet = fleet_at(FeatureLevel::ADOPTION);
+    for spec in [adopted("a"), adopted("deleted"), spec("own")] {
+        fleet.must(adopt(spec));
+    }
+    fleet.release("deleted");
+    for tenant in ["deleted", "own"] {
+        assert!(matches!(fleet.refused(Ask::ControlAdoption(name(tenant), GiveBack)), Rejection::InUse { .. }));
+    }
+    fleet.must(Ask::ControlAdoption(name("a"), GiveBack));
+    assert!(fleet.state.tenant("a").is_none());
+    fleet.check();
+}
+
+#[test]
+fn a_volume_with_its_tenants_name_has_its_size_and_its_uid() {
+    let (mut fleet, mut named) = (fleet_at(FeatureLevel::ADOPTION), class("2", 10));
+    named.volumes = vec![VolumeSpec { name: name("data-tenant--name"), size: Bytes(1), storage: String::new(), grow: true }];
+    fleet.must(Ask::PutClass { class: Box::new(named) });
+    fleet.must(adopt(TenantSpec { version: "2".to_owned(), volumes: vec![(name("data-a"), Bytes(5))], ..adopted("a") }));
+    fleet.report_facts("a", &[("data-a", 7)], None);
+    let volume = intent_of(&fleet, "a").volumes.remove(0);
+    assert_eq!((volume.name, volume.size, volume.uid.is_some()), (name("data-a"), Bytes(5), true));
+    let long = TenantSpec { version: "2".to_owned(), ..adopted(&"a".repeat(60)) };
+    assert!(matches!(fleet.refused(adopt(long)), Rejection::Invalid { .. }));
+}

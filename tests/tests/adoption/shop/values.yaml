@@ -1,0 +1,3 @@
+title: Shop
+replicas: 1
+size: 1Gi
