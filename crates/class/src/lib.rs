@@ -89,7 +89,7 @@ pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
 pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
 pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
-pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT};
+pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT, FORWARDER_REQUEST};
 pub use render::gate::{GATE_LABEL, GATE_ORDER};
 pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_ORIGIN, origin_of};
 pub use render::unconfined::DEFERRED;

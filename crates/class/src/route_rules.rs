@@ -12,7 +12,18 @@ pub(crate) struct Target<'r> {
     port: &'r Value,
 }
 
-impl Target<'_> {
+impl<'r> Target<'r> {
+    /// Reads a path of an Ingress.
+    pub(crate) fn of_path(path: &'r Value) -> Self {
+        let (service, port) = (text(path, "/backend/service/name"), &path["backend"]["service"]["port"]);
+        Self { path: text(path, "/path"), service, port: port.get("number").unwrap_or(&port["name"]) }
+    }
+
+    /// Reads a backend in a rule of an HTTPRoute.
+    pub(crate) fn of_backend(rule: &'r Value, backend: &'r Value) -> Self {
+        Self { path: text(rule, "/matches/0/path/value"), service: text(backend, "/name"), port: &backend["port"] }
+    }
+
     /// The number of the port; `None` unless one of these objects is a Service with this port and a selector.
     pub(crate) fn port_in<'o>(&self, mut objects: impl Iterator<Item = &'o Value>) -> Option<u16> {
         let spec = &objects.find(|it| it["kind"] == "Service" && it["metadata"]["name"] == self.service)?["spec"];
@@ -23,12 +34,7 @@ impl Target<'_> {
 
 pub(crate) fn targets(route: &Value) -> impl Iterator<Item = Target<'_>> {
     list(&route["spec"], "rules").flat_map(|rule| {
-        let of_ingress = list(&rule["http"], "paths").map(|path| {
-            let (service, port) = (text(path, "/backend/service/name"), &path["backend"]["service"]["port"]);
-            Target { path: text(path, "/path"), service, port: port.get("number").unwrap_or(&port["name"]) }
-        });
-        let path = text(rule, "/matches/0/path/value");
-        of_ingress.chain(list(rule, "backendRefs").map(move |it| Target { path, service: text(it, "/name"), port: &it["port"] }))
+        list(&rule["http"], "paths").map(Target::of_path).chain(list(rule, "backendRefs").map(|it| Target::of_backend(rule, it)))
     })
 }
 

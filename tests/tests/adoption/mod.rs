@@ -147,6 +147,7 @@ async fn move_three(provider: &Provider) -> Result<()> {
         provider.kubectl(NEW, &format!("-n {shop} get pvc/data-{shop}-db-0 secret/{shop}-db"))?;
         let route: Value = serde_json::from_str(&provider.kubectl(NEW, &format!("-n {shop} get ingress {shop} -o json"))?)?;
         ensure!(route["metadata"]["annotations"]["projectcontour.io/response-timeout"] == "120s", "{route}");
+        until("the old entry forwards the second Service's path", || send(shop, provider.entry(OLD), "GET", "/all", "")).await?;
     }
     Ok(())
 }

@@ -86,8 +86,8 @@ fn refused(status: &Status, what: &str) -> Failed {
         403 if message.contains(QUOTA_UNCOUNTED) => {
             retry(format!("{what}: the quota's use is still being counted: {}", from_text(message, QUOTA_UNCOUNTED)))
         }
-        // A new volume raises the quota, and the API server enforces the old limit until kube-controller-manager has seen the new one.
-        403 if message.contains("exceeded quota") && what.starts_with("PersistentVolumeClaim/") => {
+        // A new volume or a gate raises the quota. The old limit holds until kube-controller-manager has seen the new one.
+        403 if message.contains("exceeded quota") && (what.starts_with("PersistentVolumeClaim/") || what.contains("/roadstead-")) => {
             retry(format!("{what}: the quota does not allow it: {}", from_text(message, "exceeded quota")))
         }
         403 if message.contains("exceeded quota") => {

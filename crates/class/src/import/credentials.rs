@@ -174,7 +174,7 @@ pub(crate) fn in_plain_text(secrets: &[&Value], objects: &[Value]) -> BTreeSet<S
         scalars(&object.body, &mut String::new(), &mut |path, text| {
             let is_data = path.starts_with("data.") || path.to_ascii_lowercase().ends_with("password");
             let is_named = path.ends_with("].value") && is_plain_credential(&previous, text)
-                || is_data && (is_plain_credential(path, text) || text.lines().any(|line| credential_set_by(line).is_some()));
+                || is_data && (is_plain_credential(path, text) || sets_credential(text));
             let is_credential = is_named && !secrets.contains_key(text) || flag_password(&previous, text).is_some();
             if is_credential || !passwords_in(text, &searched).is_empty() {
                 found.insert(format!("{object}: {path}"));
@@ -183,6 +183,12 @@ pub(crate) fn in_plain_text(secrets: &[&Value], objects: &[Value]) -> BTreeSet<S
         });
     }
     found
+}
+
+/// Also reads several settings in one line, as in JSON or in an array of PHP.
+fn sets_credential(file: &str) -> bool {
+    let quoted = file.split(['\n', ',', '(', '[', '{']).filter(|part| part.matches(['"', '\'']).count() == 4);
+    file.lines().chain(quoted).any(|part| credential_set_by(part).is_some())
 }
 
 /// Adds a note for each line of a ConfigMap's file that seems to set a credential. This is no refusal, because the format of the file is

@@ -1,5 +1,6 @@
 //! The forwarder: a pod that sends the requests for a tenant's hostnames to the entry of the cluster that the tenant has moved to.
-//! It serves tenants whose Service allows no [gate](super::gate), so their routes must change their backend.
+//! It serves tenants whose Service allows no [gate](super::gate), so their routes must change their backend. It also serves
+//! the paths that lead to further Services.
 //!
 //! The pod runs while the tenant counts as stopped, so it must never mount a volume of the tenant.
 
@@ -28,9 +29,10 @@ const LABEL: &str = "roadstead.dev/forwarder";
 /// The user and group of the image.
 const USER: u32 = 65532;
 /// What the pod requests: cpu in millicores, and memory in bytes.
-const REQUEST: (u64, u64) = (10, 16 << 20);
+pub const FORWARDER_REQUEST: (u64, u64) = (10, 16 << 20);
 /// How long the forwarder waits for requests in progress when it shuts down, in seconds.
 const GRACE_S: u32 = 5;
+const ENTRY_PORTS: [u16; 2] = [80, 443];
 
 impl Renderer<'_> {
     /// The forwarder's objects. Without a usable address, its Service has no pods, so the entry answers with status 503.
@@ -52,11 +54,17 @@ impl Renderer<'_> {
     fn forwarder_policy(&self, addresses: &[&str], denied: &[Cidr]) -> Result<Manifest, RenderError> {
         // If any address is a hostname, allow all addresses: a policy cannot name a host, and the addresses of a hostname change.
         let blocks = addresses.iter().map(|address| block_of(address)).collect::<Option<Vec<_>>>();
+        let mut rules = egress(blocks.as_deref().unwrap_or(&Cidr::ALL), &ENTRY_PORTS, denied);
+        if self.tenant.adoption.as_ref().is_some_and(|adoption| !adoption.is_confined) {
+            // No other policy lets the pod look up an entry's hostname.
+            let ports = [53, 5353].map(|port| ["UDP", "TCP"].map(|protocol| json!({"protocol": protocol, "port": port})));
+            rules.push(json!({"ports": ports.concat()}));
+        }
         let spec = json!({
             "podSelector": {"matchLabels": {LABEL: "true"}},
             "policyTypes": ["Ingress", "Egress"],
             "ingress": [{"from": self.entry_peers()?, "ports": [{"protocol": "TCP", "port": FORWARDER_PORT}]}],
-            "egress": egress_to_entries(blocks.as_deref().unwrap_or(&Cidr::ALL), denied),
+            "egress": rules,
         });
         Ok(self.own("networking.k8s.io/v1", "NetworkPolicy", FORWARDER, json!({"spec": spec})))
     }
@@ -74,7 +82,7 @@ impl Renderer<'_> {
 
     fn forwarder_deployment(&self, image: &str, addresses: &[&str]) -> Manifest {
         // Request no more than the tenant's largest pod, because the quota has room for one additional pod of that size.
-        let (largest, (cpu, memory)) = (self.tenant.requests.largest_pod, REQUEST);
+        let (largest, (cpu, memory)) = (self.tenant.requests.largest_pod, FORWARDER_REQUEST);
         let requests = json!({"cpu": format!("{}m", cpu.min(largest.cpu.0)), "memory": bytes_text(memory.min(largest.memory.0))});
         let args = addresses.iter().map(|address| format!("--to={address}")).collect();
         let pod = self.proxy_pod(image, ("forwarder", "forward"), args, &requests, GRACE_S);
@@ -127,7 +135,7 @@ pub(super) fn usable<'a>(addresses: &'a [String], denied: &[Cidr]) -> Vec<&'a st
 
 /// The rules of a network policy that allow HTTP and HTTPS to these blocks.
 pub(super) fn egress_to_entries(blocks: &[Cidr], denied: &[Cidr]) -> Value {
-    egress(blocks, &[80, 443], denied).into()
+    egress(blocks, &ENTRY_PORTS, denied).into()
 }
 
 /// The rules that allow connections to `host:port`. A policy cannot name a host, so a hostname stands for all addresses.

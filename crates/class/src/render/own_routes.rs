@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::error::RenderError;
+use super::forwarder::{FORWARDER, FORWARDER_PORT};
 use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::fields::{entry, items_mut, list};
 use crate::rendered::Manifest;
-use crate::route_rules::targets;
+use crate::route_rules::{Target, certificates, targets};
 use crate::site::TrafficEntry;
 
 const FIELD: &str = "spec.manifests";
@@ -31,8 +32,13 @@ impl Renderer<'_> {
         Ok(all)
     }
 
-    /// Replaces the `usual` routes by those of the class. With `proxy`, all paths lead to this Service and port.
-    pub(super) fn with_own_routes(&self, usual: Vec<Manifest>, proxy: Option<(&str, u16)>) -> Result<Vec<Manifest>, RenderError> {
+    /// Replaces the `usual` routes by those of the class. With `proxy`, paths that do not lead there lead to the forwarder.
+    pub(super) fn with_own_routes(
+        &self,
+        objects: &[RenderedObject],
+        usual: Vec<Manifest>,
+        proxy: Option<(&str, u16)>,
+    ) -> Result<Vec<Manifest>, RenderError> {
         let Some(pattern) = usual.first() else { return Ok(usual) };
         let kind = &pattern.id.kind;
         let own: Vec<&RenderedObject> = self.own_routes.iter().filter(|route| route.id.kind == *kind).collect();
@@ -41,12 +47,21 @@ impl Renderer<'_> {
             let problem = format!("the entry of cluster {} does not serve {}: add an {kind} to the class", self.site.cluster, other.id);
             return Err(RenderError::Setting { field: FIELD, problem });
         }
+        let lacks_https =
+            kind == "HTTPRoute" && self.issued_hostnames().is_empty() && own.iter().any(|it| it.body["spec"]["parentRefs"].is_null());
+        if let Some(secret) = self.own_routes.iter().flat_map(|route| certificates(&route.body)).next().filter(|_| lacks_https) {
+            let step = "give the Gateway a certificate for the hostnames, and name it in the HTTPRoute's parentRefs";
+            let problem = format!("the Gateway of cluster {} does not use the certificate in Secret/{secret}: {step}", self.site.cluster);
+            return Err(RenderError::Setting { field: FIELD, problem });
+        }
         let route = |written: &RenderedObject| {
             let mut route = self.labelled(written);
             self.limit_hostnames(&mut route)?;
             let is_of_entry = self.is_of_entry(&route.body);
             complete(&mut route.body, &pattern.body, is_of_entry)?;
-            proxy.into_iter().for_each(|(service, port)| lead_to(&mut route.body, service, port));
+            if let Some((service, port)) = proxy {
+                lead_away(&mut route.body, |to| to.service == service && to.port_in(objects.iter().map(|it| &it.body)) == Some(port));
+            }
             Some(route)
         };
         Ok(own.into_iter().filter_map(route).collect())
@@ -117,18 +132,18 @@ fn complete(route: &mut Value, pattern: &Value, is_of_entry: bool) -> Option<()>
 }
 
 /// The other cluster's route chooses the Service and rewrites the request, so this route must do neither.
-fn lead_to(route: &mut Value, service: &str, port: u16) {
+fn lead_away(route: &mut Value, stays: impl Fn(Target<'_>) -> bool) {
     if let Some(annotations) = route.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
         annotations.retain(|name, _| !name.ends_with("/rewrite-target"));
     }
     for rule in items_mut(route, "/spec/rules") {
-        // Entries fail requests while a backend changes, so a port that is named keeps its name.
-        let backends = items_mut(rule, "/http/paths").filter_map(|path| path.pointer_mut("/backend/service"));
-        for backend in backends.filter(|it| it["name"] != service || it["port"]["number"].is_number()) {
-            *backend = json!({"name": service, "port": {"number": port}});
+        for path in items_mut(rule, "/http/paths").filter(|path| path.is_object() && !stays(Target::of_path(path))) {
+            path["backend"] = json!({"service": {"name": FORWARDER, "port": {"number": FORWARDER_PORT}}});
+        }
+        if !list(rule, "backendRefs").all(|backend| stays(Target::of_backend(rule, backend))) {
+            rule["backendRefs"] = json!([{"name": FORWARDER, "port": FORWARDER_PORT}]);
         }
         if let Some(rule) = rule.as_object_mut().filter(|rule| rule.contains_key("backendRefs")) {
-            rule.insert("backendRefs".to_owned(), json!([{"name": service, "port": port}]));
             rule.remove("filters");
         }
     }

@@ -28,20 +28,24 @@ impl Renderer<'_> {
         if self.tenant.hostnames.is_empty() || self.site.entry == TrafficEntry::None {
             return Ok(Vec::new());
         }
-        Ok(match self.tenant.forward_to() {
-            None => [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)?].concat(),
+        // A gate hands the requests that it holds to the exposed Service, so it must not get those of other Services.
+        let further = self.elsewhere().filter(|_| has_gate && self.further_backends(expose, objects).is_ok_and(|all| !all.is_empty()));
+        let forwarder = further.map(|addresses| self.forwarder(addresses)).transpose()?.unwrap_or_default();
+        let routes = match self.tenant.forward_to() {
+            None => [self.certificates()?, self.routes_to(objects, expose, &expose.service, expose.port)?].concat(),
             // Clients may keep the source's address for longer than its certificates are valid.
             Some(_) if has_gate && self.tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source) => {
-                [self.certificates()?, self.routes_to(expose, &expose.service, expose.port)?].concat()
+                [self.certificates()?, self.routes_to(objects, expose, &expose.service, expose.port)?].concat()
             }
-            Some(_) if has_gate => self.routes_to(expose, &expose.service, expose.port)?,
+            Some(_) if has_gate => self.routes_to(objects, expose, &expose.service, expose.port)?,
             // Do not forward if an object of the class has the forwarder's name, because the forwarder would overwrite this object.
             Some(_) if objects.iter().any(|object| object.id.name == FORWARDER) => Vec::new(),
-            Some(addresses) => [self.forwarder(addresses)?, self.routes_to(expose, FORWARDER, FORWARDER_PORT)?].concat(),
-        })
+            Some(addresses) => [self.forwarder(addresses)?, self.routes_to(objects, expose, FORWARDER, FORWARDER_PORT)?].concat(),
+        };
+        Ok([forwarder, routes].concat())
     }
 
-    fn routes_to(&self, expose: &Expose, service: &str, port: u16) -> Result<Vec<Manifest>, RenderError> {
+    fn routes_to(&self, objects: &[RenderedObject], expose: &Expose, service: &str, port: u16) -> Result<Vec<Manifest>, RenderError> {
         let (hostnames, mut listeners) = (&self.tenant.hostnames, None);
         let usual = match &self.site.entry {
             TrafficEntry::None => Vec::new(),
@@ -79,7 +83,8 @@ impl Renderer<'_> {
                 hostnames.chunks(HOSTNAMES_OF_ROUTE).enumerate().map(route).collect()
             }
         };
-        let mut routes = self.with_own_routes(usual, (service == FORWARDER || self.elsewhere().is_some()).then_some((service, port)))?;
+        let mut routes =
+            self.with_own_routes(objects, usual, (service == FORWARDER || self.elsewhere().is_some()).then_some((service, port)))?;
         if let Some((name, value)) = self.dns_annotation() {
             let names = DNS_PREFIXES.map(|prefix| format!("{prefix}/{name}"));
             let of_entry = routes.iter_mut().filter(|route| name != "target" || self.is_of_entry(&route.body));

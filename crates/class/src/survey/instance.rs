@@ -71,6 +71,9 @@ impl Instance {
             remarks
                 .push(Topic::Move.remark(format!("{} may refuse the pods that a move adds: run `roadstead confine` first", id_of(bound))));
         }
+        for (id, name) in manifests.iter().filter_map(|it| Some((id_of(it), settings::repeated_variable(it)?))) {
+            remarks.push(Topic::Obstacle.remark(format!("{id} sets the variable {name} twice, so it cannot be applied: remove one")));
+        }
         let workload = manifests.iter().find(|it| kinds::scales(text(it, "/kind")));
         if workload.is_none() {
             remarks.push(Topic::Obstacle.remark("it has no Deployment and no StatefulSet of its own"));
@@ -85,11 +88,11 @@ impl Instance {
     }
 }
 
-/// The agent raises a tenant's own quota only in the limits that its own quota has.
+/// The agent makes room in a tenant's own quota only once the gate's ConfigMap exists.
 fn may_refuse_holders(object: &Value) -> bool {
-    let is_raised = |name: &String| name.starts_with("requests.") || name == "pods" || name == "persistentvolumeclaims";
+    let is_early = |name: &String| name.ends_with("configmaps") || name.ends_with("secrets");
     match text(object, "/kind") {
-        "ResourceQuota" => object["spec"]["hard"].as_object().is_some_and(|hard| !hard.keys().all(is_raised)),
+        "ResourceQuota" => object["spec"]["hard"].as_object().is_some_and(|hard| hard.keys().any(is_early)),
         "LimitRange" => {
             list(&object["spec"], "limits").any(|it| ["min", "max", "maxLimitRequestRatio"].iter().any(|field| it[field].is_object()))
         }
@@ -132,6 +135,7 @@ fn detach_routes(manifests: &mut [Value], site: &Site, remarks: &mut Vec<Remark>
         let spec = &mut route["spec"];
         match (&site.entry, id.kind.as_str()) {
             (TrafficEntry::Ingress { class, .. }, "Ingress") => {
+                remarks.push(Topic::Move.remark(format!("{id} may need an HTTPRoute in the class if the target's entry is a Gateway")));
                 let named = remove(spec, "/ingressClassName").unwrap_or_default();
                 if named != *class {
                     spec["ingressClassName"] = named;

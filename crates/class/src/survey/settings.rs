@@ -7,7 +7,7 @@ use roadstead_core::model::secret::{MAX_KEYS, MAX_SECRETS};
 use serde_json::{Value, json};
 
 use super::found::{Found, Remark, Topic, id_of};
-use crate::fields::{at, list, text};
+use crate::fields::{at, containers, list, text};
 use crate::import::free_name;
 use crate::site::Site;
 use crate::template::PodSecurity;
@@ -57,7 +57,7 @@ fn volume(mut entry: Value, claims: &[&Value], site: &Site, remarks: &mut Vec<Re
     let class = text(spec, "/storageClassName");
     match site.storage.iter().find(|(_, mapped)| *mapped == class) {
         Some((kind, _)) if !kind.is_empty() => entry["storage"] = json!(kind),
-        None if site.other_storage.as_deref() != Some(class) => remarks.push(Topic::Move.remark(format!(
+        None if !class.is_empty() && site.other_storage.as_deref() != Some(class) => remarks.push(Topic::Move.remark(format!(
             "volumes of the StorageClass {class:?} get the target's default storage: to keep their kind, run `join --storage KIND={class}`, and survey again"
         ))),
         Some(_) | None => {}
@@ -75,6 +75,13 @@ fn volume(mut entry: Value, claims: &[&Value], site: &Site, remarks: &mut Vec<Re
 
 fn pod_of(workload: &Value) -> Option<&Value> {
     at(workload, kinds::pod_template(text(workload, "/kind"))?)?.get("spec")
+}
+
+pub(super) fn repeated_variable(workload: &Value) -> Option<&str> {
+    containers(pod_of(workload)?).find_map(|(_, container)| {
+        let mut seen = BTreeSet::new();
+        list(container, "env").map(|it| text(it, "/name")).find(|name| !seen.insert(*name))
+    })
 }
 
 /// The secrets that a new tenant of the class would need. Adopted tenants keep all their Secrets, also those that no entry can describe.

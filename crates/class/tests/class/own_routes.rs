@@ -23,7 +23,11 @@ spec:
 ";
 
 fn rendered(entry: TrafficEntry, stage: Option<Stage>) -> Result<Rendered, RenderError> {
-    let class = class_of(json!({"network": {"expose": {"service": "web", "port": 80}}}), MANIFESTS).expect("a class");
+    rendered_from(MANIFESTS, entry, stage)
+}
+
+fn rendered_from(manifests: &str, entry: TrafficEntry, stage: Option<Stage>) -> Result<Rendered, RenderError> {
+    let class = class_of(json!({"network": {"expose": {"service": "web", "port": 80}}}), manifests).expect("a class");
     let mut tenant = fixtures::tenant(&class, &json!({}));
     tenant.hostnames = vec!["a.example".to_owned(), "b.example".to_owned()];
     tenant.copy = stage.map(|stage| fixtures::leaving(&tenant, stage, Some(vec!["192.0.2.1".to_owned()])));
@@ -50,13 +54,25 @@ fn the_entry_reaches_every_service_of_a_route() {
 }
 
 #[test]
-fn all_paths_lead_to_the_gate_only_once_the_tenant_has_left() {
+fn further_paths_lead_to_the_forwarder_only_once_the_tenant_has_left() {
     let backend = |stage| object(Some(stage), "Ingress/shop")["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"].clone();
-    assert_eq!([backend(Stage::Quiesce), backend(Stage::Soak)], ["api", "web"]);
+    assert_eq!([backend(Stage::Quiesce), backend(Stage::Soak)], ["api", "roadstead-forwarder"]);
 }
 
 #[test]
 fn an_entry_of_another_kind_does_not_drop_paths_in_silence() {
     let error = rendered(TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() }, None).expect_err("no HTTPRoute");
     assert!(error.to_string().contains("does not serve Ingress/shop"), "{error}");
+}
+
+#[test]
+fn a_gateway_does_not_drop_a_certificate_in_silence() {
+    let with = |parents: Value| {
+        let spec = json!({"parentRefs": parents, "rules": [{"backendRefs": [{"name": "web", "port": 80}]}]});
+        let route = json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "shop"}, "spec": spec});
+        let entry = TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
+        rendered_from(&format!("{MANIFESTS}---\n{route:#}"), entry, None)
+    };
+    assert!(with(Value::Null).expect_err("no HTTPS").to_string().contains("the certificate in Secret/own-tls"));
+    with(json!([{"name": "edge", "namespace": "edge"}])).expect("the class names its Gateway");
 }

@@ -93,6 +93,8 @@ fn other_controllers_and_plain_credentials_stand_in_the_way() {
         (with("/metadata", "managedFields", json!([{"manager": "shopd", "fieldsV1": {"f:spec": {}}}])), "shopd may still"),
         (with("/metadata", "ownerReferences", json!([{"kind": "Shop", "name": "a"}])), "would be deleted with Shop/a"),
         (with(CONTAINER, "env", json!([{"name": "DB_PASSWORD", "value": "hunter2"}])), "seems to contain a credential"),
+        (shop("acme", "array('dbpassword' => 'hunter2');"), "seems to contain a credential"),
+        (with(CONTAINER, "env", json!([{"name": "TZ"}, {"name": "TZ"}])), "sets the variable TZ twice"),
         (shop("acme", "hunter2hunter2"), "seems to contain a credential"),
     ] {
         let survey = surveyed(&[found]);

@@ -52,8 +52,12 @@ impl Cluster {
     async fn namespace_with_journal(&self, name: &str) -> Result<String, Error> {
         let (secrets, selector) = (self.kind("v1", "Secret")?, format!("{NAME_LABEL}={name}"));
         let journals = self.list(&secrets, None, &selector, |it| it.metadata.name.as_deref() == Some(ADOPTION_SECRET)).await?;
-        let missing =
-            || Error::new(ErrorKind::NotFound, format!("neither the service nor cluster {} has a tenant {name}", self.site.cluster));
+        let missing = || {
+            Error::new(
+                ErrorKind::NotFound,
+                format!("neither the service nor cluster {} has a tenant {name}; it may be released already", self.site.cluster),
+            )
+        };
         journals.first().and_then(|it| it["metadata"]["namespace"].as_str()).map(str::to_owned).ok_or_else(missing)
     }
 
@@ -151,9 +155,8 @@ fn check_independent(name: &str, tenant: Option<&v1::Tenant>, found: &Found) -> 
         if tenant.spec.as_ref().is_some_and(|spec| spec.desired() != v1::Desired::Running) {
             return Err(Error::failed("it is hibernated").hint(format!("roadstead wake {name} --wait")));
         } else if has_quota || tenant.status.as_ref().is_some_and(|status| status.deferred.is_empty()) {
-            return Err(
-                Error::failed("it has Roadstead's policies and quota in place of its own").hint(format!("roadstead confine {name} --undo"))
-            );
+            return Err(Error::failed("it has Roadstead's policies and quota in place of its own")
+                .hint(format!("run `roadstead confine {name} --undo`, and wait for the agent")));
         }
     }
     check_running(found)

@@ -157,7 +157,8 @@ impl TenantWork<'_> {
     pub(crate) fn still_needs_forwarder(&self) -> bool {
         let forwarder = ObjectId { name: FORWARDER.to_owned(), ..gate_deployment() };
         let plan = plan_of(self.desired).filter(|_| self.desired.intent.forward_to().is_some_and(|to| !to.is_empty()));
-        plan.is_some_and(|plan| self.live(&forwarder).is_some() && !self.gated_services().contains(&plan.services[0].id))
+        let is_rendered = || self.rendered().is_ok_and(|rendered| rendered.part(Part::Routes).any(|it| it.id == forwarder));
+        plan.is_some_and(|plan| self.live(&forwarder).is_some() && !is_rendered() && !self.gated_services().contains(&plan.services[0].id))
     }
 
     /// Leads a Service to the gate. In the target of a move, this creates the Service.

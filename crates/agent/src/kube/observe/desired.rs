@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use roadstead_class::{GATE, GATE_LABEL, Manifest, Rendered};
+use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, GATE_LABEL, Manifest, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -35,9 +35,18 @@ pub(crate) fn desired_body<'a>(
     if manifest.id.kind == "ResourceQuota" {
         let (claims, bytes) = detached(cluster, ns, rendered);
         raise_quota(&mut body, Room { claims, storage_bytes: bytes.saturating_add(oversize(cluster, ns, rendered)), ..Room::default() });
-        raise_quota(&mut body, ns.object.as_ref().and_then(|object| object.room).unwrap_or_default());
-        if cluster.object(ns, &core_object("ConfigMap", GATE)).is_some() {
-            raise_quota(&mut body, Room { pods: 1, ..Room::default() });
+        let (millicores, memory_bytes) = FORWARDER_REQUEST;
+        let forwards = rendered.is_adopted && rendered.part(Part::Routes).any(|it| it.id.name == FORWARDER);
+        let added_pods = [
+            ns.object.as_ref().and_then(|object| object.room),
+            cluster.object(ns, &core_object("ConfigMap", GATE)).map(|_| Room { pods: 1, ..Room::default() }),
+            forwards.then(|| Room { pods: 1, millicores, memory_bytes, ..Room::default() }),
+        ];
+        for room in added_pods.into_iter().flatten() {
+            raise_quota(&mut body, room);
+            if rendered.is_adopted {
+                suspend_other_limits(body.to_mut());
+            }
         }
         keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
     }
@@ -110,6 +119,16 @@ fn is_updating(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered)
         live.is_some_and(|live| check_body(&routed_body(cluster, ns, rendered, manifest), cluster, ns, manifest, rendered, live).is_ok())
     };
     has_pods && (has_old() || !rendered.part(Part::Workloads).all(is_done))
+}
+
+/// Removes the limits of an adopted quota that Roadstead's quota lacks. They may refuse its pods, which have no limit for cpu.
+fn suspend_other_limits(quota: &mut Value) {
+    let Some(hard) = quota.pointer_mut("/spec/hard").and_then(Value::as_object_mut) else { return };
+    hard.retain(|name, _| name.starts_with("requests.") || name == "persistentvolumeclaims" || KEPT_LIMITS.contains(&name.as_str()));
+    // The API server drops an empty map, which would then never match.
+    if hard.is_empty() {
+        hard.insert("pods".to_owned(), json!("1M"));
+    }
 }
 
 /// Raises a quota. The quota is rendered only for what the class contains, but Kubernetes counts every claim and every pod.

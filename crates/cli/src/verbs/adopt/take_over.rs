@@ -30,8 +30,12 @@ impl Adopt {
         let (written, others): (Vec<_>, Vec<_>) = loaded.into_iter().partition(|item| item.document.spec.kind() == Kind::Class);
         let (tenants, cluster) = (self.selected(&others)?, self.kube.connect(client, Some(&self.cluster)).await?);
         let classes = classes_of(client, &tenants, &written).await?;
+        let mut without_rights = None;
         for class in classes.values() {
-            cluster.check_rights(class).await?;
+            match cluster.check_rights(class).await {
+                Err(error) if self.dry_run => without_rights = Some(Failure::from(error)),
+                checked => checked?,
+            }
         }
         self.store(client, &written).await?;
         print_note!("reading the namespaces of cluster/{}", self.cluster);
@@ -67,7 +71,7 @@ impl Adopt {
             Some(waiting) => until_settled(client, &taken, &BTreeSet::new(), waiting).await.err(),
             None => None,
         };
-        refused.into_iter().chain(unready).reduce(joined).map_or(Ok(()), Err)
+        refused.into_iter().chain(without_rights).chain(unready).reduce(joined).map_or(Ok(()), Err)
     }
 
     fn selected<'a>(&self, documents: &'a [Loaded]) -> Result<Tenants<'a>, Failure> {

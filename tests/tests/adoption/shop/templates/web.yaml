@@ -19,7 +19,21 @@ spec:
   ingressClassName: "{{ .Values.ingress }}"
   rules:
   - host: "{{ .Release.Name }}.example"
-    http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: "{{ .Release.Name }}-web", port: {name: http}}}}]}
+    http:
+      paths:
+      - {path: /, pathType: Prefix, backend: {service: {name: "{{ .Release.Name }}-web", port: {name: http}}}}
+      - {path: /all, pathType: Prefix, backend: {service: {name: "{{ .Release.Name }}-list", port: {number: 80}}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: "{{ .Release.Name }}-list"}
+spec: {selector: {app: web, release: "{{ .Release.Name }}"}, ports: [{port: 80, targetPort: http}]}
+---
+# It has no room for the Service of a gate.
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: own}
+spec: {hard: {services: "3"}}
 ---
 apiVersion: apps/v1
 kind: Deployment
