@@ -201,7 +201,7 @@ fn a_cluster_that_the_tenant_has_left_creates_no_volume_of_a_later_version() {
 
 #[test]
 fn an_adopted_namespace_that_has_lost_its_label_does_not_count_as_deleted() {
-    let adoption = Some(crate::model::Adoption { namespace: name("shop"), is_confined: false });
+    let adoption = Some(Box::new(crate::model::Adoption { namespace: name("shop"), is_confined: false }));
     let mut absent = TenantIntent { adoption, ..wanted(1, 1, Role::Absent) };
     let seen = TenantSeen { namespace: NamespaceSeen::Foreign("a namespace".to_owned()), ..TenantSeen::default() };
     assert_eq!(step(&absent, &seen).condition, Condition::Absent, "the tenant has never had volumes here");
