@@ -215,6 +215,8 @@ async fn start_problem(writer: &Writer, settings: &MoveSettings, desired: &Desir
     let admission = admission::of_workload(&writer.client, &namespace_of(desired), body).await;
     let refusal = match &admission {
         Admission::Accepted(_) => None,
+        // The tenant's LimitRange adds these requests, and is created after its quota.
+        Admission::Refused(why) if why.contains("failed quota: tenant: must specify requests.") => return Err(errors::retry(why.clone())),
         Admission::Refused(why) => Some(why.clone()),
         Admission::Unknown => missing_pod_class(writer, settings, desired, &body["spec"]["template"]["spec"]).await,
     };
