@@ -35,6 +35,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 pub struct Pod {
     /// Accepts the tenant's requests, for the application at `host:port`. `None` if the tenant has only open ports.
     pub requests: Option<(TcpListener, String)>,
+    /// The same for each further Service that routes lead to.
+    pub routed: Vec<(TcpListener, String)>,
     /// The same for each open port.
     pub open_ports: Vec<(TcpListener, String)>,
     pub limits: Limits,
@@ -56,11 +58,17 @@ impl Pod {
     /// # Errors
     /// TLS cannot be set up.
     pub async fn run(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        let Self { requests, open_ports, limits, holds_alone_for, other_ports, control, order_file, entries } = self;
+        let Self { requests, routed, open_ports, limits, holds_alone_for, other_ports, control, order_file, entries } = self;
         let (gate, entries) = (Gate::new(limits), Entry::new(entries).map_err(io::Error::other)?);
         let ((_, drained), (requests, application)) = (watch::channel(None), requests.unzip());
         let ports = Arc::new(Mutex::new(OpenPorts::start(open_ports, limits)?));
+        let (further, mut serving) = (routed.iter().map(|(_, to)| (Gate::new(limits), to.clone())).collect::<Vec<_>>(), JoinSet::new());
+        let (ending, ended) = watch::channel(());
+        for ((listener, to), (gate, _)) in routed.into_iter().zip(&further) {
+            serving.spawn(serve_further(listener, to, gate.clone(), ended.clone()));
+        }
         let mut orders = Orders {
+            further,
             gate: gate.clone(),
             application,
             ports: ports.clone(),
@@ -85,6 +93,7 @@ impl Pod {
         let (for_all, mut streams) = (gate.clone(), JoinSet::new());
         let stop = async {
             stop.await;
+            drop(ending);
             let (requests, connections) = (gate.drain_flights(END_WITHIN), lock(&ports).close());
             streams.spawn(async { drop(tokio::join!(requests, tokio::time::timeout(END_WITHIN, connections))) });
         };
@@ -93,10 +102,28 @@ impl Pod {
             None => stop.await,
         }
         streams.join_all().await;
+        serving.join_all().await;
         // Requests that were held at the signal may have become WebSockets since.
         gate.drain(END_WITHIN).await;
         Ok(())
     }
+}
+
+/// Serves until the sender of `ended` is dropped. Requests for the Service's own name or address are never held or forwarded, because the tenant's
+/// pods may need them to stop or to start.
+async fn serve_further(listener: TcpListener, application: String, gate: Gate, mut ended: watch::Receiver<()>) {
+    let (inner, outer, mut streams) = (Gate::new(Limits::default()), gate.clone(), JoinSet::new());
+    inner.pass(application);
+    let is_inner = |host: &str| {
+        !host.contains('.') || host.ends_with(".svc") || host.contains(".svc.cluster.") || host.parse::<std::net::IpAddr>().is_ok()
+    };
+    let both = [inner.clone(), gate];
+    let stop = async {
+        let _closed = ended.changed().await;
+        both.iter().for_each(|gate| drop(streams.spawn(gate.drain_flights(END_WITHIN))));
+    };
+    serve(listener, move |host| Some(if is_inner(host) { inner.clone() } else { outer.clone() }), stop).await;
+    streams.join_all().await;
 }
 
 fn lock(ports: &Mutex<OpenPorts>) -> MutexGuard<'_, OpenPorts> {
@@ -106,6 +133,8 @@ fn lock(ports: &Mutex<OpenPorts>) -> MutexGuard<'_, OpenPorts> {
 struct Orders {
     gate: Gate,
     application: Option<String>,
+    /// The gate and the application of each further Service.
+    further: Vec<(Gate, String)>,
     ports: Arc<Mutex<OpenPorts>>,
     entries: Entry,
     order_file: PathBuf,
@@ -174,14 +203,18 @@ impl Orders {
         Ok(())
     }
 
+    fn gates(&self) -> impl Iterator<Item = &Gate> {
+        std::iter::once(&self.gate).chain(self.further.iter().map(|(gate, _)| gate))
+    }
+
     fn status(&self) -> Status {
-        let (gate, ports) = (&self.gate, lock(&self.ports));
+        let ports = lock(&self.ports);
         Status {
-            held: gate.held() + ports.held(),
-            entered: gate.entered(),
-            idle_ms: gate.idle_ms().min(ports.idle_ms()),
+            held: self.gates().map(Gate::held).sum::<usize>() + ports.held(),
+            entered: self.gates().map(Gate::entered).sum(),
+            idle_ms: self.gates().map(Gate::idle_ms).fold(ports.idle_ms(), u64::min),
             drained: *self.drained.borrow(),
-            long_requests: gate.long_requests(),
+            long_requests: self.gates().map(Gate::long_requests).sum(),
             loses_https: self.loses_https.load(Ordering::Relaxed),
             connections: ports.connections(),
             is_linked: ports.is_linked(),
@@ -218,29 +251,41 @@ impl Orders {
         if order == Order::Pass {
             self.drain = JoinSet::new();
         }
-        match order.clone() {
-            Order::Pass => self.application.iter().for_each(|application| self.gate.pass(application)),
+        let forward =
+            |to: &[String], takes: &dyn Fn() -> Takes| self.gates().for_each(|gate| gate.forward(self.entries.at(to.to_vec(), takes())));
+        match &order {
+            Order::Pass => {
+                self.application.iter().for_each(|application| self.gate.pass(application));
+                self.further.iter().for_each(|(gate, application)| gate.pass(application));
+            }
             // Forwarded requests may be held in the other cluster, and come back. A drain would end them as soon as they are answered.
             Order::Hold if self.present != Some(Order::Pass) => {
-                self.gate.hold();
+                self.gates().for_each(Gate::hold);
                 drained.send_replace(Some(0));
             }
             Order::Hold => {
-                self.gate.hold();
-                let (flights, connections) = (self.gate.drain_flights(DRAIN_WITHIN), lock(&self.ports).drain());
+                let (flights, connections) = (self.hold_and_drain(), lock(&self.ports).drain());
                 self.drain.spawn(async move {
                     let left = flights.await + connections.await;
                     drained.send_replace(Some(left));
                 });
             }
-            Order::Refuse => self.gate.refuse(),
-            Order::Expect { to } | Order::Follow { to, .. } if to.is_empty() => self.gate.hold(),
-            Order::Forward { to } if to.is_empty() => self.gate.refuse(),
-            Order::Expect { to } => self.gate.forward(self.entries.at(to, Takes::Direct)),
-            Order::Follow { to, hostname } => self.gate.forward(self.entries.at(to, Takes::AfterProbe(hostname))),
-            Order::Forward { to } => self.gate.forward(self.entries.at(to, Takes::All)),
+            Order::Refuse => self.gates().for_each(Gate::refuse),
+            Order::Expect { to } | Order::Follow { to, .. } if to.is_empty() => self.gates().for_each(Gate::hold),
+            Order::Forward { to } if to.is_empty() => self.gates().for_each(Gate::refuse),
+            Order::Expect { to } => forward(to, &|| Takes::Direct),
+            Order::Follow { to, hostname } => forward(to, &|| Takes::AfterProbe(hostname.clone())),
+            Order::Forward { to } => forward(to, &|| Takes::All),
         }
         (self.present, self.drained) = (Some(order), receiver);
+    }
+
+    /// Returns the number of requests that outlast the drain. The main Service's requests have ended in the lull, so none of them waits for a
+    /// further Service.
+    fn hold_and_drain(&self) -> impl Future<Output = usize> + use<> {
+        self.gates().for_each(Gate::hold);
+        let drains: JoinSet<usize> = self.gates().map(|gate| gate.drain_flights(DRAIN_WITHIN)).collect();
+        async move { drains.join_all().await.into_iter().sum() }
     }
 
     /// Sends a probe unless one is under way. The gate counts the probe when it arrives, so the answer does not matter.

@@ -39,6 +39,9 @@ pub struct Gate {
     /// The port of the tenant's requests.
     #[arg(long)]
     port: Option<u16>,
+    /// A further port for requests, and the Service that leads to the tenant; repeatable.
+    #[arg(long, value_name = "PORT[@SERVICE[:PORT]]", value_parser = port_and_service)]
+    routed_port: Vec<(u16, String)>,
     /// A port whose connections are held and forwarded, and the Service that leads to the tenant; repeatable.
     #[arg(long, value_name = "PORT[@SERVICE]", value_parser = port_and_service)]
     open_port: Vec<(u16, String)>,
@@ -65,6 +68,7 @@ impl Gate {
         let time = std::time::Duration::from_secs(self.hold_for);
         let pod = Pod {
             requests: listen_for(exposed.as_slice()).await?.pop(),
+            routed: listen_for(&self.routed_port).await?,
             open_ports: listen_for(&self.open_port).await?,
             limits: Limits { time, ..Limits::default() },
             // The other half is left for the answer.
@@ -87,7 +91,7 @@ fn port_and_service(text: &str) -> Result<(u16, String), std::num::ParseIntError
 async fn listen_for(ports: &[(u16, String)]) -> std::io::Result<Vec<(TcpListener, String)>> {
     let mut all = Vec::new();
     for (port, service) in ports {
-        all.push((listen(*port).await?, format!("{service}:{port}")));
+        all.push((listen(*port).await?, if service.contains(':') { service.clone() } else { format!("{service}:{port}") }));
     }
     Ok(all)
 }

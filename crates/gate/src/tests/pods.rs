@@ -12,6 +12,8 @@ const REQUEST: &str = "POST / HTTP/1.1\r\nhost: shop.example\r\nx-forwarded-prot
 struct Cluster {
     port: u16,
     application: TcpListener,
+    /// The port and the application of a further Service.
+    further: (u16, TcpListener),
     control: u16,
     agent: BufReader<TcpStream>,
     probe: Option<crate::Probe>,
@@ -32,7 +34,9 @@ impl Cluster {
         let ((application, application_port), (listener, control)) = (listen().await, listen().await);
         let entries = Destination { addresses: Vec::new(), http_port: other_entry, https_port: other_entry, certificates: "none".into() };
         let (address, order_file) = (format!("127.0.0.1:{application_port}"), order_file.to_owned());
+        let (routed, api) = (listen().await, listen().await);
         let pod = Pod {
+            routed: vec![(routed.0, format!("127.0.0.1:{}", api.1))],
             requests: Some((requests, address)),
             open_ports: Vec::new(),
             limits: crate::Limits::default(),
@@ -43,7 +47,15 @@ impl Cluster {
             entries,
         };
         tokio::spawn(pod.run(std::future::pending()));
-        Self { port, application, control, agent: BufReader::new(send(control, "").await), probe: None, patience: None }
+        Self {
+            port,
+            application,
+            further: (routed.1, api.0),
+            control,
+            agent: BufReader::new(send(control, "").await),
+            probe: None,
+            patience: None,
+        }
     }
 
     async fn order(&mut self, order: &Order) -> Status {
@@ -228,4 +240,16 @@ async fn a_probe_finds_that_only_the_sources_entry_has_a_certificate_for_the_hos
         target.probe = Some(crate::Probe { addresses: local(), hostname: hostname.to_owned(), source: local() });
         target.until(&Order::Hold, |status| status.loses_https == loses_https).await;
     }
+}
+
+#[tokio::test]
+async fn a_further_service_gets_its_held_requests_and_those_of_the_tenants_pods_at_once() {
+    let (mut source, _) = two_clusters().await;
+    source.order(&Order::Hold).await;
+    let _outer = send(source.further.0, REQUEST).await;
+    source.until(&Order::Hold, |status| status.held == 1).await;
+    let _inner = send(source.further.0, &REQUEST.replace("shop.example", "api:80")).await;
+    assert!(next_request(&source.further.1).await.1.contains("api:80"));
+    source.order(&Order::Pass).await;
+    assert!(next_request(&source.further.1).await.1.contains("shop.example"));
 }
