@@ -8,6 +8,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use roadstead_class::import::{Chart, Options, Source, import};
 use roadstead_class::{Class, check};
 use roadstead_cli::input::load_text;
 use roadstead_core::model::ClassVersion;
@@ -17,9 +18,10 @@ static PARSER: LazyLock<fn(&[u8])> = LazyLock::new(|| match std::env::var("FUZZ_
     Ok("frames") => frames,
     Ok("expressions") => expressions,
     Ok("documents") => documents,
+    Ok("secrets") => secrets,
     Ok("trace") => trace,
     Ok("websocket") => websocket,
-    _ => panic!("set FUZZ_PARSER to frames, expressions, documents, trace or websocket"),
+    _ => panic!("set FUZZ_PARSER to frames, expressions, documents, secrets, trace or websocket"),
 });
 
 #[cfg(feature = "libfuzzer")]
@@ -32,6 +34,20 @@ fn main() -> std::io::Result<()> {
 
 fn frames(bytes: &[u8]) {
     roadstead_mover::decode_frames(bytes);
+}
+
+/// Imports a chart whose Secret has the text in one rendering, and its capitals in another.
+fn secrets(bytes: &[u8]) {
+    let rendering = |text: &str| {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "stringData": {"file": text, "password": text.lines().next()}});
+        let user = json!({"apiVersion": "db.example/v1", "kind": "Database", "metadata": {"name": "b"}, "spec": {"secret": "a"}});
+        Source { file: "chart".to_owned(), bytes: format!("{secret}\n---\n{user}").into_bytes() }
+    };
+    let text = String::from_utf8_lossy(bytes);
+    let chart = Some(Chart { repeats: vec![rendering(&text.to_ascii_uppercase())], ..Chart::default() });
+    let options =
+        Options { name: None, version: "1".to_owned(), expose: None, max_replicas: 1, allow_privileged: false, chart, previous: None };
+    assert!(import(&[rendering(&text)], &options).err().is_none_or(|problems| !problems.is_empty()), "a refusal names a problem");
 }
 
 fn trace(bytes: &[u8]) {

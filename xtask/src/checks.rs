@@ -81,7 +81,7 @@ const CHECKS: [Check; 24] = [
     Check { name: "kubernetes", what: "tests with real Kubernetes", slow: true, lane: Lane::Kubernetes, body: kubernetes },
     Check { name: CERTIFICATES, what: "certificates from cert-manager and an ACME server; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: certificates },
     Check { name: PLATFORMS, what: "the providers' classes, external-dns, Traefik, IPv6, traits of OpenShift, and the faults that `check` finds; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: platforms },
-    Check { name: ADOPTION, what: "namespaces of Helm and kubectl are adopted, moved, updated and released; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: adoption },
+    Check { name: ADOPTION, what: "namespaces of Helm and kubectl are adopted, moved, updated and released; a chart with CloudNativePG is imported and moved; runs only if it is named", slow: true, lane: Lane::Kubernetes, body: adoption },
     Check { name: "ruff", what: "lints and formatting of Python files", slow: false, lane: Lane::Processes, body: ruff },
     Check { name: "go", what: "lints and formatting of Go files", slow: false, lane: Lane::Processes, body: |step, _| clients::check_go(step) },
     Check { name: "ui-lint", what: "lints, formatting and types of the page of `roadstead ui`", slow: false, lane: Lane::Processes, body: |step, _| ui::lint(step) },
@@ -278,7 +278,12 @@ fn platforms(step: &Step, built: &Built) -> Result<Outcome> {
 }
 
 fn adoption(step: &Step, built: &Built) -> Result<Outcome> {
-    if let Err(why) = tools::kubernetes(step)?.and(tools::node(step)?).and(tools::entry(step)?).and(tools::helm(step)?) {
+    if let Err(why) = tools::kubernetes(step)?
+        .and(tools::node(step)?)
+        .and(tools::entry(step)?)
+        .and(tools::helm(step)?)
+        .and(tools::database_operator(step)?)
+    {
         return Ok(Outcome::Missing(why));
     }
     rust_tests::run(step, built.named(step, &[ADOPTION])?, 1, |test| {

@@ -16,6 +16,8 @@ pub(crate) enum Parser {
     Expressions,
     /// The files that `apply` reads.
     Documents,
+    /// The texts of Secrets, in which an import looks for passwords.
+    Secrets,
     /// The CSV files that `simulate --trace` reads.
     Trace,
     /// The frames of a WebSocket, which a gate closes between two of them.
@@ -28,6 +30,7 @@ pub(crate) fn run(parser: Parser, minutes: u32) -> Result<bool> {
         Parser::Frames => ("frames", None),
         Parser::Expressions => ("expressions", Some("-dict=tests/fuzz/expressions.dict")),
         Parser::Documents => ("documents", Some("examples")),
+        Parser::Secrets => ("secrets", None),
         Parser::Trace => ("trace", Some("examples/history")),
         Parser::Websocket => ("websocket", None),
     };

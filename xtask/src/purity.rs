@@ -15,7 +15,19 @@ const PURE: [(&str, &[&str]); 4] = [
     ("roadstead-consensus", &["roadstead-core", "bytes", "postcard", "protobuf", "raft", "serde", "slog", "thiserror", "tracing"]),
     (
         "roadstead-class",
-        &["roadstead-core", "base64", "blake3", "minijinja", "percent-encoding", "serde", "serde-saphyr", "serde_json", "thiserror"],
+        &[
+            "roadstead-core",
+            "base64",
+            "bcrypt",
+            "blake3",
+            "minijinja",
+            "percent-encoding",
+            "serde",
+            "serde-saphyr",
+            "serde_json",
+            "sha2",
+            "thiserror",
+        ],
     ),
 ];
 

@@ -5,6 +5,7 @@
 
 mod certificates;
 mod cluster_api;
+mod database_operator;
 mod entry;
 mod helm;
 mod platforms;
@@ -21,6 +22,7 @@ use anyhow::{Context, Result};
 
 pub(crate) use self::certificates::certificates;
 pub(crate) use self::cluster_api::cluster_api;
+pub(crate) use self::database_operator::database_operator;
 pub(crate) use self::entry::{entry, traefik};
 pub(crate) use self::generators::go_generators;
 pub(crate) use self::helm::helm;

@@ -69,6 +69,7 @@ const WITH_IMMUTABLE: ([&str; 2], [&str; 3]) = (["ConfigMap", "Secret"], ["/data
 pub fn check_change(old: &Class, new: &Class) -> Vec<Finding> {
     let mut findings = Findings::default();
     volumes(old, new, &mut findings);
+    crate::drops::check_change(old, new, &mut findings);
     crate::secrets::check_change(&old.template.secrets, &new.template.secrets, &mut findings);
     // A tenant keeps its own values, and gets the defaults of its class version. Skip values that one of the versions refuses.
     let own_values = std::iter::once(json!({})).chain(examples(old)).chain(examples(new));
@@ -81,6 +82,7 @@ pub fn check_change(old: &Class, new: &Class) -> Vec<Finding> {
         }
         if let (Ok(before), Ok(after)) = (rendered(old, &pair.0), rendered(new, &pair.1)) {
             objects(&before, &after, &mut findings);
+            crate::drops::check_mounts((old, &before), (new, &after), &mut findings);
             untried::check_change(Version(old, &before), Version(new, &after), &mut findings);
         }
         tried.push(pair);
@@ -116,7 +118,6 @@ fn with_defaults(class: &Class, own: &Value) -> Option<Value> {
 
 fn volumes(old: &Class, new: &Class, findings: &mut Findings) {
     for volume in &new.volumes {
-        // A removed volume is only detached, and a new volume is created, so both changes are possible.
         let Some(before) = old.volumes.iter().find(|before| before.name == volume.name) else { continue };
         let field = new.volume_field(&volume.name);
         if before.storage != volume.storage {

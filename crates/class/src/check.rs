@@ -213,8 +213,19 @@ fn references(class: &Class, rendered: &Rendered, findings: &mut Findings) {
         let target = match step {
             StopStep::Scale(target) => target,
             StopStep::Exec(exec) => &exec.target,
+            StopStep::Patch(patch) => &patch.target,
         };
         check(format!("spec.quiesce.steps[{index}]"), target);
+    }
+    let mut patched = BTreeSet::new();
+    for (id, patch) in rendered.stop_patches() {
+        let mut report = |problem: &str| findings.add("spec.quiesce.steps", format!("{id}: {problem}"));
+        field_types::check(&id.kind, "metadata", &patch.with["metadata"], &mut report);
+        if !kinds::is_custom_resource(&id.api_version) {
+            report("only custom resources can be patched: use `scale` for a workload");
+        } else if !patched.insert(id) {
+            report("is patched twice: join both steps");
+        }
     }
 }
 

@@ -12,7 +12,7 @@
 //!    `expose` and `open_ports`, and `class`;
 //! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services` and `route_rules`;
 //! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
-//!    `change` with `untried` (from an earlier version), and `check`;
+//!    `change` with `untried` and `drops` (from an earlier version), and `check`;
 //! 7. writing classes, with `yaml_text`: `import` for the manifests of an application, and `survey` for running namespaces.
 //!
 //! **Messages.** An agent that cannot render a tenant reports the text of the finding or [`RenderError`], and the placement service stores
@@ -61,6 +61,7 @@ mod operator_quota;
 mod interpreted_values;
 mod samples;
 mod untried;
+mod drops;
 mod change;
 mod check;
 mod yaml_text;
@@ -90,13 +91,13 @@ pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
 pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT, FORWARDER_REQUEST};
-pub use render::gate::{GATE_LABEL, GATE_ORDER};
+pub use render::gate::{GATE_LABEL, GATE_ORDER, lead_to_origin};
 pub use render::gated::{GATE, GATE_CONTROL_PORT, GATE_ORIGIN, origin_of};
 pub use render::unconfined::DEFERRED;
 pub use render::{RenderError, render, try_render};
 pub use rendered::{
-    CededField, Exec, GatePlan, GatedPort, GatedService, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,
-    SecretSource, StopStep,
+    CededField, Exec, GatePlan, GatedPort, GatedService, Hook, LocalProcess, Manifest, ObjectId, ReadyCondition, Rendered, SecretPlan,
+    SecretSource, StopPatch, StopStep, When,
 };
 pub use schema::{MAX_VALUES, MAX_VALUES_TEXT, Schema};
 pub use secret_text::{GeneratedValue, SecretText};

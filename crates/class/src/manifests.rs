@@ -13,6 +13,7 @@ use crate::fields::{at, in_field, inside, list};
 use crate::finding::Findings;
 use crate::kinds::{self, RULES, Verdict};
 use crate::manifest_text::{self, Booleans, HELM_TEMPLATE, is_helm_template};
+use crate::rendered::Hook;
 use crate::yaml_problems::YamlLimits;
 
 /// Maximum number of objects in a class. A typical tenant has a dozen objects, and up to a thousand tenants share an API server.
@@ -32,6 +33,8 @@ pub(crate) const VERBATIM: &str = "roadstead.dev/verbatim";
 /// Annotation of a ConfigMap, with its only value: a change of the data restarts the pods that use the ConfigMap. Rendered objects do not have
 /// the annotation.
 pub(crate) const ON_CHANGE: (&str, &str) = ("roadstead.dev/on-change", "restart");
+/// Annotation with the events of a [`Hook`]. Rendered objects do not have the annotation.
+pub(crate) const HOOK: &str = "roadstead.dev/hook";
 
 /// What happens to the pods that use a ConfigMap or secret when its data changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
@@ -61,6 +64,7 @@ pub(crate) struct Object {
     pub(crate) is_verbatim: bool,
     /// The value of the annotation [`ON_CHANGE`].
     pub(crate) on_change: Option<OnChange>,
+    pub(crate) hook: Option<Hook>,
     /// Fields of the file that are not in `body`, because they have no meaning in a class.
     pub(crate) dropped: Vec<&'static str>,
 }
@@ -183,8 +187,10 @@ fn object(file: &File, replaceable: &[Part], mut body: Value) -> Result<Object, 
             return Err(format!("{kind}: annotation {on_change} is {value}: write `{restart}` or `ignore`, or remove the annotation"));
         }
     };
+    let unknown = || format!("{kind}: annotation {HOOK} must list some of pre-install, post-install, pre-upgrade and post-upgrade");
+    let hook = take_annotation(&mut body, HOOK).map(|events| events.as_str().and_then(Hook::parse).ok_or_else(unknown)).transpose()?;
     let dropped = drop_meaningless(&mut body);
-    Ok(Object { file: file.file.clone(), api_version, kind, order, body, is_verbatim, on_change, dropped })
+    Ok(Object { file: file.file.clone(), api_version, kind, order, body, is_verbatim, on_change, hook, dropped })
 }
 
 /// Removes an annotation and returns its value. If it was the only annotation, also removes the empty map.

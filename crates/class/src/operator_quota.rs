@@ -32,6 +32,12 @@ pub(crate) fn check(class: &Class, findings: &mut Findings) {
 
 /// Warns of custom resources that seem to need more storage than is declared for them.
 pub(crate) fn warnings(class: &Class, rendered: &Rendered, findings: &mut Findings) {
+    for id in rendered.operated.iter().filter(|id| rendered.stop_patches().all(|(patched, _)| patched != *id)) {
+        findings.add(
+            "spec.quiesce.steps",
+            format!("nothing stops the pods of {id}, so tenants can neither hibernate nor move: add a `patch` step"),
+        );
+    }
     for manifest in rendered.manifests().filter(|manifest| kinds::is_custom_resource(&manifest.id.api_version)) {
         let object = manifest.id.to_string();
         let (count, size_bytes) = totals(&guess(&object, &manifest.body));

@@ -1,5 +1,5 @@
-//! `spec.operatorVolumes`: claims that Kubernetes operators create for the custom resources of a class. The quota has room for these claims,
-//! but Roadstead does not create, grow or move them.
+//! `spec.operatorVolumes`: claims that Kubernetes operators create for the custom resources of a class. The quota has room for these claims.
+//! They move with the tenant if a step of `quiesce` stops each of these resources.
 //!
 //! The placement service may store the messages of [`parse`]; see the documentation of this crate.
 

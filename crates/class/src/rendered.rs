@@ -116,6 +116,45 @@ pub struct Exec {
     pub undo: Vec<String>,
 }
 
+/// Fields that make an operator end the pods of a custom resource. They are removed when the tenant starts.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StopPatch {
+    /// The resource, for example `Cluster/db`.
+    #[serde(rename = "of")]
+    pub target: String,
+    pub with: Value,
+    /// The type of the condition with which the operator confirms the stop.
+    pub until: Option<String>,
+}
+
+/// Whether a hook comes before or after the other objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum When {
+    Before,
+    After,
+}
+
+/// When an object is applied in a tenant's first class version, and in a later one. `None` means that a Job does not run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Hook {
+    pub install: Option<When>,
+    pub upgrade: Option<When>,
+}
+
+impl Hook {
+    /// Reads events as Helm writes them, as in `post-install,pre-upgrade`.
+    pub(crate) fn parse(events: &str) -> Option<Self> {
+        events.split(',').try_fold(Self::default(), |hook, event| match event.trim() {
+            "pre-install" => Some(Self { install: Some(When::Before), ..hook }),
+            "post-install" => Some(Self { install: hook.install.or(Some(When::After)), ..hook }),
+            "pre-upgrade" => Some(Self { upgrade: Some(When::Before), ..hook }),
+            "post-upgrade" => Some(Self { upgrade: hook.upgrade.or(Some(When::After)), ..hook }),
+            _ => None,
+        })
+    }
+}
+
 /// One step of stopping a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopStep {
@@ -123,6 +162,8 @@ pub enum StopStep {
     Scale(String),
     /// Run a command.
     Exec(Exec),
+    /// Change a custom resource.
+    Patch(StopPatch),
 }
 
 /// A condition that must be true before a tenant is ready, in addition to the usual rules: `Job/migrate=Complete`.
@@ -171,6 +212,10 @@ pub struct GatedService {
     pub origin: String,
     /// Whether a load balancer needs a while to follow other pods. The gate then takes the Service only while the tenant runs elsewhere.
     pub follows_slowly: bool,
+    /// The Service's ports whose requests the gate holds.
+    pub(crate) held: Vec<u64>,
+    /// The ports that need another `targetPort` to reach the gate.
+    pub(crate) moved: BTreeMap<u64, u16>,
 }
 
 /// An open port that a gate holds and forwards.
@@ -210,6 +255,10 @@ pub struct Rendered {
     pub volumes: BTreeMap<Name, Manifest>,
     /// Fields that other controllers manage.
     pub ceded: Vec<CededField>,
+    /// The objects that are hooks. Their Jobs run in the order of `parts`.
+    pub hooks: BTreeMap<ObjectId, Hook>,
+    /// The custom resources whose operators create claims. They change no object, so they are not part of the digest.
+    pub operated: Vec<ObjectId>,
     /// Additional conditions for readiness.
     pub ready_conditions: Vec<ReadyCondition>,
     /// How long the tenant may take to become ready before the agent reports a trouble; ten minutes if `None`.
@@ -276,6 +325,20 @@ impl Rendered {
         let grace = |manifest: &Manifest| manifest.body["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_u64();
         let longest = self.part(Part::Workloads).filter_map(grace).max().map(|seconds| Millis(seconds.saturating_mul(1000)));
         self.stop_within.into_iter().chain(longest).reduce(|steps, grace| Millis(steps.0.saturating_add(grace.0)))
+    }
+
+    /// The steps that patch a custom resource, each with that resource.
+    pub fn stop_patches(&self) -> impl Iterator<Item = (&ObjectId, &StopPatch)> {
+        self.stop_steps.iter().filter_map(|step| match step {
+            StopStep::Patch(patch) => Some((&self.part(Part::Workloads).find(|it| it.id.to_string() == patch.target)?.id, patch)),
+            StopStep::Scale(_) | StopStep::Exec(_) => None,
+        })
+    }
+
+    /// Whether operators create claims, and a stop ends all pods that use them.
+    #[must_use]
+    pub fn moves_operator_claims(&self) -> bool {
+        !self.operated.is_empty() && self.operated.iter().all(|id| self.stop_patches().any(|(patched, _)| patched == id))
     }
 
     /// The objects of a part, in the order in which they are created.

@@ -1,7 +1,9 @@
 //! Texts in secrets. A text may contain generated values, which only the tenant's cluster knows, so the agent completes the text.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 
 /// The characters that may have a special meaning in a part of a URL: all except the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -9,6 +11,50 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 /// Escapes a value for use as user, password, path segment or query value of a URL.
 pub(crate) fn url_encoded(value: &[u8]) -> String {
     percent_encode(value, RESERVED).to_string()
+}
+
+/// The lowest cost that common programs accept. A random value needs no higher one.
+const BCRYPT_COST: u32 = 10;
+
+/// Another form of a generated value. A value always has the same form, so a text stays the same in every cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum Form {
+    Base64,
+    Hex,
+    Uuid,
+    Sha256,
+    Bcrypt,
+}
+
+impl Form {
+    pub(crate) const ALL: [Self; 5] = [Self::Base64, Self::Hex, Self::Uuid, Self::Sha256, Self::Bcrypt];
+
+    pub(crate) fn filter(self) -> &'static str {
+        match self {
+            Self::Base64 => "base64",
+            Self::Hex => "hex",
+            Self::Uuid => "uuid",
+            Self::Sha256 => "sha256",
+            Self::Bcrypt => "bcrypt",
+        }
+    }
+
+    pub(crate) fn of(self, value: &[u8]) -> String {
+        match self {
+            Self::Base64 => BASE64_STANDARD.encode(value),
+            Self::Hex => value.iter().map(|byte| format!("{byte:02x}")).collect(),
+            Self::Uuid => {
+                let hex = Self::Hex.of(&blake3::derive_key("roadstead uuid", value));
+                format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[12..15], &hex[15..18], &hex[18..30])
+            }
+            Self::Sha256 => Self::Hex.of(&Sha256::digest(value)),
+            Self::Bcrypt => {
+                let salt = blake3::derive_key("roadstead bcrypt salt", value);
+                let hash = bcrypt::hash_with_salt(value, BCRYPT_COST, std::array::from_fn(|index| salt[index]));
+                hash.expect("the cost is valid").format_for_version(bcrypt::Version::TwoA)
+            }
+        }
+    }
 }
 
 /// A generated value in a text.
@@ -20,6 +66,9 @@ pub struct GeneratedValue {
     pub key: String,
     /// Whether the value is escaped for a URL.
     pub is_url_encoded: bool,
+    /// Omitted if absent, because the annotations of existing Secrets contain a hash of these fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) form: Option<Form>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -47,8 +96,11 @@ impl SecretText {
         for part in &self.0 {
             match part {
                 TextPart::Fixed(fixed) => text.extend(fixed.as_bytes()),
-                TextPart::Generated(value) if value.is_url_encoded => text.extend(url_encoded(&read(value)?).into_bytes()),
-                TextPart::Generated(value) => text.extend(read(value)?),
+                TextPart::Generated(value) => {
+                    let plain = read(value)?;
+                    let bytes = value.form.map(|form| form.of(&plain).into_bytes()).unwrap_or(plain);
+                    text.extend(if value.is_url_encoded { url_encoded(&bytes).into_bytes() } else { bytes });
+                }
             }
         }
         Some(text)

@@ -9,24 +9,26 @@ use roadstead_core::model::secret::{self, MAX_KEY_CHARS, MAX_KEYS, MAX_SECRETS};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::entries::{MAX_ENTRIES, each, is_object, read};
+use crate::entries::{each, is_object, read};
 use crate::expression::{self, ExpressionError, Piece};
 use crate::finding::Findings;
 use crate::given_secret::{GivenContent, GivenSecret};
 use crate::manifests::OnChange;
 use crate::names::is_object_name;
 use crate::rendered::SecretSource;
-use crate::secret_text::{GeneratedValue, SecretText, TextPart};
+use crate::secret_text::{Form, GeneratedValue, SecretText, TextPart};
 
 /// Allowed lengths of a generated secret in characters.
 pub const SECRET_CHARS: std::ops::RangeInclusive<u32> = 8..=1024;
 /// Maximum number of generated values in all texts of a secret. With the longest values, the Secret stays far below the 1 MiB that
 /// Kubernetes allows.
 const MAX_GENERATED_VALUES: usize = 128;
+/// Maximum number of texts in a secret. Some charts keep all their settings in one Secret.
+const MAX_TEXTS: usize = 256;
 /// The type of Secret that operators expect for the accounts of databases.
-const BASIC_AUTH: &str = "kubernetes.io/basic-auth";
+pub(crate) const BASIC_AUTH: &str = "kubernetes.io/basic-auth";
 /// Further types that a given secret may have, each with the keys that Kubernetes demands for it.
-const GIVEN_TYPES: [(&str, &[&str]); 2] =
+pub(crate) const GIVEN_TYPES: [(&str, &[&str]); 2] =
     [("kubernetes.io/tls", &["tls.crt", "tls.key"]), ("kubernetes.io/dockerconfigjson", &[".dockerconfigjson"])];
 /// The default type of a Secret.
 const OPAQUE: &str = "Opaque";
@@ -40,6 +42,19 @@ pub(crate) struct Secrets {
     pub(crate) created_by: BTreeMap<String, String>,
     /// The field `moves` of the secrets in `created_by` that have this field.
     pub(crate) moves: BTreeMap<String, bool>,
+}
+
+impl Secrets {
+    pub(crate) fn get(&self, name: &str) -> Option<&Secret> {
+        self.written.iter().find(|secret| secret.name.as_str() == name)
+    }
+
+    /// The secret and key of each generated value that a key contains.
+    pub(crate) fn generated_in<'a>(&'a self, name: &str, key: &str) -> Vec<(&'a str, &'a str)> {
+        let Some(secret) = self.get(name) else { return Vec::new() };
+        let own = secret.generated_keys().filter(|own| *own == key).map(|own| (secret.name.as_str(), own.as_str()));
+        own.chain(secret.texts.get(key).into_iter().flat_map(SecretText::generated_values).map(|it| (&*it.secret, &*it.key))).collect()
+    }
 }
 
 /// A secret that the agent writes.
@@ -62,11 +77,11 @@ impl Secret {
         }
     }
 
-    fn generates(&self, key: &str) -> bool {
+    pub(crate) fn generates(&self, key: &str) -> bool {
         self.generated_keys().any(|other| other == key)
     }
 
-    fn generated_keys(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn generated_keys(&self) -> impl Iterator<Item = &String> {
         let keys = match &self.source {
             SecretSource::Generate { keys } => Some(keys.keys()),
             SecretSource::Copy { .. } | SecretSource::Texts | SecretSource::Given(_) => None,
@@ -235,11 +250,11 @@ fn check_key(field: &str, key: &str, findings: &mut Findings) {
 }
 
 fn texts(field: &str, data: &BTreeMap<String, Value>, findings: &mut Findings) -> BTreeMap<String, SecretText> {
-    if !(1..=MAX_ENTRIES).contains(&data.len()) {
-        findings.add(field, format!("must have 1 to {MAX_ENTRIES} keys, as in {{user: shop}}"));
+    if data.len() > MAX_TEXTS {
+        findings.add(field, format!("has more than {MAX_TEXTS} keys: use several secrets"));
     }
     let mut texts = BTreeMap::new();
-    for (key, value) in data.iter().take(MAX_ENTRIES) {
+    for (key, value) in data.iter().take(MAX_TEXTS) {
         check_key(field, key, findings);
         if key == "." || key.starts_with("..") {
             findings.add(field, format!("{key:?} is not a valid key: it must not be a dot or begin with two dots"));
@@ -268,19 +283,22 @@ fn text(written: &str) -> Result<SecretText, ExpressionError> {
             if !inner.trim().starts_with("secrets") {
                 return expression::check(&engine, &expression).map(|()| TextPart::Fixed(expression));
             }
-            let problem = "a generated value is written as {{ secrets.NAME.KEY }}, and its only filter is `urlencode`".to_owned();
+            let forms = Form::ALL.map(Form::filter).join(", ");
+            let problem =
+                format!("a generated value is written as {{{{ secrets.NAME.KEY }}}}; its filters are one of {forms}, and then `urlencode`");
             generated_value(inner).map(TextPart::Generated).ok_or(ExpressionError { expression, problem })
         }
     };
     expression::pieces(written)?.into_iter().map(part).collect::<Result<_, _>>().map(SecretText)
 }
 
-/// Parses `secrets.NAME.KEY` with an optional `| urlencode`. A key may contain dots, but the name of a secret cannot.
+/// Parses `secrets.NAME.KEY | FORM | urlencode`; both filters are optional. A key may contain dots, but the name of a secret cannot.
 fn generated_value(expression: &str) -> Option<GeneratedValue> {
-    let (path, filter) = expression.split_once('|').map_or((expression, None), |(path, filter)| (path, Some(filter.trim())));
-    let (secret, key) = path.trim().strip_prefix("secrets.")?.split_once('.')?;
-    let value = GeneratedValue { secret: secret.to_owned(), key: key.to_owned(), is_url_encoded: filter.is_some() };
-    (is_key(key) && filter.is_none_or(|filter| filter == "urlencode")).then_some(value)
+    let mut parts = expression.split('|').map(str::trim).peekable();
+    let (secret, key) = parts.next()?.strip_prefix("secrets.")?.split_once('.')?;
+    let form = Form::ALL.into_iter().find(|form| parts.next_if_eq(&form.filter()).is_some());
+    let is_url_encoded = parts.next_if_eq(&"urlencode").is_some();
+    (is_key(key) && parts.next().is_none()).then(|| GeneratedValue { secret: secret.to_owned(), key: key.to_owned(), is_url_encoded, form })
 }
 
 /// Reports changes that add a generated key to an existing secret, or overwrite a generated value.

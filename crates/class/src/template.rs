@@ -17,7 +17,7 @@ use crate::kinds::scales;
 use crate::manifests::File;
 use crate::open_ports::{self, OpenPort, Protocol};
 use crate::operator_volumes::{self, OperatorVolume};
-use crate::rendered::{CededField, Exec, ReadyCondition, StopStep};
+use crate::rendered::{CededField, Exec, ReadyCondition, StopPatch, StopStep};
 use crate::secrets::{self, Secrets};
 use crate::units::duration;
 use crate::volumes;
@@ -87,6 +87,7 @@ pub(crate) struct Template {
     pub(crate) is_adopted: bool,
     pub(crate) files: Vec<File>,
     pub(crate) ceded: Vec<CededField>,
+    pub(crate) drops: Vec<String>,
     pub(crate) ready_within: Option<Millis>,
     pub(crate) ready_conditions: Vec<ReadyCondition>,
     pub(crate) stop_steps: Vec<StopStep>,
@@ -138,6 +139,7 @@ struct QuiesceDoc {
 enum StepDoc {
     Scale(String),
     Exec(ExecDoc),
+    Patch(StopPatch),
 }
 
 #[derive(Deserialize)]
@@ -180,6 +182,7 @@ impl Template {
                 "adopted" => template.is_adopted = read(&field, value, findings).unwrap_or_default(),
                 "manifests" => template.files = each(&field, value, findings, read),
                 "cede" => template.ceded = each(&field, value, findings, ceded),
+                "drops" => template.drops = each(&field, value, findings, read),
                 "ready" => template.ready(&field, value, findings),
                 "quiesce" => template.quiesce(&field, value, findings),
                 "local" => template.local(&field, value, findings),
@@ -278,6 +281,7 @@ fn step(field: &str, value: Value, findings: &mut Findings) -> Option<StopStep> 
     let step = match read(field, value, findings)? {
         StepDoc::Scale(target) => StopStep::Scale(target),
         StepDoc::Exec(ExecDoc { target, run, undo }) => StopStep::Exec(Exec { target, run, undo }),
+        StepDoc::Patch(patch) => StopStep::Patch(patch),
     };
     let target = match &step {
         StopStep::Scale(target) => target,
@@ -286,6 +290,17 @@ fn step(field: &str, value: Value, findings: &mut Findings) -> Option<StopStep> 
                 findings.add(format!("{field}.exec.run"), "must name a program and its arguments");
             }
             &exec.target
+        }
+        StopStep::Patch(StopPatch { with, .. }) => {
+            let has_only = |map: &Value, known: [&str; 2]| {
+                let is_filled =
+                    |(key, value): (&String, &Value)| known.contains(&key.as_str()) && value.as_object().is_some_and(|it| !it.is_empty());
+                map.as_object().is_some_and(|map| !map.is_empty() && map.iter().all(is_filled))
+            };
+            if !has_only(with, ["metadata", "spec"]) || with.get("metadata").is_some_and(|it| !has_only(it, ["labels", "annotations"])) {
+                findings.add(format!("{field}.patch.with"), "must set fields of `spec`, `metadata.labels` or `metadata.annotations`");
+            }
+            return Some(step);
         }
     };
     if !target.split_once('/').is_some_and(|(kind, name)| scales(kind) && !name.is_empty()) {

@@ -146,23 +146,27 @@ pub(crate) fn find_hidden(rendered: &Rendered, is_used: bool, findings: &mut Fin
 
 /// Warns of volumes that no container mounts. A custom resource may start pods that do.
 pub(crate) fn unmounted(class: &Class, rendered: &Rendered) -> Vec<Finding> {
-    let pods = || rendered.manifests().filter_map(|it| Some((it, at(&it.body, kinds::pod_template(&it.id.kind)?)?.get("spec")?)));
-    if pods().next().is_none() || class.objects.iter().any(|object| kinds::is_custom_resource(&object.api_version)) {
+    let has_pods = class.objects.iter().any(|object| kinds::pod_template(&object.kind).is_some());
+    if !has_pods || class.objects.iter().any(|object| kinds::is_custom_resource(&object.api_version)) {
         return Vec::new();
     }
+    let problem = "no container mounts this volume, and a container's own files are lost at each restart and move: add it to volumeMounts";
+    unmounted_volumes(class, rendered).map(|name| Finding { field: class.volume_field(name), problem: problem.to_owned() }).collect()
+}
+
+pub(crate) fn unmounted_volumes<'a>(class: &'a Class, rendered: &'a Rendered) -> impl Iterator<Item = &'a Name> {
+    let pods = || rendered.manifests().filter_map(|it| Some((it, at(&it.body, kinds::pod_template(&it.id.kind)?)?.get("spec")?)));
     let mounts = |pod: &Value, name: &str| {
         let mut used = containers(pod).flat_map(|(_, it)| list(it, "volumeMounts").chain(list(it, "volumeDevices")));
         used.any(|mount| mount["name"] == name)
     };
-    let is_mounted = |volume: &Name| match class.replicas_of(volume) {
+    let is_mounted = move |volume: &Name| match class.replicas_of(volume) {
         Some(replicas) => pods().any(|(workload, pod)| workload.id.name == replicas.stateful_set && mounts(pod, &replicas.name)),
         None => pods().any(|(_, pod)| {
             list(pod, "volumes").any(|own| own["persistentVolumeClaim"]["claimName"] == volume.as_str() && mounts(pod, text(own, "/name")))
         }),
     };
-    let problem = "no container mounts this volume, and a container's own files are lost at each restart and move: add it to volumeMounts";
-    let unused = class.volumes.iter().filter(|volume| !is_mounted(&volume.name));
-    unused.map(|volume| Finding { field: class.volume_field(&volume.name), problem: problem.to_owned() }).collect()
+    class.volumes.iter().map(|volume| &volume.name).filter(move |name| !is_mounted(name))
 }
 
 /// Whether the pods of a workload use a claim, by its name or as the claim of a replica.

@@ -61,6 +61,9 @@ pub struct ClassSpec {
     /// Fields that other controllers manage, as in `Deployment/web:spec.replicas`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cede: Vec<String>,
+    /// What earlier versions had and this one gives up on purpose, as in `Volume/cache` or `Secret/db.password`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub drops: Vec<String>,
     /// Conditions for a tenant to be ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<Value>,
@@ -214,6 +217,8 @@ struct Template {
     manifests: Vec<Manifest>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cede: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    drops: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ready: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -363,6 +368,7 @@ fn template_of(spec: &ClassSpec) -> String {
         adopted: spec.adopted,
         manifests: spec.manifests.clone(),
         cede: spec.cede.clone(),
+        drops: spec.drops.clone(),
         ready: spec.ready.clone(),
         quiesce: spec.quiesce.clone(),
         local: spec.local.clone(),
@@ -410,6 +416,7 @@ impl From<&v1::Class> for ClassSpec {
             adopted: template.adopted,
             manifests: template.manifests,
             cede: template.cede,
+            drops: template.drops,
             ready: template.ready,
             quiesce: template.quiesce,
             local: template.local,

@@ -295,7 +295,11 @@ fn read_document(source: &Source, node: Node, check_join: CheckJoin) -> Result<L
         Spec::Policy(_) if name != POLICY_NAME => {
             findings.add("metadata.name", format!("must be `{POLICY_NAME}`, the name of the only policy"));
         }
-        Spec::Policy(_) => {}
+        Spec::Policy(policy) => {
+            if let Some(problem) = policy.moves.window.as_deref().and_then(roadstead_wire::window::problem) {
+                findings.add("spec.moves.window", problem);
+            }
+        }
         Spec::Pool(pool) => pool.check(check_join, &mut findings),
         Spec::Window(window) => window.check(&mut findings),
         Spec::Class(class) => {

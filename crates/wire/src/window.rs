@@ -17,6 +17,12 @@ pub fn window(check: &mut Check, at: At<'_>, text: &str) -> Option<Option<Window
     check.accept(at, parse(text, jiff::Timestamp::now())).map(Some)
 }
 
+/// Why [`window`] would refuse a text.
+#[must_use]
+pub fn problem(text: &str) -> Option<String> {
+    parse(text, jiff::Timestamp::now()).err().filter(|_| !text.is_empty())
+}
+
 fn parse(text: &str, now: jiff::Timestamp) -> Result<Window, String> {
     let window = hours(text, now)?;
     if window.from == window.until {

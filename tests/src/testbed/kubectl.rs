@@ -40,7 +40,7 @@ impl WholeCluster {
         self.create_from(&file)
     }
 
-    fn create_from(&self, file: &Path) -> Result<()> {
+    pub(super) fn create_from(&self, file: &Path) -> Result<()> {
         self.kubectl(&["create", "--validate=false", "-f", &file.display().to_string()]).map(drop)
     }
 }

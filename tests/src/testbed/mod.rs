@@ -16,6 +16,7 @@ mod whole;
 mod kubectl;
 mod csi;
 mod postgres;
+mod database_operator;
 mod wordpress;
 mod entry;
 mod outside;

@@ -11,12 +11,12 @@ const IMAGE: &str = "registry.example/postgres:1";
 /// The folder in which Debian installs each version.
 const VERSIONS: &str = "/usr/lib/postgresql";
 /// Programs of PostgreSQL that the pods need.
-const PROGRAMS: [&str; 4] = ["postgres", "initdb", "pg_isready", "psql"];
+const PROGRAMS: [&str; 8] = ["postgres", "initdb", "pg_isready", "psql", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind"];
 /// Debian's Python, and its client for PostgreSQL.
 const PYTHON: &str = "/usr/bin/python3";
 const PSYCOPG: &str = "/usr/lib/python3/dist-packages/psycopg2";
 /// Users of the image: initdb needs a name for its user.
-const PASSWD: &str = "app:x:10001:10001::/:/bin/sh\n";
+const PASSWD: &str = "app:x:10001:10001::/:/bin/sh\npostgres:x:26:26::/:/bin/sh\n";
 
 impl WholeCluster {
     /// Imports [`IMAGE`] into the node.
@@ -45,10 +45,8 @@ impl WholeCluster {
         self.import_postgres_with(image, files)
     }
 
-    fn import_postgres_with(&self, image: &str, mut files: Vec<(String, PathBuf)>) -> Result<()> {
-        let missing = || format!("PostgreSQL is not installed in {VERSIONS}: `cargo xtask setup` installs it");
-        let versions = Path::new(VERSIONS).read_dir().with_context(missing)?.flatten().map(|entry| entry.path());
-        let version = versions.filter(|path| path.join("bin/postgres").is_file()).max().with_context(missing)?;
+    pub(super) fn import_postgres_with(&self, image: &str, mut files: Vec<(String, PathBuf)>) -> Result<()> {
+        let version = newest_version()?;
         let shared = Path::new("/usr/share/postgresql").join(version.file_name().unwrap_or_default());
         let passwd = self.folder().join("passwd");
         std::fs::write(&passwd, PASSWD).context("failed to write the users of an image")?;
@@ -63,6 +61,13 @@ impl WholeCluster {
         files.extend(others.map(|path| (path.display().to_string(), path)));
         self.import_files(image, &files, &version.join("bin"))
     }
+}
+
+/// The folder of the newest installed version, whose name is its number.
+pub(super) fn newest_version() -> Result<PathBuf> {
+    let missing = || format!("PostgreSQL is not installed in {VERSIONS}: `cargo xtask setup` installs it");
+    let versions = Path::new(VERSIONS).read_dir().with_context(missing)?.flatten().map(|entry| entry.path());
+    versions.filter(|path| path.join("bin/postgres").is_file()).max().with_context(missing)
 }
 
 pub(super) fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {

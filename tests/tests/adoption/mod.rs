@@ -2,6 +2,7 @@
 //! released. Meanwhile a client of each shop writes through the entry, and no request may fail.
 
 mod provider;
+mod operated;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -38,7 +39,7 @@ async fn namespaces_of_kubectl_are_adopted_moved_updated_and_released_without_a_
 }
 
 async fn with_provider(uses_helm: bool) -> Result<()> {
-    let mut provider = Provider::start(uses_helm).await?;
+    let mut provider = Provider::start(uses_helm, |_, _| Ok(())).await?;
     let result = live(&provider).await;
     result.map_err(|error| anyhow!("{error:#}\n{}", provider.sites.iter().map(|site| site.agent_logs()).collect::<String>()))?;
     provider.sites.iter_mut().try_for_each(|site| site.nothing_was_refused())
@@ -71,11 +72,11 @@ async fn send(shop: &str, entry: SocketAddr, method: &str, path: &str, body: &st
     http::send_for(&format!("{shop}.example"), entry, method, path, body).await
 }
 
-/// Writes until DNS has no answer, and then checks that the shop has each order once. Returns their number.
+/// Writes through both Services until DNS has no answer, and then checks that the shop has each order once. Returns their number.
 async fn write_orders(shop: &str, dns: watch::Receiver<Option<SocketAddr>>) -> Result<usize> {
     let (answer, mut count, mut last) = (|| *dns.borrow(), 0, None);
     while let Some(entry) = answer() {
-        send(shop, entry, "POST", "/", &count.to_string())
+        send(shop, entry, "POST", ["/", "/all"][count % 2], &count.to_string())
             .await
             .inspect_err(|error| println!("a request of {shop} has failed: {error:#}"))?;
         (count, last) = (count + 1, Some(entry));
@@ -125,8 +126,8 @@ async fn adopt(provider: &Provider) -> Result<()> {
         refused(provider.helm(OLD, "uninstall acme -n acme"), "not found")?;
         refused(provider.install(OLD, "acme", "title=Late"), "invalid ownership metadata")?;
     }
-    provider.run(OLD, "confine bolt")?;
-    until("bolt has its quota", || async { provider.kubectl(OLD, "-n bolt get quota tenant") }).await?;
+    provider.run(OLD, "confine bolt --wait")?;
+    provider.kubectl(OLD, "-n bolt get quota tenant")?;
     ensure!(provider.pods(OLD, "release")? == pods, "a pod has restarted");
     Ok(())
 }

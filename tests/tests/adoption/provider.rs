@@ -30,10 +30,12 @@ pub(super) fn file(name: &str) -> String {
 }
 
 impl Provider {
-    pub(super) async fn start(uses_helm: bool) -> Result<Self> {
+    /// `prepare` runs before the clusters join.
+    pub(super) async fn start(uses_helm: bool, prepare: fn(&Group, &[Site; 2]) -> Result<()>) -> Result<Self> {
         let group = Group::issuing(None).await?;
         let mut sites: [Site; 2] = tokio::try_join!(Site::start("old", 6), Site::start("new", 4))?.into();
         cli::run(&group, 1, &["apply", "-f", &file("fleet.yaml")])?;
+        prepare(&group, &sites)?;
         let ((process, relay), mut entries) = (start_relay(&group, &sites[OLD])?, Vec::new());
         for site in &mut sites {
             let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/bench/move_live/shop.py");

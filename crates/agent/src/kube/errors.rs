@@ -16,6 +16,8 @@ const MAX_MESSAGE_BYTES: usize = 600;
 
 /// The message of the API server while the usage of a new quota has not been counted yet.
 const QUOTA_UNCOUNTED: &str = "status unknown for quota";
+/// Its message for a pod without requests, until the tenant's LimitRange adds them. The quota is created first.
+pub(crate) const LIMIT_RANGE_MISSING: &str = "failed quota: tenant: must specify requests.";
 
 /// For each kind with immutable fields: advice for an operator who wants to change such a field.
 const IMMUTABLE: &[(&str, &str)] = &[

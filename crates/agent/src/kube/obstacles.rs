@@ -86,16 +86,16 @@ async fn before_copy(
     copy: &CopyIntent,
     rendered: &Rendered,
 ) -> Vec<Found> {
-    let movers: Api<Pod> = Api::namespaced(writer.client.clone(), MOVER_NAMESPACE);
-    let mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
-    let mut checks = vec![unreachable_relay(settings, copy).await, try_to_create(&movers, "the pod that copies volumes", mover).await];
     let namespace = namespace_of(desired);
     if let NamespaceSeen::Foreign(what) = observe_namespace(writer.store.read().namespaces.get(&namespace), desired.intent.id) {
         return vec![Ok(vec![format!("the name of its namespace, {namespace}, is taken by {what}")])];
     }
+    let movers: Api<Pod> = Api::namespaced(writer.client.clone(), MOVER_NAMESPACE);
+    let mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
+    let mut checks = vec![unreachable_relay(settings, copy).await, try_to_create(&movers, "the pod that copies volumes", mover).await];
     match copy.side {
         Side::Source => {
-            checks.push(uncopied_claims(writer, desired, rendered, &copy.leave).await);
+            checks.push(uncopied_claims(writer, desired, rendered).await);
             let foreign =
                 |cluster: &ClusterState| Some(foreign_work(cluster, cluster.namespaces.get(&namespace_of(desired))?)?.to_string());
             checks.push(Ok(Vec::from_iter(foreign(&writer.store.read()))));
@@ -160,7 +160,7 @@ where
 }
 
 /// Claims whose data cannot be copied.
-async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Rendered, leave: &[String]) -> Found {
+async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Rendered) -> Found {
     let namespace = namespace_of(desired);
     let api: Api<PersistentVolumeClaim> = Api::namespaced(writer.client.clone(), &namespace);
     let claims = call("the tenant's claims", api.list(&ListParams::default())).await?.items;
@@ -170,11 +170,14 @@ async fn uncopied_claims(writer: &Writer, desired: &DesiredTenant, rendered: &Re
     }
     let record = writer.store.read().namespaces.get(&namespace).and_then(|ns| ns.recorded().cloned());
     let record = record.ok_or_else(|| errors::retry("the tenant's volumes are not known yet"))?.with(desired.intent.id, "", rendered);
-    let foreign =
-        |name| format!("claim {name} is not a volume of the class, and cannot be copied: to give up its data, add --leave {name}");
-    let mut found: Vec<String> = volumes::foreign(&record, &claims, leave).into_iter().map(foreign).collect();
+    let other_way = if rendered.operated.is_empty() { "" } else { "; an operator's claims move if a `patch` step of `quiesce` stops it" };
+    let foreign = |name| {
+        format!("claim {name} is not a volume of the class, and cannot be copied: to give up its data, add --leave {name}{other_way}")
+    };
+    let (of_operators, uncopied) = volumes::of_operators(desired, &record, &claims, &BTreeMap::new())?;
+    let mut found: Vec<String> = uncopied.into_iter().map(foreign).collect();
     let existing: Api<PersistentVolume> = Api::all(writer.client.clone());
-    for volumes::MovingVolume { name, .. } in volumes::list(&record, &[], &claims, &BTreeMap::new())? {
+    for volumes::MovingVolume { name, .. } in [volumes::list(&record, &[], &claims, &BTreeMap::new())?, of_operators].concat() {
         let claim = claims.iter().find(|claim| claim.name_any() == name);
         let Some(bound) = claim.and_then(|claim| claim.spec.as_ref()?.volume_name.as_ref()) else { continue };
         let volume = call_opt(&format!("PersistentVolume/{bound}"), existing.get(bound)).await?;
@@ -215,8 +218,7 @@ async fn start_problem(writer: &Writer, settings: &MoveSettings, desired: &Desir
     let admission = admission::of_workload(&writer.client, &namespace_of(desired), body).await;
     let refusal = match &admission {
         Admission::Accepted(_) => None,
-        // The tenant's LimitRange adds these requests, and is created after its quota.
-        Admission::Refused(why) if why.contains("failed quota: tenant: must specify requests.") => return Err(errors::retry(why.clone())),
+        Admission::Refused(why) if why.contains(errors::LIMIT_RANGE_MISSING) => return Err(errors::retry(why.clone())),
         Admission::Refused(why) => Some(why.clone()),
         Admission::Unknown => missing_pod_class(writer, settings, desired, &body["spec"]["template"]["spec"]).await,
     };

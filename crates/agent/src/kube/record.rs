@@ -70,6 +70,15 @@ pub(crate) struct Record {
     /// The fields that were ceded when the workloads were last applied, as [`ceded_fields`]. Earlier agents have not recorded them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ceded: Option<BTreeSet<String>>,
+    /// The custom resources whose operators have created claims, as in `Cluster/db`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) operated: BTreeSet<String>,
+    /// Whether the tenant had workloads, here or in an earlier cluster, before it got the version in `class`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) upgraded: bool,
+    /// Whether the tenant had workloads in an earlier cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ran_elsewhere: bool,
 }
 
 /// A class version that a tenant has left.
@@ -262,6 +271,11 @@ impl Record {
         }
         record.ceded.get_or_insert_with(|| ceded_fields(rendered));
         record
+    }
+
+    /// Whether the hooks for upgrades apply, and not those for a new tenant.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.upgraded || self.adopted
     }
 
     /// Whether the record must be told of a class version with [`Self::change_version`].

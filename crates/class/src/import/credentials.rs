@@ -9,6 +9,7 @@ use base64::Engine;
 use serde_json::{Value, json};
 
 use super::draft::{Draft, Object, Topic, add_variables, containers_mut, free_name, items_mut, remove};
+use super::secret_references::read_from_secret;
 use crate::fields::{containers, list, text};
 use crate::manifests::scalars;
 use crate::references::{self, Usage};
@@ -18,9 +19,9 @@ const MAX_KEYS: usize = 1024;
 /// Minimum length of a password to search for in texts. A shorter password may occur in a text by accident.
 const MIN_SEARCHED_CHARS: usize = 8;
 /// A variable such as `SORT_KEY` counts as a credential only if its value has at least this length.
-const MIN_KEY_CHARS: usize = 16;
+pub(super) const MIN_KEY_CHARS: usize = 16;
 /// Words with which the name of a credential ends.
-const CREDENTIALS: [&str; 8] = ["password", "passwd", "passphrase", "pwd", "secret", "token", "salt", "key"];
+const CREDENTIALS: [&str; 10] = ["password", "passwords", "passcode", "passwd", "passphrase", "pwd", "secret", "token", "salt", "key"];
 /// Values of switches such as `ALLOW_EMPTY_PASSWORD`.
 const SWITCHES: [&str; 9] = ["", "0", "1", "yes", "no", "true", "false", "on", "off"];
 
@@ -38,7 +39,7 @@ pub(super) fn decode(objects: &[Object]) -> Result<Secrets, Vec<String>> {
                 // Vendors often write a placeholder that is not Base64.
                 let decoded = base64::prelude::BASE64_STANDARD.decode(written.replace(['\r', '\n'], "")).ok().filter(|_| field == "data");
                 let value = decoded.map_or(written, |bytes| String::from_utf8_lossy(&bytes).into_owned());
-                values.insert(key.clone(), value.trim_end().to_owned());
+                values.insert(key.clone(), if value.trim_end().contains('\n') { value } else { value.trim_end().to_owned() });
             }
         }
     }
@@ -102,7 +103,7 @@ pub(super) fn searched(secrets: &Secrets, draft: &Draft) -> Vec<String> {
         .chain(images)
         .chain(CREDENTIALS)
         .collect();
-    let mut values = BTreeSet::new();
+    let mut values: BTreeSet<&str> = draft.random().map(String::as_str).collect();
     for (key, value) in secrets.values().flatten() {
         let is_random = value.len() >= MIN_KEY_CHARS && value.contains(|c: char| c.is_ascii_digit()) && !value.contains(['.', '-', ' ']);
         values.extend(((is_credential(key) || is_random) && !is_setting(value)).then_some(value.as_str()));
@@ -134,7 +135,10 @@ pub(super) fn extract(secrets: &mut Secrets, draft: &mut Draft) -> Result<(), Ve
     // The second pass finds further copies of the passwords that the first pass has found.
     for _ in 0..2 {
         let searched = searched(secrets, draft);
-        inline_config_maps(&searched, draft);
+        if draft.chart.is_some() {
+            hide_files(&searched, secrets, draft);
+        }
+        inline_config_maps(&searched, secrets, draft);
         for object in &mut draft.objects {
             let subject = object.to_string();
             for container in object.pod_mut().into_iter().flat_map(containers_mut) {
@@ -163,8 +167,7 @@ pub(super) fn extract(secrets: &mut Secrets, draft: &mut Draft) -> Result<(), Ve
 
 /// The objects and fields that seem to contain a credential.
 pub(crate) fn in_plain_text(secrets: &[&Value], objects: &[Value]) -> BTreeSet<String> {
-    let object =
-        |body: &Value| Object { kind: text(body, "/kind").to_owned(), name: text(body, "/metadata/name").to_owned(), body: body.clone() };
+    let object = |body: &Value| Object::of(body.clone());
     let draft = Draft { objects: objects.iter().map(object).collect(), ..Draft::default() };
     let secrets: Secrets = secrets.iter().flat_map(|secret| decode(&[object(secret)])).flatten().collect();
     let (searched, mut found) = (searched(&secrets, &draft), BTreeSet::new());
@@ -196,29 +199,67 @@ fn sets_credential(file: &str) -> bool {
 fn note_configuration_files(draft: &mut Draft) {
     for map in draft.objects.iter().filter(|object| object.is("ConfigMap")) {
         for (file, content) in map.body["data"].as_object().into_iter().flatten() {
-            for name in text(content, "").lines().filter_map(credential_set_by) {
+            for (name, _) in text(content, "").lines().filter_map(credential_set_by) {
                 let text = format!("{file} seems to contain a credential in {name}, but a class is not secret: move the value to a secret");
-                draft.notes.add(Topic::ToDo, map, text);
+                draft.notes.add(Topic::First, map, text);
             }
         }
     }
 }
 
-/// The name in a line such as `password: VALUE` or `"password" = "VALUE"`, if the line sets a credential.
-fn credential_set_by(line: &str) -> Option<&str> {
+/// The name and the value in a line such as `password: VALUE` or `"password" = "VALUE"`, if the line sets a credential.
+fn credential_set_by(line: &str) -> Option<(&str, &str)> {
     let is_padding = |c: char| c.is_whitespace() || "\"',;>".contains(c);
     let (name, value) = line.split_once([':', '='])?;
     let (name, value) = (name.trim_start_matches([' ', '-']).trim_matches(is_padding), value.trim_matches(is_padding));
     let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     // The application or a template replaces placeholders with the real value.
     let is_placeholder = value.starts_with(['$', '{', '%', '<', '[', '|']) || value.contains('(');
-    (is_name && !is_placeholder && is_plain_credential(name, value)).then_some(name)
+    (is_name && !is_placeholder && is_plain_credential(name, value)).then_some((name, value))
+}
+
+/// The names and positions of the credentials that the lines of a file, or the options of a connection string, set.
+pub(super) fn settings_in(text: &str) -> Vec<(&str, Range<usize>)> {
+    let options = text.split(['\n', ' ', ';', '&', '?']).filter(|part| !part.contains(['"', '\'']));
+    let quoted = text.split(['\n', ',', '(', '[', '{', '}']).filter(|part| part.matches(['"', '\'']).count() == 4);
+    let mut found = BTreeMap::new();
+    for (name, value) in options.chain(quoted).chain(text.lines()).filter_map(credential_set_by) {
+        let start = value.as_ptr().addr() - text.as_ptr().addr();
+        found.entry(start).or_insert((name, start..start + value.len()));
+    }
+    found.into_values().collect()
+}
+
+/// Turns the mounted ConfigMaps with passwords into Secrets. The author cannot change where a chart puts them.
+fn hide_files(searched: &[String], secrets: &mut Secrets, draft: &mut Draft) {
+    let mounted = mounted_maps(draft);
+    let has_password = |map: &mut Object| {
+        let mut files = map.body["data"].as_object().into_iter().flatten().map(|(key, file)| (key, text(file, "")));
+        map.is("ConfigMap")
+            && mounted.contains(&map.name)
+            && map.body["binaryData"].is_null()
+            && files.any(|(key, file)| !passwords_in(file, searched).is_empty() || !file.contains('\n') && is_plain_credential(key, file))
+    };
+    for map in draft.objects.extract_if(.., has_password).collect::<Vec<_>>() {
+        let name = free_name(&map.name, |name| secrets.contains_key(name));
+        draft.notes.add(Topic::Changed, &map, format!("contained a credential, and became the secret {name}"));
+        draft.objects.iter_mut().filter_map(Object::pod_mut).for_each(|pod| read_from_secret(pod, &map.name, &name));
+        secrets.insert(
+            name,
+            map.body["data"].as_object().into_iter().flatten().map(|(key, file)| (key.clone(), text(file, "").to_owned())).collect(),
+        );
+    }
+}
+
+fn mounted_maps(draft: &Draft) -> BTreeSet<String> {
+    let files = draft.pods().flat_map(references::of_pod).filter(|used| used.kind == "ConfigMap" && used.usage == Usage::Files);
+    files.map(|used| used.name.to_owned()).collect()
 }
 
 /// Moves the keys with passwords from ConfigMaps to the variables of the containers that read them.
-fn inline_config_maps(searched: &[String], draft: &mut Draft) {
-    let files = draft.pods().flat_map(references::of_pod).filter(|used| used.kind == "ConfigMap" && used.usage == Usage::Files);
-    let mounted: BTreeSet<String> = files.map(|used| used.name.to_owned()).collect();
+fn inline_config_maps(searched: &[String], secrets: &Secrets, draft: &mut Draft) {
+    let mounted = mounted_maps(draft);
+    let maps: BTreeMap<String, Value> = draft.of_kind("ConfigMap").map(|map| (map.name.clone(), map.body["data"].clone())).collect();
     let mut moved = Secrets::new();
     for map in draft.objects.iter_mut().filter(|object| object.is("ConfigMap") && !mounted.contains(&object.name)) {
         for (key, value) in map.body["data"].as_object().cloned().unwrap_or_default() {
@@ -239,6 +280,12 @@ fn inline_config_maps(searched: &[String], draft: &mut Draft) {
         }
         let mut variables = Vec::new();
         for from in list(container, "envFrom") {
+            // A later source replaces the variables of earlier ones.
+            let has = |key: &str| {
+                maps.get(text(from, "/configMapRef/name")).is_some_and(|data| data.get(key).is_some())
+                    || secrets.get(text(from, "/secretRef/name")).is_some_and(|keys| keys.contains_key(key))
+            };
+            variables.retain(|env| !text(env, "/name").strip_prefix(text(from, "/prefix")).is_some_and(has));
             let keys = moved.get(text(from, "/configMapRef/name")).into_iter().flatten();
             variables.extend(keys.map(|(key, value)| json!({"name": format!("{}{key}", text(from, "/prefix")), "value": value})));
         }

@@ -1,84 +1,123 @@
 //! Adds up the requests of an imported class, checks the class, and writes its document.
 
-use std::collections::BTreeMap;
-
 use roadstead_core::model::{Bytes, ClassVersion, Millis, Name, Requests, Revision, VolumeSpec};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::draft::{Draft, Note, Topic, valid_name};
-use super::volumes::Volume;
+use super::draft::{Note, Notes, Object, Topic, remove, valid_name};
+use super::edits::Fingerprints;
+use super::operators;
+use crate::change::check_change;
 use crate::check::{check, warnings};
 use crate::class::Class;
+use crate::fields::{containers, list, text};
 use crate::finding::{Finding, Findings};
-use crate::operator_volumes::{OperatorVolume, totals};
+use crate::operator_volumes::totals;
 use crate::pod_requests::total_requests;
 use crate::samples::{rendered, samples};
-use crate::template::PodSecurity;
-use crate::units::bytes_text;
+use crate::units::{bytes, bytes_text};
+use crate::volumes::replica_volume;
 use crate::yaml_text::{manifests, one_line, yaml};
 
 /// How long the volumes of a deleted tenant are kept. Without this field, they would be deleted at once.
 pub(crate) const RETAIN: &str = "7d";
 /// The headings of the comments.
-const HEADINGS: [(Topic, &str); 3] = [(Topic::ToDo, "To do"), (Topic::LeftOut, "Left out"), (Topic::Changed, "Changed")];
+const HEADINGS: [(Topic, &str); 4] =
+    [(Topic::First, "To do first"), (Topic::ToDo, "To do"), (Topic::LeftOut, "Left out"), (Topic::Changed, "Changed")];
+/// The fields that have a line for each entry.
+const LISTS: [&str; 3] = ["volumes", "operatorVolumes", "secrets"];
 
-/// The fields of the class, except its manifests and requests.
-pub(super) struct Settings {
-    pub(super) name: Name,
-    pub(super) version: String,
-    pub(super) values: BTreeMap<String, Value>,
-    pub(super) volumes: Vec<Volume>,
-    pub(super) operator_volumes: Vec<OperatorVolume>,
-    pub(super) secrets: Vec<Value>,
-    pub(super) network: Map<String, Value>,
-    pub(super) pod_security: PodSecurity,
-}
-
-/// Checks the class and writes it.
-pub(super) fn finish(settings: &Settings, mut draft: Draft) -> Result<Imported, Vec<String>> {
-    let messages = |found: Vec<Finding>| -> Vec<String> {
-        found.into_iter().map(|finding| if finding.field == "spec.manifests" { finding.problem } else { finding.to_string() }).collect()
-    };
+/// Checks the class and writes it. `spec` has objects as its `manifests`, and no `requests`.
+pub(super) fn finish(
+    name: Name,
+    mut spec: Value,
+    written: &Fingerprints,
+    previous: Option<&Class>,
+    mut notes: Notes,
+) -> Result<Imported, Vec<String>> {
+    let message = |finding: Finding| if finding.field == "spec.manifests" { finding.problem } else { finding.to_string() };
+    let objects: Vec<Object> = list(&spec, "manifests").cloned().map(Object::of).collect();
+    remove(&mut spec, "/manifests");
     let files: Vec<(String, String)> =
-        draft.objects.iter().map(|object| (format!("{}.yaml", valid_name(&object.to_string())), yaml(&object.body))).collect();
-    let mut class = Class::parse(&version(settings, &files)).map_err(messages)?;
-    // The last sample has the largest values. If it cannot be rendered, the check reports the reason.
-    let largest = samples(&class, &mut Findings::default()).pop().and_then(|sample| rendered(&class, &sample.values).ok());
-    class.requests = largest.as_ref().map(total_requests).unwrap_or_default();
-    // The placement service adds the volumes of the class itself.
-    (class.requests.total.attachments, class.requests.total.storage.0) = totals(&settings.operator_volumes);
-    let refusals = check(&class);
-    if !refusals.is_empty() {
-        return Err(messages(refusals));
+        objects.iter().map(|object| (format!("{}.yaml", valid_name(&object.to_string())), yaml(&object.body))).collect();
+    let mut class = Class::parse(&version(&name, &spec, &files)).map_err(|found| found.into_iter().map(message).collect::<Vec<_>>())?;
+    class.requests = previous.into_iter().fold(needed(&class), with_room_of);
+    let mut refusals = check(&class);
+    match previous {
+        Some(previous) if refusals.is_empty() => refusals = check_change(previous, &class),
+        None if !refusals.is_empty() => return Err(refusals.into_iter().map(message).collect()),
+        // The cause may be an edit, which the author can only correct in the result.
+        Some(_) | None => {}
     }
-    warnings(&class).into_iter().for_each(|warning| draft.notes.add(Topic::ToDo, warning.field, warning.problem));
-    let notes: Vec<Note> = draft.notes.0.into_iter().collect();
-    let lines = [comments(&notes), fields(settings, class.requests), manifests(&files)].concat();
-    Ok(Imported { name: settings.name.clone(), document: lines.join("\n") + "\n", notes })
+    refusals.into_iter().for_each(|refusal| notes.add(Topic::First, "`apply` will refuse this", message(refusal)));
+    warnings(&class).into_iter().for_each(|warning| notes.add(Topic::ToDo, warning.field, warning.problem));
+    let is_unlimited = |pod: &Value| containers(pod).any(|(_, container)| container["resources"]["limits"]["memory"].is_null());
+    let unlimited: Vec<String> = objects.iter().filter(|it| it.pod().is_some_and(is_unlimited)).map(ToString::to_string).collect();
+    if !unlimited.is_empty() && !class.template.is_adopted {
+        let limit = bytes_text(class.requests.largest_pod.memory.0);
+        let note = format!(
+            "containers without a memory limit are killed above {limit}: give them limits, or raise spec.requests.largestPod.memory"
+        );
+        notes.add(Topic::First, unlimited.join(", "), note);
+    }
+    let notes: Vec<Note> = notes.0.into_iter().collect();
+    let lines = [comments(&notes), fields(&name, spec, class.requests), manifests(&files), written.comment()].concat();
+    Ok(Imported { name, document: lines.join("\n") + "\n", notes })
 }
 
-fn operator_volumes(settings: &Settings) -> Vec<Value> {
-    let entry =
-        |volume: &OperatorVolume| json!({"createdBy": volume.created_by, "size": bytes_text(volume.size_bytes), "count": volume.count});
-    settings.operator_volumes.iter().map(entry).collect()
+fn needed(class: &Class) -> Requests {
+    // The last sample has the largest values. If it cannot be rendered, the check reports the reason.
+    let largest =
+        samples(class, &mut Findings::default()).pop().and_then(|sample| rendered(class, &sample.values).ok()).unwrap_or_default();
+    let mut requests = total_requests(&largest);
+    operators::add_pods(&largest, &mut requests);
+    // The placement service adds the volumes of the class itself.
+    (requests.total.attachments, requests.total.storage.0) = totals(&class.template.operator_volumes);
+    requests
+}
+
+/// Adds what the author has added to the requests of the previous version.
+fn with_room_of(Requests { mut total, mut largest_pod }: Requests, previous: &Class) -> Requests {
+    let added = previous
+        .requests
+        .total
+        .to_array()
+        .into_iter()
+        .zip(needed(previous).total.to_array())
+        .map(|(had, needed)| had.saturating_sub(needed));
+    for (sum, added) in
+        [&mut total.cpu.0, &mut total.memory.0, &mut total.pods, &mut total.storage.0, &mut total.attachments].into_iter().zip(added)
+    {
+        *sum = sum.saturating_add(added);
+    }
+    let had = previous.requests.largest_pod;
+    (largest_pod.cpu, largest_pod.memory) = (largest_pod.cpu.max(had.cpu), largest_pod.memory.max(had.memory));
+    (total.cpu, total.memory) = (total.cpu.max(largest_pod.cpu), total.memory.max(largest_pod.memory));
+    Requests { total, largest_pod }
 }
 
 /// The class as the placement service would store it, without requests.
-fn version(settings: &Settings, files: &[(String, String)]) -> ClassVersion {
-    let volume_settings: Map<String, Value> = settings.volumes.iter().map(|volume| (volume.name.clone(), json!(volume.settings))).collect();
-    let manifests: Value = files.iter().map(|(file, content)| json!({"file": file, "content": content})).collect();
-    let template = json!({
-        "volumes": volume_settings, "secrets": settings.secrets, "network": settings.network, "podSecurity": settings.pod_security.name(),
-        "operatorVolumes": operator_volumes(settings), "manifests": manifests,
-    });
-    let claims = settings.volumes.iter().flat_map(|volume| volume.claims.iter().map(|claim| (claim.clone(), Bytes(volume.size_bytes))));
+fn version(name: &Name, spec: &Value, files: &[(String, String)]) -> ClassVersion {
+    let (mut template, mut volumes) = (spec.clone(), Vec::new());
+    ["/version", "/values", "/retain", "/volumes"].into_iter().for_each(|field| drop(remove(&mut template, field)));
+    template["manifests"] = files.iter().map(|(file, content)| json!({"file": file, "content": content})).collect();
+    for entry in list(spec, "volumes") {
+        let (own, replicas) = (text(entry, "/name"), &entry["perReplica"]);
+        template["volumes"][own] =
+            ["accessMode", "volumeMode", "perReplica"].into_iter().filter_map(|it| Some((it, entry.get(it)?.clone()))).collect();
+        for number in (0..).take_while(|number| u64::from(*number) < replicas["count"].as_u64().unwrap_or(1)) {
+            let set = text(replicas, "/of").strip_prefix("StatefulSet/");
+            let claim = set.map_or(own.to_owned(), |set| replica_volume(replicas["mountedAs"].as_str().unwrap_or(own), set, number));
+            let (size, storage) = (Bytes(bytes(&entry["size"]).unwrap_or(0)), text(entry, "/storage").to_owned());
+            volumes.push(VolumeSpec { name: valid_name(&claim), size, storage, grow: entry["grow"] == true });
+        }
+    }
     ClassVersion {
-        name: settings.name.clone(),
-        version: settings.version.clone(),
+        name: name.clone(),
+        version: text(spec, "/version").to_owned(),
         requests: Requests::default(),
-        volumes: claims.map(|(name, size)| VolumeSpec { name, size, storage: String::new(), grow: true }).collect(),
+        volumes,
         retain: Millis(0),
-        values_schema: json!({"properties": settings.values}).to_string(),
+        values_schema: spec.get("values").map(ToString::to_string).unwrap_or_default(),
         template: template.to_string(),
         created: Revision::default(),
     }
@@ -93,18 +132,25 @@ fn comments(notes: &[Note]) -> Vec<String> {
     lines
 }
 
-fn fields(settings: &Settings, Requests { total, largest_pod }: Requests) -> Vec<String> {
+fn fields(name: &Name, mut spec: Value, Requests { total, largest_pod }: Requests) -> Vec<String> {
+    let members = |map: &Value, indent: usize| -> Vec<String> {
+        map.as_object()
+            .into_iter()
+            .flatten()
+            .map(|(key, value)| format!("{:indent$}{}: {}", "", one_line(&json!(key)), one_line(value)))
+            .collect()
+    };
     let mut lines = vec![
-        format!("apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {}", one_line(&json!({"name": settings.name.as_str()}))),
-        format!("spec:\n  version: {}", json!(settings.version)),
+        format!("apiVersion: roadstead.dev/v1\nkind: Class\nmetadata: {}", one_line(&json!({"name": name.as_str()}))),
+        format!("spec:\n  version: {}", remove(&mut spec, "/version").unwrap_or_default()),
     ];
-    if !settings.values.is_empty() {
-        lines.push("  values:\n    additionalProperties: false\n    properties:".to_owned());
-        lines.extend(settings.values.iter().map(|(name, schema)| format!("      {name}: {}", one_line(schema))));
+    if let Some(properties) = remove(&mut spec, "/values/properties").filter(|it| *it != json!({})) {
+        let rest = members(&remove(&mut spec, "/values").unwrap_or_default(), 4);
+        lines.extend([vec!["  values:".to_owned()], rest, vec!["    properties:".to_owned()], members(&properties, 6)].concat());
     }
-    let of_operators = match total.attachments {
-        0 => String::new(),
-        attachments => format!("storage: {}, attachments: {attachments}, ", bytes_text(total.storage.0)),
+    let of_operators = match (total.storage.0, total.attachments) {
+        (0, 0) => String::new(),
+        (storage, attachments) => format!("storage: {}, attachments: {attachments}, ", bytes_text(storage)),
     };
     lines.push(format!(
         "  requests: {{cpu: {}m, memory: {}, pods: {}, {of_operators}largestPod: {{cpu: {}m, memory: {}}}}}",
@@ -114,19 +160,12 @@ fn fields(settings: &Settings, Requests { total, largest_pod }: Requests) -> Vec
         largest_pod.cpu.0,
         bytes_text(largest_pod.memory.0)
     ));
-    let volume = |volume: &Volume| {
-        let mut entry = json!(volume.settings);
-        (entry["name"], entry["size"], entry["grow"]) = (json!(volume.name), json!(bytes_text(volume.size_bytes)), json!(true));
-        entry
-    };
-    let volumes: Vec<Value> = settings.volumes.iter().map(volume).collect();
-    for (field, entries) in [("volumes", &volumes), ("operatorVolumes", &operator_volumes(settings)), ("secrets", &settings.secrets)] {
-        lines.extend(entries.first().map(|_| format!("  {field}:")));
-        lines.extend(entries.iter().map(|entry| format!("  - {}", one_line(entry))));
+    for field in LISTS {
+        lines.extend(list(&spec, field).next().map(|_| format!("  {field}:")));
+        lines.extend(list(&spec, field).map(|entry| format!("  - {}", one_line(entry))));
+        remove(&mut spec, &format!("/{field}"));
     }
-    lines.extend((!settings.network.is_empty()).then(|| format!("  network: {}", one_line(&json!(settings.network)))));
-    lines.push(format!("  podSecurity: {}\n  retain: {RETAIN}", settings.pod_security.name()));
-    lines
+    [lines, members(&spec, 2)].concat()
 }
 
 /// An imported class.

@@ -1,7 +1,7 @@
 //! The objects and notes of a class during its import, and functions that edit objects. The input may be malformed, so these functions do
 //! nothing if a field has an unexpected type.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roadstead_core::model::{MAX_NAME_LEN, Name};
@@ -15,7 +15,9 @@ use crate::manifests::scalars;
 /// What a note is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
-    /// A task for the author. Tenants may fail until it is done.
+    /// A task without which tenants do not work, are not separate, or lose their data.
+    First,
+    /// Another task for the author.
     ToDo,
     /// A part of the input is not in the class.
     LeftOut,
@@ -49,6 +51,25 @@ impl Notes {
 pub(super) struct Draft {
     pub(super) objects: Vec<Object>,
     pub(super) notes: Notes,
+    /// The namespaces for which the input was written.
+    pub(super) namespaces: BTreeSet<String>,
+    /// The hostnames of the input, each with the position of the tenant's hostname that replaces it.
+    pub(super) hostnames: BTreeMap<String, usize>,
+    pub(super) chart: Option<Observed>,
+}
+
+/// The namespace for which a chart is rendered. No other text contains this word, so it is found wherever the chart has put it.
+pub const CHART_NAMESPACE: &str = "imported-tenant-ns";
+
+/// What the renderings of a chart have shown.
+#[derive(Clone, Default)]
+pub(super) struct Observed {
+    /// The parts of texts that differ in each rendering.
+    pub(super) random: BTreeSet<String>,
+    /// Values of Secrets that differ in another way, such as certificates.
+    pub(super) unexplained: BTreeSet<String>,
+    /// The texts in the author's files of values, each after its path.
+    pub(super) inputs: Vec<(String, String)>,
 }
 
 impl Draft {
@@ -58,6 +79,10 @@ impl Draft {
 
     pub(super) fn pods(&self) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter_map(Object::pod)
+    }
+
+    pub(super) fn random(&self) -> impl Iterator<Item = &String> {
+        self.chart.iter().flat_map(|chart| &chart.random)
     }
 
     /// The autoscaler that targets a workload.
@@ -91,6 +116,10 @@ impl fmt::Display for Object {
 }
 
 impl Object {
+    pub(super) fn of(body: Value) -> Self {
+        Self { kind: text(&body, "/kind").to_owned(), name: text(&body, "/metadata/name").to_owned(), body }
+    }
+
     pub(super) fn is_custom(&self) -> bool {
         kinds::is_custom_resource(text(&self.body, "/apiVersion"))
     }
@@ -100,11 +129,13 @@ impl Object {
         self.kind == kind && !self.is_custom()
     }
 
-    /// Whether the object is a custom resource whose spec contains this name.
+    /// Whether the object is a custom resource whose spec contains this name, or an Ingress whose annotations do.
     pub(super) fn mentions(&self, name: &str) -> bool {
         let mut is_found = false;
         if self.is_custom() {
             scalars(&self.body["spec"], &mut String::new(), &mut |_, text| is_found |= text == name);
+        } else if self.kind == "Ingress" {
+            scalars(&self.body["metadata"]["annotations"], &mut String::new(), &mut |_, text| is_found |= text == name);
         }
         is_found
     }

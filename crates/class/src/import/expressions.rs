@@ -2,16 +2,16 @@
 //! even if it contains `{{ }}`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::draft::{Draft, Object, Topic, remove, set};
+use super::draft::{CHART_NAMESPACE, Draft, Object, Topic, remove, set};
 use super::network::Network;
 use super::volumes::claims_of;
 use crate::fields::selects;
 use crate::manifests::VERBATIM;
 
-const HOSTNAME: &str = "{{ hostnames[0] | default('localhost') }}";
 const NAMESPACE: &str = "{{ namespace }}";
 /// Fields that identify objects, images or files. They stay as they are, even if they look like a hostname.
 const IDENTIFIERS: [&str; 12] = [
@@ -30,7 +30,7 @@ const IDENTIFIERS: [&str; 12] = [
 ];
 
 /// Inserts all expressions. Returns the schemas of the tenants' values, by name.
-pub(super) fn insert(network: &Network, namespaces: &BTreeSet<String>, max_replicas: u32, draft: &mut Draft) -> BTreeMap<String, Value> {
+pub(super) fn insert(network: &Network, max_replicas: u32, draft: &mut Draft) -> BTreeMap<String, Value> {
     let services: BTreeSet<String> = draft.of_kind("Service").map(|service| service.name.clone()).collect();
     let plans: Vec<_> =
         draft.objects.iter().map(|object| (replicas(object, network, draft), draft.autoscaler_of(object).is_some())).collect();
@@ -44,15 +44,26 @@ pub(super) fn insert(network: &Network, namespaces: &BTreeSet<String>, max_repli
         }
         // Kubernetes cannot change the pods of a Job, but a tenant's hostnames can change.
         let may_change = !object.is("Job");
-        let mut rewriter = Rewriter { hostnames: &network.hostnames, namespaces, services: &services, may_change, found: BTreeSet::new() };
+        let mut rewriter = Rewriter {
+            hostnames: &draft.hostnames,
+            namespaces: &draft.namespaces,
+            services: &services,
+            may_change,
+            found: BTreeSet::new(),
+        };
         let mut body = object.body.clone();
         rewriter.value(&mut body, true);
+        if let Some(annotations) = body.pointer_mut("/metadata/annotations").filter(|_| object.is("Ingress")) {
+            *annotations = object.body["metadata"]["annotations"].clone();
+            rewriter.value(annotations, true);
+        }
         for found in &rewriter.found {
             let (topic, text) = match found {
-                Found::Hostname if may_change => (Topic::Changed, "the hostname of the input became the tenant's first hostname"),
+                Found::Hostname if may_change => (Topic::Changed, "the hostname of the input became the tenant's hostname"),
                 Found::Hostname => {
-                    (Topic::ToDo, "still contains the hostname of the input, because a Job cannot change: read it from a ConfigMap")
+                    (Topic::First, "still contains the hostname of the input, because a Job cannot change: read it from a ConfigMap")
                 }
+                Found::Subdomain => (Topic::First, "still contains a name below the hostname of the input: replace it by an expression"),
                 Found::Namespace => (Topic::Changed, "the namespace of the input became the tenant's namespace"),
             };
             draft.notes.add(topic, &object, text);
@@ -73,6 +84,28 @@ pub(super) fn insert(network: &Network, namespaces: &BTreeSet<String>, max_repli
         }
     }
     values
+}
+
+/// A value of a Secret as a text of the class. `passwords` has the expressions for parts of it, in order.
+pub(super) fn secret_text(value: &str, passwords: Vec<(Range<usize>, String)>, draft: &Draft) -> String {
+    let services = &draft.of_kind("Service").map(|service| service.name.clone()).collect();
+    let mut rewriter =
+        Rewriter { hostnames: &draft.hostnames, namespaces: &draft.namespaces, services, may_change: true, found: BTreeSet::new() };
+    let (mut written, mut done) = (String::new(), 0);
+    for (range, expression) in passwords {
+        written += &rewriter.text(&value[done..range.start], true);
+        append(&mut written, &expression);
+        done = range.end;
+    }
+    written + &rewriter.text(&value[done..], true)
+}
+
+/// Two braces, or a brace and a percent sign, would begin an expression.
+fn append(written: &mut String, next: &str) {
+    if written.ends_with('{') && next.starts_with(['{', '%']) {
+        written.push_str("{ '{' }}");
+    }
+    written.push_str(next);
 }
 
 /// The number of replicas of a Deployment, if tenants may choose this number. A Deployment with one replica may be scaled only if it serves
@@ -96,12 +129,13 @@ fn value_name(workload: &str) -> String {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Found {
     Hostname,
+    Subdomain,
     Namespace,
 }
 
 /// Converts the texts of one object to texts with expressions.
 struct Rewriter<'a> {
-    hostnames: &'a BTreeSet<String>,
+    hostnames: &'a BTreeMap<String, usize>,
     namespaces: &'a BTreeSet<String>,
     services: &'a BTreeSet<String>,
     /// Whether the object may depend on the tenant's hostnames.
@@ -141,22 +175,25 @@ impl Rewriter<'_> {
         let mut written = String::new();
         for piece in text.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator).trim_end_matches('.');
-            let address = if has_addresses { self.address(word, written.ends_with('@')) } else { None };
+            let address = if has_addresses || word.contains(CHART_NAMESPACE) { self.address(word, written.ends_with('@')) } else { None };
             let next = format!("{}{}", address.as_deref().unwrap_or(word), &piece[word.len()..]);
-            // Two braces, or a brace and a percent sign, would begin an expression.
-            if written.ends_with('{') && next.starts_with(['{', '%']) {
-                written.push_str("{ '{' }}");
-            }
-            written.push_str(&next);
+            append(&mut written, &next);
         }
         written
     }
 
     /// The replacement for a hostname of the input, or for a Service's name with its namespace. Mail addresses keep their domain.
     fn address(&mut self, word: &str, may_be_mail: bool) -> Option<String> {
-        if self.hostnames.contains(word) && !may_be_mail {
+        if let Some(index) = self.hostnames.get(word).filter(|_| !may_be_mail) {
             self.found.insert(Found::Hostname);
-            return self.may_change.then(|| HOSTNAME.to_owned());
+            return self.may_change.then(|| format!("{{{{ hostnames[{index}] | default('localhost') }}}}"));
+        }
+        if word.contains(CHART_NAMESPACE) {
+            self.found.insert(Found::Namespace);
+            return Some(word.replace(CHART_NAMESPACE, NAMESPACE));
+        }
+        if !may_be_mail && self.hostnames.keys().any(|hostname| word.ends_with(&format!(".{hostname}"))) {
+            self.found.insert(Found::Subdomain);
         }
         let mut labels: Vec<&str> = word.split('.').collect();
         let at = (1..labels.len()).find(|at| {

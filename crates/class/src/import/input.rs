@@ -17,7 +17,7 @@ pub const MAX_INPUT_BYTES: usize = 16 << 20;
 /// Maximum number of objects in all files, including the objects that are left out.
 const MAX_INPUT_OBJECTS: usize = 1024;
 /// Limits of one file. Helm also prints empty documents.
-const FILE_LIMITS: YamlLimits = YamlLimits { documents: MAX_INPUT_OBJECTS * 2, nodes: 1_000_000, depth: 64 };
+pub(super) const FILE_LIMITS: YamlLimits = YamlLimits { documents: MAX_INPUT_OBJECTS * 2, nodes: 1_000_000, depth: 64 };
 /// Maps in which Kubernetes reads a null as an empty text.
 const TEXT_MAPS: [&str; 4] = ["data", "stringData", "labels", "matchLabels"];
 

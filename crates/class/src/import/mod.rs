@@ -3,33 +3,48 @@
 //! Each step changes the `draft` and adds a note for every decision that the author should know. At the end, the class is checked as `apply`
 //! checks it, so `apply` accepts every imported class as a first version. Notes never contain the values of secrets.
 //!
-//! Modules in the order of the steps: `input`, `objects` (which objects are kept), `network` with `route_settings` and `services`,
-//! `credentials` (passwords outside of Secrets), `secrets` with `secret_texts` and `secret_references`, `volumes`,
-//! `workloads`, `expressions`, `document`.
+//! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
+//! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `servers`, `secret_texts`,
+//! `passwords`, `homes`, `secret_use` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits` (those of the
+//! `previous` version), `document`.
 
 mod draft;
 mod input;
+mod chart;
+mod jobs;
+mod rights;
 mod objects;
 mod route_settings;
+mod routes;
 mod network;
 mod services;
 mod credentials;
+mod servers;
 mod secret_texts;
+mod passwords;
+mod homes;
+mod secret_use;
 mod secrets;
 mod secret_references;
 mod volumes;
 mod workloads;
+mod operators;
 mod expressions;
+mod edits;
+mod previous;
 mod document;
 
 use roadstead_core::model::Name;
+use serde_json::json;
 
+pub use chart::{Chart, REPEATS};
 pub(crate) use credentials::in_plain_text;
 pub use document::Imported;
 pub(crate) use document::RETAIN;
-pub use draft::{Note, Topic};
+pub use draft::{CHART_NAMESPACE, Note, Topic};
 pub(crate) use draft::{free_name, valid_name};
 pub use input::{MAX_INPUT_BYTES, Source};
+pub use previous::Previous;
 
 /// The choices of the class's author.
 #[derive(Clone, Debug)]
@@ -44,6 +59,10 @@ pub struct Options {
     pub max_replicas: u32,
     /// Whether the class may use the Pod Security level `privileged`.
     pub allow_privileged: bool,
+    /// Set if the input is a rendering of a chart for [`CHART_NAMESPACE`].
+    pub chart: Option<Chart>,
+    /// The version whose names and edits are kept.
+    pub previous: Option<Previous>,
 }
 
 /// Converts manifests to a class.
@@ -51,23 +70,36 @@ pub struct Options {
 /// # Errors
 /// The problems that the author must solve in the input, each with its file or object.
 pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<String>> {
-    let mut draft = draft::Draft::default();
-    let objects::Converted { secrets, claims, routes, namespaces } = objects::sort(input::read(sources)?, &mut draft)?;
-    let network = network::convert(&routes, options.expose.as_ref(), &mut draft)?;
-    let name = options.name.clone().unwrap_or_else(|| {
+    let (mut draft, mut input, previous) = (draft::Draft::default(), input::read(sources)?, options.previous.as_ref());
+    if let Some(chart) = &options.chart {
+        chart::observe(chart, &mut input, &mut draft)?;
+    }
+    let objects::Converted { secrets: written_secrets, claims, routes } = objects::sort(input, &mut draft)?;
+    let network = network::convert(&routes, options.expose.as_ref(), previous.and_then(Previous::exposed), &mut draft)?;
+    let name = options.name.clone().or(previous.map(|it| it.class.name.clone())).unwrap_or_else(|| {
         let exposed = network.expose.as_ref().map(|(service, _)| service.as_str());
         let workload = draft.objects.iter().find(|object| object.pod().is_some()).or(draft.objects.first());
         draft::valid_name(exposed.or(workload.map(|workload| workload.name.as_str())).unwrap_or_default())
     });
-    let mut secrets = credentials::decode(&secrets)?;
+    let mut secrets = credentials::decode(&written_secrets)?;
     credentials::extract(&mut secrets, &mut draft)?;
-    let secrets = secrets::convert(secrets, &name, &network.hostnames, &mut draft);
-    let volumes = volumes::convert(&claims, &mut draft)?;
+    servers::add_namespaces(&secrets, &mut draft);
+    let mut spec = json!({"version": options.version, "retain": RETAIN});
+    draft::prepend(&mut spec, &["secrets"], secrets::convert(secrets, &written_secrets, &name, previous, &mut draft));
+    draft::prepend(&mut spec, &["volumes"], volumes::convert(&claims, previous, &mut draft)?);
     workloads::adapt(&mut draft);
     workloads::restart_on_change(&mut draft);
-    let pod_security = workloads::pod_security(options.allow_privileged, &mut draft)?;
-    let values = expressions::insert(&network, &namespaces, options.max_replicas, &mut draft);
-    let version = options.version.clone();
-    let (operator_volumes, network) = (volumes::of_operators(&mut draft), network.field());
-    document::finish(&document::Settings { name, version, values, volumes, operator_volumes, secrets, network, pod_security }, draft)
+    jobs::move_hostnames(&mut draft);
+    spec["podSecurity"] = json!(workloads::pod_security(options.allow_privileged, &mut draft)?.name());
+    network.field().into_iter().for_each(|(field, value)| spec["network"][field] = value);
+    operators::complete(&mut spec, &mut draft);
+    let values = expressions::insert(&network, options.max_replicas, &mut draft);
+    if !values.is_empty() {
+        spec["values"] = json!({"additionalProperties": false, "properties": values});
+    }
+    spec["manifests"] = draft.objects.into_iter().map(|object| object.body).collect();
+    let written = edits::Fingerprints::of(&spec);
+    let earlier_jobs = previous.map(|previous| previous.carry_edits(&mut spec, &mut draft.notes)).unwrap_or_default();
+    jobs::add_hashes(&mut spec, &earlier_jobs);
+    document::finish(name, spec, &written, previous.map(|previous| &previous.class), draft.notes)
 }

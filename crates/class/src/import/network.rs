@@ -1,11 +1,10 @@
 //! Chooses the Service for the tenants' hostnames.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Object, Topic};
 use super::route_settings::RouteSettings;
+use super::routes::rules_of;
 use super::services::Backend;
 use crate::fields::{list, text};
 use crate::services::is_public;
@@ -16,8 +15,6 @@ const HTTP_PORTS: [u16; 4] = [80, 8080, 8000, 3000];
 /// How requests reach a tenant.
 pub(super) struct Network {
     pub(super) expose: Option<Backend>,
-    /// The hostnames that lead to the exposed Service in the input.
-    pub(super) hostnames: BTreeSet<String>,
     settings: RouteSettings,
     /// The entries of `network.open`.
     open: Vec<Value>,
@@ -39,80 +36,42 @@ impl Network {
     }
 }
 
-/// A rule of an Ingress or HTTPRoute.
-struct Rule<'a> {
-    route: &'a Object,
-    hostnames: Vec<&'a str>,
-    path: &'a str,
-    service: &'a str,
-    /// The port's number or name.
-    port: &'a Value,
-}
-
-/// Converts the routes. `chosen` is the author's choice.
-pub(super) fn convert(routes: &[Object], chosen: Option<&Backend>, draft: &mut Draft) -> Result<Network, Vec<String>> {
+/// Converts the routes. `chosen` is the author's choice, and `earlier` that of the previous version.
+pub(super) fn convert(
+    routes: &[Object],
+    chosen: Option<&Backend>,
+    earlier: Option<Backend>,
+    draft: &mut Draft,
+) -> Result<Network, Vec<String>> {
     if let Some((service, port)) = chosen.filter(|(service, port)| backend(draft, service, &Value::from(*port)).is_none()) {
         return Err(vec![format!("--expose {service}:{port}: the input has no such Service and port; choose one of [{}]", choices(draft))]);
     }
-    let mut rules: Vec<Rule<'_>> = routes.iter().flat_map(rules_of).collect();
-    rules.sort_by_key(|rule| rule.path.len());
-    let routed = chosen.cloned().or_else(|| rules.iter().find_map(|rule| backend(draft, rule.service, rule.port)));
-    let expose = routed.or_else(|| guess(draft));
-    let mut hostnames = BTreeSet::new();
-    let (mut has_root, mut settings, mut routed) = (false, RouteSettings::default(), Vec::from_iter(expose.clone()));
-    for Rule { route, hostnames: names, path, service, port } in rules {
-        let found = backend(draft, service, port);
-        routed.extend(found.clone());
-        if found.is_some() && found == expose {
-            settings.add(route, &mut draft.notes);
-            hostnames.extend(names.into_iter().filter(|name| name.contains('.') && !name.contains('*')).map(str::to_owned));
-            has_root |= path == "/";
-            if !has_root {
-                draft.notes.add(
-                    Topic::ToDo,
-                    route,
-                    format!("routed only {path}, but the class exposes all paths: check that they may be public"),
-                );
-            }
-            draft.notes.add(Topic::Changed, route, "became spec.network.expose; each tenant has its own hostnames");
-        } else {
-            let (topic, why) = match found {
-                Some(_) => {
-                    (Topic::ToDo, "is left out, because a class exposes one port of one Service: add a reverse proxy if clients need it")
-                }
-                None => (Topic::LeftOut, "the input has no such Service and port"),
-            };
-            draft.notes.add(topic, route, format!("{}{path} to {service}:{port}: {why}", names.join(",")));
+    let mut rules = Vec::new();
+    for rule in routes.iter().flat_map(rules_of) {
+        match backend(draft, rule.service, rule.port) {
+            Some(found) => rules.push((rule, found)),
+            None => draft.notes.add(Topic::LeftOut, rule.route, format!("{rule}: the input has no such Service and port")),
         }
     }
-    let open = super::services::convert(&routed, expose.as_ref(), draft);
+    let shortest = rules
+        .iter()
+        .min_by_key(|(rule, _)| (rule.path.len(), rule.hostnames.iter().map(|it| it.len()).min()))
+        .map(|(_, found)| found.clone());
+    let earlier = earlier
+        .filter(|it| backend(draft, &it.0, &json!(it.1)).is_some() && (rules.is_empty() || rules.iter().any(|(_, found)| found == it)));
+    let expose = chosen.cloned().or(earlier).or(shortest).or_else(|| guess(draft));
+    let routed: Vec<Backend> = rules.iter().map(|(_, found)| found.clone()).chain(expose.clone()).collect();
+    if rules.iter().all(|(_, found)| Some(found) != expose.as_ref()) {
+        rules.drain(..).for_each(|(rule, _)| draft.notes.add(Topic::ToDo, rule.route, format!("{rule}: is left out because of --expose")));
+    }
+    let settings = expose.as_ref().map(|expose| super::routes::convert(&rules, expose, draft)).unwrap_or_default();
+    let open = super::services::convert(&routed, draft);
     draft.notes.add(
         Topic::ToDo,
         "spec.network.egress",
         "pods reach only their own tenant and DNS: add mail servers and other destinations",
     );
-    Ok(Network { expose, hostnames, settings, open })
-}
-
-fn rules_of<'a>(route: &'a Object) -> Vec<Rule<'a>> {
-    let spec = &route.body["spec"];
-    let mut rules = Vec::new();
-    let mut add = |hostnames, path: &'a Value, backend: &'a Value| {
-        let first = |pointers: &[&str]| pointers.iter().find_map(|pointer| backend.pointer(pointer)).unwrap_or(&Value::Null);
-        let service = text(first(&["/service/name", "/serviceName", "/name"]), "");
-        let port = first(&["/service/port/number", "/service/port/name", "/servicePort", "/port"]);
-        let path = path.as_str().filter(|path| !matches!(*path, "" | "/*")).unwrap_or("/");
-        rules.push(Rule { route, hostnames, path, service, port });
-    };
-    for rule in list(spec, "rules") {
-        let hostnames = || list(spec, "hostnames").chain([&rule["host"]]).filter_map(Value::as_str).collect::<Vec<_>>();
-        list(&rule["http"], "paths").for_each(|path| add(hostnames(), &path["path"], &path["backend"]));
-        list(rule, "backendRefs").for_each(|backend| add(hostnames(), &rule["matches"][0]["path"]["value"], backend));
-    }
-    if let Some(backend) = spec.get("defaultBackend").or(spec.get("backend")) {
-        add(Vec::new(), &Value::Null, backend);
-    }
-    rules
+    Ok(Network { expose, settings, open })
 }
 
 /// All TCP ports of Services that select pods, each with its name and number.
@@ -143,7 +102,7 @@ fn guess(draft: &mut Draft) -> Option<Backend> {
         let text = format!(
             "the input has no route and no public HTTP port, so hostnames get no route: import again with --expose and one of [{known}]"
         );
-        draft.notes.add(Topic::ToDo, "spec.network.expose", text);
+        draft.notes.add(Topic::First, "spec.network.expose", text);
     }
     found
 }

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use roadstead_core::model::MAX_TEMPLATE_BYTES;
 use serde_json::{Value, json};
 
-use super::draft::{Draft, Notes, Object, Topic, items_mut, prepend, remove, set};
+use super::draft::{CHART_NAMESPACE, Draft, Notes, Object, Topic, remove, set};
+use super::{jobs, rights};
 use crate::fields::{containers, list, text};
 use crate::kinds::{self, Verdict};
-use crate::manifests::{ACCOUNT, MAX_OBJECTS, METADATA, OURS, problems};
+use crate::manifests::{HOOK, MAX_OBJECTS, METADATA, OURS, problems};
 use crate::references::{self, PROVIDED};
 
+const LEFT_OUT: &str = "is left out: ";
 /// Prefix of the annotations with which charts restart pods after a change.
 const CHECKSUM: &str = "checksum/";
 /// Prefixes of labels and annotations that describe one installation. Some of them contain copies or hashes of secrets.
@@ -32,18 +34,18 @@ pub(super) struct Converted {
     pub(super) secrets: Vec<Object>,
     pub(super) claims: Vec<Object>,
     pub(super) routes: Vec<Object>,
-    /// The namespaces for which the input was written.
-    pub(super) namespaces: BTreeSet<String>,
 }
 
 /// Adds the objects that the class keeps to the draft, and returns the objects that become settings.
-pub(super) fn sort(input: Vec<Object>, draft: &mut Draft) -> Result<Converted, Vec<String>> {
+pub(super) fn sort(mut input: Vec<Object>, draft: &mut Draft) -> Result<Converted, Vec<String>> {
     let mut converted = Converted::default();
+    let namespaces = input.iter().map(|object| object.body["metadata"]["namespace"].as_str().unwrap_or("default").to_owned());
+    draft.namespaces = if draft.chart.is_some() { [CHART_NAMESPACE.to_owned()].into() } else { namespaces.collect() };
+    input.retain(|object| why_not_installed(object).map(|why| draft.notes.add(Topic::LeftOut, object, why)).is_none());
+    jobs::sort(&mut input);
+    rights::reduce(&mut input, draft);
     for mut object in input {
-        converted.namespaces.insert(object.body["metadata"]["namespace"].as_str().unwrap_or("default").to_owned());
-        if let Some(why) = why_not_installed(&object) {
-            draft.notes.add(Topic::LeftOut, &object, why);
-        } else if object.is("Secret") {
+        if object.is("Secret") {
             converted.secrets.push(object);
         } else if object.is("PersistentVolumeClaim") {
             converted.claims.push(object);
@@ -54,6 +56,9 @@ pub(super) fn sort(input: Vec<Object>, draft: &mut Draft) -> Result<Converted, V
             clean(&mut object, &mut draft.notes);
             upgrade(&mut object, &mut draft.notes);
             match why_not_allowed(&object) {
+                Some(why) if ["Pod", "DaemonSet", "Service", "SealedSecret"].contains(&&*object.kind) => {
+                    draft.notes.add(Topic::First, &object, format!("{LEFT_OUT}{why}"));
+                }
                 Some(why) => draft.notes.add(Topic::LeftOut, &object, why),
                 None => draft.objects.push(object),
             }
@@ -61,7 +66,7 @@ pub(super) fn sort(input: Vec<Object>, draft: &mut Draft) -> Result<Converted, V
     }
     check_kept(draft)?;
     leave_out_dependents(draft);
-    complete_accounts(draft);
+    rights::complete_accounts(draft);
     Ok(converted)
 }
 
@@ -72,7 +77,7 @@ fn hooks(object: &Object) -> &str {
 /// Why an installation of the application would not create this object.
 fn why_not_installed(object: &Object) -> Option<String> {
     let hooks = hooks(object);
-    if !hooks.is_empty() && !hooks.contains("install") {
+    if !hooks.is_empty() && jobs::events(object).is_empty() {
         return Some(format!("Helm creates it only for {hooks}"));
     }
     let owner = list(&object.body["metadata"], "ownerReferences").next()?;
@@ -99,13 +104,10 @@ fn why_not_allowed(object: &Object) -> Option<String> {
 }
 
 fn clean(object: &mut Object, notes: &mut Notes) {
-    if object.is("Job") && !hooks(object).is_empty() {
-        notes.add(Topic::Changed, &object, "is no Helm hook any more: it runs once, at the same time as the other workloads start");
-    }
+    let events = jobs::events(object);
     let annotations = object.body["spec"]["template"]["metadata"]["annotations"].as_object().into_iter().flatten();
     for (name, _) in annotations.filter(|(name, _)| name.starts_with(CHECKSUM)) {
-        let text =
-            format!("{name}: ConfigMaps of the class restart Deployments and StatefulSets anyway; a secret needs `onChange: restart`");
+        let text = format!("{name}: ConfigMaps and texts of secrets restart their pods anyway; another secret needs `onChange: restart`");
         notes.add(Topic::LeftOut, &object, text);
     }
     remove(&mut object.body, "/status");
@@ -114,10 +116,8 @@ fn clean(object: &mut Object, notes: &mut Notes) {
     if object.is("Job") && object.body["spec"]["manualSelector"] != true {
         remove(&mut object.body, "/spec/selector");
     }
-    if object.is("RoleBinding") {
-        for subject in items_mut(&mut object.body, "/subjects") {
-            remove(subject, "/namespace");
-        }
+    if !events.is_empty() {
+        set(&mut object.body, &["metadata", "annotations", HOOK], json!(events));
     }
 }
 
@@ -182,7 +182,14 @@ fn check_kept(draft: &Draft) -> Result<(), Vec<String>> {
         found.push(
             "the input has no Deployment, StatefulSet, Job, CronJob or custom resource: give all manifests of the application".to_owned(),
         );
-        found.extend(draft.notes.0.iter().filter(|note| note.topic == Topic::LeftOut).map(|note| format!("left out {}", note.text)));
+        found.extend(
+            draft
+                .notes
+                .0
+                .iter()
+                .filter(|note| note.topic == Topic::LeftOut || note.text.contains(LEFT_OUT))
+                .map(|note| format!("left out {}", note.text.replace(LEFT_OUT, ""))),
+        );
     }
     if found.is_empty() { Ok(()) } else { Err(found) }
 }
@@ -204,40 +211,4 @@ fn leave_out_dependents(draft: &mut Draft) {
         }
         present.contains(&target)
     });
-}
-
-/// Gives each pod the account that it had in the input, with the account's pull secrets. Adds missing accounts.
-fn complete_accounts(draft: &mut Draft) {
-    let accounts: Vec<Object> = draft.of_kind("ServiceAccount").cloned().collect();
-    let has_default_rights =
-        draft.of_kind("RoleBinding").flat_map(|binding| list(&binding.body, "subjects")).any(|subject| subject["name"] == "default");
-    let mut missing = BTreeSet::new();
-    for pod in draft.objects.iter_mut().filter_map(Object::pod_mut) {
-        let old_field = remove(pod, "/serviceAccount");
-        let named = remove(pod, "/serviceAccountName").or(old_field).unwrap_or_default();
-        let name = named.as_str().filter(|name| !name.is_empty()).unwrap_or("default");
-        if name != "default" || has_default_rights {
-            set(pod, &["serviceAccountName"], json!(name));
-        }
-        match accounts.iter().find(|account| account.name == name) {
-            Some(account) if list(pod, "imagePullSecrets").count() == 0 => {
-                prepend(pod, &["imagePullSecrets"], list(&account.body, "imagePullSecrets").cloned().collect());
-            }
-            None if !["default", ACCOUNT].contains(&name) => missing.extend([name.to_owned()]),
-            Some(_) | None => {}
-        }
-    }
-    for account in draft.objects.extract_if(.., |object| object.is("ServiceAccount") && object.name == "default") {
-        draft.notes.add(Topic::LeftOut, account, "the cluster creates it");
-    }
-    for account in draft.objects.iter_mut().filter(|object| object.is("ServiceAccount")) {
-        remove(&mut account.body, "/secrets");
-        remove(&mut account.body, "/imagePullSecrets");
-    }
-    for name in missing {
-        let body = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}});
-        let account = Object { kind: "ServiceAccount".to_owned(), name, body };
-        draft.notes.add(Topic::Changed, &account, "added, because pods use it");
-        draft.objects.push(account);
-    }
 }

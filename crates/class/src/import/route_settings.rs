@@ -1,4 +1,4 @@
-//! Converts the settings of routes to fields of `network.expose`, and adds notes for the settings that a class cannot express.
+//! Converts the settings of routes to fields of `network.expose`.
 
 use serde_json::{Map, Value, json};
 
@@ -7,12 +7,11 @@ use crate::expose::{MAX_TIMEOUT_S, MIN_BODY_BYTES};
 use crate::fields::list;
 use crate::units::{bytes, bytes_text, duration};
 
-/// Prefixes of annotations that describe the installation or choose the controller.
-const IGNORED: [&str; 3] = ["kubectl.", "meta.helm.sh/", "kubernetes.io/ingress.class"];
-/// Annotations that request certificates.
-const ISSUERS: [&str; 3] = ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme"];
+/// Prefixes of annotations that describe the installation, or ask for a controller, a certificate or a DNS record. Roadstead does that itself.
+const IGNORED: [&str; 7] =
+    ["kubectl.", "meta.helm.sh/", "helm.sh/", "kubernetes.io/ingress.class", "kubernetes.io/tls-acme", "cert-manager.io/", "external-dns."];
 
-/// The largest limits of all routes to the exposed Service.
+/// The largest limits of all routes.
 #[derive(Default)]
 pub(super) struct RouteSettings {
     https: bool,
@@ -22,34 +21,23 @@ pub(super) struct RouteSettings {
 }
 
 impl RouteSettings {
-    pub(super) fn add(&mut self, route: &Object, notes: &mut Notes) {
+    /// Returns the annotations that no field can express.
+    pub(super) fn add(&mut self, route: &Object, notes: &mut Notes) -> Map<String, Value> {
         let spec = &route.body["spec"];
         if list(spec, "tls").count() > 0 {
             self.https = true;
             notes.add(Topic::ToDo, route, "tls became `https: true`: join the clusters with --cluster-issuer");
         }
-        let annotations = route.body["metadata"]["annotations"].as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value));
-        let filters = list(spec, "rules").filter_map(|rule| Some(("filters".to_owned(), rule.get("filters")?)));
-        let timeouts = list(spec, "rules").filter_map(|rule| rule["timeouts"].as_object()).flatten();
-        let timeouts = timeouts.map(|(field, value)| (format!("timeouts.{field}"), value));
-        for (setting, value) in annotations.chain(filters).chain(timeouts) {
-            if IGNORED.iter().any(|prefix| setting.starts_with(prefix)) || (self.https && ISSUERS.contains(&setting.as_str())) {
-                continue;
-            }
-            if let Some(field) = self.convert(&setting, &value.as_str().map_or_else(|| value.to_string(), str::to_owned)) {
-                notes.add(Topic::Changed, route, format!("{setting} became spec.network.expose.{field}"));
-            } else if ["auth", "source-range"].iter().any(|word| setting.contains(word)) {
-                notes.add(
-                    Topic::ToDo,
-                    route,
-                    format!("{setting} restricted access and is left out: protect the application in another way"),
-                );
-            } else if let Some(change) = changes_requests(&setting, value) {
-                notes.add(Topic::ToDo, route, format!("{setting} is left out, so {change}: adapt the application, or add a reverse proxy"));
-            } else {
-                notes.add(Topic::LeftOut, route, format!("{setting}: a class has no such setting, or does not allow its value"));
-            }
+        let mut is_converted = |setting: &str, value: &Value| {
+            let field = self.convert(setting, &value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+            field.map(|field| notes.add(Topic::Changed, route, format!("{setting} became spec.network.expose.{field}"))).is_some()
+        };
+        for (field, value) in list(spec, "rules").filter_map(|rule| rule["timeouts"].as_object()).flatten() {
+            is_converted(&format!("timeouts.{field}"), value);
         }
+        let mut annotations = route.body["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+        annotations.retain(|name, value| !IGNORED.iter().any(|prefix| name.starts_with(prefix)) && !is_converted(name, value));
+        annotations
     }
 
     /// Returns the name of the class's field, if the setting was converted.
@@ -80,20 +68,5 @@ impl RouteSettings {
             ("timeout", self.timeout_s.map(|seconds| json!(format!("{seconds}s")))),
         ];
         fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
-    }
-}
-
-/// What the application receives without this setting; `None` if the requests stay the same.
-fn changes_requests(setting: &str, value: &Value) -> Option<&'static str> {
-    let value = value.to_string().to_ascii_lowercase();
-    match setting.rsplit('/').next()? {
-        "backend-protocol" | "ssl-passthrough" | "ssl-services" | "grpc-services"
-            if !["\"http\"", "\"false\""].contains(&value.as_str()) =>
-        {
-            Some("requests arrive as plain HTTP")
-        }
-        "rewrite-target" | "rewrites" | "app-root" if value != "\"/\"" => Some("requests keep their path"),
-        "filters" if value.contains("urlrewrite") => Some("requests keep their path"),
-        _ => None,
     }
 }

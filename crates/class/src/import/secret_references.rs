@@ -1,26 +1,19 @@
 //! Updates a pod's references to Secrets after the import has moved keys to other secrets. Containers keep the names of all their variables
 //! and files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::draft::{add_variables, containers_mut, items_mut, prepend, remove, set};
+use super::draft::{containers_mut, items_mut, prepend, remove, set};
 use crate::fields::{list, text};
-
-/// A key in a secret of the class.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Location {
-    pub(super) secret: String,
-    pub(super) key: String,
-}
 
 /// What replaces a Secret of the input.
 pub(super) enum Replacement {
     /// The secret with this name has all keys.
     Whole(String),
-    /// The keys are in several secrets, or have other names.
-    Keys(BTreeMap<String, Location>),
+    /// The name of the secret for each key.
+    Keys(BTreeMap<String, String>),
 }
 
 /// Changes all references of a pod. The keys of `replacements` are the names in the input.
@@ -38,28 +31,25 @@ fn replace_variables(container: &mut Value, replacements: &BTreeMap<String, Repl
     let replace = |source: &mut Value| match replacements.get(text(source, "/name")) {
         Some(Replacement::Whole(name)) => set(source, &["name"], json!(name)),
         Some(Replacement::Keys(keys)) => {
-            if let Some(Location { secret, key }) = keys.get(text(source, "/key")) {
+            if let Some(secret) = keys.get(text(source, "/key")) {
                 set(source, &["name"], json!(secret));
-                set(source, &["key"], json!(key));
             }
         }
         None => {}
     };
-    let mut variables = Vec::new();
     if let Some(sources) = container.get_mut("envFrom").and_then(Value::as_array_mut) {
-        sources.retain(|from| {
-            let (name, prefix) = (text(from, "/secretRef/name"), text(from, "/prefix"));
-            let Some(Replacement::Keys(keys)) = replacements.get(name) else { return true };
-            let variable =
-                |key: &String| json!({"name": format!("{prefix}{key}"), "valueFrom": {"secretKeyRef": {"name": name, "key": key}}});
-            variables.extend(keys.keys().map(variable));
-            false
-        });
-        if sources.is_empty() {
-            remove(container, "/envFrom");
+        // The parts of a secret take its place, because the order decides between equal names. Its own part comes last.
+        for mut from in std::mem::take(sources) {
+            let Some(Replacement::Keys(keys)) = replacements.get(text(&from, "/secretRef/name")) else {
+                sources.push(from);
+                continue;
+            };
+            for part in keys.values().collect::<BTreeSet<_>>().into_iter().rev() {
+                set(&mut from, &["secretRef", "name"], json!(part));
+                sources.push(from.clone());
+            }
         }
     }
-    add_variables(container, variables);
     items_mut(container, "/env").filter_map(|env| env.pointer_mut("/valueFrom/secretKeyRef")).for_each(replace);
     items_mut(container, "/envFrom").filter_map(|from| from.get_mut("secretRef")).for_each(replace);
 }
@@ -91,17 +81,36 @@ fn replace_files(volume: &mut Value, replacements: &BTreeMap<String, Replacement
 }
 
 /// Converts `source` to the entries of a projected volume that provides the same files.
-fn projections(source: &Value, name_field: &str, keys: &BTreeMap<String, Location>) -> Vec<Value> {
+fn projections(source: &Value, name_field: &str, keys: &BTreeMap<String, String>) -> Vec<Value> {
     let mut items: Vec<Value> = list(source, "items").cloned().collect();
     if items.is_empty() {
         items = keys.keys().map(|key| json!({"key": key, "path": key})).collect();
     }
-    let project = |mut item: Value| match keys.get(text(&item, "/key")) {
-        Some(Location { secret, key }) => {
-            set(&mut item, &["key"], json!(key));
-            json!({"secret": {"name": secret, "items": [item]}})
-        }
+    let project = |item: Value| match keys.get(text(&item, "/key")) {
+        Some(secret) => json!({"secret": {"name": secret, "items": [item]}}),
         None => json!({"secret": {"name": source[name_field], "items": [item], "optional": source["optional"] == true}}),
     };
     items.into_iter().map(project).collect()
+}
+
+/// Lets a pod read a secret in place of a ConfigMap.
+pub(super) fn read_from_secret(pod: &mut Value, map: &str, secret: &str) {
+    let replace = |owner: &mut Value, end: &str, name_field: &str| {
+        let field = format!("/configMap{end}");
+        if text(owner, &format!("{field}/name")) == map
+            && let Some(mut source) = remove(owner, &field)
+        {
+            remove(&mut source, "/name");
+            set(&mut source, &[name_field], json!(secret));
+            set(owner, &[&format!("secret{end}")], source);
+        }
+    };
+    for volume in items_mut(pod, "/volumes") {
+        replace(volume, "", "secretName");
+        items_mut(volume, "/projected/sources").for_each(|source| replace(source, "", "name"));
+    }
+    for container in containers_mut(pod) {
+        items_mut(container, "/envFrom").for_each(|from| replace(from, "Ref", "name"));
+        items_mut(container, "/env").filter_map(|env| env.get_mut("valueFrom")).for_each(|from| replace(from, "KeyRef", "name"));
+    }
 }

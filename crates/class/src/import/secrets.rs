@@ -1,220 +1,197 @@
-//! Decides where the value of each secret key comes from: it is generated for each tenant, written in the class as a text, or copied from
-//! the cluster's template namespace.
-//!
-//! Keys with the same password in the input use one generated value, so that an application and its database still agree.
+//! Writes `spec.secrets`. Each key is generated, or a text of the class, or comes from outside: as a copy that all tenants share, or as a
+//! value that is given to each tenant.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::collections::BTreeMap;
 
 use roadstead_core::model::Name;
 use serde_json::{Value, json};
 
-use super::credentials::{Secrets, is_credential, is_setting, searched};
+use super::credentials::Secrets;
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
-use super::secret_references::{self, Location, Replacement};
-use super::secret_texts::{Connection, Public};
-use crate::references::{self, secret_of};
+use super::expressions::secret_text;
+use super::homes::{self, Home};
+use super::passwords::{Passwords, Place};
+use super::previous::Previous;
+use super::secret_references::{self, Replacement};
+use super::secret_use::match_with_use;
+use crate::fields::{list, text};
+use crate::references::of_pod;
+use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
 
-/// Lengths of generated values, in characters. Within this range, a generated value is as long as the value in the input, because some
-/// applications check the length.
-const GENERATED_CHARS: RangeInclusive<usize> = 32..=128;
-/// Parts of the names of credentials that another party issues. A generated value would be wrong.
-const EXTERNAL: [&str; 20] = [
-    "smtp",
-    "mail",
-    "imap",
-    "ldap",
-    "oauth",
-    "oidc",
-    "saml",
-    "client",
-    "licen",
-    "aws",
-    "s3",
-    "azure",
-    "google",
-    "github",
-    "stripe",
-    "apikey",
-    "apitoken",
-    "accesskey",
-    "external",
-    "publickey",
-];
+/// The ends of the names of a split secret's parts.
+const SHARED: &str = "shared";
+const GIVEN: &str = "given";
 
-/// Returns the entries of `spec.secrets`, and changes the pods' references to match them.
-pub(super) fn convert(mut secrets: Secrets, class: &Name, hostnames: &BTreeSet<String>, draft: &mut Draft) -> Vec<Value> {
-    let searched = searched(&secrets, draft);
-    let (created, public, mut replacements) = (match_with_use(&mut secrets, draft), Public::of(draft), BTreeMap::new());
-    // Kubernetes operators read these secrets, and the import cannot change the references in custom resources.
-    let of_operators: BTreeSet<&String> = secrets.keys().filter(|name| draft.objects.iter().any(|object| object.mentions(name))).collect();
-    let is_fixed = |password: &String| {
-        let (in_url, is_searched) = (format!(":{password}@"), searched.contains(password));
-        let is_embedded = |(key, other): (&String, &String)| {
-            let is_contained = other.contains(&in_url) || (is_searched && !is_credential(key) && other.contains(password.as_str()));
-            is_contained && public.connection(other).is_none_or(|connection| connection.password != password)
-        };
-        let is_of_operator = of_operators.iter().any(|name| secrets[*name].values().any(|other| other == password));
-        !password.is_empty() && (is_of_operator || secrets.values().flatten().any(is_embedded))
-    };
-    let is_generated =
-        |name: &String, key: &str, value: &String| !of_operators.contains(name) && can_be_generated(name, key, value) && !is_fixed(value);
-    let all = secrets.iter().flat_map(|(name, keys)| keys.iter().map(move |(key, value)| (name, key, value)));
-    let passwords: BTreeSet<&str> =
-        all.filter(|(name, key, value)| is_generated(name, key, value)).map(|(_, _, value)| value.as_str()).collect();
-    // The positions of connection strings in `entries`. The strings are written last, when the secret and key of every generated value are
-    // known.
-    let mut connections = Vec::new();
-    let (mut entries, mut first_use) = (Vec::<Value>::new(), BTreeMap::<&str, Location>::new());
-    for (name, keys) in &secrets {
-        let subject = format!("Secret/{name}");
-        let (generated, others): (Vec<_>, Vec<_>) = keys.iter().partition(|(key, value)| is_generated(name, key, value));
-        let has_password = |value: &str| public.connection(value).is_some_and(|connection| passwords.contains(connection.password));
-        let (texts, copied): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|(key, value)| has_password(value) || (!generated.is_empty() && public.is_setting(key, value)));
-        let is_copy = generated.is_empty() && texts.is_empty();
-        let is_taken = |other: &str| (other != name && secrets.contains_key(other)) || entries.iter().any(|entry| entry["name"] == other);
-        let own = free_name(name, is_taken);
-        let shared = if is_copy { own.clone() } else { free_name(&format!("{own}-shared"), |other| other == own || is_taken(other)) };
-        let (mut lengths, mut locations) = (BTreeMap::new(), BTreeMap::new());
-        for &(key, value) in &generated {
-            let here = Location { secret: own.clone(), key: key.clone() };
-            let first = if value.is_empty() { &here } else { &*first_use.entry(value.as_str()).or_insert_with(|| here.clone()) };
-            if *first == here {
-                let keeps_length = GENERATED_CHARS.contains(&value.len()) && value.chars().all(|c| c.is_ascii_alphanumeric());
-                lengths.insert(key.as_str(), if keeps_length { value.len() } else { *GENERATED_CHARS.start() });
-            } else {
-                let text = format!("pods read {key} from {} of secret {}, because both had the same value", first.key, first.secret);
-                draft.notes.add(Topic::Changed, &subject, text);
-            }
-            locations.insert(key.clone(), first.clone());
-        }
-        let mut entry = json!({"name": own});
-        for &(key, value) in &texts {
-            match public.connection(value).filter(|_| has_password(value)) {
-                Some(connection) => connections.push((entries.len(), key, connection)),
-                None => entry["data"][key] = json!(value),
-            }
-            draft.notes.add(Topic::Changed, &subject, format!("{key} became a text of the class, without any password"));
-            locations.insert(key.clone(), Location { secret: own.clone(), key: key.clone() });
-        }
-        if !lengths.is_empty() {
-            let keys = lengths.keys().copied().collect::<Vec<_>>().join(", ");
-            draft.notes.add(
-                Topic::Changed,
-                &subject,
-                format!("each tenant gets a random {keys}. For an external service, use `copy` instead"),
-            );
-            entry["generate"] = json!(lengths);
-        }
-        if !lengths.is_empty() || !texts.is_empty() {
-            entries.push(entry);
-        }
-        if is_copy || !copied.is_empty() {
-            let original =
-                if shared.starts_with(class.as_str()) { shared.clone() } else { valid_name(&format!("{class}-{shared}")).to_string() };
-            copy_notes(name, &original, &copied, hostnames).into_iter().for_each(|text| draft.notes.add(Topic::ToDo, &subject, text));
-            entries.push(json!({"name": shared, "copy": original}));
-            locations.extend(copied.iter().map(|(key, _)| ((*key).clone(), Location { secret: shared.clone(), key: (*key).clone() })));
-        }
-        let is_whole = is_copy || lengths.len() + texts.len() == keys.len();
-        replacements.insert(name.clone(), if is_whole { Replacement::Whole(own) } else { Replacement::Keys(locations) });
+/// Returns the entries of `spec.secrets`, and changes the pods' references to match them. `input` has the Secrets as they were written.
+pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous: Option<&Previous>, draft: &mut Draft) -> Vec<Value> {
+    let mut used = all.clone();
+    let created = match_with_use(&mut used, draft);
+    used.iter().for_each(|(name, keys)| all.entry(name.clone()).or_default().extend(keys.clone()));
+    let earlier =
+        Earlier(previous.map_or(&Value::Null, |previous| &previous.spec), previous.into_iter().flat_map(Previous::objects).collect());
+    let type_of = |name: &str| input.iter().find(|it| it.name == name).map(|it| text(&it.body, "/type"));
+    let has_fixed_keys = |name: &str| GIVEN_TYPES.iter().any(|(it, _)| Some(*it) == type_of(name));
+    let passwords = Passwords::find(&all, &used, |name, key| has_fixed_keys(name) || earlier.foreign(name, key).is_some(), draft);
+    let homes = homes::choose(&used, &passwords, previous, draft);
+    let mut writer = Writer { class, earlier: &earlier, passwords: &passwords, homes: &homes, entries: BTreeMap::new(), draft };
+    for Home { secret, key, chars, .. } in homes.values() {
+        writer.own_entry(secret)["generate"][key] = json!(chars);
     }
-    for (index, own_key, Connection { before, password, after }) in connections {
-        if let Some(Location { secret, key }) = first_use.get(password) {
-            entries[index]["data"][own_key] = json!(format!("{before}{{{{ secrets.{secret}.{key} | urlencode }}}}{after}"));
+    let mut replacements = BTreeMap::new();
+    for (name, keys) in &used {
+        let (own, mut parts, mut foreign) = (valid_name(name).to_string(), BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for (key, value) in keys {
+            if let Some(part) = earlier.foreign(name, key) {
+                writer.keep_foreign(part, key);
+                parts.insert(key.clone(), text(part, "/name").to_owned());
+            } else if !has_fixed_keys(name) && writer.write(&own, key, value) {
+                parts.insert(key.clone(), own.clone());
+            } else {
+                let is_own = |value: &String| writer.draft.chart.is_some() && !passwords.is_input(value);
+                let is_given = if has_fixed_keys(name) { keys.values().any(is_own) } else { is_own(value) };
+                foreign.entry(if is_given { GIVEN } else { SHARED }).or_default().push((key, value));
+            }
         }
+        match (keys.is_empty(), earlier.foreign(name, ""), type_of(name)) {
+            (true, Some(entry), _) => drop(writer.entries.insert(own.clone(), entry.clone())),
+            (true, None, Some(_)) => writer.own_entry(&own)["data"] = json!({}),
+            (true, None, None) => drop(foreign.insert(SHARED, Vec::new())),
+            (false, ..) => {}
+        }
+        let is_split = writer.entries.contains_key(&own) || foreign.len() > 1;
+        for (source, keys) in foreign {
+            let part = if is_split { free_name(&format!("{own}-{source}"), |it| used.contains_key(it) || it == own) } else { own.clone() };
+            writer.add_foreign(name, &part, source, &keys);
+            parts.extend(keys.into_iter().map(|(key, _)| (key.clone(), part.clone())));
+        }
+        let is_whole = parts.values().all(|part| *part == own);
+        if let Some(entry) = writer.entries.get_mut(&own).filter(|it| is_whole && it["copy"].is_null() && earlier.entry(&own).is_none())
+            && (has_fixed_keys(name) || type_of(name) == Some(BASIC_AUTH))
+        {
+            entry["type"] = json!(type_of(name));
+        }
+        if let Some(reader) = writer.draft.objects.iter().find(|it| (!is_whole || own != *name) && it.mentions(name)) {
+            writer.draft.notes.add(Topic::First, reader, format!("names Secret/{name}, which is split or renamed: correct spec.secrets"));
+        }
+        replacements.insert(name.clone(), if is_whole { Replacement::Whole(own) } else { Replacement::Keys(parts) });
+    }
+    let entries = writer.entries;
+    for (name, keys) in entries.iter().filter_map(|(name, entry)| Some((name, entry["generate"].as_object()?))) {
+        let keys = keys.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        draft.notes.add(
+            Topic::Changed,
+            format!("Secret/{name}"),
+            format!("each tenant gets a random {keys}. For an external service, use `copy` instead"),
+        );
     }
     draft.objects.iter_mut().filter_map(Object::pod_mut).for_each(|pod| secret_references::replace(pod, &replacements));
-    entries.extend(created);
-    entries
+    entries.into_values().chain(created).collect()
 }
 
-/// Whether a random text can replace a value.
-fn can_be_generated(secret: &str, key: &str, value: &str) -> bool {
-    let names = format!("{secret} {key}").to_ascii_lowercase().replace(['-', '_'], "");
-    // A random text cannot replace a file or a hash, because both have a fixed format.
-    let has_format = key.contains('.')
-        || names.ends_with("privatekey")
-        || names.ends_with("htpasswd")
-        || value.contains('\n')
-        || value.starts_with("$2");
-    is_credential(key) && !has_format && (value.is_empty() || !is_setting(value)) && !EXTERNAL.iter().any(|word| names.contains(word))
-}
+/// The `spec` and the objects of the previous version.
+struct Earlier<'a>(&'a Value, Vec<Object>);
 
-/// What the author must know about the copied keys of a secret.
-fn copy_notes(name: &str, original: &str, copied: &[(&String, &String)], hostnames: &BTreeSet<String>) -> Vec<String> {
-    let keys: Vec<&str> = copied.iter().map(|(key, _)| key.as_str()).collect();
-    let keys = if keys.is_empty() { String::new() } else { format!(" with {}", keys.join(", ")) };
-    let mut notes = vec![format!(
-        "create Secret {original}{keys} in the template namespace of each cluster. All tenants get the same copy; for a value per tenant, replace `copy` by `given`"
-    )];
-    for (key, value) in copied {
-        if can_be_generated(name, key, value) {
-            notes.push(format!("{key} is not generated, because another secret text or an operator needs the same value"));
-        }
-        if value.contains(".svc")
-            || hostnames.iter().any(|hostname| value.contains(hostname.as_str()) && !value.contains(&format!("@{hostname}")))
-        {
-            notes.push(format!(
-                "{key} contains a hostname or namespace that differs between tenants: use a variable or the Service's short name"
-            ));
-        }
+impl Earlier<'_> {
+    fn entry(&self, name: &str) -> Option<&Value> {
+        list(self.0, "secrets").find(|entry| entry["name"] == name)
     }
-    notes
+
+    /// The entry from which tenants have got a key from outside. Their data may need that value.
+    fn foreign(&self, name: &str, key: &str) -> Option<&Value> {
+        let is_read = |entry: &&Value| {
+            let mut used = self.1.iter().filter_map(Object::pod).flat_map(of_pod);
+            list(entry, "given").any(|it| it == key) || used.any(|it| entry["name"] == it.name && it.keys.contains(&key))
+        };
+        let own = valid_name(name);
+        let parts = [SHARED, GIVEN].into_iter().filter_map(|end| self.entry(&format!("{own}-{end}"))).filter(is_read);
+        parts.chain(self.entry(own.as_str())).find(|entry| entry["generate"].is_null() && entry["data"].is_null())
+    }
 }
 
-/// Removes unused secrets and keys, and adds the secrets that pods need but the input lacks. Returns the entries for the secrets that
-/// Kubernetes operators create.
-fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Value> {
-    let pods = draft.objects.iter().filter_map(Object::pod);
-    let mut used: BTreeMap<&str, Vec<references::Reference<'_>>> = BTreeMap::new();
-    for reference in pods.flat_map(references::of_pod).filter(|reference| reference.kind == "Secret") {
-        used.entry(reference.name).or_default().push(reference);
+struct Writer<'a> {
+    class: &'a Name,
+    earlier: &'a Earlier<'a>,
+    passwords: &'a Passwords,
+    homes: &'a BTreeMap<String, Home>,
+    entries: BTreeMap<String, Value>,
+    draft: &'a mut Draft,
+}
+
+impl Writer<'_> {
+    /// A secret keeps its type and all its generated keys.
+    fn own_entry(&mut self, name: &str) -> &mut Value {
+        let kept = ["generate", "type"].into_iter().filter_map(|field| Some((field, self.earlier.entry(name)?.get(field)?.clone())));
+        self.entries.entry(name.to_owned()).or_insert(kept.chain([("name", json!(name))]).collect())
     }
-    secrets.retain(|name, keys| {
-        if draft.objects.iter().any(|object| object.mentions(name)) {
+
+    /// Writes a key as a generated value or a text. Returns `false` if it can be neither.
+    fn write(&mut self, secret: &str, key: &str, value: &str) -> bool {
+        let places = self.passwords.text(key, value);
+        if self.entries.get(secret).or(self.earlier.entry(secret)).is_some_and(|entry| entry["generate"][key].is_number()) {
+            if places.is_none_or(|places| places.is_empty()) {
+                let note = format!("{key} stays generated, although the input now needs a certain value: check that");
+                self.draft.notes.add(Topic::First, format!("Secret/{secret}"), note);
+            }
+            self.own_entry(secret);
             return true;
         }
-        let Some(references) = used.get(name.as_str()) else {
-            draft.notes.add(Topic::LeftOut, format!("Secret/{name}"), "no pod uses it");
-            return false;
+        let Some(places) = places else { return false };
+        let expression = |Place { range, password, form, is_in_url }| {
+            let Home { secret, key, form: own, .. } = &self.homes[&password];
+            let filters = form.or(*own).map(|form| form.filter()).into_iter().chain(is_in_url.then_some("urlencode"));
+            (range, format!("{{{{ secrets.{secret}.{key}{} }}}}", filters.map(|it| format!(" | {it}")).collect::<String>()))
         };
-        keys.retain(|key, _| {
-            let is_read = references.iter().any(|reference| reference.keys.is_empty() || reference.keys.contains(&key.as_str()));
-            if !is_read {
-                draft.notes.add(Topic::LeftOut, format!("Secret/{name}"), format!("{key}: no pod reads this key"));
-            }
-            is_read
-        });
+        let written = secret_text(value, places.into_iter().map(expression).collect(), self.draft);
+        let entry = self.own_entry(secret);
+        (entry["data"][key], entry["onChange"]) = (json!(written), json!("restart"));
         true
-    });
-    let mut created = Vec::new();
-    for (name, references) in used {
-        if secrets.contains_key(name) {
-            continue;
-        }
-        if references.iter().all(|reference| reference.is_optional) {
-            let text = format!(
-                "is optional and not in the input. If tenants need it, add {{name: {name}, given: [KEY], optional: true}} to spec.secrets"
-            );
-            draft.notes.add(Topic::ToDo, format!("Secret/{name}"), text);
-            continue;
-        }
-        let may_create = |object: &&Object| {
-            let is_monitor = object.body["apiVersion"].to_string().contains("monitoring");
-            object.is_custom() && !is_monitor && secret_of(&object.body).is_none_or(|written| written == name)
-        };
-        let mut operated = draft.objects.iter().filter(may_create);
-        if let Some(owner) = operated.find(|object| object.mentions(name) || name.starts_with(&object.name)) {
-            let text = format!("check that {owner} creates it");
-            draft.notes.add(Topic::ToDo, format!("Secret/{name}"), text);
-            created.push(json!({"name": name, "createdBy": owner.to_string()}));
-            continue;
-        }
-        let are_keys_known = references.iter().all(|reference| !reference.keys.is_empty());
-        let keys = references.iter().flat_map(|reference| &reference.keys).filter(|_| are_keys_known);
-        secrets.insert(name.to_owned(), keys.map(|key| ((*key).to_owned(), String::new())).collect());
     }
-    created
+
+    fn keep_foreign(&mut self, earlier: &Value, key: &str) {
+        let name = text(earlier, "/name");
+        let entry = self.entries.entry(name.to_owned()).or_insert_with(|| earlier.clone());
+        if let Some(given) = entry.get_mut("given").and_then(Value::as_array_mut).filter(|given| given.iter().all(|it| it != key)) {
+            given.push(json!(key));
+            self.draft.notes.add(
+                Topic::First,
+                format!("Secret/{name}"),
+                format!("give each tenant the new key {key} before it gets this version"),
+            );
+        } else if let Some(original) = earlier["copy"].as_str() {
+            self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check that its original, {original}, has the key {key}"));
+        }
+    }
+
+    fn add_foreign(&mut self, name: &str, part: &str, source: &str, keys: &[(&String, &String)]) {
+        if let Some(earlier) = self.earlier.entry(part).filter(|it| it["copy"].is_string() || it["given"].is_array()) {
+            return keys.iter().for_each(|(key, _)| self.keep_foreign(earlier, key));
+        }
+        let names: Vec<&str> = keys.iter().map(|(key, _)| key.as_str()).collect();
+        let (subject, with) =
+            (format!("Secret/{name}"), if keys.is_empty() { String::new() } else { format!(" with {}", names.join(", ")) });
+        if source == GIVEN {
+            let note = format!("give each tenant its own {part}{with}, which Roadstead cannot generate: use `roadstead secret set`");
+            self.draft.notes.add(Topic::First, subject, note);
+            self.entries.insert(part.to_owned(), json!({"name": part, "given": names}));
+            return;
+        }
+        let original =
+            if part.starts_with(self.class.as_str()) { part.to_owned() } else { valid_name(&format!("{}-{part}", self.class)).to_string() };
+        let shared = "All tenants get the same copy; for a value per tenant, replace `copy` by `given`";
+        self.draft.notes.add(
+            Topic::First,
+            &subject,
+            format!("create Secret {original}{with} in the template namespace of each cluster. {shared}"),
+        );
+        for (key, value) in keys {
+            let written = secret_text(value, Vec::new(), self.draft);
+            if written.contains("{{ hostnames") || written.contains("{{ namespace") {
+                let note = format!(
+                    "{key} contains a hostname or namespace that differs between tenants: use a variable or the Service's short name"
+                );
+                self.draft.notes.add(Topic::First, &subject, note);
+            }
+        }
+        self.entries.insert(part.to_owned(), json!({"name": part, "copy": original}));
+    }
 }

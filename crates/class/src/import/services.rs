@@ -16,7 +16,7 @@ const PUBLIC_FIELDS: [&str; 5] =
 const ADDRESS_FIELDS: [&str; 4] = ["externalIPs", "healthCheckNodePort", "loadBalancerIP", "clusterIPs"];
 
 /// Returns the entries of `network.open`. `routed` contains the ports that get their requests from a route, including the exposed port.
-pub(super) fn convert(routed: &[Backend], expose: Option<&Backend>, draft: &mut Draft) -> Vec<Value> {
+pub(super) fn convert(routed: &[Backend], draft: &mut Draft) -> Vec<Value> {
     let mut names: Vec<String> = draft.of_kind("Service").map(|service| service.name.clone()).collect();
     let (mut open, mut added) = (Vec::new(), Vec::new());
     for service in draft.objects.iter_mut().filter(|object| object.is("Service")) {
@@ -42,7 +42,7 @@ pub(super) fn convert(routed: &[Backend], expose: Option<&Backend>, draft: &mut 
     let bodies: Vec<&Value> = draft.objects.iter().map(|object| &object.body).collect();
     let is_unused = |service: &&Object| {
         !is_public(&service.body)
-            && expose.is_none_or(|(name, _)| *name != service.name)
+            && routed.iter().all(|(name, _)| *name != service.name)
             && has_no_client(&service.name, &service.body, &bodies)
     };
     let unused: Vec<String> = draft.of_kind("Service").filter(is_unused).map(|service| service.name.clone()).collect();
@@ -110,7 +110,7 @@ fn make_internal(service: &mut Object, notes: &mut Notes) {
     }
     if list(&service.body["spec"], "loadBalancerSourceRanges").count() > 0 {
         notes.add(
-            Topic::ToDo,
+            Topic::First,
             &service,
             "loadBalancerSourceRanges restricted access and is left out: protect the application in another way",
         );

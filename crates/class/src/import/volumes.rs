@@ -6,9 +6,9 @@ use roadstead_core::model::Name;
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Notes, Object, Topic, containers_mut, free_name, items_mut, prepend, remove, set};
+use super::previous::Previous;
 use crate::fields::{list, text};
-use crate::operator_volumes::{OperatorVolume, guess};
-use crate::units::bytes;
+use crate::units::{bytes, bytes_text};
 use crate::volumes::{MAX_REPLICA_VOLUMES, replica_volume};
 
 /// Size of a volume whose claim is not in the input.
@@ -19,23 +19,24 @@ const SHARING_LABEL: &str = "shares-volumes";
 const CLAIM_NAME: &str = "/persistentVolumeClaim/claimName";
 
 /// An entry of `spec.volumes`.
-pub(super) struct Volume {
-    pub(super) name: String,
-    pub(super) size_bytes: u64,
+struct Volume {
+    name: String,
+    size_bytes: u64,
     /// Modes and `perReplica`, as in the document.
-    pub(super) settings: Map<String, Value>,
+    settings: Map<String, Value>,
     /// The claims that a tenant gets for this entry.
-    pub(super) claims: Vec<Name>,
+    claims: Vec<Name>,
 }
 
-/// Returns the volumes of the class.
-pub(super) fn convert(claims: &[Object], draft: &mut Draft) -> Result<Vec<Volume>, Vec<String>> {
+/// Returns the entries of `spec.volumes`.
+pub(super) fn convert(claims: &[Object], previous: Option<&Previous>, draft: &mut Draft) -> Result<Vec<Value>, Vec<String>> {
     let mut volumes = Vec::new();
-    convert_claims(claims, &mut volumes, draft).map_err(|problem| vec![problem])?;
+    convert_claims(claims, previous, &mut volumes, draft).map_err(|problem| vec![problem])?;
     adapt_users(&volumes, draft);
     for index in 0..draft.objects.len() {
         let replicas = draft.most_pods(&draft.objects[index]).max(1);
-        convert_templates(&mut draft.objects[index], replicas, &mut volumes, &mut draft.notes).map_err(|problem| vec![problem])?;
+        convert_templates(&mut draft.objects[index], replicas, previous, &mut volumes, &mut draft.notes)
+            .map_err(|problem| vec![problem])?;
     }
     let count: usize = volumes.iter().map(|volume| volume.claims.len()).sum();
     if count > MAX_REPLICA_VOLUMES as usize {
@@ -43,18 +44,26 @@ pub(super) fn convert(claims: &[Object], draft: &mut Draft) -> Result<Vec<Volume
             "a tenant would have {count} volumes, at most {MAX_REPLICA_VOLUMES} are allowed: use fewer claims or replicas"
         )]);
     }
-    Ok(volumes)
+    let entry = |volume: Volume| {
+        let mut entry = json!(volume.settings);
+        (entry["name"], entry["size"], entry["grow"]) = (json!(volume.name), json!(bytes_text(volume.size_bytes)), json!(true));
+        entry
+    };
+    Ok(volumes.into_iter().map(entry).collect())
 }
 
-/// The claims that the custom resources seem to ask for.
-pub(super) fn of_operators(draft: &mut Draft) -> Vec<OperatorVolume> {
-    let resources = draft.objects.iter().filter(|object| object.is_custom());
-    let volumes: Vec<OperatorVolume> = resources.flat_map(|object| guess(&object.to_string(), &object.body)).collect();
-    for volume in &volumes {
-        let text = "check that spec.operatorVolumes has all claims that its operator creates";
-        draft.notes.add(Topic::ToDo, &volume.created_by, text);
-    }
-    volumes
+fn earlier(previous: Option<&Previous>) -> impl Iterator<Item = &Value> {
+    previous.into_iter().flat_map(|previous| list(&previous.spec, "volumes"))
+}
+
+/// The volume that workloads had where they now mount a claim with a new name.
+fn earlier_claim(previous: Option<&Previous>, claim: &str, draft: &Draft) -> Option<String> {
+    let existed = |name: &str| earlier(previous).any(|it| it["name"] == name && it["perReplica"].is_null());
+    let mut mounted = draft.objects.iter().filter_map(|workload| {
+        let volume = list(workload.pod()?, "volumes").find(|volume| text(volume, CLAIM_NAME) == claim)?;
+        previous?.mounted_like(workload, text(volume, "/name"))
+    });
+    mounted.find(|name| !existed(claim) && existed(name))
 }
 
 /// The names of the claims that a workload uses.
@@ -62,7 +71,7 @@ pub(super) fn claims_of(workload: &Object) -> impl Iterator<Item = &str> {
     workload.pod().into_iter().flat_map(|pod| list(pod, "volumes")).filter_map(|volume| volume.pointer(CLAIM_NAME)?.as_str())
 }
 
-fn convert_claims(claims: &[Object], volumes: &mut Vec<Volume>, draft: &mut Draft) -> Result<(), String> {
+fn convert_claims(claims: &[Object], previous: Option<&Previous>, volumes: &mut Vec<Volume>, draft: &mut Draft) -> Result<(), String> {
     let mut used: BTreeSet<String> = draft.objects.iter().flat_map(claims_of).map(str::to_owned).collect();
     for claim in claims {
         if draft.objects.iter().any(|object| object.mentions(&claim.name)) {
@@ -83,7 +92,14 @@ fn convert_claims(claims: &[Object], volumes: &mut Vec<Volume>, draft: &mut Draf
                 format!("is not in the input: check the assumed size of {ASSUMED_SIZE} in spec.volumes"),
             );
         }
-        let name = free_name(old, |name| name != old && (used.contains(name) || volumes.iter().any(|volume| volume.name == name)));
+        let is_taken = |name: &str| {
+            name != old && (used.contains(name) || volumes.iter().any(|volume| volume.name == name))
+                || earlier(previous).any(|it| it["name"] == name && it["perReplica"].is_object())
+        };
+        let kept = earlier_claim(previous, old, draft).filter(|name| !is_taken(name));
+        kept.iter()
+            .for_each(|name| draft.notes.add(Topic::Changed, &subject, format!("is volume {name}, which its pods had at the same path")));
+        let name = kept.unwrap_or_else(|| free_name(old, is_taken));
         volumes.push(volume(&subject, &name, spec.unwrap_or(&assumed), &mut draft.notes)?);
         renamed.insert(old.as_str(), name);
     }
@@ -95,7 +111,13 @@ fn convert_claims(claims: &[Object], volumes: &mut Vec<Volume>, draft: &mut Draf
     Ok(())
 }
 
-fn convert_templates(workload: &mut Object, replicas: u64, volumes: &mut Vec<Volume>, notes: &mut Notes) -> Result<(), String> {
+fn convert_templates(
+    workload: &mut Object,
+    replicas: u64,
+    previous: Option<&Previous>,
+    volumes: &mut Vec<Volume>,
+    notes: &mut Notes,
+) -> Result<(), String> {
     let Some(templates) = workload.body["spec"]["volumeClaimTemplates"].as_array().cloned().filter(|_| workload.is("StatefulSet")) else {
         return Ok(());
     };
@@ -112,14 +134,25 @@ fn convert_templates(workload: &mut Object, replicas: u64, volumes: &mut Vec<Vol
         let in_pod = workload.pod().into_iter().flat_map(|pod| list(pod, "volumes")).map(|volume| text(volume, "/name"));
         let others: Vec<&str> =
             in_pod.chain(templates.iter().map(|other| text(other, "/metadata/name"))).filter(|other| *other != old).collect();
-        let name = free_name(old, |name| others.contains(&name) || volumes.iter().any(|volume| volume.name == name));
-        let mut volume = volume(&subject, &name, &template["spec"], notes)?;
-        let claims: Result<_, _> = (0..count).map(|number| Name::new(&replica_volume(&name, &workload.name, number))).collect();
+        let is_taken = |name: &str| others.contains(&name) || volumes.iter().any(|volume| volume.name == name);
+        let own = earlier(previous).filter(|it| it["perReplica"]["of"] == subject && !is_taken(text(it, "/name")));
+        let own: Vec<(&str, &str)> =
+            own.map(|it| (text(it, "/name"), it["perReplica"]["mountedAs"].as_str().unwrap_or(text(it, "/name")))).collect();
+        let at_path = previous.and_then(|previous| previous.mounted_like(workload, old));
+        let kept =
+            own.iter().find(|it| it.1 == old).or_else(|| own.iter().find(|it| Some(it.1) == at_path.as_deref() || templates.len() == 1));
+        let free = free_name(old, |name| is_taken(name) || earlier(previous).any(|it| it["name"] == name));
+        let (entry, name) = kept.copied().unwrap_or((&free, &free));
+        let mut volume = volume(&subject, entry, &template["spec"], notes)?;
+        let claims: Result<_, _> = (0..count).map(|number| Name::new(&replica_volume(name, &workload.name, number))).collect();
         volume.claims = claims.map_err(|error| format!("{subject}: the name of the claim for {old} {error}: rename the StatefulSet"))?;
         if let Some(claim) = volumes.iter().flat_map(|other| &other.claims).find(|claim| volume.claims.contains(claim)) {
             return Err(format!("{subject}: another workload also uses its claim {claim}: give that workload its own claim"));
         }
         volume.settings.insert("perReplica".to_owned(), json!({"of": subject, "count": count}));
+        if name != entry {
+            volume.settings["perReplica"]["mountedAs"] = json!(name);
+        }
         volumes.push(volume);
         for container in workload.pod_mut().into_iter().flat_map(containers_mut) {
             for field in ["/volumeMounts", "/volumeDevices"] {
@@ -139,7 +172,7 @@ fn volume(subject: &str, name: &str, spec: &Value, notes: &mut Notes) -> Result<
     let mut settings = Map::new();
     if has_mode("ReadWriteMany") || has_mode("ReadOnlyMany") {
         settings.insert("accessMode".to_owned(), json!("ReadWriteMany"));
-        notes.add(Topic::ToDo, subject, format!("set `storage` of volume {name} to a kind that supports ReadWriteMany"));
+        notes.add(Topic::First, subject, format!("set `storage` of volume {name} to a kind that supports ReadWriteMany"));
     } else if has_mode("ReadWriteOncePod") {
         settings.insert("accessMode".to_owned(), json!("ReadWriteOncePod"));
     }

@@ -14,7 +14,7 @@ use crate::template::PodSecurity;
 
 /// Requests for a container that sets none. The memory must be enough for a small database, because the memory of the largest pod also
 /// becomes the default memory limit.
-const ASSUMED_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "512Mi")];
+pub(super) const ASSUMED_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "512Mi")];
 /// Kinds of volumes whose data belongs to one tenant.
 const OWN_VOLUMES: [&str; 7] = ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image", "persistentVolumeClaim"];
 
@@ -23,12 +23,6 @@ pub(super) fn adapt(draft: &mut Draft) {
     for object in &mut draft.objects {
         let subject = object.to_string();
         let mut note = |topic, text: &str| draft.notes.add(topic, &subject, text);
-        if object.is_custom() {
-            note(
-                Topic::ToDo,
-                "install its operator in each cluster. Add its pods to spec.requests, and the ports for its operator to spec.network.open",
-            );
-        }
         if object.is("Job") && remove(&mut object.body, "/spec/ttlSecondsAfterFinished").is_some() {
             note(Topic::LeftOut, "ttlSecondsAfterFinished: the deleted Job would run again");
         }
@@ -78,7 +72,7 @@ fn adapt_pod(pod: &mut Value, note: &mut impl FnMut(Topic, &str)) {
         let mut kinds = volume.as_object().into_iter().flatten().map(|(kind, _)| kind.as_str());
         if let Some(kind) = kinds.find(|kind| *kind != "name" && !OWN_VOLUMES.contains(kind)) {
             note(
-                Topic::ToDo,
+                Topic::First,
                 &format!("all tenants would share the {kind} volume {}: use a claim for a tenant's data", text(volume, "/name")),
             );
         }
@@ -101,8 +95,10 @@ fn adapt_container(container: &mut Value, of_pod: &Value, note: &mut impl FnMut(
     if !assumed.is_empty() {
         note(Topic::ToDo, &format!("check the assumed request of container {name}: {}", assumed.join(" and ")));
     }
-    if container["resources"]["limits"]["memory"].is_null() {
-        note(Topic::Changed, "containers without a memory limit get spec.requests.largestPod.memory as their limit");
+    // Kubernetes uses the last of two variables with one name, but cannot apply such a list.
+    if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut) {
+        let mut later: Vec<Value> = variables.iter().rev().map(|env| env["name"].clone()).collect();
+        variables.retain(|_| later.pop().is_some_and(|name| !later.contains(&name)));
     }
 }
 

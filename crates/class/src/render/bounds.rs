@@ -76,14 +76,6 @@ impl Renderer<'_> {
         let all_pods = json!({});
         let policy = |name: &str, spec: Value| self.own("networking.k8s.io/v1", "NetworkPolicy", name, json!({"spec": spec}));
         let within = json!([{"podSelector": all_pods}]);
-        let asked =
-            self.site.dns_addresses.iter().map(|address| Ok(json!({"ipBlock": {"cidr": self.address("DNS", address)?.to_string()}})));
-        let asked = std::iter::once(Ok(namespace(&self.site.dns_namespace))).chain(asked).collect::<Result<Vec<Value>, RenderError>>()?;
-        let on_port =
-            |to: &[Value], port: u16| json!({"to": to, "ports": [{"protocol": "UDP", "port": port}, {"protocol": "TCP", "port": port}]});
-        let mut dns = vec![on_port(&asked, 53)];
-        // A policy sees the port of the pod, not that of its Service.
-        dns.extend(self.site.is_openshift.then(|| on_port(&asked[..1], OPENSHIFT_DNS_PORT)));
         let mut policies = vec![
             policy("deny", json!({"podSelector": all_pods, "policyTypes": ["Ingress", "Egress"]})),
             policy(
@@ -95,7 +87,7 @@ impl Renderer<'_> {
                     "egress": [{"to": within}],
                 }),
             ),
-            policy("dns", json!({"podSelector": all_pods, "policyTypes": ["Egress"], "egress": dns})),
+            policy("dns", json!({"podSelector": all_pods, "policyTypes": ["Egress"], "egress": self.egress_to_dns()?})),
         ];
         let egress = self.egress()?;
         if !egress.is_empty() {
@@ -115,6 +107,18 @@ impl Renderer<'_> {
             }
         }
         Ok(policies)
+    }
+
+    pub(super) fn egress_to_dns(&self) -> Result<Vec<Value>, RenderError> {
+        let asked =
+            self.site.dns_addresses.iter().map(|address| Ok(json!({"ipBlock": {"cidr": self.address("DNS", address)?.to_string()}})));
+        let asked = std::iter::once(Ok(namespace(&self.site.dns_namespace))).chain(asked).collect::<Result<Vec<Value>, RenderError>>()?;
+        let on_port =
+            |to: &[Value], port: u16| json!({"to": to, "ports": [{"protocol": "UDP", "port": port}, {"protocol": "TCP", "port": port}]});
+        let mut dns = vec![on_port(&asked, 53)];
+        // A policy sees the port of the pod, not that of its Service.
+        dns.extend(self.site.is_openshift.then(|| on_port(&asked[..1], OPENSHIFT_DNS_PORT)));
+        Ok(dns)
     }
 
     fn egress(&self) -> Result<Vec<Value>, RenderError> {

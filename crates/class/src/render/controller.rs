@@ -8,6 +8,7 @@ pub(super) const INGRESS_NGINX: &str = "k8s.io/ingress-nginx";
 pub(super) const F5_NGINX: &str = "nginx.org/ingress-controller";
 /// A prefix: Contour appends its namespace or its own name.
 pub(super) const CONTOUR: &str = "projectcontour.io/";
+pub(super) const ENVOY_GATEWAY: &str = "gateway.envoyproxy.io/";
 /// Prefixes of the controllers that program a cloud's load balancer instead of running a proxy.
 const LOAD_BALANCERS: [&str; 4] = ["ingress.k8s.aws/", "gateway.k8s.aws/", "eks.amazonaws.com/", "networking.gke.io/"];
 /// Prefixes of the controllers whose conformance reports for Gateway API 1.6 lack `HTTPRouteRequestTimeout`.

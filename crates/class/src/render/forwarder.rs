@@ -1,6 +1,6 @@
 //! The forwarder: a pod that sends the requests for a tenant's hostnames to the entry of the cluster that the tenant has moved to.
 //! It serves tenants whose Service allows no [gate](super::gate), so their routes must change their backend. It also serves
-//! the paths that lead to further Services.
+//! the paths that lead to further Services of that kind.
 //!
 //! The pod runs while the tenant counts as stopped, so it must never mount a volume of the tenant.
 
@@ -55,10 +55,9 @@ impl Renderer<'_> {
         // If any address is a hostname, allow all addresses: a policy cannot name a host, and the addresses of a hostname change.
         let blocks = addresses.iter().map(|address| block_of(address)).collect::<Option<Vec<_>>>();
         let mut rules = egress(blocks.as_deref().unwrap_or(&Cidr::ALL), &ENTRY_PORTS, denied);
-        if self.tenant.adoption.as_ref().is_some_and(|adoption| !adoption.is_confined) {
+        if !self.is_confined() {
             // No other policy lets the pod look up an entry's hostname.
-            let ports = [53, 5353].map(|port| ["UDP", "TCP"].map(|protocol| json!({"protocol": protocol, "port": port})));
-            rules.push(json!({"ports": ports.concat()}));
+            rules.extend(self.egress_to_dns()?);
         }
         let spec = json!({
             "podSelector": {"matchLabels": {LABEL: "true"}},

@@ -12,8 +12,8 @@ use super::forwarder::{egress_to, egress_to_entries, usable};
 use super::gated::{GATE, GATE_ORIGIN, Port, Taken, Use};
 use super::renderer::{RenderedObject, Renderer};
 use crate::cidr::Cidr;
-use crate::fields::list;
-use crate::rendered::{GatePlan, GatedPort, GatedService, Manifest};
+use crate::fields::{items_mut, list};
+use crate::rendered::{GatePlan, GatedPort, GatedService, Manifest, Rendered};
 use crate::site::TrafficEntry;
 
 /// The label that selects the gate's pod. Its value is `true`.
@@ -28,7 +28,32 @@ const HOLD_S: (u64, u64) = (60, 300);
 const ANSWER_S: u64 = 15;
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
+impl Rendered {
+    /// Changes the body of a Service so that it leads to the gate.
+    pub fn lead_to_gate(&self, service: &mut Value) {
+        service["spec"]["selector"] = json!({GATE_LABEL: "true"});
+        let gated = self.gate.iter().flatten().flat_map(|plan| &plan.services).find(|it| service["metadata"]["name"] == it.id.name);
+        for (number, of_gate) in gated.into_iter().flat_map(|it| &it.moved) {
+            items_mut(service, "/spec/ports").filter(|port| port["port"] == *number).for_each(|port| port["targetPort"] = json!(of_gate));
+        }
+    }
+}
+
+/// Reverts [`Rendered::lead_to_gate`] with the Service's origin, whose ports are named after those of the gate.
+pub fn lead_to_origin(service: &mut Value, origin: &Value) {
+    service["spec"]["selector"] = origin["spec"]["selector"].clone();
+    for port in items_mut(service, "/spec/ports") {
+        if let Some(own) = list(&origin["spec"], "ports").find(|it| it["name"] == format!("port-{}", port["targetPort"])) {
+            port["targetPort"] = own["targetPort"].clone();
+        }
+    }
+}
+
 impl GatePlan {
+    pub(super) fn holds(&self, service: &str, port: u16) -> bool {
+        self.services.iter().any(|it| it.id.name == service && it.held.contains(&port.into()))
+    }
+
     /// The addresses of an entry that the gate may connect to.
     #[must_use]
     pub fn usable(&self, addresses: &[String]) -> Vec<String> {
@@ -51,7 +76,7 @@ impl Renderer<'_> {
         };
         let mut ports: Vec<_> = services.iter().flat_map(|taken| taken.ports.iter().map(move |port| (port, taken))).collect();
         ports.sort_by_key(|(port, _)| port.used);
-        let listened: Listened<'_> = ports.iter().map(|(port, taken)| (port.number, (*port, *taken))).collect();
+        let listened: Listened<'_> = ports.iter().map(|(port, taken)| (port.of_gate, (*port, *taken))).collect();
         let open = ports.iter().filter(|(port, _)| port.used == Use::Open && listened[&port.number].0.used == Use::Open);
         let open_ports: Vec<GatedPort> = open.map(|(port, taken)| open_port(port, taken, bounds)).collect();
         let hostname = hostname.filter(|_| services[0].origin == GATE_ORIGIN).map(|hostname| hostname.replace('*', "gate"));
@@ -60,11 +85,16 @@ impl Renderer<'_> {
         let mut egress = hostname.as_ref().map_or(json!([]), |_| egress_to_entries(&Cidr::ALL, &denied));
         let links = self.tenant.links.to.iter().chain(&self.tenant.links.from).filter(|_| !open_ports.is_empty());
         links.flat_map(|link| egress_to(&link.relay, &denied)).for_each(|rule| push(&mut egress, rule));
-        let mut ingress: Value = listened.values().flat_map(|(port, taken)| ingress_of(port, taken, bounds)).cloned().collect();
+        let mut ingress: Value = listened
+            .values()
+            .flat_map(|(port, taken)| ingress_of(port, taken, bounds).into_iter().map(|rule| at_gate(rule.clone(), taken)))
+            .collect();
         if !self.is_confined() {
             services
                 .iter()
-                .flat_map(|taken| self.own_ingress(&taken.workloads).unwrap_or(vec![json!({})]))
+                .flat_map(|taken| {
+                    self.own_ingress(&taken.workloads).unwrap_or(vec![json!({})]).into_iter().map(|rule| at_gate(rule, taken))
+                })
                 .for_each(|rule| push(&mut ingress, rule));
             let general = bounds.iter().filter(|policy| ["within", "dns"].contains(&policy.id.name.as_str()));
             general.flat_map(|policy| list(&policy.body["spec"], "egress")).for_each(|rule| push(&mut egress, rule.clone()));
@@ -77,7 +107,13 @@ impl Renderer<'_> {
         let gated = |it: &Taken<'_>| GatedService {
             id: it.service.id.clone(),
             origin: it.origin.clone(),
-            follows_slowly: if it.origin == GATE_ORIGIN { self.is_entry_load_balancer() } else { it.follows_slowly() },
+            follows_slowly: if it.origin == GATE_ORIGIN {
+                self.is_entry_load_balancer()
+            } else {
+                it.follows_slowly() || it.has(Use::Routed) && self.is_entry_load_balancer()
+            },
+            held: it.ports.iter().filter(|port| port.used >= Use::Routed).map(|port| port.of_service).collect(),
+            moved: it.ports.iter().filter(|port| port.of_gate != port.number).map(|port| (port.of_service, port.of_gate)).collect(),
         };
         Ok(Some(Ok(GatePlan { services: services.iter().map(gated).collect(), hostname, open_ports, objects, denied })))
     }
@@ -87,10 +123,12 @@ impl Renderer<'_> {
             let origin = if taken.origin == GATE_ORIGIN { String::new() } else { format!("@{}", taken.origin) };
             let name = match port.used {
                 Use::Exposed => "port",
+                Use::Routed => "routed-port",
                 Use::Open => "open-port",
                 Use::Passed => "other-port",
             };
-            format!("--{name}={}{origin}", port.number)
+            let of_pods = if port.of_gate == port.number { String::new() } else { format!(":{}", port.number) };
+            format!("--{name}={}{origin}{of_pods}", port.of_gate)
         };
         // Tenants leave full clusters most often, so the gate must fit on a node without room.
         let requests = json!({"cpu": "0", "memory": "0"});
@@ -98,7 +136,7 @@ impl Renderer<'_> {
         let hold_s = timeout_s.map(|timeout_s| timeout_s.saturating_sub(ANSWER_S).min(HOLD_S.1)).filter(|hold_s| *hold_s > HOLD_S.0);
         let args = listened.values().map(flag).chain(hold_s.map(|hold_s| format!("--hold-for={hold_s}"))).collect();
         let (mut pod, ports) = (self.proxy_pod(image, ("gate", "gate"), args, &requests, GRACE_S), || listened.values().map(|it| it.0));
-        let named = ports().filter(|port| port.target.is_string());
+        let named = ports().filter(|port| port.target.is_string() && port.of_gate == port.number);
         pod["containers"][0]["ports"] = named.map(|port| json!({"name": port.target, "containerPort": port.number})).collect();
         let order = match ports().any(|port| port.used == Use::Open) {
             true => json!({"name": "order", "secret": {"secretName": GATE, "optional": true}}),
@@ -106,7 +144,7 @@ impl Renderer<'_> {
         };
         push(&mut pod["volumes"], order);
         push(&mut pod["containers"][0]["volumeMounts"], json!({"name": "order", "mountPath": GATE_ORDER.0, "readOnly": true}));
-        if ports().any(|port| port.number < FIRST_UNPRIVILEGED_PORT) {
+        if ports().any(|port| port.of_gate < FIRST_UNPRIVILEGED_PORT) {
             pod["securityContext"]["sysctls"] = json!([{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]);
         }
         services.iter().filter(|taken| taken.is_local()).for_each(|taken| prefer_node_of(taken, &mut pod));
@@ -128,7 +166,7 @@ fn prefer_node_of(taken: &Taken<'_>, pod: &mut Value) {
 }
 
 fn origin(taken: &Taken<'_>) -> Value {
-    let port = |port: &Port| json!({"name": format!("port-{}", port.number), "port": port.number, "targetPort": port.target});
+    let port = |port: &Port| json!({"name": format!("port-{}", port.of_gate), "port": port.number, "targetPort": port.target});
     let is_first = |(index, port): &(usize, &Port)| taken.ports[..*index].iter().all(|earlier| earlier.number != port.number);
     let ports: Value = taken.ports.iter().enumerate().filter(is_first).map(|(_, it)| port(it)).collect();
     let mut origin = json!({"selector": taken.spec()["selector"], "ports": ports});
@@ -146,6 +184,15 @@ fn ingress_of<'a>(port: &Port, taken: &Taken<'_>, bounds: &'a [Manifest]) -> Vec
     rules
         .filter(|rule| list(rule, "ports").any(|it| it["protocol"] == "TCP" && (it["port"] == port.target || it["port"] == port.number)))
         .collect()
+}
+
+/// A rule for a Service's pods, with the ports on which the gate stands in for them.
+fn at_gate(mut rule: Value, taken: &Taken<'_>) -> Value {
+    for port in taken.ports.iter().filter(|port| port.of_gate != port.number) {
+        let own = items_mut(&mut rule, "/ports").filter(|it| it["port"] == port.target || it["port"] == port.number);
+        own.for_each(|it| *it = json!({"protocol": "TCP", "port": port.of_gate}));
+    }
+    rule
 }
 
 fn open_port(port: &Port, taken: &Taken<'_>, bounds: &[Manifest]) -> GatedPort {

@@ -1,5 +1,7 @@
 //! Finds the Services whose pods a gate can stand in for, and the ports that it must listen on. One pod serves all of them, so a port can lead
-//! to only one set of pods.
+//! to only one set of pods. A routed Service whose port is taken gets another `targetPort` while it leads to the gate.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -26,6 +28,8 @@ pub fn origin_of(service: &str) -> String {
 pub(super) enum Use {
     Passed,
     Open,
+    /// A route leads there, besides the exposed port.
+    Routed,
     Exposed,
 }
 
@@ -34,6 +38,8 @@ pub(super) struct Port {
     pub(super) of_service: u64,
     /// The port on which the pods listen.
     pub(super) number: u16,
+    /// The port on which the gate listens.
+    pub(super) of_gate: u16,
     /// The Service's `targetPort`: the same number, or a name.
     pub(super) target: Value,
     pub(super) used: Use,
@@ -68,17 +74,29 @@ impl Taken<'_> {
         may_use_pods || self.is_local() && pods != 1
     }
 
+    pub(super) fn has(&self, used: Use) -> bool {
+        self.ports.iter().any(|port| port.used == used)
+    }
+
+    /// Gives each port of the pods a port of the gate that none of the `others` has.
+    fn move_aside(&mut self, others: &[Self]) {
+        let known: Vec<u16> = others.iter().chain([&*self]).flat_map(|it| &it.ports).map(|port| port.of_gate).collect();
+        let free = (GATE_CONTROL_PORT + 1..u16::MAX).filter(|number| !known.contains(number));
+        let numbers: BTreeMap<u16, u16> = self.ports.iter().map(|port| port.number).zip(free).collect();
+        self.ports.iter_mut().for_each(|port| port.of_gate = numbers.get(&port.number).copied().unwrap_or(port.number));
+    }
+
     fn conflicts_with(&self, other: &Self) -> bool {
         let has_same_pods = self.spec()["selector"] == other.spec()["selector"];
         self.ports.iter().any(|own| {
-            let mut same = other.ports.iter().filter(|port| port.number == own.number || port.target == own.target);
+            let mut same = other.ports.iter().filter(|port| port.of_gate == own.of_gate || port.target == own.target);
             same.any(|port| !has_same_pods || (port.number, &port.target) != (own.number, &own.target))
         })
     }
 }
 
 impl Renderer<'_> {
-    /// The exposed Service if the tenant `has_routes`, and the Services of public open ports. Of the latter, those are left out that allow no gate.
+    /// The routed Services if the tenant `has_routes`, and the Services of public open ports. Those that allow no gate are left out.
     ///
     /// # Errors
     /// Why the exposed Service allows no gate.
@@ -86,12 +104,17 @@ impl Renderer<'_> {
         let expose = self.class.template.expose.as_ref().filter(|_| has_routes);
         let exposed_port = |service: &RenderedObject| expose.filter(|expose| expose.service == service.id.name).map(|expose| expose.port);
         let mut all: Vec<&RenderedObject> = objects.iter().filter(|object| services::is_service(&object.id)).collect();
-        all.sort_by_key(|service| exposed_port(service).is_none());
+        let routed = expose.and_then(|expose| self.further_backends(expose, objects).ok()).unwrap_or_default();
+        all.sort_by_key(|service| (exposed_port(service).is_none(), routed.iter().any(|(name, _)| *name == service.id.name)));
         let mut taken: Vec<Taken<'a>> = Vec::new();
         for service in all {
-            match (self.take(service, exposed_port(service), objects), exposed_port(service)) {
+            match (self.take(service, exposed_port(service), &routed, objects), exposed_port(service)) {
                 (Err(why), Some(_)) => return Err(format!("no gate can stand in for the pods of {}, because {why}", service.id)),
                 (Ok(new), _) if new.ports.iter().any(|port| port.used > Use::Passed) && !taken.iter().any(|it| it.conflicts_with(&new)) => {
+                    taken.push(new);
+                }
+                (Ok(mut new), _) if new.has(Use::Routed) && !new.has(Use::Open) => {
+                    new.move_aside(&taken);
                     taken.push(new);
                 }
                 (Ok(_) | Err(_), _) => {}
@@ -101,7 +124,13 @@ impl Renderer<'_> {
     }
 
     /// Fails with the reason why the Service's clients would notice a gate.
-    fn take<'a>(&self, service: &'a RenderedObject, exposed: Option<u16>, objects: &'a [RenderedObject]) -> Result<Taken<'a>, String> {
+    fn take<'a>(
+        &self,
+        service: &'a RenderedObject,
+        exposed: Option<u16>,
+        routed: &BTreeSet<(&str, u16)>,
+        objects: &'a [RenderedObject],
+    ) -> Result<Taken<'a>, String> {
         let (name, spec) = (&service.id.name, &service.body["spec"]);
         let selector = spec["selector"].as_object().filter(|selector| !selector.is_empty()).ok_or("it has no selector")?;
         if spec["clusterIP"] == "None" {
@@ -114,7 +143,10 @@ impl Renderer<'_> {
         let is_selected = |body: &&Value| selector.iter().all(|(key, value)| body["spec"]["template"]["metadata"]["labels"][key] == *value);
         let workloads = objects.iter().map(|object| &object.body).filter(is_selected).collect();
         let mut taken = Taken { service, origin, ports: Vec::new(), workloads };
-        if exposed.is_some() && (spec["type"] == "LoadBalancer" || taken.is_local()) {
+        let needs_node = spec["type"] == "LoadBalancer" || taken.is_local();
+        let is_routed =
+            |port: &Value| routed.iter().any(|it| it.0 == name && port["port"] == it.1) && !needs_node && !expects_tls(&service.body, port);
+        if exposed.is_some() && needs_node {
             return Err("a load balancer or a traffic policy depends on where its pods run".to_owned());
         }
         let containers = taken.workloads.iter().flat_map(|workload| list(&workload["spec"]["template"]["spec"], "containers"));
@@ -134,9 +166,16 @@ impl Renderer<'_> {
                 Some(_) if expects_tls(&service.body, port) => return Err("entries may speak TLS to it".to_owned()),
                 Some(_) => Use::Exposed,
                 None if self.is_public(name, &port["port"]) => Use::Open,
+                None if is_routed(port) => Use::Routed,
                 None => Use::Passed,
             };
-            taken.ports.push(Port { of_service: port["port"].as_u64().unwrap_or_default(), number, target: target.clone(), used });
+            taken.ports.push(Port {
+                of_service: port["port"].as_u64().unwrap_or_default(),
+                number,
+                of_gate: number,
+                target: target.clone(),
+                used,
+            });
         }
         Ok(taken)
     }

@@ -42,6 +42,7 @@ use crate::class::Class;
 use crate::digest::hex;
 use crate::expression::{self, Engine, ExpressionError, Failure};
 use crate::finding::Finding;
+use crate::kinds::is_custom_resource;
 use crate::manifests::{Object, problems};
 use crate::names::{
     ADOPTED_LABEL, EPOCH_LABEL, NAME_LABEL, OWNER_LABEL, SHARD_LABEL, TENANT_LABEL, VOLUME_LABEL, is_label_value, is_object_name,
@@ -82,6 +83,7 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
     let mut objects = renderer.objects(&class.objects, &engine, &context)?;
     renderer.own_routes = renderer.objects(&class.routes, &engine, &context)?;
     renderer.own_bounds = renderer.objects(&class.bounds, &engine, &context)?;
+    let has_claims = |id: &ObjectId| class.template.operator_volumes.iter().any(|volume| volume.created_by == id.to_string());
     let mut rendered = Rendered {
         digest: String::new(),
         class_digest: class.digest.clone(),
@@ -95,6 +97,12 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         warnings: renderer.ignored_settings(),
         volumes: renderer.volumes()?,
         ceded: renderer.ceded(&objects),
+        hooks: objects.iter().zip(&class.objects).filter_map(|(object, written)| Some((object.id.clone(), written.hook?))).collect(),
+        operated: objects
+            .iter()
+            .filter(|it| is_custom_resource(&it.id.api_version) && has_claims(&it.id))
+            .map(|it| it.id.clone())
+            .collect(),
         ready_conditions: class.template.ready_conditions.clone(),
         ready_within: class.template.ready_within,
         stop_steps: class.template.stop_steps.clone(),
@@ -108,7 +116,7 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
     let bounds = [renderer.bounds(&objects)?, renderer.open_ports(&engine, &context, &objects)?].concat();
     rendered.gate = renderer.gate(&objects, &bounds)?;
     rendered.parts.insert(Part::Bounds, if renderer.is_confined() { bounds } else { renderer.bounds_until_confined(bounds, &objects) });
-    rendered.parts.insert(Part::Routes, renderer.routes(&objects, matches!(&rendered.gate, Some(Ok(plan)) if plan.hostname.is_some()))?);
+    rendered.parts.insert(Part::Routes, renderer.routes(&objects, rendered.gate.iter().flatten().find(|plan| plan.hostname.is_some()))?);
     let insertions: Vec<Insertions> = objects.iter_mut().map(|object| std::mem::take(&mut object.insertions)).collect();
     let mut workloads = renderer.workloads(objects);
     // The class's objects come first, in their order.
@@ -339,6 +347,9 @@ fn digest_of(rendered: &Rendered) -> String {
     }
     for condition in &rendered.ready_conditions {
         add(&condition.object, &condition.condition);
+    }
+    for (id, hook) in &rendered.hooks {
+        add(&id.to_string(), &format!("{hook:?}"));
     }
     add("stop", &format!("{:?}", rendered.stop_steps));
     for (tag, length) in [("ready", rendered.ready_within), ("stop", rendered.stop_within)] {

@@ -10,7 +10,7 @@ use super::forwarder::{FORWARDER, FORWARDER_PORT};
 use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::fields::{entry, items_mut, list};
-use crate::rendered::Manifest;
+use crate::rendered::{GatePlan, Manifest};
 use crate::route_rules::{Target, certificates, targets};
 use crate::site::TrafficEntry;
 
@@ -32,12 +32,13 @@ impl Renderer<'_> {
         Ok(all)
     }
 
-    /// Replaces the `usual` routes by those of the class. With `proxy`, paths that do not lead there lead to the forwarder.
+    /// Replaces the `usual` routes by those of the class. If they forward, the paths that no `gate` holds lead to the forwarder.
     pub(super) fn with_own_routes(
         &self,
         objects: &[RenderedObject],
         usual: Vec<Manifest>,
-        proxy: Option<(&str, u16)>,
+        gate: Option<&GatePlan>,
+        forwards: bool,
     ) -> Result<Vec<Manifest>, RenderError> {
         let Some(pattern) = usual.first() else { return Ok(usual) };
         let kind = &pattern.id.kind;
@@ -59,8 +60,10 @@ impl Renderer<'_> {
             self.limit_hostnames(&mut route)?;
             let is_of_entry = self.is_of_entry(&route.body);
             complete(&mut route.body, &pattern.body, is_of_entry)?;
-            if let Some((service, port)) = proxy {
-                lead_away(&mut route.body, |to| to.service == service && to.port_in(objects.iter().map(|it| &it.body)) == Some(port));
+            if forwards {
+                lead_away(&mut route.body, |to| {
+                    gate.zip(to.port_in(objects.iter().map(|it| &it.body))).is_some_and(|(gate, port)| gate.holds(to.service, port))
+                });
             }
             Some(route)
         };
@@ -117,7 +120,7 @@ impl Renderer<'_> {
     }
 }
 
-/// Adds the entry, certificates and annotations of `pattern`, unless the route has its own. A field that is null stays unset.
+/// Adds the entry, certificates, time-out and annotations of `pattern`, unless the route has its own. A field that is null stays unset.
 fn complete(route: &mut Value, pattern: &Value, is_of_entry: bool) -> Option<()> {
     let names_controller = route["metadata"]["annotations"][CLASS_ANNOTATION].is_string();
     let spec = route["spec"].as_object_mut()?;
@@ -125,6 +128,11 @@ fn complete(route: &mut Value, pattern: &Value, is_of_entry: bool) -> Option<()>
         spec.entry(field).or_insert_with(|| pattern["spec"][field].clone());
     }
     spec.retain(|_, value| !value.is_null());
+    if let Some(timeouts) = pattern.pointer("/spec/rules/0/timeouts") {
+        for rule in items_mut(route, "/spec/rules").filter_map(Value::as_object_mut).filter(|rule| rule.contains_key("backendRefs")) {
+            rule.entry("timeouts").or_insert_with(|| timeouts.clone());
+        }
+    }
     for (name, value) in pattern["metadata"]["annotations"].as_object().filter(|_| is_of_entry).into_iter().flatten() {
         entry(route["metadata"].as_object_mut()?, "annotations").entry(name).or_insert_with(|| value.clone());
     }

@@ -1,13 +1,13 @@
 //! Body size, time-out and WebSockets of routes. An Ingress has no fields for them, so each controller reads its own annotations. An HTTPRoute has a
 //! field for the time-out only.
 
-use super::controller::{CONTOUR, F5_NGINX, INGRESS_NGINX};
+use super::controller::{CONTOUR, ENVOY_GATEWAY, F5_NGINX, INGRESS_NGINX};
 use super::renderer::Renderer;
 use crate::expose::Expose;
 use crate::site::TrafficEntry;
 
 const CONTOUR_TIMEOUT: &str = "projectcontour.io/response-timeout";
-/// Contour ends a request after 15 s by default, which a gate's hold of up to 60 s must not reach.
+/// Envoy ends a request after 15 s by default, which a gate's hold of up to 60 s must not reach.
 const HOLD_TIMEOUT_S: u64 = 75;
 
 /// The annotations for all known controllers. A controller ignores the annotations of the others.
@@ -42,6 +42,12 @@ impl Renderer<'_> {
             annotations.extend(expose.timeout_s.is_none().then(|| (CONTOUR_TIMEOUT, format!("{HOLD_TIMEOUT_S}s"))));
         }
         annotations
+    }
+
+    /// The time-out of an HTTPRoute's rules, in seconds. An adopted route gets Roadstead's default only while its tenant moves.
+    pub(super) fn gateway_timeout_s(&self, expose: &Expose) -> Option<u64> {
+        let is_envoy = [CONTOUR, ENVOY_GATEWAY].iter().any(|prefix| self.controller().starts_with(prefix));
+        expose.timeout_s.or((is_envoy && (self.tenant.adoption.is_none() || self.tenant.copy.is_some())).then_some(HOLD_TIMEOUT_S))
     }
 
     /// The settings of `network.expose` that have no effect in this cluster.

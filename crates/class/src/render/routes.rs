@@ -12,7 +12,7 @@ use super::forwarder::{FORWARDER, FORWARDER_PORT};
 use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::fields::entry;
-use crate::rendered::Manifest;
+use crate::rendered::{GatePlan, Manifest};
 use crate::site::{LISTENER_SET, TrafficEntry};
 
 /// Name of the first route. Further routes have the same name with a number at the end.
@@ -23,29 +23,38 @@ const HOSTNAMES_OF_ROUTE: usize = 16;
 const DNS_PREFIXES: [&str; 2] = ["external-dns.alpha.kubernetes.io", "external-dns.kubernetes.io"];
 
 impl Renderer<'_> {
-    pub(super) fn routes(&self, objects: &[RenderedObject], has_gate: bool) -> Result<Vec<Manifest>, RenderError> {
+    pub(super) fn routes(&self, objects: &[RenderedObject], gate: Option<&GatePlan>) -> Result<Vec<Manifest>, RenderError> {
         let Some(expose) = &self.class.template.expose else { return Ok(Vec::new()) };
         if self.tenant.hostnames.is_empty() || self.site.entry == TrafficEntry::None {
             return Ok(Vec::new());
         }
-        // A gate hands the requests that it holds to the exposed Service, so it must not get those of other Services.
-        let further = self.elsewhere().filter(|_| has_gate && self.further_backends(expose, objects).is_ok_and(|all| !all.is_empty()));
-        let forwarder = further.map(|addresses| self.forwarder(addresses)).transpose()?.unwrap_or_default();
+        let (has_gate, backends) = (gate.is_some(), self.further_backends(expose, objects)?);
+        let further =
+            self.elsewhere().filter(|_| gate.is_some_and(|gate| backends.iter().any(|(service, port)| !gate.holds(service, *port))));
+        // The forwarder would overwrite an object of the class with its name.
+        let is_name_taken = objects.iter().any(|object| object.id.name == FORWARDER);
+        let forwarder = further.filter(|_| !is_name_taken).map(|addresses| self.forwarder(addresses)).transpose()?.unwrap_or_default();
         let routes = match self.tenant.forward_to() {
-            None => [self.certificates()?, self.routes_to(objects, expose, &expose.service, expose.port)?].concat(),
+            None => [self.certificates()?, self.routes_to(objects, expose, gate, &expose.service, expose.port)?].concat(),
             // Clients may keep the source's address for longer than its certificates are valid.
             Some(_) if has_gate && self.tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source) => {
-                [self.certificates()?, self.routes_to(objects, expose, &expose.service, expose.port)?].concat()
+                [self.certificates()?, self.routes_to(objects, expose, gate, &expose.service, expose.port)?].concat()
             }
-            Some(_) if has_gate => self.routes_to(objects, expose, &expose.service, expose.port)?,
-            // Do not forward if an object of the class has the forwarder's name, because the forwarder would overwrite this object.
-            Some(_) if objects.iter().any(|object| object.id.name == FORWARDER) => Vec::new(),
-            Some(addresses) => [self.forwarder(addresses)?, self.routes_to(objects, expose, FORWARDER, FORWARDER_PORT)?].concat(),
+            Some(_) if has_gate => self.routes_to(objects, expose, gate, &expose.service, expose.port)?,
+            Some(_) if is_name_taken => Vec::new(),
+            Some(addresses) => [self.forwarder(addresses)?, self.routes_to(objects, expose, gate, FORWARDER, FORWARDER_PORT)?].concat(),
         };
         Ok([forwarder, routes].concat())
     }
 
-    fn routes_to(&self, objects: &[RenderedObject], expose: &Expose, service: &str, port: u16) -> Result<Vec<Manifest>, RenderError> {
+    fn routes_to(
+        &self,
+        objects: &[RenderedObject],
+        expose: &Expose,
+        gate: Option<&GatePlan>,
+        service: &str,
+        port: u16,
+    ) -> Result<Vec<Manifest>, RenderError> {
         let (hostnames, mut listeners) = (&self.tenant.hostnames, None);
         let usual = match &self.site.entry {
             TrafficEntry::None => Vec::new(),
@@ -72,7 +81,7 @@ impl Renderer<'_> {
                     listeners.iter().map(|_| json!({"group": "gateway.networking.k8s.io", "kind": LISTENER_SET.1, "name": LISTENERS})),
                 );
                 let mut rule = json!({"backendRefs": [{"name": service, "port": port}]});
-                if let Some(seconds) = expose.timeout_s {
+                if let Some(seconds) = self.gateway_timeout_s(expose) {
                     rule["timeouts"] = json!({"request": format!("{seconds}s")});
                 }
                 let route = |(index, hostnames): (usize, &[String])| {
@@ -83,8 +92,7 @@ impl Renderer<'_> {
                 hostnames.chunks(HOSTNAMES_OF_ROUTE).enumerate().map(route).collect()
             }
         };
-        let mut routes =
-            self.with_own_routes(objects, usual, (service == FORWARDER || self.elsewhere().is_some()).then_some((service, port)))?;
+        let mut routes = self.with_own_routes(objects, usual, gate, service == FORWARDER || self.elsewhere().is_some())?;
         if let Some((name, value)) = self.dns_annotation() {
             let names = DNS_PREFIXES.map(|prefix| format!("{prefix}/{name}"));
             let of_entry = routes.iter_mut().filter(|route| name != "target" || self.is_of_entry(&route.body));

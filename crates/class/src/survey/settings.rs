@@ -115,11 +115,6 @@ pub(super) fn network(manifests: &[Value], remarks: &mut Vec<Remark>) -> Value {
     if let Some(&(_, service, port)) = backends.iter().min_by_key(|(length, ..)| *length) {
         // The routes keep their own certificates.
         network["expose"] = json!({"service": service, "port": port, "https": false});
-        for (_, other, port) in backends.iter().filter(|it| (it.1, it.2) != (service, port)) {
-            remarks.push(
-                Topic::Move.remark(format!("requests for Service/{other} at port {port} fail during the stop: only one port's are held")),
-            );
-        }
     }
     let mut open = Vec::new();
     for service in manifests.iter().filter(|it| services::is_service(&id_of(it))) {

@@ -1,10 +1,10 @@
 //! Classes, tenants and clusters for tests.
 
 use roadstead_class::{Class, Finding, Site, TrafficEntry};
-use roadstead_core::model::intent::{CopyIntent, TenantIntent, VolumeIntent};
+use roadstead_core::model::intent::{CopyIntent, TenantIntent};
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::{
-    Bytes, ClassVersion, Incarnation, Millicores, Millis, Name, Owner, PodSize, Requests, Resources, Revision, Role, ShardId, TenantId,
+    Bytes, ClassVersion, Incarnation, Millicores, Millis, Name, Owner, PodSize, Requests, Resources, Revision, ShardId, TenantId,
     VolumeSpec,
 };
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub(crate) fn version(name: &str, spec: &Value, files: Vec<(String, String)>) ->
             template["volumes"][volume["name"].as_str().unwrap()][setting] = volume[setting].clone();
         }
     }
-    for field in ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "ready", "quiesce", "local"] {
+    for field in ["operatorVolumes", "secrets", "network", "podSecurity", "cede", "drops", "ready", "quiesce", "local"] {
         if let Some(value) = spec.get(field) {
             template[field] = value.clone();
         }
@@ -114,30 +114,14 @@ pub(crate) fn class_of(spec: Value, manifests: &str) -> Result<Class, Vec<Findin
 
 /// A tenant of a class with these values.
 pub(crate) fn tenant(class: &Class, values: &Value) -> TenantIntent {
-    let volume = |spec: &VolumeSpec| VolumeIntent { name: spec.name.clone(), size: spec.size, storage: spec.storage.clone(), uid: None };
-    let mut requests = class.requests;
-    requests.total.storage.0 += class.volumes.iter().map(|volume| volume.size.0).sum::<u64>();
-    requests.total.attachments += class.volumes.len() as u64;
     TenantIntent {
         id: TenantId::new(Incarnation(0), 7),
         epoch: Revision { incarnation: Incarnation(1), index: 42 },
         shard: ShardId(3),
-        role: Role::Run,
-        name: Name::new("acme").unwrap(),
         owner: Owner::new("acme-gmbh").unwrap(),
-        class: class.name.clone(),
-        version: class.version.clone(),
         values: values.to_string(),
         hostnames: vec!["shop.acme.example".to_owned()],
-        volumes: class.volumes.iter().map(volume).collect(),
-        requests,
-        removal_approved: false,
-        adoption: None,
-        links: Default::default(),
-        restore: Default::default(),
-        vacated: Default::default(),
-        secrets: Default::default(),
-        copy: None,
+        ..class.unplaced_tenant(Name::new("acme").unwrap(), |_| None)
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Source, Topic, import};
-use roadstead_class::{Class, check, render};
+use roadstead_class::{Class, SecretPlan, SecretSource, check, render};
 use serde_json::{Value, json};
 
 use crate::fixtures::{site, tenant, version, workload};
@@ -16,11 +16,11 @@ pub(crate) fn application(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/applications/{name}.yaml"))).unwrap()
 }
 
-fn options() -> Options {
-    Options { name: None, version: "1.0.0".to_owned(), expose: None, max_replicas: 2, allow_privileged: false }
+pub(crate) fn options() -> Options {
+    Options { name: None, version: "1.0.0".to_owned(), expose: None, max_replicas: 2, allow_privileged: false, chart: None, previous: None }
 }
 
-fn imported_with(input: impl Into<Vec<u8>>, options: &Options) -> Result<Imported, Vec<String>> {
+pub(crate) fn imported_with(input: impl Into<Vec<u8>>, options: &Options) -> Result<Imported, Vec<String>> {
     import(&[Source { file: "app.yaml".to_owned(), bytes: input.into() }], options)
 }
 
@@ -28,14 +28,29 @@ pub(crate) fn imported(input: impl Into<Vec<u8>>) -> Result<Imported, Vec<String
     imported_with(input, &options())
 }
 
-/// Reads the document again, checks the class, and returns a tenant's objects by kind and name.
-pub(crate) fn objects(imported: &Imported) -> BTreeMap<String, Value> {
-    let document: Value = serde_saphyr::from_str(&imported.document).unwrap();
+/// Reads a document again, and checks its class.
+pub(crate) fn class_in(document: &str) -> Class {
+    let document: Value = serde_saphyr::from_str(document).unwrap();
     let file = |file: &Value| (file["file"].as_str().unwrap().to_owned(), file["content"].as_str().unwrap().to_owned());
     let files = document["spec"]["manifests"].as_array().unwrap().iter().map(file).collect();
-    let class = Class::parse(&version(imported.name.as_str(), &document["spec"], files)).unwrap();
+    let class = Class::parse(&version(document["metadata"]["name"].as_str().unwrap(), &document["spec"], files)).unwrap();
     assert_eq!(check(&class), []);
-    let rendered = render(&class, &tenant(&class, &json!({})), &site()).unwrap();
+    class
+}
+
+/// A tenant's objects by kind and name. Secrets have their data in plain text, with `SECRET.KEY` as a generated value.
+pub(crate) fn objects(imported: &Imported) -> BTreeMap<String, Value> {
+    let class = class_in(&imported.document);
+    let mut rendered = render(&class, &tenant(&class, &json!({})), &site()).unwrap();
+    for SecretPlan { manifest, source, texts, .. } in &mut rendered.secrets {
+        if let SecretSource::Generate { keys } = source {
+            keys.keys().for_each(|key| manifest.body["data"][key] = json!(format!("{}.{key}", manifest.id.name)));
+        }
+        for (key, text) in texts {
+            let bytes = text.complete(|value| Some(format!("{}.{}", value.secret, value.key).into_bytes()));
+            manifest.body["data"][key] = json!(String::from_utf8(bytes.unwrap()).unwrap());
+        }
+    }
     rendered.manifests().map(|manifest| (manifest.id.to_string(), manifest.body.clone())).collect()
 }
 
@@ -43,17 +58,26 @@ fn pod(name: &str, workload: &str) -> Value {
     objects(&imported(application(name)).unwrap())[workload]["spec"]["template"]["spec"].clone()
 }
 
-/// The variables of a pod's first container, expanded as Kubernetes does it. A secret value is shown as `<SECRET/KEY>`. The entry `args` has
-/// the container's arguments.
 fn variables(name: &str, workload: &str) -> BTreeMap<String, String> {
-    let container = &pod(name, workload)["containers"][0];
-    let arguments = json!({"name": "args", "value": container["args"].to_string()});
+    environment(&imported(application(name)).unwrap(), workload)
+}
+
+/// The variables of a pod's first container, expanded as Kubernetes does it. The entry `args` has the container's arguments.
+pub(crate) fn environment(imported: &Imported, workload: &str) -> BTreeMap<String, String> {
+    let all = objects(imported);
+    let container = &all[workload]["spec"]["template"]["spec"]["containers"][0];
+    let data = |kind: &str, source: &Value| source["name"].as_str().map_or(&Value::Null, |name| &all[&format!("{kind}/{name}")]["data"]);
     let mut known = BTreeMap::<String, String>::new();
-    for env in container["env"].as_array().unwrap().iter().chain([&arguments]) {
+    for from in container["envFrom"].as_array().into_iter().flatten() {
+        let keys = [data("Secret", &from["secretRef"]), data("ConfigMap", &from["configMapRef"])].into_iter().filter_map(Value::as_object);
+        known.extend(keys.flatten().map(|(key, value)| (key.clone(), value.as_str().unwrap().to_owned())));
+    }
+    let arguments = json!({"name": "args", "value": container["args"].to_string()});
+    for env in container["env"].as_array().into_iter().flatten().chain([&arguments]) {
         let source = &env["valueFrom"]["secretKeyRef"];
         let value = match env["value"].as_str() {
             Some(text) => known.iter().fold(text.to_owned(), |text, (name, value)| text.replace(&format!("$({name})"), value)),
-            None => format!("<{}/{}>", source["name"].as_str().unwrap(), source["key"].as_str().unwrap()),
+            None => data("Secret", source)[source["key"].as_str().unwrap()].as_str().unwrap_or("from outside").to_owned(),
         };
         known.insert(env["name"].as_str().unwrap().to_owned(), value);
     }
@@ -71,7 +95,7 @@ fn applications_become_valid_classes_without_their_secrets() {
     let mut settings = String::new();
     for name in APPLICATIONS {
         let class = imported(application(name)).unwrap();
-        assert!(objects(&class).contains_key("Ingress/tenant"), "{name} cannot be reached");
+        assert!(objects(&class).keys().any(|id| id.starts_with("Ingress/")), "{name} cannot be reached");
         // The second text is `hidden` in Base64.
         assert!(!class.document.contains("hidden") && !class.document.contains("aGlkZGVu"), "{}", class.document);
         settings += &format!("{}\n", class.document.split_once("  manifests:").unwrap().0);
@@ -85,18 +109,18 @@ fn an_application_and_its_database_get_the_same_password() {
     assert_eq!(web["DB_PASSWORD"], db["PASSWORD"]);
     assert_ne!(web["DB_PASSWORD"], db["ROOT_PASSWORD"]);
     assert_eq!(variables("helpdesk", "Deployment/helpdesk")["MYSQL_PASSWORD"], variables("helpdesk", "Deployment/mysql")["MYSQL_PASSWORD"]);
-    assert!(variables("accounting", "Deployment/accounting")["args"].contains("--db_password=<postgres/password>"));
+    assert!(variables("accounting", "Deployment/accounting")["args"].contains("--db_password=postgres.password"));
     assert_eq!(
         variables("store", "Deployment/store")["CACHE_URL"],
-        "redis://:<credentials/CACHE_URL_PASSWORD>@cache.acme-0000000000000007:6379/0"
+        "redis://:credentials.CACHE_URL_PASSWORD@cache.acme-0000000000000007:6379/0"
     );
-    assert_eq!(variables("store", "Deployment/cache")["args"], r#"["--requirepass","<credentials/CACHE_URL_PASSWORD>"]"#);
+    assert_eq!(variables("store", "Deployment/cache")["args"], r#"["--requirepass","credentials.CACHE_URL_PASSWORD"]"#);
 }
 
 #[test]
 fn a_split_secret_gives_the_same_variables_and_files() {
-    let files = variables("files", "Deployment/files");
-    assert_eq!([&files["ADMIN_USER"], &files["ADMIN_PASSWORD"]], ["<files-shared/ADMIN_USER>", "<files/ADMIN_PASSWORD>"]);
+    let parts = json!([{"secretRef": {"name": "files-shared"}}, {"secretRef": {"name": "files"}}]);
+    assert_eq!(pod("files", "Deployment/files")["containers"][0]["envFrom"], parts);
     let source = |name: &str, key: &str| json!({"secret": {"name": name, "items": [{"key": key, "path": key}]}});
     let sources = [source("forge-init-shared", "init.sh"), source("forge-init", "internal-token")];
     assert_eq!(pod("forge", "StatefulSet/forge")["volumes"][0]["projected"], json!({"defaultMode": 0o555, "sources": sources}));
@@ -213,7 +237,7 @@ fn spec(input: String) -> Value {
 #[test]
 fn a_connection_string_gets_the_generated_password_unless_it_has_another_secret() {
     let with = |url: &str| spec(application("chat").replace("chat:hidden-database@postgres/chat", url))["secrets"].to_string();
-    let text = "postgres://chat:{{ secrets.postgres.password | urlencode }}@postgres:5432/chat?sslmode=disable";
+    let text = "postgres://chat:{{ secrets.postgres.password | urlencode }}@postgres.{{ namespace }}.svc:5432/chat?sslmode=disable";
     assert!(with("chat:hidden-database@postgres.team.svc:5432/chat?sslmode=disable").contains(text));
     for url in
         ["hidden:hidden-database@postgres/chat", "chat:hidden-database@postgres/chat?token=hidden", "chat:hidden-database@db.example/chat"]
@@ -224,7 +248,7 @@ fn a_connection_string_gets_the_generated_password_unless_it_has_another_secret(
 
 #[test]
 fn a_user_name_that_the_manifests_contain_stays_next_to_its_password() {
-    let expected = json!([{"name": "files", "data": {"ADMIN_USER": "files"}, "generate": {"ADMIN_PASSWORD": 32}}]);
+    let expected = json!([{"name": "files", "data": {"ADMIN_USER": "files"}, "generate": {"ADMIN_PASSWORD": 32}, "onChange": "restart"}]);
     assert_eq!(spec(application("files").replace("hidden-user", "files"))["secrets"], expected);
 }
 
@@ -257,8 +281,8 @@ fn a_service_that_nothing_could_reach_is_left_out_with_a_note() {
 }
 
 /// The tasks that the import leaves to the author.
-fn to_do(input: String) -> String {
-    imported(input).unwrap().notes.into_iter().filter(|note| note.topic == Topic::ToDo).map(|note| note.text + "\n").collect()
+pub(crate) fn to_do(input: String) -> String {
+    imported(input).unwrap().notes.into_iter().filter(|note| note.topic <= Topic::ToDo).map(|note| note.text + "\n").collect()
 }
 
 #[test]
@@ -286,9 +310,10 @@ fn an_optional_secret_that_the_input_lacks_is_a_task() {
 }
 
 #[test]
-fn a_route_that_changed_requests_is_a_task() {
-    let found = |annotation: &str| to_do(application("files").replace("proxy-body-size: 4G", annotation));
-    assert!(found("backend-protocol: HTTPS").contains("so requests arrive as plain HTTP"));
-    assert!(found("rewrite-target: /app").contains("so requests keep their path"));
-    assert!(["backend-protocol: HTTP", "rewrite-target: /"].iter().all(|harmless| !found(harmless).contains("so requests")));
+fn a_route_keeps_its_annotations_and_gets_no_twin_that_would_lack_an_essential_one() {
+    for (name, has_twin) in [("backend-protocol", false), ("auth-url", false), ("proxy-buffering", true)] {
+        let class = imported(application("files").replace("proxy-body-size: 4G", &format!("{name}: value"))).unwrap();
+        assert_eq!(objects(&class)["Ingress/files"]["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{name}")], "value");
+        assert_eq!(class.document.contains("kind: HTTPRoute"), has_twin, "{name}");
+    }
 }

@@ -5,6 +5,7 @@ use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
+use crate::fixtures::workload;
 use crate::import::{APPLICATIONS, application, imported, objects};
 
 /// Parts of texts that have a meaning in YAML or in expressions.
@@ -56,6 +57,15 @@ proptest! {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "texts"}, "data": {"text": text}});
         let class = imported(format!("{}---\n{map}", application("wiki"))).unwrap();
         prop_assert_eq!(&objects(&class)["ConfigMap/texts"]["data"]["text"], &text.replace("wiki.vendor.example", "shop.acme.example"));
+    }
+
+    #[test]
+    fn a_secret_keeps_the_text_around_its_password_or_is_copied(pieces in prop::collection::vec(select([&PIECES[..], &["hidden-password"; 4]].concat()), 0..6)) {
+        let data = json!({"password": "hidden-password", "file": format!("{}\nweb", pieces.concat())});
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "stringData": data});
+        let class = imported(format!("{}        envFrom: [{{secretRef: {{name: a}}}}]\n---\n{secret}", workload("Deployment", ""))).unwrap();
+        let (found, expected) = (&objects(&class)["Secret/a"]["data"]["file"], pieces.concat().replace("hidden-password", "a.password") + "\nweb");
+        prop_assert!(!class.document.contains("hidden") && (*found == expected || class.document.contains("copy:")), "{}", found);
     }
 
     #[test]

@@ -27,4 +27,6 @@ mod volume_use;
 mod fails_in_cluster;
 mod properties;
 mod import;
+mod import_meaning;
+mod import_versions;
 mod import_properties;

@@ -13,6 +13,7 @@ fn spec(volumes: Value, storage: &str, attachments: u64) -> Value {
     let mut spec = with("operatorVolumes", volumes);
     (spec["requests"]["storage"], spec["requests"]["attachments"]) = (json!(storage), json!(attachments));
     spec["volumes"] = json!([{"name": "uploads", "size": "1Gi"}]);
+    spec["quiesce"] = json!({"steps": [{"patch": {"of": "Database/books", "with": {"spec": {"paused": true}}}}]});
     spec
 }
 
@@ -59,4 +60,17 @@ fn undeclared_storage_of_a_custom_resource_gives_a_warning() {
         matches!(&found[..], [only] if only.problem.contains("Database/books: seems to need 10Gi of storage (claims: 2)")),
         "{found:?}"
     );
+}
+
+#[test]
+fn a_patch_that_could_not_stop_a_resource_is_refused() {
+    for (of, with, reason) in [
+        ("Database/books", json!({"metadata": {"name": "other"}}), "must set fields of `spec`"),
+        ("Database/books", json!({"metadata": {"annotations": {"sleep": true}}}), "must be a string"),
+        ("ServiceAccount/tenants", json!({"spec": {"paused": true}}), "does not exist in the manifests"),
+    ] {
+        let mut spec = spec(declared(), "10Gi", 2);
+        spec["quiesce"]["steps"] = json!([{"patch": {"of": of, "with": with}}]);
+        assert!(problems(spec, DATABASE).concat().contains(reason), "{reason}");
+    }
 }

@@ -54,9 +54,30 @@ fn the_entry_reaches_every_service_of_a_route() {
 }
 
 #[test]
-fn further_paths_lead_to_the_forwarder_only_once_the_tenant_has_left() {
-    let backend = |stage| object(Some(stage), "Ingress/shop")["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"].clone();
-    assert_eq!([backend(Stage::Quiesce), backend(Stage::Soak)], ["api", "roadstead-forwarder"]);
+fn only_paths_whose_service_allows_no_gate_lead_to_the_forwarder_once_the_tenant_has_left() {
+    let headless = MANIFESTS.replace("{selector: {app: api}", "{clusterIP: None, selector: {app: api}");
+    let backend = |manifests, stage| {
+        let rendered = rendered_from(manifests, fixtures::site().entry, Some(stage)).expect("valid");
+        rendered.manifests().last().expect("a route").body["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["name"].clone()
+    };
+    let found = [backend(MANIFESTS, Stage::Soak), backend(&headless, Stage::Quiesce), backend(&headless, Stage::Soak)];
+    assert_eq!(found, ["api", "api", "roadstead-forwarder"]);
+}
+
+#[test]
+fn a_service_whose_port_is_taken_reaches_the_gate_on_another_one_and_gets_its_own_back() {
+    let rendered = rendered_from(&MANIFESTS.replace("port: 81", "port: 81, targetPort: 80"), fixtures::site().entry, None).expect("valid");
+    let [policy, _, origin, gate] = &rendered.gate.iter().flatten().next().expect("a gate").objects[..] else {
+        panic!("{:?}", rendered.gate)
+    };
+    assert!(gate.body.to_string().contains(&format!("--routed-port=7442@{}:80", origin.id.name)));
+    assert_eq!(policy.body["spec"]["ingress"][1]["ports"][0]["port"], 7442);
+    let written = &rendered.manifests().find(|it| it.id.name == "api").expect("a Service").body;
+    let mut service = written.clone();
+    rendered.lead_to_gate(&mut service);
+    assert_eq!(service["spec"]["ports"][0]["targetPort"], 7442);
+    roadstead_class::lead_to_origin(&mut service, &origin.body);
+    assert_eq!(service, *written);
 }
 
 #[test]

@@ -443,7 +443,7 @@ fn a_change_is_checked_with_the_examples_and_defaults_of_both_versions() {
 fn volumes_cannot_change_storage_or_shrink() {
     let class = |volumes: Value| class_of(with("volumes", volumes), "").unwrap();
     let before = || class(json!([{"name": "data", "size": "10Gi", "storage": "fast"}]));
-    assert_eq!(changed(before(), class(json!([]))), Vec::<String>::new());
+    assert_eq!(changed(before(), class_of(with("drops", json!(["Volume/data"])), "").unwrap()), Vec::<String>::new());
     let found = changed(before(), class(json!([{"name": "data", "size": "5Gi", "storage": "bulk"}])));
     assert_eq!(
         found,

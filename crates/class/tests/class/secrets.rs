@@ -56,7 +56,7 @@ fn malformed_secrets_are_refused_with_the_way_out() {
     for (mut secret, reason) in [
         (json!({"data": {"url": "{{ secrets.db.pasword }}"}}), "secrets.db.pasword is not a generated value"),
         (json!({"data": {"url": "{{ secrets.smtp.password }}"}}), "secrets.smtp.password is not a generated value"),
-        (json!({"data": {"url": "{{ secrets.db.password | upper }}"}}), "its only filter is `urlencode`"),
+        (json!({"data": {"url": "{{ secrets.db.password | upper }}"}}), "its filters are one of base64"),
         (json!({"data": {"url": "{{ 'a' ~ secrets.db.password }}"}}), "is not defined"),
         (json!({"data": {"url": "{{ hostnames[0] }}"}}), "for a tenant without hostnames"),
         (json!({"data": {"url": "{{ hostnames }}"}}), "gives a list or a map"),
@@ -64,7 +64,7 @@ fn malformed_secrets_are_refused_with_the_way_out() {
         (json!({"data": {"port": 5432}}), "data.port: must be a string"),
         (json!({"data": {"..": "a"}}), "is not a valid key"),
         (json!({"data": {"a/b": "a"}}), "is not a valid key"),
-        (json!({"data": {}}), "must have 1 to 64 keys"),
+        (json!({"data": (0..257).map(|key| (key.to_string(), "")).collect::<Value>()}), "has more than 256 keys"),
         (json!({"data": {"a": "b"}, "generate": {"a": 8}}), "is also generated"),
         (json!({"data": {"a": "b"}, "copy": "other"}), "must contain either"),
         (json!({"data": {"a": "b"}, "type": "kubernetes.io/basic-auth"}), "needs the key `username` or `password`"),

@@ -231,5 +231,5 @@ fn more_replicas_get_more_volumes_in_a_new_version() {
     assert_eq!(check_change(&two, &four), []);
     let one = class_of(with_data(), &mounting("StatefulSet", "search", "")).unwrap();
     let found: Vec<String> = check_change(&one, &two).iter().map(ToString::to_string).collect();
-    assert!(found.len() == 1 && found[0].contains("spec.volumeClaimTemplates would change"), "{found:?}");
+    assert!(found.len() == 2 && found[1].contains("spec.volumeClaimTemplates would change"), "{found:?}");
 }

@@ -173,7 +173,14 @@ impl Set {
             pairs.push((key.to_owned(), read(&format!("the file for `{key}`"), file)?));
         }
         for file in &self.from_env_file {
-            pairs.extend(env_pairs(&read(file, file)?).map_err(|problem| Failure::usage(format!("{file}: {problem}")))?);
+            for (key, value) in env_pairs(&read(file, file)?).map_err(|problem| Failure::usage(format!("{file}: {problem}")))? {
+                if let Some(what) = shell_syntax(&value).filter(|_| roadstead_core::model::secret::is_key(&key)) {
+                    print_note!(
+                        "warning: {file}: the value of `{key}` keeps its {what}; if that is not meant, change the file and repeat the command"
+                    );
+                }
+                pairs.push((key, value));
+            }
         }
         let count = pairs.len();
         let values: BTreeMap<String, Vec<u8>> = pairs.into_iter().collect();
@@ -210,7 +217,12 @@ fn read(what: &str, file: &str) -> Result<Vec<u8>, Failure> {
 /// Parses lines `KEY=VALUE`. Skips empty lines and comments.
 fn env_pairs(bytes: &[u8]) -> Result<Vec<(String, Vec<u8>)>, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "is not UTF-8: give binary values with --from-file".to_owned())?;
-    let lines = text.lines().map(str::trim_start).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+    let lines = text
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .map(str::trim_start)
+        .zip(1..)
+        .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     let mut pairs: Vec<(String, Vec<u8>)> = Vec::new();
     for (line, number) in lines {
         let (key, value) = line.split_once('=').ok_or_else(|| format!("line {number} has no `=`: write KEY=VALUE"))?;
@@ -218,9 +230,16 @@ fn env_pairs(bytes: &[u8]) -> Result<Vec<(String, Vec<u8>)>, String> {
         if matches!(value, "" | "=") && pairs.last().is_some_and(|(_, before)| is_wrapped_base64(before)) {
             return Err(format!("line {number} seems to continue the value before it: join both lines, or use --from-file"));
         }
-        pairs.push((key.to_owned(), value.as_bytes().to_vec()));
+        pairs.push((key.strip_prefix("export ").unwrap_or(key).to_owned(), value.as_bytes().to_vec()));
     }
     Ok(pairs)
+}
+
+/// What a shell would remove from a value. It is kept, as kubectl does, because a password may contain any character.
+fn shell_syntax(value: &[u8]) -> Option<&'static str> {
+    let has_comment = value.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'#');
+    let found = [("quotes", matches!(value, [b'"' | b'\'', ..])), ("comment", has_comment), ("outer spaces", value.trim_ascii() != value)];
+    found.into_iter().find_map(|(what, is_found)| is_found.then_some(what))
 }
 
 /// Whether a value is a full line of Base64, at the width at which `openssl` or `base64` break their lines.
@@ -336,6 +355,13 @@ impl Delete {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotes_comments_and_spaces_of_an_env_file_are_noticed() {
+        let pairs = env_pairs("\u{feff}export A=\"two words\"\nB=me  # asked\nC=host \nD=a#b'c\n".as_bytes()).expect("the file is valid");
+        let found: Vec<_> = pairs.iter().map(|(key, value)| (key.as_str(), shell_syntax(value))).collect();
+        assert_eq!(found, [("A", Some("quotes")), ("B", Some("comment")), ("C", Some("outer spaces")), ("D", None)]);
+    }
 
     #[test]
     fn the_end_of_a_wrapped_value_does_not_become_a_key() {

@@ -51,8 +51,10 @@ async fn a_detached_volume_is_named() {
         [class, tenant("worker", &format!("job@{version}"))].join("---\n")
     };
     assert!(!service.with_input("apply", &documents("1", "data")).await.exits(0).err.contains("detaches"));
+    service.with_input("apply", &documents("2", "db")).await.exits(2).says("add Volume/data to spec.drops");
+    let meant = documents("2", "db").replace("  volumes:", "  drops: [Volume/data]\n  volumes:");
     for (command, code) in [("diff", 1), ("apply --dry-run", 0), ("apply", 0)] {
-        let ran = service.with_input(command, &documents("2", "db")).await.exits(code).says("Nothing is copied to volume `db`");
+        let ran = service.with_input(command, &meant).await.exits(code).says("Nothing is copied to volume `db`");
         ran.says("tenant/worker: the change from job@1 to job@2 detaches volume `data`").says("class/job@2: the change");
     }
     service.run(&["events", "worker"]).await.exits(0).says("class changed from job@1 to job@2; volume data detached");

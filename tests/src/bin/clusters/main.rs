@@ -36,6 +36,7 @@ struct Arguments {
     #[arg(default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=i64::from(MOST_CLUSTERS)))]
     count: u8,
     /// Also give each cluster an entry, a CSI driver whose disks all clusters share, and an image with Python and PostgreSQL.
+    /// CloudNativePG runs too, once `cargo xtask test adoption` has built it.
     #[arg(long)]
     full: bool,
 }
@@ -156,6 +157,9 @@ async fn start(Arguments { count, full }: Arguments) -> Result<Fleet> {
 async fn start_add_ons(cluster: &WholeCluster, index: usize, group: &Group) -> Result<(Entry, CsiDriver)> {
     let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/bench/move_live/shop.py");
     cluster.import_python_with_postgres(PYTHON_IMAGE, &shop, &[])?;
+    if programs().join("cloudnative-pg").is_file() {
+        cluster.start_database_operator()?;
+    }
     let own = rcgen::generate_simple_self_signed(["gateway.example".to_owned()])?;
     let kinds = [EntryKind::Ingress, EntryKind::Gateway { certificate: own.cert.pem(), key: own.signing_key.serialize_pem() }];
     Ok((Entry::start(cluster, &kinds[index % 2]).await?, CsiDriver::start(cluster, &group.folder().join("disks"), 64 << 20).await?))

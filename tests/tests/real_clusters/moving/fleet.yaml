@@ -46,6 +46,7 @@ kind: Class
 metadata: {name: herd}
 spec:
   version: 2.0.0
+  drops: [Volume/old]
   requests: {cpu: 60m, memory: 160Mi, pods: 4, largestPod: {cpu: 20m, memory: 64Mi}}
   volumes:
   - {name: own, size: 32Mi, storage: fast, accessMode: ReadWriteOncePod, perReplica: {of: StatefulSet/store, count: 2}}

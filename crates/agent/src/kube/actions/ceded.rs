@@ -87,7 +87,7 @@ impl TenantWork<'_> {
         let rendered = self.rendered()?;
         self.update_record(true).await?;
         self.record_ceded().await?;
-        for manifest in rendered.part(Part::Workloads) {
+        for manifest in rendered.part(Part::Workloads).filter(|it| it.id.kind != "Job" || !rendered.hooks.contains_key(&it.id)) {
             match self.put_with(rendered, manifest, &values).await {
                 Err(Failed::Refused(_)) => {
                     self.put_object(rendered, manifest).await?;

@@ -67,6 +67,11 @@ impl TenantWork<'_> {
                 let runs = self.existing(Part::Workloads).iter().any(|(id, live)| id.to_string() == *target && !self.has_ended(id, live));
                 runs.then(|| format!("the pods of {target} have not ended"))
             }
+            StopStep::Patch(patch) => {
+                let (id, live) = self.unstopped(patch)?;
+                let failure = self.writer.stop_timers.failure(self.desired.intent.id).filter(|_| !live.held_stopped);
+                Some(failure.unwrap_or_else(|| format!("the operator of {id} has not stopped it")))
+            }
             StopStep::Exec(exec) if self.has_succeeded(exec) => None,
             StopStep::Exec(Exec { target, run, .. }) => {
                 let failure = self.writer.stop_timers.failure(self.desired.intent.id);

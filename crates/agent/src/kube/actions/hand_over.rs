@@ -32,6 +32,8 @@ const CEDED: &str = "ceded";
 const COMPLETED_JOBS: &str = "completed-jobs";
 const EARLIER_VERSIONS: &str = "earlier-versions";
 const LOST_SECRETS: &str = "lost-secrets";
+/// The key for [`Record::upgraded`] and [`Record::ran_elsewhere`].
+const STARTS: &str = "starts";
 
 impl TenantWork<'_> {
     /// The data of the tenant's generated secrets, together with the created secrets that move and the values of its ceded fields.
@@ -53,7 +55,9 @@ impl TenantWork<'_> {
         others.extend(self.fields_to_send().await?.map(|fields| (CEDED.to_owned(), fields)));
         self.record_version().await?;
         others.insert(COMPLETED_JOBS.to_owned(), json!(self.completed_jobs().await?).to_string());
-        others.insert(EARLIER_VERSIONS.to_owned(), json!(self.read_record().await?.earlier).to_string());
+        let record = self.read_record().await?;
+        others.insert(EARLIER_VERSIONS.to_owned(), json!(record.earlier).to_string());
+        others.insert(STARTS.to_owned(), json!([record.upgraded, self.has_run(&record)]).to_string());
         others.insert(LOST_SECRETS.to_owned(), json!(self.lost_secrets(&all).await?).to_string());
         all.insert(OTHERS.to_owned(), others);
         Ok(all)
@@ -102,8 +106,10 @@ impl TenantWork<'_> {
         }
         if let Some(earlier) = parsed::<Vec<_>>(&others, EARLIER_VERSIONS)? {
             let known = self.read_record().await?;
-            if known.earlier != earlier {
-                self.write_record(&Record { earlier, class: self.desired.intent.class_version(), ..known }).await?;
+            let (upgraded, ran_elsewhere) = parsed(&others, STARTS)?.unwrap_or((!earlier.is_empty(), true));
+            if (&known.earlier, known.upgraded, known.ran_elsewhere) != (&earlier, upgraded, ran_elsewhere) {
+                self.write_record(&Record { earlier, upgraded, ran_elsewhere, class: self.desired.intent.class_version(), ..known })
+                    .await?;
             }
         }
         self.update_record(true).await

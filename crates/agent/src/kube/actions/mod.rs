@@ -2,7 +2,8 @@
 //!
 //! Modules in reading order; each module uses only earlier modules: `stop_timers`, `writer` (writes objects), `pull_secret`, `work` (a tenant with
 //! everything that its actions need), `shared_disks` and `reattach` (disks that two clusters reach), `certificates` (keeps their Secrets),
-//! `record` (what was created), `prune` (deletes objects that are no longer rendered), `failed_steps` and `exec` (the steps of a stop),
+//! `record` (what was created), `hooks`, `operators` (their resources and claims), `prune` (deletes objects that are no longer rendered),
+//! `failed_steps` and `exec` (the steps of a stop),
 //! `diff` (what `put` would change), `jobs`, `before_stop` (ceded values that a stop overwrites), `stop`, `successors`, `put` (a part's
 //! objects), `namespace`, `first_mount`, `given_secrets`, `secrets`, `volumes`, `receive` (from another cluster), `ceded` (values that move
 //! with a tenant), `unchangeable`, `created_secrets`, `kept_secrets`, `hand_over` (to another cluster), and this module (which method
@@ -16,6 +17,8 @@ mod shared_disks;
 mod reattach;
 mod certificates;
 mod record;
+mod hooks;
+mod operators;
 mod prune;
 mod failed_steps;
 mod exec;
@@ -73,9 +76,10 @@ impl TenantWork<'_> {
         }
         match action {
             Action::Put(Part::Secrets) => self.put_secrets().await,
+            Action::Put(Part::Workloads) if self.are_hooks_undecided() => self.update_record(true).await,
             Action::Put(Part::Workloads) => {
                 Box::pin(self.check_successors()).await?;
-                if self.stop_outgoing().await? || self.replace_outdated_workloads().await? {
+                if !self.awaits_hook() && self.stop_outgoing().await? || self.replace_outdated_workloads().await? {
                     return Ok(());
                 }
                 self.clear_way_for_first_mount().await?;

@@ -111,6 +111,8 @@ impl TenantWork<'_> {
         // After a failover to this cluster, the tenant gets new volumes. Every other intent names the old ones, and so finds them lost.
         let mut record = self.read_record().await?;
         record.volumes.retain(|name, _| self.desired.intent.reattaches(name));
+        record.operated.clear();
+        self.delete_operated().await?;
         self.write_record(&record).await?;
         for claim in claims.iter().filter(|claim| !self.desired.intent.reattaches(&claim.name_any())) {
             let (name, same) = (claim.name_any(), Preconditions { uid: claim.uid(), resource_version: None });

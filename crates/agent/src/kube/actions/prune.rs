@@ -28,6 +28,7 @@ impl TenantWork<'_> {
     async fn delete_stale(&self, objects: Vec<(ObjectId, LiveObject)>) -> Result<(), Failed> {
         for (id, live) in objects {
             self.keep_secret_of(&id).await?;
+            self.keep_claims_of(&id).await?;
             self.writer.delete(&id, &self.namespace, &live).await?;
             if id.kind == "Job" {
                 let mut record = self.read_record().await?;

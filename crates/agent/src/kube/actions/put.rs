@@ -39,8 +39,12 @@ impl TenantWork<'_> {
         if part == Part::Workloads {
             self.prune_early(rendered).await?;
         }
-        let mut held = None;
-        for manifest in rendered.part(part) {
+        let (mut held, hook) = (None, self.open_hook().filter(|_| part == Part::Workloads));
+        for manifest in hook.iter().flat_map(|hook| &hook.resumed) {
+            self.resume(manifest).await?;
+        }
+        in_sync &= hook.is_none();
+        for manifest in rendered.part(part).filter(|it| hook.as_ref().is_none_or(|hook| !hook.held.contains(&it.id))) {
             if let Some(why) = self.early_switch(rendered, manifest) {
                 held = Some(why);
                 continue;

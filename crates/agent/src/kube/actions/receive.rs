@@ -39,6 +39,7 @@ impl TenantWork<'_> {
 
     /// Creates the missing claims. `storage` maps kinds of storage to StorageClasses.
     pub(crate) async fn receive_volumes(&self, volumes: &[MovingVolume], storage: &BTreeMap<String, String>) -> Result<(), Failed> {
+        self.clear_way_for_operators(volumes).await?;
         for volume in volumes {
             match &volume.disk {
                 Some(disk) => {
@@ -123,14 +124,16 @@ impl TenantWork<'_> {
     }
 
     /// Records the volumes that the class no longer contains, so that these volumes are counted and are included in the tenant's next move.
+    /// Operators' claims get their labels and annotations instead.
     ///
     /// # Errors
     /// A claim is missing, or is unknown: it is not recorded and was not created for this migration. The data in an unknown claim must not
     /// be overwritten.
     pub(crate) async fn record_kept(&self, volumes: &[MovingVolume]) -> Result<(), Failed> {
+        self.mark_claims(volumes).await?;
         let (intent, known) = (&self.desired.intent, self.read_record().await?);
         let mut record = known.clone();
-        for MovingVolume { name, .. } in volumes {
+        for MovingVolume { name, .. } in volumes.iter().filter(|volume| volume.marks.is_none()) {
             if intent.volumes.iter().any(|of_class| of_class.name.as_str() == name) {
                 continue;
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kube::api::{DynamicObject, Patch};
-use roadstead_class::{ObjectId, Rendered, TENANT_LABEL};
+use roadstead_class::{ObjectId, Rendered, TENANT_LABEL, scales};
 use roadstead_core::reconcile::Part;
 use serde_json::json;
 use tracing::debug;
@@ -15,7 +15,7 @@ use crate::kube::errors;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::{Extra, LiveObject};
 use crate::kube::observe::ownership::{has_volumes, is_tenant_volume, may_delete};
-use crate::kube::observe::stop_blockers;
+use crate::kube::observe::{operators, stop_blockers};
 use crate::kube::record::{self, Record, VanishedPod, core_object, renders_secret};
 use crate::kube::requests::{call, patch_as};
 use crate::kube::store::Served;
@@ -33,8 +33,8 @@ impl TenantWork<'_> {
             // A new record is `whole` if the tenant has no volumes yet, or if this process has created the namespace.
             let whole = ns.is_new || !has_volumes(cluster, ns, self.desired);
             let mut planned = Record { whole, ..ns.recorded().cloned().unwrap_or_default() };
-            if let Some(Record { skipped_jobs, class, earlier, ceded, .. }) = ns.deleted_record.as_deref().cloned() {
-                planned = Record { skipped_jobs, class, earlier, ceded, ..planned };
+            if let Some(Record { skipped_jobs, class, earlier, ceded, upgraded, .. }) = ns.deleted_record.as_deref().cloned() {
+                planned = Record { skipped_jobs, class, earlier, ceded, upgraded, ..planned };
             }
             (planned, ns.is_new || ns.objects.values().all(BTreeMap::is_empty))
         });
@@ -60,6 +60,7 @@ impl TenantWork<'_> {
         let uid = self.namespace_uid();
         let mut record = known.with(self.desired.intent.id, &uid.unwrap_or_default(), rendered);
         record.vanished = self.vanished();
+        record.operated.extend(self.read_namespace(|cluster, ns| Some(operators::with_claims(cluster, ns, rendered))).unwrap_or_default());
         self.note_version(&mut record)?;
         let (is_written, is_new) = self.read_namespace(|_, ns| Some((ns.record.is_some(), ns.is_new))).unwrap_or_default();
         if identities {
@@ -142,12 +143,18 @@ impl TenantWork<'_> {
         self.write_record(&record).await
     }
 
+    /// Whether the tenant has had workloads, here or in an earlier cluster.
+    pub(super) fn has_run(&self, record: &Record) -> bool {
+        record.ran_elsewhere || record.objects.iter().any(|object| scales(&object.kind) && self.live(&object.id()).is_some())
+    }
+
     /// Keeps a return to an earlier class version, as in an undo, from running its completed Jobs again over the tenant's data.
     fn note_version(&self, record: &mut Record) -> Result<(), Failed> {
         let (rendered, class) = (self.rendered()?, self.desired.intent.class_version());
         if !record.lacks_version(&class, rendered) {
             return Ok(());
         }
+        record.upgraded |= self.has_run(record);
         let jobs = record.objects.iter().filter(|object| object.kind == "Job");
         let completed =
             jobs.filter(|job| self.live(&job.id()).is_some_and(|live| live.is_complete())).map(|job| job.name.clone()).collect();

@@ -61,8 +61,17 @@ impl TenantWork<'_> {
                     self.desired.rendered.as_ref().is_ok_and(|rendered| !rendered.stop_steps.is_empty()) && !self.is_time_over();
                 let is_running =
                     || self.existing(Part::Workloads).iter().any(|(id, live)| stop_change(id, live).is_some() || may_have_runs(id, live));
+                let is_removed = self.desired.intent.role == Role::Absent;
+                let mut patches = self.desired.rendered.iter().flat_map(|rendered| rendered.stop_patches());
+                let has_resource = patches.any(|(id, _)| self.live(id).is_some_and(|live| !live.held_stopped))
+                    || is_removed && self.operated().iter().any(|(id, live)| may_delete(id, live));
                 let has_pods = || !self.pods_to_delete().is_empty() || !self.skipped_pods().is_empty();
-                self.may_have_recorded_match(Part::Workloads) || has_steps || is_running() || has_pods() || !self.is_vanished_recorded()
+                self.may_have_recorded_match(Part::Workloads)
+                    || has_steps
+                    || has_resource
+                    || is_running()
+                    || has_pods()
+                    || !self.is_vanished_recorded()
             }
             Action::Claim
             | Action::Put(_)
@@ -122,6 +131,13 @@ impl TenantWork<'_> {
                     }
                     self.report_late_steps();
                 }
+                StopStep::Patch(patch) => {
+                    let patched = self.patch_to_stop(patch).await.inspect_err(|failed| self.command_failed(failed));
+                    if self.unstopped(patch).is_some() && !self.time_left().is_zero() {
+                        return patched;
+                    }
+                    self.report_late_steps();
+                }
                 // A command that fails is retried until the time limit has passed, and is skipped afterwards.
                 StopStep::Exec(_) if self.time_left().is_zero() => self.report_late_steps(),
                 StopStep::Exec(exec) => self.exec(exec).await.inspect_err(|failed| self.command_failed(failed))?,
@@ -129,6 +145,10 @@ impl TenantWork<'_> {
         }
         for (id, live) in &workloads {
             self.stop_object(id, live).await?;
+        }
+        // An operator may never stop a broken database, which must not keep its tenant from being removed.
+        if self.desired.intent.role == Role::Absent {
+            self.delete_operated().await?;
         }
         self.delete_pods(self.pods_to_delete()).await
     }

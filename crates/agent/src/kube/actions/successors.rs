@@ -117,6 +117,9 @@ impl TenantWork<'_> {
     /// The workloads whose next apply may end serving pods first, with their bodies. Empty for a tenant whose stop has begun, because any
     /// start is better than none.
     fn replacing_workloads(&self) -> Result<Vec<(&Manifest, Value)>, Failed> {
+        if self.awaits_hook() {
+            return Ok(Vec::new());
+        }
         let (rendered, cluster) = (self.rendered()?, self.writer.store.read());
         let Some(ns) = cluster.namespaces.get(&self.namespace) else { return Ok(Vec::new()) };
         let workloads = || rendered.part(Part::Workloads).filter(|manifest| scales(&manifest.id.kind));

@@ -40,6 +40,7 @@ impl TenantWork<'_> {
             };
             if self.is_unchangeable(manifest).await? {
                 info!(tenant = %self.desired.intent.name, object = %id, "replacing a stopped object, because an immutable field differs");
+                self.keep_claims_of(id).await?;
                 self.writer.delete(id, &self.namespace, &live).await?;
                 result = Ok(());
             }

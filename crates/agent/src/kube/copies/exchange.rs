@@ -18,6 +18,9 @@ use crate::kube::record::Record;
 use crate::kube::requests::call;
 use crate::kube::{disks, errors};
 
+/// Why the disks of operators are copied.
+const OF_OPERATOR: &str = "an operator may delete its claims, and their disks with them";
+
 impl KubeInterpreter {
     /// In the source: the list of volumes for the target. Disks that are reattached are protected from deletion before they are listed.
     ///
@@ -29,8 +32,11 @@ impl KubeInterpreter {
         if desired.intent.adoption.is_some() && !desired.intent.reattached_volumes().is_empty() {
             return Err(Failed::Refused(format!("{}: abort the move, and give --volumes copy", disks::ADOPTED)));
         }
-        let leave = desired.intent.copy.as_ref().map_or(&[][..], |copy| &copy.leave);
-        if let Some(name) = volumes::foreign(&record, &claims, leave).first() {
+        let (of_operators, uncopied) = volumes::of_operators(desired, &record, &claims, &self.move_settings()?.storage)?;
+        if of_operators.iter().any(|volume| desired.intent.reattaches(&volume.name)) {
+            return Err(Failed::Refused(format!("{OF_OPERATOR}: abort the move, and give --volumes copy")));
+        }
+        if let Some(name) = uncopied.first() {
             return Err(Failed::Refused(format!(
                 "cannot copy claim {name}: the class does not declare it. Save its data and delete the claim. Or abort and move again with --leave \
                  {name} (not possible while moving back)"
@@ -50,7 +56,7 @@ impl KubeInterpreter {
         if is_final && !reattached.is_empty() {
             work.check_detached(&reattached).await?;
         }
-        Ok(listed)
+        Ok([listed, of_operators].concat())
     }
 
     /// In the target: creates the missing claims. Claims for disks that are reattached stay unbound until [`Self::bind_disks`].
@@ -93,16 +99,18 @@ impl KubeInterpreter {
     pub(crate) async fn describe_volumes(&self, desired: &DesiredTenant) -> Result<Vec<VolumeFacts>, Failed> {
         let (record, claims) = self.record_and_claims(desired).await?;
         let (work, mut facts) = (TenantWork::new(&self.writer, desired), Vec::new());
-        for MovingVolume { name, bytes, .. } in volumes::list(&record, &[], &claims, &self.move_settings()?.storage)? {
+        let storage = &self.move_settings()?.storage;
+        let (of_operators, _) = volumes::of_operators(desired, &record, &claims, storage)?;
+        for MovingVolume { name, bytes, marks, .. } in [volumes::list(&record, &[], &claims, storage)?, of_operators].concat() {
             let volume = work.volume_of_claim(claim_of(&claims, &name)?).await?;
             let mut backing = match volume {
                 Some(volume) => disks::backing(&volume, &self.node_labels_for(&volume).await?),
                 None => Backing::Unbound,
             };
             if let Backing::Disk { cluster_tie, .. } = &mut backing
-                && desired.intent.adoption.is_some()
+                && let Some(why) = marks.map(|_| OF_OPERATOR).or(desired.intent.adoption.as_ref().map(|_| disks::ADOPTED))
             {
-                *cluster_tie = Some(disks::ADOPTED.to_owned());
+                *cluster_tie = Some(why.to_owned());
             }
             facts.extend(Name::new(&name).ok().map(|name| VolumeFacts { name, bytes, backing }));
         }

@@ -11,7 +11,7 @@ use roadstead_core::model::intent::VolumeIntent;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::interpreter::Failed;
+use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::disks::{COPY_OF_ANNOTATION, Disk};
 use crate::kube::errors;
 use crate::kube::object::compare::nano;
@@ -48,6 +48,24 @@ pub struct MovingVolume {
     /// The value of [`COPY_OF_ANNOTATION`] on the source's claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) copy_of: Option<String>,
+    /// Only the claims of operators have marks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) marks: Option<Marks>,
+}
+
+/// The labels and annotations of a claim that hold in every cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) annotations: BTreeMap<String, String>,
+}
+
+impl Marks {
+    pub(crate) fn of(claim: &PersistentVolumeClaim) -> Self {
+        let is_of_cluster = |key: &str| key.starts_with("roadstead.dev/") || key.contains("kubernetes.io/") && !key.starts_with("app.");
+        let portable = |all: &BTreeMap<String, String>| all.clone().into_iter().filter(|(key, _)| !is_of_cluster(key)).collect();
+        Self { labels: portable(claim.labels()), annotations: portable(claim.annotations()) }
+    }
 }
 
 impl MovingVolume {
@@ -77,25 +95,7 @@ pub(crate) fn list(
             let why = format!("claim {name} has replaced the tenant's volume, and is not copied: check its data, and delete the claim");
             return Err(Failed::Refused(why));
         }
-        let spec = claim.spec.clone().unwrap_or_default();
-        if spec.volume_mode.as_deref() == Some(VolumeMode::Block.name()) {
-            let why = format!("volume {name} is a block device, and only files are copied: delete its claim if its data is not needed");
-            return Err(Failed::Refused(why));
-        }
-        let requested = bytes_of(spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
-        let real = bytes_of(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
-        let storage_class = spec.storage_class_name.unwrap_or_default();
-        volumes.push(MovingVolume {
-            name: name.clone(),
-            // A bound claim may request a size that its volume never reached.
-            bytes: if real > 0 { real } else { requested },
-            access_modes: spec.access_modes.unwrap_or_default(),
-            kinds: storage.iter().filter(|(_, class)| **class == storage_class).map(|(kind, _)| kind.clone()).collect(),
-            storage_class,
-            disk: None,
-            shared_claim: None,
-            copy_of: claim.annotations().get(COPY_OF_ANNOTATION).cloned(),
-        });
+        volumes.push(describe(name, claim, storage)?);
     }
     match of_class.iter().find(|wanted| volumes.iter().all(|volume| volume.name != wanted.name.as_str())) {
         Some(missing) => Err(errors::retry(format!("volume {} does not exist", missing.name))),
@@ -103,12 +103,54 @@ pub(crate) fn list(
     }
 }
 
+fn describe(name: &str, claim: &PersistentVolumeClaim, storage: &BTreeMap<String, String>) -> Result<MovingVolume, Failed> {
+    let spec = claim.spec.clone().unwrap_or_default();
+    if spec.volume_mode.as_deref() == Some(VolumeMode::Block.name()) {
+        let why = format!("volume {name} is a block device, and only files are copied: delete its claim if its data is not needed");
+        return Err(Failed::Refused(why));
+    }
+    let requested = bytes_of(spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
+    let real = bytes_of(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
+    let storage_class = spec.storage_class_name.unwrap_or_default();
+    Ok(MovingVolume {
+        name: name.to_owned(),
+        // A bound claim may request a size that its volume never reached.
+        bytes: if real > 0 { real } else { requested },
+        access_modes: spec.access_modes.unwrap_or_default(),
+        kinds: storage.iter().filter(|(_, class)| **class == storage_class).map(|(kind, _)| kind.clone()).collect(),
+        storage_class,
+        disk: None,
+        shared_claim: None,
+        copy_of: claim.annotations().get(COPY_OF_ANNOTATION).cloned(),
+        marks: None,
+    })
+}
+
+/// Divides the [`foreign`] claims into those that move for operators, and the names of the others. Not every operator owns its claims, so
+/// either all of them move or none.
+pub(crate) fn of_operators(
+    desired: &DesiredTenant,
+    record: &Record,
+    claims: &[PersistentVolumeClaim],
+    storage: &BTreeMap<String, String>,
+) -> Result<(Vec<MovingVolume>, Vec<String>), Failed> {
+    let names = foreign(record, claims, desired.intent.copy.as_ref().map_or(&[], |copy| &copy.leave));
+    let Some(rendered) = desired.rendered.as_ref().ok().filter(|it| it.moves_operator_claims()) else { return Ok((Vec::new(), names)) };
+    let had_claims = rendered.operated.iter().find(|id| record.operated.contains(&id.to_string()));
+    if let Some(id) = had_claims.filter(|_| foreign(record, claims, &[]).is_empty()) {
+        return Err(Failed::Refused(format!("the claims of {id} no longer exist, so it would start empty: restore them")));
+    }
+    let moving = claims.iter().filter(|claim| names.contains(&claim.name_any()));
+    let moving = moving.map(|claim| Ok(MovingVolume { marks: Some(Marks::of(claim)), ..describe(&claim.name_any(), claim, storage)? }));
+    Ok((moving.collect::<Result<_, Failed>>()?, Vec::new()))
+}
+
 /// The volumes whose data is copied.
 pub(super) fn copied(volumes: &[MovingVolume]) -> Vec<MovingVolume> {
     volumes.iter().filter(|volume| volume.disk.is_none()).cloned().collect()
 }
 
-/// Names of the claims that the agent did not create, apart from those in `leave`. They are not copied, and would be deleted with the namespace.
+/// Names of the claims that the agent did not create, apart from those in `leave`. They are deleted with the namespace.
 pub(crate) fn foreign(record: &Record, claims: &[PersistentVolumeClaim], leave: &[String]) -> Vec<String> {
     // The claim of an ephemeral volume ends with its pod in any case.
     let lasting = claims.iter().filter(|claim| claim.owner_references().iter().all(|owner| owner.kind != "Pod"));

@@ -23,10 +23,10 @@ use crate::kube::object::forwarder::gate_deployment;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::pods::SlimPod;
 use crate::kube::observe::differences::{body_to_apply, check_object};
-use crate::kube::observe::gated;
 use crate::kube::observe::namespace::observe_namespace;
 use crate::kube::observe::old_pods::is_serving;
 use crate::kube::observe::switching::selects;
+use crate::kube::observe::{gated, operators};
 use crate::kube::record::{core_object, renders_secret};
 use crate::kube::requests::call;
 use crate::kube::store::{ClusterState, Served};
@@ -171,7 +171,7 @@ impl TenantWork<'_> {
             (self.desired.intent.role != Role::Run || is_current()).then(|| body_to_apply(cluster, ns, rendered, manifest))
         });
         let mut body = body.ok_or_else(|| errors::retry(format!("{id} is being changed")))?;
-        body["spec"]["selector"] = json!({GATE_LABEL: "true"});
+        rendered.lead_to_gate(&mut body);
         self.writer.apply(id, &self.namespace, &body, MANAGER).await.map(drop)
     }
 
@@ -182,6 +182,9 @@ impl TenantWork<'_> {
             let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
             let mut body = body_to_apply(cluster, ns, rendered, manifest);
             body["spec"]["selector"] = manifest.body["spec"]["selector"].clone();
+            if !rendered.cedes(id, "ports") {
+                body["spec"]["ports"] = manifest.body["spec"]["ports"].clone();
+            }
             Some(body)
         });
         if let Some(body) = rendered {
@@ -246,7 +249,10 @@ impl TenantWork<'_> {
             }
             // The status of a StatefulSet counts a pod that is ending as ready.
             let is_ending = ns.pods.values().any(|pod| pod.deleting && !pod.ended && pod.owner.starts_with("StatefulSet/"));
-            Some(if all_exist && workloads.iter().all(|(_, live)| live.not_ready.is_none()) && !is_ending {
+            // An operator needs longer to start its database than a gate waits for other workloads.
+            Some(if operators::unstarted(cluster, ns, rendered).is_some() {
+                Start::Begun
+            } else if all_exist && workloads.iter().all(|(_, live)| live.not_ready.is_none()) && !is_ending {
                 Start::Complete
             } else if workloads.iter().any(|(manifest, live)| selects(&service.body, &manifest.body) && is_serving(ns, &manifest.id, live))
             {

@@ -3,13 +3,14 @@
 
 use std::borrow::Cow;
 
-use roadstead_class::{CededField, Manifest, Rendered, adjusted_paths, has_field, scales, uses_claim};
+use roadstead_class::{CededField, Manifest, ObjectId, Rendered, When, adjusted_paths, has_field, scales, uses_claim};
 use serde_json::Value;
 
 use super::quota_fit::must_shrink;
 use super::unescaped::{kept_body, secret_hashes};
 use crate::kube::object::compare::{Ceded, matches_rendering};
 use crate::kube::object::{LiveObject, holder_node, secrets, strategy};
+use crate::kube::record::Record;
 use crate::kube::store::{ClusterState, NamespaceState};
 
 /// The rendered body, adapted to the existing object, to the secrets that restart its pods, to holders, and to the record of skipped Jobs.
@@ -32,7 +33,7 @@ pub(super) fn own_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered
         holder_node::prefer(body.to_mut());
     }
     if manifest.id.kind == "Job"
-        && is_skipped(cluster, ns, manifest)
+        && is_skipped(cluster, ns, rendered, manifest)
         && let Some(spec) = body.to_mut()["spec"].as_object_mut()
     {
         spec.insert("completions".to_owned(), 0.into());
@@ -52,10 +53,19 @@ fn follows_holder(cluster: &ClusterState, ns: &NamespaceState, workload: &Manife
 
 /// Whether a Job must not run. If the record was deleted, only the Job itself shows this. The completions of an `Indexed` Job can change, so
 /// its class may have set them to zero.
-fn is_skipped(cluster: &ClusterState, ns: &NamespaceState, job: &Manifest) -> bool {
+pub(super) fn is_skipped(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered, job: &Manifest) -> bool {
     let was_skipped = |live: &LiveObject| live.managed.to_value()["spec"]["completions"] == 0;
     ns.recorded().is_some_and(|record| record.skips(job))
         || job.body["spec"]["completionMode"] != "Indexed" && cluster.object(ns, &job.id).is_some_and(was_skipped)
+        || rendered.hooks.contains_key(&job.id)
+            && turn_of(ns, rendered, &job.id).is_none()
+            && cluster.object(ns, &job.id).is_none_or(was_skipped)
+}
+
+/// When a hook comes in the tenant's present version; `None` for other objects, and for the hooks of other events.
+pub(super) fn turn_of(ns: &NamespaceState, rendered: &Rendered, id: &ObjectId) -> Option<When> {
+    let hook = rendered.hooks.get(id)?;
+    if ns.recorded().is_some_and(Record::is_upgraded) { hook.upgrade } else { hook.install }
 }
 
 /// Returns the paths of an object's fields that the class cedes to other managers. While the agent keeps the object stopped, the result

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, GATE_LABEL, Manifest, Rendered};
+use roadstead_class::{FORWARDER, FORWARDER_REQUEST, GATE, Manifest, Rendered};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
 
@@ -42,11 +42,9 @@ pub(crate) fn desired_body<'a>(
             cluster.object(ns, &core_object("ConfigMap", GATE)).map(|_| Room { pods: 1, ..Room::default() }),
             forwards.then(|| Room { pods: 1, millicores, memory_bytes, ..Room::default() }),
         ];
-        for room in added_pods.into_iter().flatten() {
-            raise_quota(&mut body, room);
-            if rendered.is_adopted {
-                suspend_other_limits(body.to_mut());
-            }
+        added_pods.into_iter().flatten().for_each(|room| raise_quota(&mut body, room));
+        if rendered.is_adopted && added_pods.iter().any(Option::is_some) {
+            suspend_other_limits(body.to_mut());
         }
         keep_room_for_old_pods(&mut body, cluster, ns, rendered, manifest);
     }
@@ -62,7 +60,7 @@ fn routed_body<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Re
     // `gates` leads the Service to the gate and back. Without a gate, the Service is repaired.
     let is_gated = manifest.id.kind == "Service" && cluster.object(ns, &manifest.id).is_some_and(|live| live.leads_to_gate);
     if is_gated && cluster.object(ns, &gate_deployment()).is_some() {
-        body.to_mut()["spec"]["selector"] = json!({GATE_LABEL: "true"});
+        rendered.lead_to_gate(body.to_mut());
     }
     if matches!(manifest.id.kind.as_str(), "Ingress" | "HTTPRoute") {
         keep_backend(&mut body, cluster, ns, rendered, &manifest.id);

@@ -1,6 +1,6 @@
 //! Looks through a gate: while it is in the path, the origin of each Service shows which pods get its clients.
 
-use roadstead_class::{GATE_ORIGIN, ObjectId, Rendered, origin_of};
+use roadstead_class::{GATE_ORIGIN, ObjectId, Rendered, lead_to_origin, origin_of};
 use serde_json::Value;
 
 use crate::kube::object::forwarder::gate_deployment;
@@ -27,7 +27,7 @@ pub(crate) fn ungated(cluster: &ClusterState, ns: &NamespaceState, id: &ObjectId
     let live = cluster.object(ns, id)?;
     let mut body = live.managed.to_value();
     if live.leads_to_gate {
-        body["spec"]["selector"] = origin(cluster, ns, &id.name).map_or(Value::Null, |mut origin| origin["spec"]["selector"].take());
+        lead_to_origin(&mut body, &origin(cluster, ns, &id.name).unwrap_or_default());
     }
     Some(body)
 }
@@ -36,8 +36,11 @@ pub(crate) fn ungated(cluster: &ClusterState, ns: &NamespaceState, id: &ObjectId
 /// until the new ones are ready, so it must leave the path first.
 pub(crate) fn is_gate_outdated(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
     let target = |service: &Value| {
-        let ports =
-            service["spec"]["ports"].as_array().into_iter().flatten().map(|port| format!("{} {}", port["port"], port["targetPort"]));
+        let ports = service["spec"]["ports"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|port| format!("{} {} {}", port["name"], port["port"], port["targetPort"]));
         (service["spec"]["selector"].clone(), ports.collect::<std::collections::BTreeSet<_>>())
     };
     let planned = |id: &ObjectId| {

@@ -4,9 +4,9 @@
 //! confirmed it. If a comparison needs such a confirmation, it returns the [`Lookup`]s instead of a result.
 //!
 //! Modules in reading order: `kinds` (whether all necessary kinds were listed), `namespace`, `ownership`, `old_pods`, `quota_fit`,
-//! `unescaped`, `body` (one object), `gated`, `switching`, `desired` (the desired objects), `differences`, `outgoing`, `given`, `repairs`, `unread`,
-//! `failed_pods`, `jobs`, `stop_blockers`, `stop_risks`, `routes`, `proof`, `comparison` (volumes), `parts`, this module (the whole
-//! tenant).
+//! `unescaped`, `body` (one object), `gated`, `switching`, `desired` (the desired objects), `differences`, `operators`, `hooks`, `outgoing`,
+//! `given`, `repairs`, `unread`, `failed_pods`, `jobs`, `stop_blockers`, `stop_risks`, `routes`, `proof`, `comparison` (volumes), `parts`,
+//! this module (the whole tenant).
 
 pub(crate) mod kinds;
 pub(crate) mod namespace;
@@ -19,6 +19,8 @@ pub(crate) mod gated;
 pub(crate) mod switching;
 pub(crate) mod desired;
 pub(crate) mod differences;
+pub(crate) mod operators;
+pub(crate) mod hooks;
 pub(crate) mod outgoing;
 pub(crate) mod given;
 pub(crate) mod repairs;
@@ -42,7 +44,7 @@ use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen, Volum
 use self::comparison::Comparison;
 use self::namespace::observe_namespace;
 use self::repairs::rendering_hash;
-use self::stop_blockers::stop_blocker;
+use self::stop_blockers::{StopBlocker, stop_blocker};
 use super::drift::Drift;
 use super::object::Extra;
 use super::record::{Record, core_object};
@@ -95,7 +97,8 @@ pub(crate) fn compare(cluster: &ClusterState, desired: &DesiredTenant, namespace
     };
     let mut comparison = Comparison { cluster, ns, rendered, lookups: Vec::new(), namespace, tenant: desired.intent.id, drift };
     let rendering = rendered.map(|rendered| rendering_hash(cluster, rendered));
-    let blocker = stop_blocker(cluster, ns);
+    let operated = || operators::unstopped(cluster, ns, rendered?).map(|id| StopBlocker::Controller(&id.kind, &id.name));
+    let blocker = stop_blocker(cluster, ns).or_else(operated);
     let stop_blocker = blocker.filter(|_| desired.intent.role != Role::Run).map(|blocker| blocker.to_string());
     let (receiving, handed_over) = ns.object.as_ref().map(|object| (object.receiving, object.handed_over)).unwrap_or_default();
     let stopped = blocker.is_none();

@@ -10,7 +10,7 @@ use super::differences::{apply_hash, check_object, is_starting, kept_copy, part_
 use super::namespace::namespace_differs;
 use super::ownership::{generated_hash, was_generated};
 use super::stop_blockers::is_vanished_recorded;
-use super::{failed_pods, given, jobs, old_pods, outgoing};
+use super::{failed_pods, given, hooks, jobs, old_pods, operators, outgoing};
 use crate::given_secrets;
 use crate::interpreter::DesiredTenant;
 use crate::kube::drift::Drift;
@@ -53,7 +53,11 @@ impl Comparison<'_> {
         if let Some(why) = (part == Part::Workloads).then(|| self.ending_workload(rendered)).flatten() {
             return PartSeen::Waits(why);
         }
-        let mut found = Found::default();
+        if let Some(why) = (part == Part::Workloads).then(|| operators::lost(self.cluster, self.ns, rendered)).flatten() {
+            return PartSeen::Blocked(why);
+        }
+        let hook = (part == Part::Workloads).then(|| hooks::open(self.cluster, self.ns, rendered)).flatten();
+        let mut found = Found { differs: hook.as_ref().is_some_and(|hook| !hook.resumed.is_empty()), ..Found::default() };
         let mut wanted = 0;
         if part == Part::Bounds {
             // The namespace counts as an object of this part.
@@ -73,8 +77,8 @@ impl Comparison<'_> {
             }
         }
         let manifests: &[Manifest] = rendered.parts.get(&part).map_or(&[], Vec::as_slice);
-        wanted += manifests.len();
-        for manifest in manifests {
+        for manifest in manifests.iter().filter(|it| hook.as_ref().is_none_or(|hook| !hook.held.contains(&it.id))) {
+            wanted += 1;
             if let Some(seen) = self.object(manifest, rendered, &mut found) {
                 return seen;
             }
@@ -101,6 +105,9 @@ impl Comparison<'_> {
             && let Some(why) = given_secrets::lack(&desired.intent, &rendered.secrets, existing)
         {
             return PartSeen::Blocked(why);
+        }
+        if let Some(hook) = hook {
+            return PartSeen::Waits(found.waits.unwrap_or_else(|| format!("the hook {} has not completed", hook.job.id)));
         }
         if only_reports && !matched_before {
             // The agent must first record that the part matches its rendering. Without this entry, it cannot distinguish later changes by
@@ -146,14 +153,16 @@ impl Comparison<'_> {
         old_pods::prunable(self.cluster, self.ns, part, rendered).next().is_some()
     }
 
-    /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod, the version or
-    /// its ceded fields are missing in it.
+    /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod, an operated
+    /// resource, the version or its ceded fields are missing in it.
     fn is_record_outdated(&self, desired: &DesiredTenant, rendered: &Rendered) -> bool {
         let Some(record) = &self.ns.record else { return true };
         if !is_vanished_recorded(self.cluster, self.ns) || record.lacks_version(&desired.intent.class_version(), rendered) {
             return true;
         }
-        if record.ceded.as_ref().is_some_and(|ceded| *ceded != ceded_fields(rendered)) {
+        if record.ceded.as_ref().is_some_and(|ceded| *ceded != ceded_fields(rendered))
+            || record.operated != operators::with_claims(self.cluster, self.ns, rendered)
+        {
             return true;
         }
         let objects = rendered.parts.values().flatten().all(|manifest| record.objects.iter().any(|object| object.is(&manifest.id)));
@@ -168,15 +177,19 @@ impl Comparison<'_> {
         !(objects && volumes && secrets)
     }
 
-    /// Returns a message if a condition that the class requires (`ready.also`) is not true.
+    /// Returns a message if a condition that the class requires (`ready.also`) is not true, or an operator has not started its pods.
     fn missing_condition(&self, rendered: &Rendered) -> Option<String> {
         let manifests = || rendered.parts.values().flatten();
-        rendered.ready_conditions.iter().find_map(|observe| {
-            let manifest = manifests().find(|manifest| manifest.id.to_string() == observe.object);
-            let live = manifest.and_then(|manifest| self.cluster.object(self.ns, &manifest.id));
-            let is_true = live.is_some_and(|live| live.conditions.iter().any(|condition| **condition == *observe.condition));
-            (!is_true).then(|| format!("{} is not {} yet", observe.object, observe.condition))
-        })
+        rendered
+            .ready_conditions
+            .iter()
+            .find_map(|observe| {
+                let manifest = manifests().find(|manifest| manifest.id.to_string() == observe.object);
+                let live = manifest.and_then(|manifest| self.cluster.object(self.ns, &manifest.id));
+                let is_true = live.is_some_and(|live| live.conditions.iter().any(|condition| **condition == *observe.condition));
+                (!is_true).then(|| format!("{} is not {} yet", observe.object, observe.condition))
+            })
+            .or_else(|| operators::unstarted(self.cluster, self.ns, rendered))
     }
 
     /// Returns a message if a volume is smaller than both its claim's request and its size in the intent.

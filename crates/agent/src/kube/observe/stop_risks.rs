@@ -5,7 +5,7 @@ use roadstead_core::reconcile::Part;
 
 use super::old_pods::is_serving;
 use super::stop_blockers::foreign_work;
-use super::{quota_fit, unread};
+use super::{hooks, quota_fit, unread};
 use crate::kube::object::LiveObject;
 use crate::kube::object::labels::CORDON_TAINT;
 use crate::kube::store::{ClusterState, NamespaceState};
@@ -26,7 +26,11 @@ pub(super) fn of_return(cluster: &ClusterState, ns: &NamespaceState, rendered: O
 
 fn in_pods(cluster: &ClusterState, ns: &NamespaceState, rendered: Option<&Rendered>) -> Option<String> {
     let untried = || still_serving(cluster, ns, rendered?).or_else(|| unread::warning(cluster, ns, rendered?));
-    foreign_work(cluster, ns).map(|work| work.to_string()).or_else(untried).or_else(|| with_finalizer(ns))
+    let hook = || {
+        ns.pods.values().find(|pod| pod.has_running_containers() && pod.is_of_scaled_workload())?;
+        Some(format!("the hook {} has not completed", hooks::open(cluster, ns, rendered?)?.job.id))
+    };
+    foreign_work(cluster, ns).map(|work| work.to_string()).or_else(hook).or_else(untried).or_else(|| with_finalizer(ns))
 }
 
 /// Names a workload that serves the tenant with pods of an earlier configuration, while the present one has not proved to work.

@@ -10,11 +10,13 @@ use crate::connection::Connection;
 use crate::failure::{BatchResult, Failure};
 use crate::output::out;
 use crate::verbs::kinds::connect_for_tenants;
+use crate::verbs::settling::until_settled_as_is;
+use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags};
 
 /// Arguments of `roadstead confine`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  roadstead confine acme
+  roadstead confine acme --wait
   roadstead confine acme --undo
 
 Afterwards the tenant reaches only itself, DNS, and what `network.egress` in its class lists.
@@ -27,8 +29,10 @@ pub struct Confine {
     #[arg(long)]
     undo: bool,
     /// Check the request, but change nothing.
-    #[arg(long)]
+    #[arg(long, conflicts_with = WAIT_FLAGS)]
     dry_run: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
     #[command(flatten)]
     connection: Connection,
 }
@@ -39,13 +43,17 @@ impl Confine {
     pub async fn run(self) -> Result<(), Failure> {
         let ((client, names), mut all) = (connect_for_tenants(&self.connection, &self.names).await?, BatchResult::default());
         let (action, verb) = if self.undo { (Action::Unconfine, "removes") } else { (Action::Confine, "applies") };
-        for name in names {
+        for name in &names {
             let request =
                 v1::ControlAdoptionRequest { request_id: request_id(), name: name.clone(), action: action.into(), dry_run: self.dry_run };
             let answer = send!(client, &format!("confine tenant/{name}"), placement, control_adoption, request).map_err(Failure::from);
             all.add(answer.map(|_| out(&format!("tenant/{name}: its agent {verb} {}{}\n", DEFERRED.join(", "), dry(self.dry_run)))))?;
         }
-        all.finish()
+        all.finish()?;
+        if let Some(waiting) = self.waiting.begin(&self.connection) {
+            until_settled_as_is(&client, &names, &names.iter().cloned().collect(), waiting).await?;
+        }
+        Ok(())
     }
 }
 

@@ -27,7 +27,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {name: "{{ .Release.Name }}-list"}
-spec: {selector: {app: web, release: "{{ .Release.Name }}"}, ports: [{port: 80, targetPort: http}]}
+# With another selector, it needs a port of its own at a gate.
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: http}]}
 ---
 # It has no room for the Service of a gate.
 apiVersion: v1

@@ -110,6 +110,7 @@ function details({ spec, status, createTime }) {
   return facts([
     ["Cluster", status?.binding && clusterOf(status.binding)],
     ["Hostnames", spec?.hostnames.join(", ")],
+    ["Deferred", status?.deferred.join(", ")],
     ...requests,
     ["Priority", !!spec?.priority && number(spec.priority)],
     ["Protected", spec?.deletionProtection && "cannot be deleted"],

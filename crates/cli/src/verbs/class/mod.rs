@@ -1,12 +1,15 @@
 //! `class import`: writes a class for the Kubernetes manifests of an application.
 
+mod chart;
+
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Source, Topic, import};
+use roadstead_class::import::{Imported, MAX_INPUT_BYTES, Options, Previous, Source, Topic, import};
 use roadstead_core::model::Name;
+use roadstead_documents::document::Spec;
 use roadstead_documents::files::MAX_PROBLEMS;
 
 use crate::failure::Failure;
@@ -16,7 +19,7 @@ use crate::output::print_note;
 /// Subcommands of `roadstead class`.
 #[derive(Debug, Subcommand)]
 pub enum ClassVerb {
-    /// Print a class for the Kubernetes manifests of an application.
+    /// Print a class for the chart or the Kubernetes manifests of an application.
     Import(Import),
 }
 
@@ -24,18 +27,28 @@ pub enum ClassVerb {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   roadstead class import manifests/ --name shop > shop.yaml
-  helm template shop ./chart | roadstead class import - > shop.yaml
+  roadstead class import --chart ./chart -f values.yaml > shop.yaml
+  roadstead class import --chart ./chart -f values.yaml --from shop.yaml --class-version 2 > next.yaml
   kustomize build . | roadstead class import - --class-version 1.1.0
   roadstead class import web.yaml db.yaml --expose web:8080
 
-Claims become volumes, Secrets become generated or copied secrets, and routes become the exposed
-Service. The values of Secrets are not copied. Comments at the top of the class list what you must do,
-what was left out and what was changed. The command needs no service and no cluster.")]
+Claims become volumes, Secrets become generated or copied secrets, and routes get the tenant's
+hostnames. Passwords are not written to the class. Comments at the top of the class list what you must
+do, what was left out and what was changed. The command needs no service and no cluster.")]
 pub struct Import {
     /// YAML or JSON files, folders with their subfolders, or - for stdin.
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(required_unless_present = "chart", conflicts_with_all = ["chart", "values"], value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Name of the class. By default, the name of the exposed Service or of the first workload.
+    /// Folder or archive of a Helm chart. Your `helm` renders it several times, which shows what is random.
+    #[arg(long, value_name = "DIR")]
+    chart: Option<PathBuf>,
+    /// Values for the chart. Can be repeated.
+    #[arg(short = 'f', long, value_name = "FILE")]
+    values: Vec<PathBuf>,
+    /// File with the previous version of the class. Its volumes, its secrets and your edits are kept.
+    #[arg(long, value_name = "CLASS")]
+    from: Option<PathBuf>,
+    /// Name of the class. By default, the name of the chart, of the exposed Service or of the first workload.
     #[arg(long)]
     name: Option<Name>,
     /// Version of the class.
@@ -64,9 +77,21 @@ impl ClassVerb {
     /// # Errors
     /// The input cannot be read or converted, or the class cannot be written.
     pub fn run(self) -> Result<(), Failure> {
-        let Self::Import(Import { files, name, class_version, expose, max_replicas, allow_privileged }) = self;
-        let options = Options { name, version: class_version, expose, max_replicas, allow_privileged };
-        let Imported { name, document, notes } = import(&read(&files)?, &options).map_err(|problems| refused(&problems))?;
+        let Self::Import(Import { files, chart, values, from, mut name, class_version, expose, max_replicas, allow_privileged }) = self;
+        let previous = from.map(|file| read_previous(&file, &class_version)).transpose()?;
+        let (sources, chart) = match chart {
+            Some(chart) => {
+                let release = match (&previous, &name) {
+                    (Some(previous), _) => previous.release().to_owned(),
+                    (None, Some(name)) => name.to_string(),
+                    (None, None) => name.insert(chart::name_of(&chart)?).to_string(),
+                };
+                chart::render(&chart, &release, read(&values)?).map(|(first, others)| (vec![first], Some(others)))?
+            }
+            None => (read(&files)?, None),
+        };
+        let options = Options { name, version: class_version, expose, max_replicas, allow_privileged, chart, previous };
+        let Imported { name, document, notes } = import(&sources, &options).map_err(|problems| refused(&problems))?;
         // Check the result as a document, because documents have additional rules, for example for the version.
         load_text("class", Path::new("."), document.as_bytes())
             .map_err(|bad| refused(&bad.0.iter().map(|problem| format!("{}: {}", problem.field, problem.message)).collect::<Vec<_>>()))?;
@@ -76,14 +101,36 @@ impl ClassVerb {
             return Err(Failure::failed(format!("cannot write the class: {error}")));
         }
         let about = |topic| notes.iter().filter(move |note| note.topic == topic);
+        about(Topic::First).for_each(|note| print_note!("to do: (first) {}", note.text));
         about(Topic::ToDo).for_each(|note| print_note!("to do: {}", note.text));
-        let [to_do, left_out, changed] = [Topic::ToDo, Topic::LeftOut, Topic::Changed].map(|topic| about(topic).count());
+        let [first, later, left_out, changed] =
+            [Topic::First, Topic::ToDo, Topic::LeftOut, Topic::Changed].map(|topic| about(topic).count());
+        let to_do = first + later;
         print_note!(
             "class {name}@{}: {to_do} to do, {left_out} left out, {changed} changed; read its comments before you apply it",
             options.version
         );
         Ok(())
     }
+}
+
+fn read_previous(file: &Path, next_version: &str) -> Result<Previous, Failure> {
+    let wrong = |problem: &str| Failure::usage(format!("--from {}: {problem}", file.display()));
+    let sources = read(&[file.to_owned()]).map_err(|failure| failure.hint("--from needs the file that you have applied"))?;
+    let [Source { file: name, bytes }] = &sources[..] else { return Err(wrong("is a folder: name the file of the class")) };
+    if bytes.is_empty() {
+        return Err(wrong("is empty").hint("write the next version to another file, because `>` empties its file first"));
+    }
+    let loaded = load_text(name, file.parent().unwrap_or(file), bytes)?;
+    let classes: Vec<_> = loaded
+        .iter()
+        .filter_map(|it| if let Spec::Class(spec) = &it.document.spec { spec.parsed(&it.document.name).ok()? } else { None })
+        .collect();
+    let [class] = <[_; 1]>::try_from(classes).map_err(|_| wrong("must contain exactly one valid class"))?;
+    if class.version == next_version {
+        return Err(wrong(&format!("has the version {next_version} too")).hint("give another --class-version"));
+    }
+    Previous::read(&String::from_utf8_lossy(bytes), class).map_err(|problem| wrong(&problem))
 }
 
 fn refused(problems: &[String]) -> Failure {

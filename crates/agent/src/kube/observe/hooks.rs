@@ -1,0 +1,64 @@
+//! Decides which objects wait for a hook. The Jobs of hooks run one after the other; those that come before the workloads hold these back.
+
+use std::collections::BTreeSet;
+
+use roadstead_class::{Manifest, ObjectId, Rendered, When, is_custom_resource, reads, scales};
+use roadstead_core::reconcile::Part;
+
+use super::body::{is_skipped, turn_of};
+use super::differences::check_object;
+use super::operators;
+use crate::kube::object::LiveObject;
+use crate::kube::store::{ClusterState, NamespaceState};
+
+/// How long a hook waits for workloads that were just started, in seconds. It may need them, but they may also be waiting for the hook.
+const START_WAIT_S: i64 = 60;
+
+/// The first hook that has not completed.
+pub(crate) struct OpenHook<'a> {
+    pub(crate) job: &'a Manifest,
+    pub(crate) when: When,
+    /// The objects that must not be applied yet.
+    pub(crate) held: BTreeSet<&'a ObjectId>,
+    /// The stopped ones among them that start with their old version, because the hook may need them.
+    pub(crate) resumed: Vec<&'a Manifest>,
+}
+
+pub(crate) fn open<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Rendered) -> Option<OpenHook<'a>> {
+    let (all, live) = (|| rendered.part(Part::Workloads), |it: &Manifest| cluster.object(ns, &it.id));
+    let is_open = |it: &Manifest| {
+        it.id.kind == "Job"
+            && rendered.hooks.contains_key(&it.id)
+            && !live(it).is_some_and(LiveObject::is_complete)
+            && !is_skipped(cluster, ns, rendered, it)
+    };
+    let turns = all().filter(|it| is_open(it)).filter_map(|it| Some((turn_of(ns, rendered, &it.id)?, it)));
+    let (when, job) = turns.min_by_key(|(when, _)| *when)?;
+    let is_early = |it: &Manifest| turn_of(ns, rendered, &it.id) == Some(When::Before);
+    let workloads = || all().filter(|it| scales(&it.id.kind) || is_custom_resource(&it.id.api_version));
+    // A tenant that has changed its version and its cluster while it was stopped has no old workloads that the hook could use.
+    let lacks_old = ns.recorded().is_some_and(|record| {
+        record.is_upgraded() && record.objects.iter().all(|it| !scales(&it.kind) || cluster.object(ns, &it.id()).is_none())
+    });
+    let holds_others = when == When::Before && !lacks_old;
+    let waits = |it: &Manifest| match it.id.kind.as_str() {
+        "Job" if rendered.hooks.contains_key(&it.id) => is_open(it) && it.id != job.id,
+        "ServiceAccount" | "Role" | "RoleBinding" => false,
+        "ConfigMap" | "Service" => holds_others && !is_early(it) && live(it).is_some() && !reads(job, &it.id),
+        _ => holds_others && !is_early(it),
+    };
+    let mut held: BTreeSet<&ObjectId> = all().filter(|it| waits(it)).map(|it| &it.id).collect();
+    let resumed: Vec<&Manifest> =
+        workloads().filter(|it| held.contains(&it.id) && live(it).is_some_and(|live| live.held_stopped)).collect();
+    let is_due =
+        |it: &Manifest| !held.contains(&it.id) && live(it).is_none_or(|live| check_object(cluster, ns, it, rendered, live).is_err());
+    let is_starting = |live: &LiveObject| {
+        live.changed_at + START_WAIT_S > jiff::Timestamp::now().as_second()
+            && (live.not_ready.is_some() || operators::unstarted(cluster, ns, rendered).is_some())
+    };
+    let has_begun = live(job).is_some_and(|live| !live.held_stopped);
+    if !has_begun && (!resumed.is_empty() || workloads().any(|it| is_due(it) || live(it).is_some_and(is_starting))) {
+        held.insert(&job.id);
+    }
+    Some(OpenHook { job, when, held, resumed })
+}

@@ -1,0 +1,85 @@
+//! Refuses a class version that would separate tenants from their data, unless `spec.drops` says that this is meant. Such a tenant may
+//! become ready with an empty volume, so no roll-out would stop.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::class::Class;
+use crate::fields::{at, containers, list, text};
+use crate::finding::Findings;
+use crate::kinds;
+use crate::manifests::named;
+use crate::rendered::Rendered;
+use crate::volume_use::unmounted_volumes;
+
+fn refuse(new: &Class, field: &str, entry: &str, problem: &str, findings: &mut Findings) {
+    if new.template.drops.iter().all(|meant| meant != entry) {
+        findings.add(field, format!("{problem}: keep it as it was, or add {entry} to spec.drops"));
+    }
+}
+
+pub(crate) fn check_change(old: &Class, new: &Class, findings: &mut Findings) {
+    for name in old.volumes.iter().map(|it| &it.name).filter(|name| new.volumes.iter().all(|it| it.name != **name)) {
+        refuse(new, "spec.volumes", &format!("Volume/{name}"), &format!("volume {name} would be detached"), findings);
+    }
+    for object in old.template.operator_volumes.iter().map(|it| &it.created_by) {
+        if old.objects.iter().any(|it| named(it) == *object) && new.objects.iter().all(|it| named(it) != *object) {
+            refuse(new, "spec.manifests", object, &format!("the volumes of {object} would be detached"), findings);
+        }
+    }
+    let (before, after) = (&old.template.secrets, &new.template.secrets);
+    let mut replace = |(secret, key): (&str, &str), how: &str| {
+        let problem = format!("the generated value {secret}.{key} would be replaced{how}, but existing data may need it");
+        refuse(new, "spec.secrets", &format!("Secret/{secret}.{key}"), &problem, findings);
+    };
+    let (read_before, read_after) = (generated_variables(old), generated_variables(new));
+    for (variable, values) in &read_before {
+        let gone = values.iter().filter(|value| read_after.get(variable).is_some_and(|now| !now.contains(value)));
+        gone.for_each(|value| replace(*value, &format!(" in {} of {}", variable.1, variable.0)));
+    }
+    // A value that is only dropped is kept, and nothing takes its place.
+    let has_new_source = after.written.iter().any(|secret| {
+        before.get(secret.name.as_str()).is_none_or(|was| std::mem::discriminant(&was.source) != std::mem::discriminant(&secret.source))
+            && (secret.texts.is_empty() || secret.generated_keys().next().is_some())
+    });
+    for secret in before.written.iter().filter(|_| has_new_source) {
+        let name = secret.name.as_str();
+        secret.generated_keys().filter(|key| after.get(name).is_none_or(|it| !it.generates(key))).for_each(|key| replace((name, key), ""));
+    }
+}
+
+/// A volume that is still declared is detached too if no container mounts it any more.
+pub(crate) fn check_mounts(old: (&Class, &Rendered), new: (&Class, &Rendered), findings: &mut Findings) {
+    let was_mounted = |name: &str| old.1.volumes.contains_key(name) && unmounted_volumes(old.0, old.1).all(|it| it.as_str() != name);
+    for name in unmounted_volumes(new.0, new.1).filter(|name| was_mounted(name.as_str())) {
+        refuse(new.0, "spec.volumes", &format!("Volume/{name}"), &format!("no container would mount volume {name} any more"), findings);
+    }
+}
+
+/// For each workload and variable, the secret and key of the generated values that its containers read.
+pub(crate) fn generated_variables(class: &Class) -> BTreeMap<(String, String), Vec<(&str, &str)>> {
+    let (secrets, mut all) = (&class.template.secrets, BTreeMap::<_, Vec<_>>::new());
+    for object in &class.objects {
+        let template = kinds::pod_template(&object.kind).and_then(|path| at(&object.body, path)).unwrap_or(&Value::Null);
+        for (_, container) in containers(&template["spec"]) {
+            let mut variables = BTreeMap::new();
+            for from in list(container, "envFrom") {
+                let name = text(from, "/secretRef/name");
+                for key in secrets.get(name).into_iter().flat_map(|it| it.generated_keys().chain(it.texts.keys())) {
+                    variables.insert(format!("{}{key}", text(from, "/prefix")), secrets.generated_in(name, key));
+                }
+            }
+            for env in list(container, "env") {
+                let source = &env["valueFrom"]["secretKeyRef"];
+                let mut values = secrets.generated_in(text(source, "/name"), text(source, "/key"));
+                values.extend(
+                    variables.iter().filter(|(name, _)| text(env, "/value").contains(&format!("$({name})"))).flat_map(|(_, it)| it),
+                );
+                variables.insert(text(env, "/name").to_owned(), values);
+            }
+            variables.into_iter().for_each(|(name, values)| all.entry((named(object), name)).or_default().extend(values));
+        }
+    }
+    all
+}

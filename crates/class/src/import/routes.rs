@@ -1,0 +1,193 @@
+//! Keeps the routes that do more than `network.expose` can say. Each gets a twin of the other kind if that means the same, so that tenants can
+//! move between clusters with Ingresses and clusters with a Gateway.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::{Map, Value, json};
+
+use super::draft::{Draft, Object, Topic, items_mut, remove, set};
+use super::route_settings::RouteSettings;
+use super::services::Backend;
+use crate::fields::{list, text};
+
+/// Parts of the names of annotations without which a route would admit or deliver other requests.
+const ESSENTIAL: [&str; 12] = [
+    "auth",
+    "source-range",
+    "allow",
+    "deny",
+    "rewrite",
+    "app-root",
+    "regex",
+    "protocol",
+    "passthrough",
+    "-services",
+    "snippet",
+    "middlewares",
+];
+/// The limit of the Gateway API for one HTTPRoute.
+const MAX_RULES: usize = 16;
+
+/// A rule of an Ingress or HTTPRoute.
+pub(super) struct Rule<'a> {
+    pub(super) route: &'a Object,
+    pub(super) hostnames: Vec<&'a str>,
+    pub(super) path: &'a str,
+    /// As in an Ingress.
+    path_type: &'a str,
+    /// Whether an HTTPRoute has filters or weights, or matches more than a path.
+    is_special: bool,
+    pub(super) service: &'a str,
+    /// The port's number or name.
+    pub(super) port: &'a Value,
+}
+
+impl fmt::Display for Rule<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{} to {}:{}", self.hostnames.join(","), self.path, self.service, self.port)
+    }
+}
+
+pub(super) fn rules_of<'a>(route: &'a Object) -> Vec<Rule<'a>> {
+    let spec = &route.body["spec"];
+    let rule = |host: &'a Value, path: &'a Value, path_type: &'a str, is_special, backend: &'a Value| {
+        let first = |pointers: &[&str]| pointers.iter().find_map(|pointer| backend.pointer(pointer)).unwrap_or(&Value::Null);
+        let path = path.as_str().filter(|path| !matches!(*path, "" | "/*")).unwrap_or("/");
+        Rule {
+            route,
+            hostnames: list(spec, "hostnames")
+                .chain([host])
+                .filter_map(Value::as_str)
+                .filter(|it| it.contains('.') && !it.contains('*'))
+                .collect(),
+            path,
+            path_type: if path_type == "Exact" || path_type == "ImplementationSpecific" && path != "/" { path_type } else { "Prefix" },
+            is_special,
+            service: text(first(&["/service/name", "/serviceName", "/name"]), ""),
+            port: first(&["/service/port/number", "/service/port/name", "/servicePort", "/port"]),
+        }
+    };
+    let matches_more =
+        |it: &Value| it.as_object().is_some_and(|it| it.keys().any(|key| key != "path")) || it["path"]["type"] == "RegularExpression";
+    let is_special = list(spec, "rules")
+        .any(|it| list(it, "filters").count() > 0 || list(it, "backendRefs").count() > 1 || list(it, "matches").any(matches_more));
+    let mut rules = Vec::new();
+    for it in list(spec, "rules") {
+        rules.extend(
+            list(&it["http"], "paths").map(|path| rule(&it["host"], &path["path"], text(path, "/pathType"), false, &path["backend"])),
+        );
+        for path in (0..list(it, "matches").count().max(1)).map(|index| &it["matches"][index]["path"]) {
+            rules.extend(
+                list(it, "backendRefs").map(|backend| rule(&Value::Null, &path["value"], text(path, "/type"), is_special, backend)),
+            );
+        }
+    }
+    let default = spec.get("defaultBackend").or(spec.get("backend")).filter(|_| rules.iter().all(|it| it.path != "/"));
+    rules.extend(default.map(|backend| rule(&Value::Null, &Value::Null, "", false, backend)));
+    rules
+}
+
+/// Fills [`Draft::hostnames`], and adds the routes to the draft unless all requests simply go to `expose`.
+pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, draft: &mut Draft) -> RouteSettings {
+    let has_roles = number_hostnames(rules, expose, draft);
+    let mut settings = RouteSettings::default();
+    let routes: Vec<_> = rules
+        .chunk_by(|a, b| std::ptr::eq(a.0.route, b.0.route))
+        .map(|own| (own, settings.add(own[0].0.route, &mut draft.notes)))
+        .collect();
+    let is_plain = !has_roles
+        && rules.iter().all(|(rule, found)| found == expose && !rule.is_special)
+        && rules.iter().any(|(rule, _)| (rule.path, rule.path_type) == ("/", "Prefix"))
+        && routes.iter().all(|(_, annotations)| annotations.is_empty());
+    let has_both_kinds = rules.iter().any(|(rule, _)| rule.route.kind != rules[0].0.route.kind);
+    let has_twins = routes.iter().flat_map(|(_, annotations)| annotations.keys()).all(|name| ESSENTIAL.iter().all(|it| !name.contains(it)))
+        && rules.iter().all(|(rule, _)| !rule.is_special && !rule.path.contains(['(', '*', '$', '[']));
+    for (own, annotations) in routes {
+        let route = own[0].0.route;
+        if is_plain {
+            draft.notes.add(Topic::Changed, route, "became spec.network.expose; each tenant has its own hostnames");
+            continue;
+        }
+        draft.notes.add(Topic::Changed, route, "stays, with the tenant's hostnames and the cluster's entry");
+        let (hosts, is_ingress) = (by_hostname(own, has_roles), route.is("Ingress"));
+        let mut bodies = vec![if is_ingress { ingress(&route.name, &hosts) } else { as_written(route, has_roles) }];
+        if !annotations.is_empty() {
+            set(&mut bodies[0], &["metadata", "annotations"], Value::Object(annotations));
+        }
+        match (has_both_kinds, has_twins, is_ingress) {
+            (true, ..) => {}
+            (_, true, true) => bodies.extend(http_routes(&route.name, &hosts)),
+            (_, true, false) => bodies.push(ingress(&route.name, &hosts)),
+            (_, false, _) => draft.notes.add(
+                Topic::First,
+                route,
+                "restricts or changes requests: check that the entry of each cluster supports its settings",
+            ),
+        }
+        draft.objects.extend(bodies.into_iter().map(Object::of));
+    }
+    settings
+}
+
+/// Hostnames with the same rules are one. Returns whether there are several, so that their order in a tenant matters.
+fn number_hostnames(rules: &[(Rule<'_>, Backend)], expose: &Backend, draft: &mut Draft) -> bool {
+    let (mut roles, mut sorted) = (Vec::new(), rules.iter().collect::<Vec<_>>());
+    sorted.sort_by_key(|(rule, found)| (found != expose, rule.path.len()));
+    for hostname in sorted.iter().flat_map(|(rule, _)| &rule.hostnames) {
+        let own = rules.iter().filter(|(rule, _)| rule.hostnames.contains(hostname));
+        let role: BTreeSet<_> = own.map(|(rule, found)| (&rule.route.name, rule.path, found)).collect();
+        let index = roles.iter().position(|(_, other)| *other == role).unwrap_or(roles.len());
+        roles.extend((index == roles.len()).then_some((*hostname, role)));
+        draft.hostnames.insert((*hostname).to_owned(), index);
+    }
+    if roles.len() > 1 {
+        let names = roles.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        draft.notes.add(Topic::First, "spec.hostnames of tenants", format!("list one hostname for each of these, in this order: {names}"));
+    }
+    roles.len() > 1
+}
+
+/// A hostname, or `None` for all, with its paths: each has its type and its backend.
+type Host<'a> = (Option<&'a str>, Vec<(&'a str, &'a str, &'a Backend)>);
+
+fn by_hostname<'a>(rules: &'a [(Rule<'a>, Backend)], has_roles: bool) -> Vec<Host<'a>> {
+    let host_of = |rule: &Rule<'a>| rule.hostnames.first().copied().filter(|_| has_roles);
+    let mut hosts = Vec::<Host<'a>>::new();
+    for host in rules.iter().map(|(rule, _)| host_of(rule)) {
+        let (mut seen, own) = (BTreeSet::new(), rules.iter().filter(|(rule, _)| host_of(rule) == host));
+        let paths = own.map(|(rule, found)| (rule.path, rule.path_type, found)).filter(|it| seen.insert(*it)).collect();
+        hosts.extend(hosts.iter().all(|(_, other)| *other != paths).then_some((host, paths)));
+    }
+    hosts
+}
+
+fn ingress(name: &str, hosts: &[Host<'_>]) -> Value {
+    let rule = |(host, paths): &Host<'_>| {
+        let paths = paths.iter().map(|(path, kind, (name, port))| json!({"path": path, "pathType": kind, "backend": {"service": {"name": name, "port": {"number": port}}}}));
+        host.map(|host| ("host", json!(host))).into_iter().chain([("http", json!({"paths": paths.collect::<Value>()}))]).collect::<Value>()
+    };
+    json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": {"rules": hosts.iter().map(rule).collect::<Value>()}})
+}
+
+fn http_route(name: &str, hostnames: Option<Value>, rules: Value) -> Value {
+    let spec: Map<String, Value> =
+        hostnames.map(|it| ("hostnames".to_owned(), it)).into_iter().chain([("rules".to_owned(), rules)]).collect();
+    json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": name}, "spec": spec})
+}
+
+fn http_routes(name: &str, hosts: &[Host<'_>]) -> Vec<Value> {
+    let rule = |(path, kind, (name, port)): &(&str, &str, &Backend)| {
+        let path = json!({"type": if *kind == "Exact" { "Exact" } else { "PathPrefix" }, "value": path});
+        json!({"matches": [{"path": path}], "backendRefs": [{"name": name, "port": port}]})
+    };
+    let parts = hosts.iter().flat_map(|(host, paths)| paths.chunks(MAX_RULES).map(move |paths| (host, paths))).zip(1..);
+    let name = |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") };
+    parts.map(|((host, paths), number)| http_route(&name(number), host.map(|it| json!([it])), paths.iter().map(rule).collect())).collect()
+}
+
+fn as_written(route: &Object, has_roles: bool) -> Value {
+    let mut rules = route.body["spec"]["rules"].clone();
+    items_mut(&mut rules, "").flat_map(|rule| items_mut(rule, "/backendRefs")).for_each(|backend| drop(remove(backend, "/namespace")));
+    http_route(&route.name, route.body["spec"].get("hostnames").filter(|_| has_roles).cloned(), rules)
+}

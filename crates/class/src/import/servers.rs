@@ -1,0 +1,94 @@
+//! Finds out which server a password is for: `DB_PASSWORD` belongs to the `DB_HOST` of the same container, and a URL names its host.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::credentials::{Secrets, url_passwords};
+use super::draft::Draft;
+use crate::fields::{containers, list, text};
+
+/// The last words of variables that name a server.
+const ADDRESSES: [&str; 10] = ["host", "hostname", "hosts", "server", "addr", "address", "url", "uri", "endpoint", "url_host"];
+/// The last words of variables with a credential, longest first.
+const CREDENTIALS: [&str; 10] =
+    ["secret_access_key", "client_secret", "secret_key", "access_key", "password", "api_key", "passwd", "token", "pass", "pwd"];
+
+/// The variables of a container with their values.
+pub(super) fn variables<'a>(container: &'a Value, secrets: &'a Secrets, draft: &'a Draft) -> BTreeMap<String, &'a str> {
+    let of = |owner: &Value, end: &str| -> BTreeMap<&'a str, &'a str> {
+        let secret = secrets.get(text(owner, &format!("/secret{end}/name"))).into_iter().flatten().map(|(key, value)| (&**key, &**value));
+        let map = draft.of_kind("ConfigMap").find(|map| map.name == text(owner, &format!("/configMap{end}/name")));
+        secret
+            .chain(map.and_then(|map| map.body["data"].as_object()).into_iter().flatten().map(|(key, value)| (&**key, text(value, ""))))
+            .collect()
+    };
+    let mut all = BTreeMap::new();
+    for from in list(container, "envFrom") {
+        all.extend(of(from, "Ref").into_iter().map(|(key, value)| (format!("{}{key}", text(from, "/prefix")), value)));
+    }
+    for env in list(container, "env") {
+        let from = &env["valueFrom"];
+        let key = from["secretKeyRef"]["key"].as_str().unwrap_or(text(from, "/configMapKeyRef/key"));
+        all.insert(text(env, "/name").to_owned(), of(from, "KeyRef").get(key).copied().unwrap_or(text(env, "/value")));
+    }
+    all
+}
+
+/// For each password with a known server: the server's name if it is outside of the tenant, or `None` if it is inside.
+pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String, Option<String>> {
+    let mut found = BTreeMap::<String, Option<String>>::new();
+    let mut add = |password: &str, address: &str| {
+        if let Some(host) = host_of(address).filter(|host| !draft.hostnames.contains_key(*host)) {
+            let known = found.entry(password.to_owned()).or_default();
+            *known = known.take().or((!is_inner(host, draft)).then(|| host.to_owned()));
+        }
+    };
+    for value in secrets.values().flat_map(BTreeMap::values) {
+        url_passwords(value).into_iter().for_each(|place| add(&value[place.clone()], &value[place.end + 1..]));
+    }
+    for (_, container) in draft.pods().flat_map(containers) {
+        let all = variables(container, secrets, draft);
+        let lower: BTreeMap<String, &str> = all.iter().map(|(name, value)| (name.to_ascii_lowercase(), *value)).collect();
+        for (name, password) in &lower {
+            let start = CREDENTIALS.iter().find_map(|end| name.strip_suffix(end)).filter(|start| !start.is_empty());
+            start
+                .into_iter()
+                .flat_map(|start| ADDRESSES.map(|end| lower.get(&format!("{start}{end}"))))
+                .flatten()
+                .for_each(|it| add(password, it));
+        }
+        for url in all.values().copied().chain(list(container, "args").filter_map(Value::as_str)) {
+            if let Some((start, address)) = url.split_once(")@")
+                && let Some(password) = start.rsplit_once("$(").and_then(|(_, name)| all.get(name))
+            {
+                add(password, address);
+            }
+        }
+    }
+    found
+}
+
+fn host_of(address: &str) -> Option<&str> {
+    let address = address.split_whitespace().next()?;
+    let authority = address.split_once("://").map_or(address, |(_, rest)| rest).split(['/', '?', '"', '\'']).next()?;
+    let host = authority.rsplit('@').next()?.split([':', ',', ';']).next()?;
+    (!host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c))).then_some(host)
+}
+
+/// A name without a dot is looked up in the tenant's namespace.
+fn is_inner(host: &str, draft: &Draft) -> bool {
+    let name = host.split_once(".svc").map_or(host, |(name, _)| name);
+    let is_own =
+        |last: &str| draft.namespaces.contains(last) || draft.of_kind("Service").any(|service| service.name == last && name == host);
+    ["127.0.0.1", "0.0.0.0"].contains(&host) || name.rsplit_once('.').is_none_or(|(_, last)| is_own(last))
+}
+
+/// Manifests without a namespace may still name theirs in the URL of one of their Services.
+pub(super) fn add_namespaces(secrets: &Secrets, draft: &mut Draft) {
+    let hosts = secrets.values().flat_map(BTreeMap::values).filter_map(|value| host_of(value)?.split_once(".svc")?.0.split_once('.'));
+    let own =
+        hosts.filter(|(service, _)| draft.namespaces.iter().eq(["default"]) && draft.of_kind("Service").any(|it| it.name == *service));
+    let found: Vec<String> = own.map(|(_, namespace)| namespace.to_owned()).collect();
+    draft.namespaces.extend(found);
+}

@@ -1,0 +1,122 @@
+//! An imported application means what its input meant.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use roadstead_class::import::{CHART_NAMESPACE, Chart, Imported, Options, Source, Topic};
+use roadstead_class::{Site, TrafficEntry, render};
+use roadstead_core::reconcile::Part;
+use serde_json::{Value, json};
+
+use crate::fixtures::{site, tenant, workload};
+use crate::import::{application, class_in, environment, imported, imported_with, objects, options, to_do};
+
+pub(crate) fn case(name: &str) -> String {
+    application(&format!("cases/{name}"))
+}
+
+#[test]
+fn settings_in_a_secret_keep_their_emptiness_and_follow_the_tenant() {
+    let web = |name| environment(&imported(case(name)).unwrap(), "Deployment/web");
+    let (empty, settings) = (web("empty-password-becomes-random"), web("settings-in-a-secret-are-shared"));
+    assert_eq!([&empty["CACHE_PASSWORD"], &empty["COOKIE_SECRET"]], ["", "web.COOKIE_SECRET"]);
+    let expected = ["https://shop.acme.example", "cache.acme-0000000000000007.svc.cluster.local", "info"];
+    assert_eq!([&settings["PUBLIC_URL"], &settings["CACHE_HOST"], &settings["LOG_LEVEL"]], expected);
+}
+
+#[test]
+fn only_passwords_for_servers_outside_of_the_tenant_are_copied() {
+    assert!(!imported(case("inner-passwords-are-shared")).unwrap().document.contains("copy:"));
+    let outer = case("external-database-gets-random-password");
+    assert!(!imported(outer.as_str()).unwrap().document.contains("generate:"));
+    assert!(imported(outer.replace("pg.databases.example.net", "db")).unwrap().document.contains("generate:"));
+}
+
+#[test]
+fn tasks_that_break_the_application_come_first() {
+    for (name, task) in [
+        ("pod-cannot-reach-api-server", "use the API server"),
+        ("guessed-memory-becomes-limit", "Deployment/db, Deployment/web: containers without a memory limit are killed above 512Mi"),
+        ("external-database-gets-random-password", "is for pg.databases.example.net"),
+        ("role-is-dropped-without-to-do", r#"["create"] on ["events"]"#),
+    ] {
+        let notes = imported(case(name)).unwrap().notes;
+        assert!(notes.iter().take_while(|note| note.topic == Topic::First).any(|note| note.text.contains(task)), "{notes:?}");
+    }
+}
+
+#[test]
+fn a_role_keeps_the_allowed_part_of_its_rules() {
+    let class =
+        imported(case("role-is-dropped-without-to-do").replace("[endpoints], verbs: [get]", "[endpoints, secrets], verbs: [get, patch]"));
+    assert_eq!(
+        objects(&class.unwrap())["Role/find-peers"]["rules"],
+        json!([{"apiGroups": [""], "resources": ["endpoints"], "verbs": ["get"]}])
+    );
+}
+
+#[test]
+fn a_later_source_of_variables_still_wins() {
+    let objects = "        envFrom: [{configMapRef: {name: first}}, {secretRef: {name: split}}, {configMapRef: {name: last}}]
+---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: first}, data: {DB_PASSWORD: hidden-default}}
+---\n{apiVersion: v1, kind: Secret, metadata: {name: split}, stringData: {DB_PASSWORD: hidden-real, MODE: hidden-mode}}
+---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: last}, data: {MODE: fast}}";
+    let web = environment(&imported(workload("Deployment", "") + objects).unwrap(), "Deployment/web");
+    assert_eq!([&web["DB_PASSWORD"], &web["MODE"]], ["split.DB_PASSWORD", "fast"]);
+}
+
+#[test]
+fn paths_and_hostnames_lead_to_their_services_behind_both_kinds_of_entry() {
+    let second = "  - {host: api.vendor.example, http: {paths: [{path: /, backend: {service: {name: api, port: {number: 8080}}}}]}}\n";
+    let input = case("paths-to-several-services") + second;
+    assert!(to_do(input.clone()).contains("in this order: notes.vendor.example, api.vendor.example"));
+    let class = class_in(&imported(input).unwrap().document);
+    let mut acme = tenant(&class, &json!({}));
+    acme.hostnames.push("api.acme.example".to_owned());
+    let routes = |site: Site| render(&class, &acme, &site).unwrap().part(Part::Routes).map(|it| it.body["spec"].clone()).collect::<Value>();
+    let rules = &routes(site())[0]["rules"];
+    assert_eq!([&rules[0]["http"]["paths"][0]["path"], &rules[1]["host"]], ["/api", "api.acme.example"]);
+    let entry = TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
+    let api = &routes(Site { entry, ingress_controller: Some("projectcontour.io/gateway".to_owned()), ..site() })[1];
+    let found = [&api["hostnames"][0], &api["rules"][0]["backendRefs"][0]["name"], &api["rules"][0]["timeouts"]["request"]];
+    assert_eq!(found, ["api.acme.example", "api", "75s"]);
+}
+
+/// Imports the renderings of a chart. `data` makes its Secret from the number of the rendering.
+fn of_chart(values: &str, data: impl Fn(u8) -> Value) -> Imported {
+    let source = |text: String| Source { file: "chart".to_owned(), bytes: text.into_bytes() };
+    let rendering = |number| {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "app"}, "stringData": data(number)});
+        format!("{}        envFrom: [{{secretRef: {{name: app}}}}]\n---\n{secret}", workload("Deployment", ""))
+    };
+    let chart = Chart { repeats: (1..5).map(rendering).map(source).collect(), values: vec![source(values.to_owned())], ..Chart::default() };
+    imported_with(rendering(0), &Options { chart: Some(chart), ..options() }).unwrap()
+}
+
+fn random(rendering: u8, purpose: u8, length: usize) -> String {
+    blake3::hash(&[rendering, purpose]).as_bytes()[..length].iter().map(|byte| char::from(b'A' + byte % 26)).collect()
+}
+
+#[test]
+fn what_a_chart_draws_at_random_is_generated_with_its_length_and_relations() {
+    let class = of_chart("{}", |number| {
+        let password = random(number, 0, 12);
+        let hash = bcrypt::hash_with_salt(&password, 4, [number; 16]).unwrap();
+        json!({
+            "client": password, "users": format!("admin:{hash}"), "cipher": BASE64_STANDARD.encode(random(number, 1, 32)),
+            "file": format!("realm {CHART_NAMESPACE}-realm\nrequirepass {password}\n"),
+        })
+    });
+    let web = environment(&class, "Deployment/web");
+    assert!(class.document.contains("generate: {client: 12}") && class.document.contains("generate: {cipher: 32}"), "{}", class.document);
+    assert!(bcrypt::verify("app.client", web["users"].strip_prefix("admin:").unwrap()).unwrap());
+    assert_eq!([&web["file"], &web["cipher"]], ["realm acme-0000000000000007-realm\nrequirepass app.client\n", "Z2VuZXJhdGVkLmNpcGhlcg=="]);
+}
+
+#[test]
+fn only_inputs_of_a_chart_are_shared_and_none_is_shown() {
+    let class = of_chart("{mail: {password: hidden-mail}, hook: 'https://chat.example/hidden'}", |number| {
+        let certificate = format!("-----BEGIN CERTIFICATE-----\n{}\n", random(number, 0, 32));
+        json!({"SMTP_PASSWORD": "hidden-mail", "HOOK": "https://chat.example/hidden", "CERT": certificate, "CLIENT_SECRET": "hidden-default"})
+    });
+    let expected = ["given: [CERT]", "web-app-shared with HOOK, SMTP_PASSWORD", "generate: {CLIENT_SECRET: 32}"];
+    assert!(expected.iter().all(|it| class.document.contains(it)) && !class.document.contains("hidden"), "{}", class.document);
+}

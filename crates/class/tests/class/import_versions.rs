@@ -1,0 +1,112 @@
+//! The next version of an imported class keeps tenants with their data, and keeps the author's edits.
+
+use proptest::prelude::*;
+use proptest::sample::Index;
+use proptest::test_runner::RngSeed;
+use roadstead_class::check_change;
+use roadstead_class::import::{Imported, Options, Previous, Topic};
+
+use crate::import::{APPLICATIONS, application, class_in, environment, imported, imported_with, objects, options};
+use crate::import_meaning::case;
+
+const PASSWORD: &str = "new-version-changes-database-password";
+const VOLUME: &str = "new-statefulset-renames-volume";
+const JOB: &str = "migration-job-blocks-new-version";
+
+fn first(name: &str) -> String {
+    imported(case(name)).unwrap().document
+}
+
+fn refusals(old: &str, new: &str) -> String {
+    check_change(&class_in(old), &class_in(new)).iter().map(|finding| format!("{finding}\n")).collect()
+}
+
+fn next(old: &str, input: String) -> Imported {
+    let (previous, version) = (Previous::read(old, class_in(old)).unwrap(), class_in(old).version + "1");
+    let new = imported_with(input, &Options { previous: Some(previous), version, ..options() }).unwrap();
+    assert_eq!(refusals(old, &new.document), "");
+    new
+}
+
+#[test]
+fn the_same_input_changes_no_object_except_hooks() {
+    for name in APPLICATIONS {
+        let old = imported(application(name)).unwrap();
+        let [old, new] = [&old, &next(&old.document, application(name))]
+            .map(|it| Vec::from_iter(objects(it).into_values().filter(|it| it["kind"] != "Job")));
+        assert_eq!(old, new, "{name}");
+    }
+}
+
+#[test]
+fn a_database_keeps_its_password_when_secrets_are_added_or_renamed() {
+    let renamed = case(PASSWORD).replace("{name: db}\nstringData", "{name: auth}\nstringData").replace("name: db, key", "name: auth, key");
+    for input in [case(&format!("{PASSWORD}.next")), renamed] {
+        assert!(refusals(&first(PASSWORD), &imported(input.as_str()).unwrap().document).contains("add Secret/db.PASSWORD to spec.drops"));
+        let third = next(&next(&first(PASSWORD), input.clone()).document, input);
+        assert!(["StatefulSet/db", "Deployment/web"].iter().all(|it| environment(&third, it)["DB_PASSWORD"] == "db.PASSWORD"));
+    }
+}
+
+#[test]
+fn a_new_key_of_an_old_secret_is_generated_in_a_new_secret() {
+    let name = "empty-password-becomes-random";
+    let web = environment(&next(&first(name), case(name).replace("ADMIN_TOKEN: \"\"", "ADMIN_TOKEN: hidden-token")), "Deployment/web");
+    assert_eq!([&web["COOKIE_SECRET"], &web["ADMIN_TOKEN"]], ["web.COOKIE_SECRET", "generated.admin-token"]);
+}
+
+#[test]
+fn a_volume_keeps_its_claim_when_others_are_added_or_it_is_renamed() {
+    for input in [case(&format!("{VOLUME}.next")), case(VOLUME).replace("name: data", "name: store")] {
+        assert!(objects(&next(&first(VOLUME), input)).contains_key("PersistentVolumeClaim/data-postgres-0"));
+    }
+}
+
+#[test]
+fn a_volume_is_detached_only_if_the_class_says_so() {
+    let unmounted = case(VOLUME).replace("volumeMounts: [{name: data, mountPath: /data}]", "");
+    for input in [case(VOLUME).replace("postgres", "sql"), unmounted] {
+        let new = imported(input).unwrap().document;
+        assert!(refusals(&first(VOLUME), &new).contains("add Volume/data-postgres-0 to spec.drops"));
+        assert_eq!(refusals(&first(VOLUME), &new.replace("  retain:", "  drops: [Volume/data-postgres-0]\n  retain:")), "");
+    }
+}
+
+#[test]
+fn a_job_runs_again_if_it_has_changed_or_is_a_hook_for_upgrades() {
+    let job = |class: &Imported| objects(class).into_keys().find(|id| id.starts_with("Job/migrate-")).unwrap();
+    for (events, suffix, runs_again) in [("post-install", "", false), ("post-install", ".next", true), ("pre-upgrade", "", true)] {
+        let input = |suffix| case(&format!("{JOB}{suffix}")).replace("post-install,post-upgrade", events);
+        let old = imported(input("")).unwrap();
+        assert_eq!(job(&next(&old.document, input(suffix))) != job(&old), runs_again, "{events} {suffix}");
+    }
+}
+
+#[test]
+fn edits_outlast_several_versions_and_a_conflict_is_a_first_task() {
+    let edited = first(JOB).replace("256Mi", "300Mi").replace("retain: 7d", "retain: 30d").replace('\n', "\r\n");
+    let second = next(&edited, case(&format!("{JOB}.next")));
+    let third = next(&second.document, case(&format!("{JOB}.next")).replace("256Mi", "400Mi"));
+    for (class, conflicts) in [(second, 0), (third, 2)] {
+        assert_eq!(["300Mi", "web:1.1", "retain: 30d"].map(|it| class.document.matches(it).count()), [2, 2, 1], "{}", class.document);
+        assert_eq!(class.notes.iter().filter(|note| note.topic == Topic::First).count(), conflicts);
+    }
+}
+
+#[test]
+fn a_class_without_fingerprints_keeps_its_settings_and_a_given_secret() {
+    let old = first(PASSWORD).split_once("#=").unwrap().0.replace("generate: {PASSWORD: 17}", "given: [PASSWORD]").replace("7d", "30d");
+    let new = next(&old, case(PASSWORD).replace(":1.0", ":1.1")).document;
+    assert!(["{name: db, given: [PASSWORD]}", "retain: 30d", "web:1.1"].iter().all(|it| new.contains(it)), "{new}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 32, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn fingerprints_that_are_cut_short_are_refused(at in any::<Index>()) {
+        let whole = first(JOB);
+        let start = whole.find("#= ").unwrap() + 4;
+        prop_assert!(Previous::read(&whole[..start + at.index(whole.trim_end().len() - start)], class_in(&whole)).is_err());
+    }
+}
