@@ -117,6 +117,14 @@ fn with_defaults(class: &Class, own: &Value) -> Option<Value> {
 }
 
 fn volumes(old: &Class, new: &Class, findings: &mut Findings) {
+    for object in new.template.operator_volumes.iter().map(|it| &it.created_by) {
+        let [was, is] = [old, new]
+            .map(|class| class.template.operator_volumes.iter().filter(|it| it.created_by == *object).map(|it| it.size_bytes).max());
+        if is < was {
+            findings
+                .add("spec.operatorVolumes", format!("the volumes of {object} would shrink, but a volume cannot shrink: keep the size"));
+        }
+    }
     for volume in &new.volumes {
         let Some(before) = old.volumes.iter().find(|before| before.name == volume.name) else { continue };
         let field = new.volume_field(&volume.name);

@@ -10,8 +10,9 @@ use crate::fields::{at, containers, list, text};
 use crate::finding::Findings;
 use crate::kinds;
 use crate::manifests::named;
-use crate::rendered::Rendered;
+use crate::rendered::{Manifest, Rendered, SecretSource};
 use crate::volume_use::unmounted_volumes;
+use crate::volumes::replica_volume;
 
 fn refuse(new: &Class, field: &str, entry: &str, problem: &str, findings: &mut Findings) {
     if new.template.drops.iter().all(|meant| meant != entry) {
@@ -30,13 +31,18 @@ pub(crate) fn check_change(old: &Class, new: &Class, findings: &mut Findings) {
     }
     let (before, after) = (&old.template.secrets, &new.template.secrets);
     let mut replace = |(secret, key): (&str, &str), how: &str| {
-        let problem = format!("the generated value {secret}.{key} would be replaced{how}, but existing data may need it");
+        let problem = format!("the value {secret}.{key} would be replaced{how}, but existing data may need it");
         refuse(new, "spec.secrets", &format!("Secret/{secret}.{key}"), &problem, findings);
     };
     let (read_before, read_after) = (generated_variables(old), generated_variables(new));
     for (variable, values) in &read_before {
         let gone = values.iter().filter(|value| read_after.get(variable).is_some_and(|now| !now.contains(value)));
         gone.for_each(|value| replace(*value, &format!(" in {} of {}", variable.1, variable.0)));
+    }
+    for (variable, (secret, key)) in given_variables(old) {
+        if read_after.get(&variable).is_some_and(|now| !now.is_empty()) {
+            replace((secret, key), &format!(" in {} of {}", variable.1, variable.0));
+        }
     }
     // A value that is only dropped is kept, and nothing takes its place.
     let has_new_source = after.written.iter().any(|secret| {
@@ -49,12 +55,52 @@ pub(crate) fn check_change(old: &Class, new: &Class, findings: &mut Findings) {
     }
 }
 
-/// A volume that is still declared is detached too if no container mounts it any more.
+/// A volume that is still declared is detached too if no container mounts it any more, or finds other files at its path.
 pub(crate) fn check_mounts(old: (&Class, &Rendered), new: (&Class, &Rendered), findings: &mut Findings) {
     let was_mounted = |name: &str| old.1.volumes.contains_key(name) && unmounted_volumes(old.0, old.1).all(|it| it.as_str() != name);
     for name in unmounted_volumes(new.0, new.1).filter(|name| was_mounted(name.as_str())) {
         refuse(new.0, "spec.volumes", &format!("Volume/{name}"), &format!("no container would mount volume {name} any more"), findings);
     }
+    let before = mounted_folders(old.1);
+    for (place, (name, folder)) in mounted_folders(new.1) {
+        if let Some((had, _)) =
+            before.get(&place).filter(|had| new.1.volumes.contains_key(had.0.as_str()) && (&had.0, had.1) != (&name, folder))
+        {
+            let problem = format!("{} would find another volume or folder at {} in place of volume {had}", place.0, place.2);
+            refuse(new.0, "spec.manifests", &format!("Volume/{had}"), &problem, findings);
+        }
+    }
+}
+
+/// The volume and the `subPath` for each workload, container and path. The first replica stands for all.
+fn mounted_folders(rendered: &Rendered) -> BTreeMap<(String, &str, &str), (String, &str)> {
+    let mut all = BTreeMap::new();
+    for Manifest { id, body } in rendered.manifests().filter(|it| kinds::scales(&it.id.kind)) {
+        let pod = &body["spec"]["template"]["spec"];
+        for (name, mount) in containers(pod).flat_map(|(name, it)| list(it, "volumeMounts").map(move |mount| (name, mount))) {
+            let declared =
+                list(pod, "volumes").find(|it| it["name"] == mount["name"]).map(|it| text(it, "/persistentVolumeClaim/claimName"));
+            let volume = declared.map_or_else(|| replica_volume(text(mount, "/name"), &id.name, 0), str::to_owned);
+            all.insert((id.to_string(), name, text(mount, "/mountPath")), (volume, text(mount, "/subPath").trim_matches('/')));
+        }
+    }
+    all
+}
+
+/// The variables that name a key of a given or copied secret. The password of an adopted database is such a key.
+fn given_variables(class: &Class) -> impl Iterator<Item = ((String, String), (&str, &str))> {
+    let all = class.objects.iter().flat_map(|object| {
+        let variables = containers(&object.body["spec"]["template"]["spec"]).flat_map(|(_, container)| list(container, "env"));
+        variables.map(|env| {
+            (
+                (named(object), text(env, "/name").to_owned()),
+                (text(env, "/valueFrom/secretKeyRef/name"), text(env, "/valueFrom/secretKeyRef/key")),
+            )
+        })
+    });
+    all.filter(|(_, (secret, _))| {
+        class.template.secrets.get(secret).is_some_and(|it| matches!(it.source, SecretSource::Given(_) | SecretSource::Copy { .. }))
+    })
 }
 
 /// For each workload and variable, the secret and key of the generated values that its containers read.

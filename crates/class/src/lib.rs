@@ -87,7 +87,7 @@ pub use names::{
 pub use nearest::closest_name;
 pub use pod_requests::{pod_size, total_requests};
 pub use quantity::{QuantityError, WrittenQuantity, suffix_factor};
-pub use references::{PROVIDED, reads, reads_at_start, reads_if_present};
+pub use references::{PROVIDED, reads, reads_at_start, reads_if_present, required_secrets};
 pub use render::certificates::{ISSUED_LABEL, SOLVER_LABEL, certificate_name};
 pub use render::escapes::ESCAPED_ANNOTATION;
 pub use render::forwarder::{FORWARDER, FORWARDER_CERTIFICATES, FORWARDER_PORT, FORWARDER_REQUEST};

@@ -71,6 +71,12 @@ pub fn reads_if_present(workload: &Manifest, object: &ObjectId) -> bool {
         .any(|used| used.is_optional && used.kind == object.kind && used.name == object.name)
 }
 
+/// The Secrets without which the pods of a Deployment or StatefulSet cannot start, each with the keys that it must have.
+pub fn required_secrets(workload: &Manifest) -> impl Iterator<Item = (&str, Vec<&str>)> {
+    let used = of_pod(&workload.body["spec"]["template"]["spec"]).into_iter();
+    used.filter(|it| it.kind == "Secret" && !it.is_optional && it.usage != Usage::ImagePull).map(|it| (it.name, it.keys))
+}
+
 /// All references of a pod.
 pub(crate) fn of_pod<'v>(pod: &'v Value) -> Vec<Reference<'v>> {
     let mut found = Vec::new();

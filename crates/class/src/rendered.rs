@@ -199,6 +199,8 @@ pub struct GatePlan {
     /// A hostname that the routes lead to the exposed Service; `None` if the tenant has only open ports.
     pub hostname: Option<String>,
     pub open_ports: Vec<GatedPort>,
+    /// How long a request is held at most.
+    pub hold_s: u64,
     /// In the order in which they are created. The first one is the NetworkPolicy, and the last one is the Deployment.
     pub objects: Vec<Manifest>,
     pub(crate) denied: Vec<crate::cidr::Cidr>,

@@ -57,6 +57,9 @@ struct Shop<'a> {
 async fn live(provider: &Provider) -> Result<()> {
     let mut shop = Shop { provider, namespace: String::new() };
     provider.run(OLD, "cordon new")?;
+    apply(&provider.group, &import(&provider.group, 9, &["--from", "class.yaml"])?)?;
+    shop.change(9, "Running", "")?;
+    shop.until_it_shows("has failed").await?;
     shop.change(1, "Running", WAIT)?;
     provider.run(OLD, "uncordon new")?;
     shop.namespace = provider.kubectl(OLD, "get namespaces -l roadstead.dev/tenant -o jsonpath={.items[0].metadata.name}")?;
@@ -133,6 +136,8 @@ impl Shop<'_> {
         self.change(1, "Running", WAIT)?;
         ensure!(self.provider.pods(OLD, "app=web")? == pods, "a pod was replaced although its hook has failed");
         self.change(2, "Running", WAIT)?;
+        self.kubectl(OLD, "delete jobs --all")?;
+        until("the Jobs are complete again", || async { self.kubectl(OLD, "wait jobs --all --for=condition=Complete") }).await?;
         self.change(2, "Hibernated", WAIT)?;
         ensure!(self.provider.pods(OLD, "cnpg.io/cluster")?.is_empty(), "the database of a hibernated tenant runs");
         self.change(3, "Running", WAIT)?;

@@ -73,12 +73,18 @@ pub(crate) struct Record {
     /// The custom resources whose operators have created claims, as in `Cluster/db`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) operated: BTreeSet<String>,
-    /// Whether the tenant had workloads, here or in an earlier cluster, before it got the version in `class`.
+    /// Whether the tenant was installed, here or in an earlier cluster, before it got the version in `class`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) upgraded: bool,
-    /// Whether the tenant had workloads in an earlier cluster.
+    /// Whether the tenant was installed in an earlier cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ran_elsewhere: bool,
+    /// The names of the Jobs that install the tenant. Until they have completed, its next version is no upgrade.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) install_hooks: Vec<String>,
+    /// The names of the hooks that have completed. They do not run again if their Jobs are deleted.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) completed_hooks: BTreeSet<String>,
 }
 
 /// A class version that a tenant has left.
@@ -289,6 +295,7 @@ impl Record {
         let left = std::mem::replace(&mut self.class, class);
         // A tenant that has arrived stopped has not created the Jobs that it skips.
         completed.extend(self.skipped_jobs.iter().filter_map(|key| key.split('/').next()).map(str::to_owned));
+        completed.extend(self.completed_hooks.clone());
         completed.extend(self.earlier.extract_if(.., |earlier| earlier.class == left).flat_map(|earlier| earlier.jobs));
         self.earlier.extend((!left.is_empty()).then_some(EarlierVersion { class: left, jobs: completed }));
         self.earlier.drain(..self.earlier.len().saturating_sub(MAX_EARLIER));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roadstead_core::model::TENANT_NAME;
 use serde_json::Value;
 
-use super::credentials::decode;
+use super::credentials::{decode, is_credential};
 use super::draft::{Draft, Object, Observed, Topic, set, valid_name};
 use super::input::{self, FILE_LIMITS, Source};
 use super::jobs::events;
@@ -38,7 +38,10 @@ pub(super) fn observe(chart: &Chart, objects: &mut Vec<Object>, draft: &mut Draf
     for Source { file, bytes } in &chart.values {
         let content = String::from_utf8_lossy(bytes);
         let documents = manifest_text::read(content.trim_start_matches('\u{feff}'), Booleans::Strict, FILE_LIMITS);
-        documents.map_err(|problem| vec![format!("{file}: {problem}")])?.iter().for_each(|it| observed.inputs.extend(texts_of(it)));
+        documents
+            .map_err(|problem| vec![format!("{file}: {problem}")])?
+            .iter()
+            .for_each(|it| observed.inputs.extend(texts_of(&with_quoted_credentials(it))));
     }
     let repeats: Vec<Vec<Object>> = chart.repeats.iter().map(|it| input::read(std::slice::from_ref(it))).collect::<Result<_, _>>()?;
     for (index, object) in objects.iter_mut().enumerate() {
@@ -73,6 +76,7 @@ pub(super) fn observe(chart: &Chart, objects: &mut Vec<Object>, draft: &mut Draf
         note_release_name(&renamed, objects, draft);
     }
     if let Some(upgrade) = chart.upgrade.as_ref().and_then(|it| input::read(std::slice::from_ref(it)).ok()) {
+        note_upgrade(&upgrade, &repeats, draft);
         add_upgrade_hooks(&upgrade, objects);
     }
     draft.chart = Some(observed);
@@ -96,6 +100,31 @@ fn add_upgrade_hooks(upgrade: &[Object], objects: &mut Vec<Object>) {
             set(&mut object.body, &["metadata", "annotations", "helm.sh/hook"], event.into());
         }
         objects.push(object);
+    }
+}
+
+/// YAML reads a password of digits as a number.
+fn with_quoted_credentials(values: &Value) -> Value {
+    let quoted = |(name, value): (&String, &Value)| {
+        (name.clone(), if value.is_number() && is_credential(name) { value.to_string().into() } else { with_quoted_credentials(value) })
+    };
+    values.as_object().map_or_else(|| values.clone(), |fields| fields.iter().map(quoted).collect())
+}
+
+/// Names the objects that the chart writes differently for an upgrade. A class has one form for new and for existing tenants.
+fn note_upgrade(upgrade: &[Object], installs: &[Vec<Object>], draft: &mut Draft) {
+    for object in upgrade {
+        let twins = installs.iter().filter_map(|all| all.iter().find(|it| it.kind == object.kind && it.name == object.name));
+        let (own, twins) = (texts(object), twins.map(texts).collect::<Vec<_>>());
+        let Some(first) = twins.first() else { continue };
+        let is_stable = |path: &&String| !path.contains("metadata.") && twins.iter().all(|twin| twin.get(*path) == first.get(*path));
+        if let Some(path) = own.keys().chain(first.keys()).filter(is_stable).find(|path| own.get(*path) != first.get(*path)) {
+            draft.notes.add(
+                Topic::First,
+                object,
+                format!("{path} differs in an upgrade, but stays as in an installation: check that it suits both"),
+            );
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use std::ops::Range;
 use base64::Engine;
 use serde_json::{Value, json};
 
+use super::disguises::{escaped, in_base64};
 use super::draft::{Draft, Object, Topic, add_variables, containers_mut, free_name, items_mut, remove};
 use super::secret_references::read_from_secret;
 use crate::fields::{containers, list, text};
@@ -18,10 +19,14 @@ use crate::references::{self, Usage};
 const MAX_KEYS: usize = 1024;
 /// Minimum length of a password to search for in texts. A shorter password may occur in a text by accident.
 const MIN_SEARCHED_CHARS: usize = 8;
+/// The same for a password with letters and digits.
+const MIN_MIXED_CHARS: usize = 6;
 /// A variable such as `SORT_KEY` counts as a credential only if its value has at least this length.
 pub(super) const MIN_KEY_CHARS: usize = 16;
 /// Words with which the name of a credential ends.
 const CREDENTIALS: [&str; 10] = ["password", "passwords", "passcode", "passwd", "passphrase", "pwd", "secret", "token", "salt", "key"];
+/// Words before `KEY` that make a shorter value a credential too.
+const SECRET_KEYS: [&str; 7] = ["api", "encryption", "secret", "access", "private", "signing", "master"];
 /// Values of switches such as `ALLOW_EMPTY_PASSWORD`.
 const SWITCHES: [&str; 9] = ["", "0", "1", "yes", "no", "true", "false", "on", "off"];
 
@@ -67,7 +72,9 @@ pub(super) fn is_setting(value: &str) -> bool {
 }
 
 fn is_plain_credential(name: &str, value: &str) -> bool {
-    is_credential(name) && !is_setting(value) && (value.len() >= MIN_KEY_CHARS || !name.to_ascii_lowercase().ends_with("key"))
+    let plain = name.to_ascii_lowercase().replace(['-', '_'], "");
+    let is_certain = |start: &str| value.len() >= MIN_SEARCHED_CHARS && SECRET_KEYS.iter().any(|it| start.ends_with(it));
+    is_credential(name) && !is_setting(value) && (value.len() >= MIN_KEY_CHARS || plain.strip_suffix("key").is_none_or(is_certain))
 }
 
 /// The positions of the passwords in URLs such as `postgres://user:password@db`.
@@ -79,7 +86,9 @@ pub(super) fn url_passwords(text: &str) -> Vec<Range<usize>> {
         // Skip placeholders, which the application or Kubernetes replaces with the real password.
         (!password.is_empty() && !password.starts_with(['$', '{']) && password != "%s").then_some(from..from + password.len())
     };
-    text.match_indices("://").filter_map(|(at, separator)| password(at + separator.len())).collect()
+    // Go's driver for MySQL has no scheme: `user:password@tcp(db)/name`.
+    let without_scheme = (text.contains("@tcp(") && !text.contains("://")).then_some(0);
+    text.match_indices("://").map(|(at, separator)| at + separator.len()).chain(without_scheme).filter_map(password).collect()
 }
 
 /// The position of the password in the argument `--password=VALUE`, or in the argument after `--password`.
@@ -104,14 +113,22 @@ pub(super) fn searched(secrets: &Secrets, draft: &Draft) -> Vec<String> {
         .chain(CREDENTIALS)
         .collect();
     let mut values: BTreeSet<&str> = draft.random().map(String::as_str).collect();
+    let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).filter(|(path, value)| {
+        let path = path.to_ascii_lowercase();
+        is_plain_credential(&path, value) && !path.contains("existing") && ["password", "token"].iter().any(|end| path.ends_with(end))
+    });
+    values.extend(inputs.map(|(_, value)| value.as_str()));
     for (key, value) in secrets.values().flatten() {
         let is_random = value.len() >= MIN_KEY_CHARS && value.contains(|c: char| c.is_ascii_digit()) && !value.contains(['.', '-', ' ']);
         values.extend(((is_credential(key) || is_random) && !is_setting(value)).then_some(value.as_str()));
         values.extend(url_passwords(value).into_iter().map(|place| &value[place]));
     }
     let is_name = |value: &str| names.iter().any(|name| name.contains(value)) || secrets.values().any(|keys| keys.contains_key(value));
-    let mut values: Vec<String> =
-        values.into_iter().filter(|value| value.len() >= MIN_SEARCHED_CHARS && !is_name(value)).map(str::to_owned).collect();
+    let is_mixed = |value: &str| value.contains(|c: char| c.is_ascii_digit()) && value.contains(|c: char| c.is_ascii_alphabetic());
+    let distinct = values
+        .into_iter()
+        .filter(|value| value.len() >= if is_mixed(value) { MIN_MIXED_CHARS } else { MIN_SEARCHED_CHARS } && !is_name(value));
+    let mut values: Vec<String> = distinct.flat_map(|value| escaped(value).into_iter().chain([value.to_owned()])).collect();
     values.sort_by_key(|value| std::cmp::Reverse(value.len()));
     values
 }
@@ -149,7 +166,8 @@ pub(super) fn extract(secrets: &mut Secrets, draft: &mut Draft) -> Result<(), Ve
         }
         check_size(secrets)?;
     }
-    let (searched, mut problems) = (searched(secrets, draft), Vec::new());
+    let (mut searched, mut problems) = (searched(secrets, draft), Vec::new());
+    searched.extend(searched.iter().flat_map(|it| in_base64(it)).collect::<Vec<_>>());
     for object in &draft.objects {
         scalars(&object.body, &mut String::new(), &mut |path, text| {
             let is_data = object.is("ConfigMap") && path.starts_with("data.") && !text.contains('\n');

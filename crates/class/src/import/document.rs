@@ -77,6 +77,10 @@ fn needed(class: &Class) -> Requests {
 
 /// Adds what the author has added to the requests of the previous version.
 fn with_room_of(Requests { mut total, mut largest_pod }: Requests, previous: &Class) -> Requests {
+    // The class cannot be rendered yet.
+    if total.pods == 0 && total.attachments == 0 {
+        return previous.requests;
+    }
     let added = previous
         .requests
         .total

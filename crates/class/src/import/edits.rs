@@ -107,8 +107,12 @@ impl Merge<'_> {
                 (Topic::First, old, "keeps your edit, but the input has changed it too: compare with an import without --from")
             }
             (None, None, _) => return new.cloned(),
-            (None, Some(it), _) if is_of_site || !path.starts_with(MANIFESTS) || is_per_tenant(it) => {
-                (Topic::Changed, old, "stays as it was")
+            (None, ..) if is_of_site || !path.starts_with(MANIFESTS) => (Topic::Changed, old, "stays as it was"),
+            (None, Some(it), None) if is_per_tenant(it) => {
+                (Topic::First, old, "has a tenant's value, but is gone from the input: move the value")
+            }
+            (None, Some(it), _) if is_per_tenant(it) => {
+                (Topic::ToDo, old, "keeps a tenant's value: check that the input has the same format")
             }
             (None, ..) => (Topic::Changed, new, "differed, and now follows the input"),
         };

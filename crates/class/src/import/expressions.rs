@@ -6,11 +6,12 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::draft::{CHART_NAMESPACE, Draft, Object, Topic, remove, set};
+use super::disguises::in_base64;
+use super::draft::{CHART_NAMESPACE, Draft, Notes, Object, Topic, remove, set};
 use super::network::Network;
 use super::volumes::claims_of;
-use crate::fields::selects;
-use crate::manifests::VERBATIM;
+use crate::fields::{list, selects, text};
+use crate::manifests::{VERBATIM, scalars};
 
 const NAMESPACE: &str = "{{ namespace }}";
 /// Fields that identify objects, images or files. They stay as they are, even if they look like a hostname.
@@ -63,7 +64,6 @@ pub(super) fn insert(network: &Network, max_replicas: u32, draft: &mut Draft) ->
                 Found::Hostname => {
                     (Topic::First, "still contains the hostname of the input, because a Job cannot change: read it from a ConfigMap")
                 }
-                Found::Subdomain => (Topic::First, "still contains a name below the hostname of the input: replace it by an expression"),
                 Found::Namespace => (Topic::Changed, "the namespace of the input became the tenant's namespace"),
             };
             draft.notes.add(topic, &object, text);
@@ -84,6 +84,26 @@ pub(super) fn insert(network: &Network, max_replicas: u32, draft: &mut Draft) ->
         }
     }
     values
+}
+
+/// Names the texts that still contain a hostname or the namespace of the input: as a part of another name, escaped or encoded.
+pub(super) fn note_remains(spec: &Value, hostnames: &BTreeMap<String, usize>, notes: &mut Notes) {
+    let names = hostnames.keys().map(String::as_str).chain([CHART_NAMESPACE]);
+    let traces: Vec<String> = names.flat_map(|name| in_base64(name).chain([name.to_owned()])).collect();
+    let objects = list(spec, "manifests").map(|it| (text(it, "/kind"), text(it, "/metadata/name"), it));
+    for (kind, name, body) in objects.chain(list(spec, "secrets").map(|it| ("Secret", text(it, "/name"), it))) {
+        scalars(body, &mut String::new(), &mut |path, text| {
+            let plain = text.replace(['\\', '[', ']'], "");
+            let remains = traces.iter().flat_map(|trace| plain.match_indices(trace)).any(|(at, _)| !plain[..at].ends_with('@'));
+            if remains && !path.ends_with(".image") {
+                notes.add(
+                    Topic::First,
+                    format!("{kind}/{name}"),
+                    format!("{path} still contains the input's hostname or namespace: use an expression"),
+                );
+            }
+        });
+    }
 }
 
 /// A value of a Secret as a text of the class. `passwords` has the expressions for parts of it, in order.
@@ -129,7 +149,6 @@ fn value_name(workload: &str) -> String {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Found {
     Hostname,
-    Subdomain,
     Namespace,
 }
 
@@ -191,9 +210,6 @@ impl Rewriter<'_> {
         if word.contains(CHART_NAMESPACE) {
             self.found.insert(Found::Namespace);
             return Some(word.replace(CHART_NAMESPACE, NAMESPACE));
-        }
-        if !may_be_mail && self.hostnames.keys().any(|hostname| word.ends_with(&format!(".{hostname}"))) {
-            self.found.insert(Found::Subdomain);
         }
         let mut labels: Vec<&str> = word.split('.').collect();
         let at = (1..labels.len()).find(|at| {

@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use super::credentials::Secrets;
-use super::draft::{Draft, free_name, valid_name};
-use super::passwords::{Passwords, keys};
+use super::credentials::{MIN_KEY_CHARS, Secrets};
+use super::draft::{Draft, Topic, free_name, valid_name};
+use super::passwords::{Passwords, Place, keys};
 use super::previous::Previous;
+use super::secret_texts::words;
 use super::servers::variables;
 use crate::drops::generated_variables;
 use crate::fields::containers;
 use crate::rendered::SecretSource;
-use crate::secret_text::{Form, SecretText};
+use crate::secret_text::{Form, SecretText, TextPart};
 
 pub(super) struct Home {
     pub(super) secret: String,
@@ -19,6 +20,13 @@ pub(super) struct Home {
     pub(super) chars: usize,
     /// The form in which the generated value stands for the password.
     pub(super) form: Option<Form>,
+}
+
+/// The secret for the texts of an input's Secret. A given secret cannot have any, so its new keys get another one.
+pub(super) fn written_in(name: &str, previous: Option<&Previous>) -> String {
+    let (own, added) = (valid_name(name), valid_name(&format!("{name}-added")));
+    let earlier = |name: &str| previous?.class.template.secrets.get(name);
+    if earlier(own.as_str()).is_some_and(|it| it.given().is_some()) { added } else { own }.to_string()
 }
 
 /// The home of each password that a text of the class contains.
@@ -48,27 +56,73 @@ pub(super) fn choose(secrets: &Secrets, passwords: &Passwords, previous: Option<
 /// A password is the earlier one if the same key contains it, or the same variable of the same workload.
 fn inherited(secrets: &Secrets, passwords: &Passwords, previous: &Previous, draft: &Draft) -> BTreeMap<String, Home> {
     let (before, read) = (&previous.class.template.secrets, generated_variables(&previous.class));
-    let mut pairs: Vec<_> =
-        keys(secrets).map(|(secret, key, value)| (key, value, before.generated_in(valid_name(secret).as_str(), key))).collect();
+    let (mut alone, mut in_files) = (Vec::new(), Vec::new());
+    for (secret, key, value) in keys(secrets) {
+        let places = passwords.text(key, value).unwrap_or_default();
+        let old = before.generated_in(&written_in(secret, Some(previous)), key);
+        match (&places[..], &old[..], before.get(&written_in(secret, Some(previous))).and_then(|it| it.texts.get(key))) {
+            ([place], [old], _) => alone.push((place.password.clone(), *old)),
+            (_, _, Some(text)) => in_files.extend(by_context(value, &places, text).into_iter().map(|(new, at)| (new, old[at]))),
+            (_, _, None) => {}
+        }
+    }
     for workload in &draft.objects {
         for (name, value) in workload.pod().into_iter().flat_map(containers).flat_map(|(_, it)| variables(it, secrets, draft)) {
-            let mut old = read.get(&(workload.to_string(), name)).cloned().unwrap_or_default();
-            old.dedup();
-            pairs.extend(keys(secrets).filter(|(.., other)| *other == value).map(|(_, key, _)| (key, value, old.clone())));
+            let Some(old) = read.get(&(workload.to_string(), name)).filter(|old| old.iter().all(|it| *it == old[0])) else { continue };
+            let places = keys(secrets).filter(|(.., other)| *other == value).filter_map(|(_, key, _)| passwords.text(key, value));
+            alone.extend(places.filter(|it| it.len() == 1).flatten().map(|place| place.password).zip(old.first().copied()));
         }
     }
-    pairs.sort_by_key(|(.., old)| old.len());
     let mut homes = BTreeMap::new();
-    for (key, value, old) in pairs {
-        let places = passwords.text(key, value).filter(|places| places.len() == old.len());
-        for (place, (secret, key)) in places.into_iter().flatten().zip(old) {
-            let Some(SecretSource::Generate { keys }) = before.get(secret).map(|it| &it.source) else { continue };
-            let uses = before.written.iter().flat_map(|it| it.texts.values()).flat_map(SecretText::generated_values);
-            let mut forms = uses.filter(|it| it.secret == secret && it.key == key).filter_map(|it| it.form);
-            let is_plain = secrets.contains_key(secret) || passwords.has_forms(&place.password);
-            let form = forms.find(|form| !is_plain && matches!(form, Form::Base64 | Form::Hex | Form::Uuid));
-            homes.entry(place.password).or_insert(Home { secret: secret.to_owned(), key: key.to_owned(), chars: keys[key] as usize, form });
-        }
+    for (password, (secret, key)) in alone.into_iter().chain(in_files) {
+        let Some(SecretSource::Generate { keys }) = before.get(secret).map(|it| &it.source) else { continue };
+        let uses = before.written.iter().flat_map(|it| it.texts.values()).flat_map(SecretText::generated_values);
+        let mut forms = uses.filter(|it| it.secret == secret && it.key == key).filter_map(|it| it.form);
+        let is_plain = secrets.contains_key(secret) || passwords.has_forms(&password);
+        let form = forms.find(|form| !is_plain && matches!(form, Form::Base64 | Form::Hex | Form::Uuid));
+        homes.entry(password).or_insert(Home { secret: secret.to_owned(), key: key.to_owned(), chars: keys[key] as usize, form });
     }
     homes
+}
+
+/// Pairs the passwords of a file with the positions of its earlier generated values, by the words before them. Leaves out ambiguous ones.
+fn by_context(file: &str, places: &[Place], earlier: &SecretText) -> Vec<(String, usize)> {
+    let (mut seen, mut old) = (Vec::new(), Vec::new());
+    for part in &earlier.0 {
+        match part {
+            TextPart::Fixed(text) => seen.extend(words(text)),
+            TextPart::Generated(_) => old.push(std::mem::take(&mut seen)),
+        }
+    }
+    let starts = std::iter::once(0).chain(places.iter().map(|place| place.range.end));
+    let new: Vec<Vec<&str>> = starts.zip(places).map(|(start, place)| words(&file[start..place.range.start]).collect()).collect();
+    let score = |a: usize, b: usize| new[a].iter().rev().zip(old[b].iter().rev()).take_while(|(a, b)| a == b).count();
+    let pairs = || (0..new.len()).flat_map(|a| (0..old.len()).map(move |b| (a, b)));
+    let is_best = |&(a, b): &(usize, usize)| {
+        let rivals =
+            (0..new.len()).filter(|it| *it != a).map(|it| score(it, b)).chain((0..old.len()).filter(|it| *it != b).map(|it| score(a, it)));
+        if new == old { a == b } else { rivals.max().unwrap_or(0) < score(a, b) }
+    };
+    pairs().filter(is_best).map(|(a, b)| (places[a].password.clone(), b)).collect()
+}
+
+/// Names the inherited values that no longer suit the input. They stay, because tenants' data may need them.
+pub(super) fn note_misfits(homes: &BTreeMap<String, Home>, passwords: &Passwords, draft: &mut Draft) {
+    for (password, Home { secret, key, chars, form }) in homes {
+        let (needed, subject) = (passwords.shape(password), format!("Secret/{secret}"));
+        if (needed.0 > *chars || needed.1 != *form) && (password.len() >= MIN_KEY_CHARS || draft.random().any(|it| it == password)) {
+            draft.notes.add(
+                Topic::First,
+                &subject,
+                format!("{key} keeps its value, but the input has a longer one or another format: check that"),
+            );
+        }
+        if homes.values().filter(|other| other.secret == *secret && other.key == *key).count() > 1 {
+            draft.notes.add(
+                Topic::First,
+                subject,
+                format!("{key} stands for several passwords of the input: generate the new one in a new secret"),
+            );
+        }
+    }
 }

@@ -19,6 +19,19 @@ pub(super) fn events(object: &Object) -> String {
     all.filter(|event| Hook::parse(event).is_some()).collect::<Vec<_>>().join(",")
 }
 
+/// Gives a hook of Argo CD the annotations of Helm.
+pub(super) fn translate(object: &mut Object) {
+    let annotations = object.body["metadata"]["annotations"].clone();
+    let Some(phases) = annotations["argocd.argoproj.io/hook"].as_str().filter(|_| annotations["helm.sh/hook"].is_null()) else { return };
+    let events = phases.split(',').map(|phase| match phase.trim() {
+        "PreSync" => "pre-install,pre-upgrade",
+        "Sync" | "PostSync" => "post-install,post-upgrade",
+        other => other,
+    });
+    set(&mut object.body, &["metadata", "annotations", "helm.sh/hook"], json!(events.collect::<Vec<_>>().join(",")));
+    set(&mut object.body, &["metadata", "annotations", "helm.sh/hook-weight"], annotations["argocd.argoproj.io/sync-wave"].clone());
+}
+
 /// Puts the Jobs of hooks last, in Helm's order: by weight, and then by name.
 pub(super) fn sort(objects: &mut [Object]) {
     objects.sort_by_cached_key(|object| {

@@ -4,11 +4,12 @@
 //! checks it, so `apply` accepts every imported class as a first version. Notes never contain the values of secrets.
 //!
 //! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
-//! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `servers`, `secret_texts`,
-//! `passwords`, `homes`, `secret_use` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits` (those of the
-//! `previous` version), `document`.
+//! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `disguises`, `servers`,
+//! `secret_texts`, `passwords`, `homes`, `secret_use` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
+//! (those of the `previous` version), `document`.
 
 mod draft;
+mod disguises;
 mod input;
 mod chart;
 mod jobs;
@@ -75,7 +76,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
         chart::observe(chart, &mut input, &mut draft)?;
     }
     let objects::Converted { secrets: written_secrets, claims, routes } = objects::sort(input, &mut draft)?;
-    let network = network::convert(&routes, options.expose.as_ref(), previous.and_then(Previous::exposed), &mut draft)?;
+    let network = network::convert(&routes, options.expose.as_ref(), previous, &mut draft)?;
     let name = options.name.clone().or(previous.map(|it| it.class.name.clone())).unwrap_or_else(|| {
         let exposed = network.expose.as_ref().map(|(service, _)| service.as_str());
         let workload = draft.objects.iter().find(|object| object.pod().is_some()).or(draft.objects.first());
@@ -100,6 +101,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     spec["manifests"] = draft.objects.into_iter().map(|object| object.body).collect();
     let written = edits::Fingerprints::of(&spec);
     let earlier_jobs = previous.map(|previous| previous.carry_edits(&mut spec, &mut draft.notes)).unwrap_or_default();
+    expressions::note_remains(&spec, &draft.hostnames, &mut draft.notes);
     jobs::add_hashes(&mut spec, &earlier_jobs);
     document::finish(name, spec, &written, previous.map(|previous| &previous.class), draft.notes)
 }

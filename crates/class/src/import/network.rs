@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Object, Topic};
+use super::previous::Previous;
 use super::route_settings::RouteSettings;
 use super::routes::rules_of;
 use super::services::Backend;
@@ -36,11 +37,11 @@ impl Network {
     }
 }
 
-/// Converts the routes. `chosen` is the author's choice, and `earlier` that of the previous version.
+/// Converts the routes. `chosen` is the author's choice.
 pub(super) fn convert(
     routes: &[Object],
     chosen: Option<&Backend>,
-    earlier: Option<Backend>,
+    previous: Option<&Previous>,
     draft: &mut Draft,
 ) -> Result<Network, Vec<String>> {
     if let Some((service, port)) = chosen.filter(|(service, port)| backend(draft, service, &Value::from(*port)).is_none()) {
@@ -50,21 +51,24 @@ pub(super) fn convert(
     for rule in routes.iter().flat_map(rules_of) {
         match backend(draft, rule.service, rule.port) {
             Some(found) => rules.push((rule, found)),
-            None => draft.notes.add(Topic::LeftOut, rule.route, format!("{rule}: the input has no such Service and port")),
+            None => {
+                draft.notes.add(Topic::First, rule.route, format!("{rule}: is left out, because the input has no such Service and port"))
+            }
         }
     }
     let shortest = rules
         .iter()
-        .min_by_key(|(rule, _)| (rule.path.len(), rule.hostnames.iter().map(|it| it.len()).min()))
+        .min_by_key(|(rule, _)| (rule.path.len(), rule.hostnames.iter().map(|it| it.matches('.').count()).min()))
         .map(|(_, found)| found.clone());
-    let earlier = earlier
+    let earlier = previous
+        .and_then(Previous::exposed)
         .filter(|it| backend(draft, &it.0, &json!(it.1)).is_some() && (rules.is_empty() || rules.iter().any(|(_, found)| found == it)));
     let expose = chosen.cloned().or(earlier).or(shortest).or_else(|| guess(draft));
     let routed: Vec<Backend> = rules.iter().map(|(_, found)| found.clone()).chain(expose.clone()).collect();
     if rules.iter().all(|(_, found)| Some(found) != expose.as_ref()) {
         rules.drain(..).for_each(|(rule, _)| draft.notes.add(Topic::ToDo, rule.route, format!("{rule}: is left out because of --expose")));
     }
-    let settings = expose.as_ref().map(|expose| super::routes::convert(&rules, expose, draft)).unwrap_or_default();
+    let settings = expose.as_ref().map(|expose| super::routes::convert(&rules, expose, previous, draft)).unwrap_or_default();
     let open = super::services::convert(&routed, draft);
     draft.notes.add(
         Topic::ToDo,

@@ -41,6 +41,7 @@ pub(super) fn sort(mut input: Vec<Object>, draft: &mut Draft) -> Result<Converte
     let mut converted = Converted::default();
     let namespaces = input.iter().map(|object| object.body["metadata"]["namespace"].as_str().unwrap_or("default").to_owned());
     draft.namespaces = if draft.chart.is_some() { [CHART_NAMESPACE.to_owned()].into() } else { namespaces.collect() };
+    input.iter_mut().for_each(jobs::translate);
     input.retain(|object| why_not_installed(object).map(|why| draft.notes.add(Topic::LeftOut, object, why)).is_none());
     jobs::sort(&mut input);
     rights::reduce(&mut input, draft);
@@ -105,6 +106,13 @@ fn why_not_allowed(object: &Object) -> Option<String> {
 
 fn clean(object: &mut Object, notes: &mut Notes) {
     let events = jobs::events(object);
+    if object.is("Job") && events.is_empty() {
+        notes.add(
+            Topic::ToDo,
+            &object,
+            format!("runs again only if it changes: to run it in each version, add {HOOK}: post-install,post-upgrade"),
+        );
+    }
     let annotations = object.body["spec"]["template"]["metadata"]["annotations"].as_object().into_iter().flatten();
     for (name, _) in annotations.filter(|(name, _)| name.starts_with(CHECKSUM)) {
         let text = format!("{name}: ConfigMaps and texts of secrets restart their pods anyway; another secret needs `onChange: restart`");

@@ -8,19 +8,24 @@ use std::ops::Range;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::credentials::{MIN_KEY_CHARS, Secrets, is_credential, is_setting, searched, settings_in, url_passwords};
-use super::draft::{Draft, Observed, Topic};
+use super::disguises::{encodes, escaped};
+use super::draft::{Draft, Object, Observed, Topic};
 use super::secret_texts::{Public, words};
 use super::servers;
-use crate::secret_text::{Form, url_encoded};
+use crate::manifests::scalars;
+use crate::secret_text::Form;
 use crate::secrets::SECRET_CHARS;
 
 /// Length of a generated value that replaces a short placeholder.
 const USUAL_CHARS: usize = 32;
+/// A random text of this length hardly lacks capitals by accident.
+const MIN_CASED_CHARS: usize = 12;
 const BCRYPT_CHARS: usize = 60;
 /// The work for trying passwords on bcrypt hashes, in rounds. This is 128 attempts at the usual cost.
 const MAX_BCRYPT_ROUNDS: u64 = 128 << 10;
 /// Parts of the names of credentials that another party issues. A generated value would be wrong.
-const EXTERNAL: [&str; 20] = [
+const EXTERNAL: [&str; 21] = [
+    "consumer",
     "smtp",
     "mail",
     "imap",
@@ -72,7 +77,12 @@ impl Passwords {
                 let (password, subject) = (&value[range], format!("Secret/{secret}"));
                 found.generated.insert(password.to_owned());
                 let names = format!("{secret} {key} {name}").to_ascii_lowercase().replace(['-', '_'], "");
-                let seems_issued = EXTERNAL.iter().any(|word| names.contains(word)) && !found.chart.random.contains(password);
+                // A server inside of the tenant would need the password too.
+                let is_only_in_file = name != key && keys(all).filter(|(.., other)| other.contains(password)).count() == 1;
+                // An `APP_SECRET` beside an `APP_ID` is an account.
+                let has_id = name.rsplit_once('_').is_some_and(|(start, _)| all[secret].contains_key(&format!("{start}_ID")));
+                let seems_issued = (is_only_in_file || has_id || EXTERNAL.iter().any(|word| names.contains(word)))
+                    && !found.chart.random.contains(password);
                 match servers.get(password).map(Option::as_ref).filter(|_| is_used) {
                     Some(Some(host)) => {
                         let step = "add it to spec.network.egress, and check that tenants do not share their data there";
@@ -98,9 +108,58 @@ impl Passwords {
             let foreign = keys(used).filter(|(secret, key, value)| is_fixed(secret, key) || found.text(key, value).is_none());
             let fixed: BTreeSet<String> = foreign.flat_map(|(_, key, value)| found.needed_by(key, value)).collect();
             if fixed.is_disjoint(&found.generated) {
+                found.note_doubts(used, draft);
+                found.note_replaced_inputs(&servers, draft);
                 return found;
             }
             found.generated.retain(|password| !fixed.contains(password));
+        }
+    }
+
+    /// Only the author knows whether a value has a meaning outside of the tenant.
+    fn note_replaced_inputs(&self, servers: &BTreeMap<String, Option<String>>, draft: &mut Draft) {
+        let replaced = self.chart.inputs.iter().filter(|(_, value)| self.generated.contains(value) && !servers.contains_key(value));
+        let paths: Vec<&str> = replaced.map(|(path, _)| path.as_str()).collect();
+        if !paths.is_empty() {
+            let note =
+                "each tenant gets a random value in place of yours: if another party has issued one of them, use `copy` for its secret";
+            draft.notes.add(Topic::First, paths.join(", "), note);
+        }
+    }
+
+    /// Names the relations that the input cannot prove or refute.
+    fn note_doubts(&self, used: &Secrets, draft: &mut Draft) {
+        for password in &self.generated {
+            let named = |(secret, key, _)| format!("Secret/{secret} {key}");
+            let Some(subject) = keys(used).find(|(.., value)| value.contains(password)).map(named) else { continue };
+            let (is_random, form) = (self.chart.random.contains(password), self.shape(password).1);
+            let holders: Vec<_> = keys(used).filter(|(_, key, value)| value == password && is_credential(key)).collect();
+            if let Some(other) = still_in(password, draft) {
+                draft.notes.add(
+                    Topic::First,
+                    subject,
+                    format!("is generated, but {other} seems to keep the old value: use a longer one in the input"),
+                );
+            } else if draft.chart.is_some() && !self.is_input(password) && form == Some(Form::Hex) && self.generated.len() > 1 {
+                draft.notes.add(
+                    Topic::First,
+                    subject,
+                    "looks like a hash, and gets random digits: if it must match another value, give both",
+                );
+            } else if is_random
+                && form.is_none()
+                && password.len() >= MIN_CASED_CHARS
+                && !password.contains(|c: char| c.is_ascii_uppercase())
+            {
+                draft.notes.add(Topic::ToDo, subject, "had no capitals, but a generated value has: add the filter `hex` if that matters");
+            } else if !is_random && holders.iter().any(|(_, key, _)| *key != holders[0].1) {
+                let subject = holders.into_iter().map(named).collect::<Vec<_>>().join(", ");
+                draft.notes.add(
+                    Topic::ToDo,
+                    subject,
+                    "are equal in the input, and stay equal: give unrelated passwords different values there",
+                );
+            }
         }
     }
 
@@ -128,7 +187,11 @@ impl Passwords {
         for password in &self.generated {
             let is_searched = searched.contains(password);
             let bytes = password.as_bytes();
-            let encoded = [(url_encoded(bytes), None), (Form::Base64.of(bytes), Some(Form::Base64))].into_iter().filter(|_| is_searched);
+            let encoded = escaped(password)
+                .into_iter()
+                .map(|it| (it, None))
+                .chain([(Form::Base64.of(bytes), Some(Form::Base64))])
+                .filter(|_| is_searched);
             let verified = hashes.iter().filter(|hash| {
                 rounds = rounds.saturating_add(hash.parse::<bcrypt::HashParts>().map_or(0, |it| 2_u64.saturating_pow(it.get_cost())));
                 rounds <= MAX_BCRYPT_ROUNDS && bcrypt::verify(password, hash).unwrap_or(false)
@@ -156,12 +219,7 @@ impl Passwords {
         let place = |range: Range<usize>| {
             let found = &value[range.clone()];
             let (password, form) = self.forms.get(found).cloned().unwrap_or_else(|| (found.to_owned(), None));
-            Place {
-                is_in_url: value[range.end..].starts_with('@') && value.contains("://") || form.is_none() && found != password,
-                range,
-                password,
-                form,
-            }
+            Place { is_in_url: value[range.end..].starts_with('@') && value.contains("://"), range, password, form }
         };
         ranges.into_iter().map(place).collect()
     }
@@ -173,8 +231,7 @@ impl Passwords {
 
     /// Whether a text seems to contain a password in a place that cannot be replaced with certainty.
     fn may_hide(&self, text: &str, password: &str) -> bool {
-        !self.public.knows(password)
-            && (words(text).any(|word| word == password) || text.split_whitespace().any(|word| encodes(word, password)))
+        !self.public.knows(password) && (words(text).any(|word| word == password) || encodes(text, password))
     }
 
     /// The passwords in a value; `None` unless all are generated, and the rest may be written in the class.
@@ -234,13 +291,22 @@ fn is_password(key: &str, value: &str) -> bool {
     (is_credential(key) || name.ends_with("cookie") && value.len() >= MIN_KEY_CHARS) && !has_format && !is_setting(value)
 }
 
+/// An object that seems to use a password which was too short to be searched for, as in `requirepass redis`.
+fn still_in(password: &str, draft: &Draft) -> Option<String> {
+    let uses = |object: &&Object| {
+        let mut is_found = false;
+        scalars(&object.body, &mut String::new(), &mut |_, text| {
+            let before = text.match_indices(password).map(|(at, _)| text[..at].trim_end_matches(['"', '\'']));
+            is_found |= before
+                .filter_map(|it| it.strip_suffix([' ', '=']))
+                .any(|it| it.ends_with(" -a") || is_credential(it.trim_end_matches([':', '=', ' '])));
+        });
+        is_found
+    };
+    draft.objects.iter().find(uses).map(ToString::to_string)
+}
+
 fn bcrypt_hashes(value: &str) -> impl Iterator<Item = Range<usize>> {
     let starts = value.match_indices("$2").map(|(at, _)| at..at + BCRYPT_CHARS);
     starts.filter(|range| value.get(range.clone()).is_some_and(|hash| hash.parse::<bcrypt::HashParts>().is_ok()))
-}
-
-/// Whether a text is the Base64 of something that contains a password, as in HTTP's basic authentication. The text may lack its beginning.
-fn encodes(text: &str, password: &str) -> bool {
-    let decoded = text.get(text.len() % 4..).and_then(|text| BASE64_STANDARD.decode(text).ok()).unwrap_or_default();
-    password.get(2..).filter(|end| end.len() >= 6).is_some_and(|end| String::from_utf8_lossy(&decoded).contains(end))
 }

@@ -1,8 +1,8 @@
 //! The version of a class from which an import continues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::draft::{Notes, Object, Topic, remove};
 use super::edits::{Fingerprints, Merge};
@@ -11,6 +11,7 @@ use super::jobs;
 use crate::class::Class;
 use crate::fields::{containers, list, text};
 use crate::manifest_text::{self, Booleans};
+use crate::route_rules::targets;
 
 /// A class as its author has left it.
 #[derive(Clone, Debug)]
@@ -38,8 +39,9 @@ impl Previous {
     /// The name of the Helm release. Names and selectors contain it, so it must stay.
     #[must_use]
     pub fn release(&self) -> &str {
-        let labelled =
-            |label| list(&self.spec, "manifests").find_map(|it| it["metadata"]["labels"][label].as_str().filter(|it| !it.contains("{{")));
+        let labels =
+            || list(&self.spec, "manifests").flat_map(|it| [&it["metadata"]["labels"], &it["spec"]["template"]["metadata"]["labels"]]);
+        let labelled = |label| labels().find_map(|it| it[label].as_str().filter(|it| !it.contains("{{")));
         let adopted =
             self.class.with_tenant_name.as_ref().filter(|_| self.class.template.is_adopted).map(|_| roadstead_core::model::TENANT_NAME);
         labelled("app.kubernetes.io/instance").or(labelled("release")).or(adopted).unwrap_or(self.class.name.as_str())
@@ -50,12 +52,25 @@ impl Previous {
         let mut old = self.spec.clone();
         let jobs = jobs::remove_hashes(&mut old, spec);
         remove(&mut old, "/requests");
+        let has_drops = remove(&mut old, "/drops").is_some();
         old["version"] = spec["version"].clone();
         if self.written.is_none() {
             let note = "does not show which manifests you have edited, because it has no lines with #=: read the list under Changed";
             notes.add(Topic::First, "--from", note);
+            let paths = |spec: &Value| -> BTreeSet<String> {
+                list(spec, "manifests").flat_map(targets).map(|it| format!("{} to {}", it.path, it.service)).collect()
+            };
+            let (had, wanted) = (paths(&old), paths(spec));
+            if !had.is_empty() && !wanted.is_empty() && had != wanted {
+                notes.add(Topic::First, "routes", format!("stay as they were, but the input routes {}", Vec::from_iter(wanted).join(", ")));
+                spec["manifests"] = list(spec, "manifests").filter(|it| targets(it).next().is_none()).cloned().collect();
+            }
         }
         *spec = Merge { written: self.written.as_ref(), notes }.field("spec", Some(&old), Some(spec)).unwrap_or_default();
+        // An inherited entry would allow the next loss too.
+        if has_drops {
+            notes.add(Topic::ToDo, "spec.drops", "is left out: add it again if tenants still have a version from before it");
+        }
         // Tenants may have set a value that the input no longer needs.
         for (name, schema) in old["values"]["properties"].as_object().into_iter().flatten() {
             if spec["values"]["properties"][name].is_null() {
@@ -63,6 +78,19 @@ impl Previous {
             }
         }
         jobs
+    }
+
+    /// The position of a tenant's hostname for each rule that names one, with the rule's route, path and Service.
+    pub(super) fn hostname_positions(&self) -> Vec<(usize, [String; 3])> {
+        let mut all = Vec::new();
+        for (route, rule) in list(&self.spec, "manifests").flat_map(|it| list(&it["spec"], "rules").map(move |rule| (it, rule))) {
+            let host = rule["host"].as_str().unwrap_or(text(route, "/spec/hostnames/0"));
+            if let Some(position) = host.split_once("hostnames[").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok()) {
+                let alone = json!({"spec": {"rules": [rule]}});
+                all.extend(targets(&alone).map(|it| (position, [text(route, "/metadata/name"), it.path, it.service].map(str::to_owned))));
+            }
+        }
+        all
     }
 
     /// The exposed Service and port.

@@ -40,11 +40,9 @@ pub(super) fn reduce(input: &mut [Object], draft: &mut Draft) {
     for role in input.iter_mut().filter(|it| it.is("Role")) {
         let is_allowed = |rule: &&Value| problems("Role", &json!({"metadata": {"name": "role"}, "rules": [rule]})).is_empty();
         let (allowed, wider): (Vec<&Value>, Vec<&Value>) = list(&role.body, "rules").partition(is_allowed);
-        for rule in &wider {
-            let note = format!(
-                "keeps only what tenants may do of {} on {}: if pods need more, switch that feature off",
-                rule["verbs"], rule["resources"]
-            );
+        let lost: Vec<String> = wider.iter().map(|rule| format!("{} on {}", rule["verbs"], rule["resources"])).collect();
+        if !lost.is_empty() {
+            let note = format!("keeps only what tenants may do of {}: if pods need more, switch that feature off", lost.join(", "));
             draft.notes.add(if bound.contains(&role.name) { Topic::First } else { Topic::LeftOut }, &*role, note);
         }
         let rules: Vec<Value> = allowed.into_iter().cloned().chain(wider.into_iter().flat_map(allowed_parts)).collect();

@@ -1,12 +1,13 @@
 //! Keeps the routes that do more than `network.expose` can say. Each gets a twin of the other kind if that means the same, so that tenants can
 //! move between clusters with Ingresses and clusters with a Gateway.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Object, Topic, items_mut, remove, set};
+use super::previous::Previous;
 use super::route_settings::RouteSettings;
 use super::services::Backend;
 use crate::fields::{list, text};
@@ -89,8 +90,8 @@ pub(super) fn rules_of<'a>(route: &'a Object) -> Vec<Rule<'a>> {
 }
 
 /// Fills [`Draft::hostnames`], and adds the routes to the draft unless all requests simply go to `expose`.
-pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, draft: &mut Draft) -> RouteSettings {
-    let has_roles = number_hostnames(rules, expose, draft);
+pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous: Option<&Previous>, draft: &mut Draft) -> RouteSettings {
+    let has_roles = number_hostnames(rules, expose, previous, draft);
     let mut settings = RouteSettings::default();
     let routes: Vec<_> = rules
         .chunk_by(|a, b| std::ptr::eq(a.0.route, b.0.route))
@@ -131,21 +132,34 @@ pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, draft: &m
 }
 
 /// Hostnames with the same rules are one. Returns whether there are several, so that their order in a tenant matters.
-fn number_hostnames(rules: &[(Rule<'_>, Backend)], expose: &Backend, draft: &mut Draft) -> bool {
-    let (mut roles, mut sorted) = (Vec::new(), rules.iter().collect::<Vec<_>>());
+fn number_hostnames(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous: Option<&Previous>, draft: &mut Draft) -> bool {
+    let (mut roles, mut sorted) = (BTreeMap::new(), rules.iter().collect::<Vec<_>>());
+    let earlier = previous.map(Previous::hostname_positions).unwrap_or_default();
     sorted.sort_by_key(|(rule, found)| (found != expose, rule.path.len()));
     for hostname in sorted.iter().flat_map(|(rule, _)| &rule.hostnames) {
         let own = rules.iter().filter(|(rule, _)| rule.hostnames.contains(hostname));
         let role: BTreeSet<_> = own.map(|(rule, found)| (&rule.route.name, rule.path, found)).collect();
-        let index = roles.iter().position(|(_, other)| *other == role).unwrap_or(roles.len());
-        roles.extend((index == roles.len()).then_some((*hostname, role)));
+        let likeness = |old: &(usize, [String; 3])| {
+            role.iter()
+                .map(|(route, path, (service, _))| [route.as_str(), path, service].iter().zip(&old.1).filter(|(a, b)| *a == b).count())
+                .max()
+        };
+        let is_kept_by_other =
+            |old: &(usize, [String; 3])| rules.iter().any(|(rule, _)| old.1 == [&*rule.route.name, rule.path, rule.service]);
+        let alike =
+            earlier.iter().filter(|old| !roles.contains_key(&old.0) && likeness(old) >= Some(if is_kept_by_other(old) { 3 } else { 2 }));
+        let next = roles.keys().chain(earlier.iter().map(|old| &old.0)).max().map_or(0, |last: &usize| last.saturating_add(1));
+        let same = roles.iter().find(|(_, (_, other))| *other == role).map(|(index, _)| *index);
+        let index = same.or(alike.max_by_key(|old| likeness(old)).map(|old| old.0)).unwrap_or(next);
+        roles.entry(index).or_insert((*hostname, role));
         draft.hostnames.insert((*hostname).to_owned(), index);
     }
-    if roles.len() > 1 {
-        let names = roles.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+    let has_roles = roles.keys().any(|index| *index > 0);
+    if has_roles {
+        let names = roles.iter().map(|(index, (name, _))| format!("{}. {name}", index.saturating_add(1))).collect::<Vec<_>>().join(", ");
         draft.notes.add(Topic::First, "spec.hostnames of tenants", format!("list one hostname for each of these, in this order: {names}"));
     }
-    roles.len() > 1
+    has_roles
 }
 
 /// A hostname, or `None` for all, with its paths: each has its type and its backend.

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::credentials::{MIN_KEY_CHARS, is_credential};
+use super::disguises::{escaped, in_base64};
 use super::draft::Draft;
 use crate::manifests::scalars;
-use crate::secret_text::{Form, url_encoded};
 
 /// A value of a chart whose name ends with one of these words is a setting.
 const SETTINGS: [&str; 12] = ["user", "database", "db", "name", "host", "port", "domain", "email", "level", "mode", "type", "region"];
@@ -44,10 +44,7 @@ impl Public {
         public.private = draft.chart.as_ref().map(|chart| {
             let lines =
                 chart.inputs.iter().filter(is_private).flat_map(|(_, value)| value.lines()).map(str::trim).filter(|it| !it.is_empty());
-            let escaped = |line: &str| serde_json::json!(line).to_string().trim_matches('"').to_owned();
-            lines
-                .flat_map(|line| [line.to_owned(), escaped(line), url_encoded(line.as_bytes()), Form::Base64.of(line.as_bytes())])
-                .collect()
+            lines.flat_map(|line| escaped(line).into_iter().chain(in_base64(line)).chain([line.to_owned()])).collect()
         });
         public
     }

@@ -67,7 +67,11 @@ pub(super) fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Va
         let unknown =
             keys.enumerate().map(|(index, key)| ((*key).to_owned(), format!("{}{}.{index}", char::REPLACEMENT_CHARACTER, secrets.len())));
         secrets.insert(name.to_owned(), unknown.collect());
-        draft.notes.add(Topic::ToDo, format!("Secret/{name}"), "is not in the input: check its entry in spec.secrets");
+        draft.notes.add(
+            Topic::First,
+            format!("Secret/{name}"),
+            "is not in the input: if another party issues its values, use `copy` for it",
+        );
     }
     created
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use roadstead_core::model::Name;
+use roadstead_core::model::secret::MAX_KEYS;
 use serde_json::{Value, json};
 
 use super::credentials::Secrets;
@@ -33,6 +34,7 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
     let has_fixed_keys = |name: &str| GIVEN_TYPES.iter().any(|(it, _)| Some(*it) == type_of(name));
     let passwords = Passwords::find(&all, &used, |name, key| has_fixed_keys(name) || earlier.foreign(name, key).is_some(), draft);
     let homes = homes::choose(&used, &passwords, previous, draft);
+    homes::note_misfits(&homes, &passwords, draft);
     let mut writer = Writer { class, earlier: &earlier, passwords: &passwords, homes: &homes, entries: BTreeMap::new(), draft };
     for Home { secret, key, chars, .. } in homes.values() {
         writer.own_entry(secret)["generate"][key] = json!(chars);
@@ -40,17 +42,23 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
     let mut replacements = BTreeMap::new();
     for (name, keys) in &used {
         let (own, mut parts, mut foreign) = (valid_name(name).to_string(), BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let written = homes::written_in(name, previous);
         for (key, value) in keys {
             if let Some(part) = earlier.foreign(name, key) {
-                writer.keep_foreign(part, key);
+                writer.keep_foreign(part, key, value);
                 parts.insert(key.clone(), text(part, "/name").to_owned());
-            } else if !has_fixed_keys(name) && writer.write(&own, key, value) {
-                parts.insert(key.clone(), own.clone());
+            } else if !has_fixed_keys(name) && writer.write(&written, key, value) {
+                parts.insert(key.clone(), written.clone());
             } else {
                 let is_own = |value: &String| writer.draft.chart.is_some() && !passwords.is_input(value);
                 let is_given = if has_fixed_keys(name) { keys.values().any(is_own) } else { is_own(value) };
                 foreign.entry(if is_given { GIVEN } else { SHARED }).or_default().push((key, value));
             }
+        }
+        let lost = earlier.entry(&own).into_iter().flat_map(|it| list(it, "given")).filter(|it| !keys.contains_key(text(it, "")));
+        for key in lost.filter(|_| parts.values().any(|part| *part == written && written != own)) {
+            let note = format!("no pod reads the given key {key} any more: if it was renamed, do not use its new value in {written}");
+            writer.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         }
         match (keys.is_empty(), earlier.foreign(name, ""), type_of(name)) {
             (true, Some(entry), _) => drop(writer.entries.insert(own.clone(), entry.clone())),
@@ -104,7 +112,8 @@ impl Earlier<'_> {
         };
         let own = valid_name(name);
         let parts = [SHARED, GIVEN].into_iter().filter_map(|end| self.entry(&format!("{own}-{end}"))).filter(is_read);
-        parts.chain(self.entry(own.as_str())).find(|entry| entry["generate"].is_null() && entry["data"].is_null())
+        let may_have = |entry: &&Value| key.is_empty() || !(1..MAX_KEYS).contains(&list(entry, "given").count()) || is_read(entry);
+        parts.chain(self.entry(own.as_str()).filter(may_have)).find(|entry| entry["generate"].is_null() && entry["data"].is_null())
     }
 }
 
@@ -118,21 +127,23 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// A secret keeps its type and all its generated keys.
+    /// A secret keeps its type, which is immutable.
     fn own_entry(&mut self, name: &str) -> &mut Value {
-        let kept = ["generate", "type"].into_iter().filter_map(|field| Some((field, self.earlier.entry(name)?.get(field)?.clone())));
+        let kept = self.earlier.entry(name).and_then(|entry| Some(("type", entry.get("type")?.clone()))).into_iter();
         self.entries.entry(name.to_owned()).or_insert(kept.chain([("name", json!(name))]).collect())
     }
 
     /// Writes a key as a generated value or a text. Returns `false` if it can be neither.
     fn write(&mut self, secret: &str, key: &str, value: &str) -> bool {
         let places = self.passwords.text(key, value);
-        if self.entries.get(secret).or(self.earlier.entry(secret)).is_some_and(|entry| entry["generate"][key].is_number()) {
+        if let Some(chars) =
+            self.entries.get(secret).into_iter().chain(self.earlier.entry(secret)).find_map(|it| it["generate"][key].as_u64())
+        {
             if places.is_none_or(|places| places.is_empty()) {
                 let note = format!("{key} stays generated, although the input now needs a certain value: check that");
                 self.draft.notes.add(Topic::First, format!("Secret/{secret}"), note);
             }
-            self.own_entry(secret);
+            self.own_entry(secret)["generate"][key] = json!(chars);
             return true;
         }
         let Some(places) = places else { return false };
@@ -147,7 +158,7 @@ impl Writer<'_> {
         true
     }
 
-    fn keep_foreign(&mut self, earlier: &Value, key: &str) {
+    fn keep_foreign(&mut self, earlier: &Value, key: &str, value: &str) {
         let name = text(earlier, "/name");
         let entry = self.entries.entry(name.to_owned()).or_insert_with(|| earlier.clone());
         if let Some(given) = entry.get_mut("given").and_then(Value::as_array_mut).filter(|given| given.iter().all(|it| it != key)) {
@@ -157,6 +168,9 @@ impl Writer<'_> {
                 format!("Secret/{name}"),
                 format!("give each tenant the new key {key} before it gets this version"),
             );
+        } else if value.contains('\n') && !value.starts_with("-----BEGIN") {
+            let note = format!("{key} is a file that the class does not contain: if the input has changed it, update it yourself");
+            self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         } else if let Some(original) = earlier["copy"].as_str() {
             self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check that its original, {original}, has the key {key}"));
         }
@@ -164,7 +178,7 @@ impl Writer<'_> {
 
     fn add_foreign(&mut self, name: &str, part: &str, source: &str, keys: &[(&String, &String)]) {
         if let Some(earlier) = self.earlier.entry(part).filter(|it| it["copy"].is_string() || it["given"].is_array()) {
-            return keys.iter().for_each(|(key, _)| self.keep_foreign(earlier, key));
+            return keys.iter().for_each(|(key, value)| self.keep_foreign(earlier, key, value));
         }
         let names: Vec<&str> = keys.iter().map(|(key, _)| key.as_str()).collect();
         let (subject, with) =

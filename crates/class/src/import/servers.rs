@@ -1,4 +1,5 @@
-//! Finds out which server a password is for: `DB_PASSWORD` belongs to the `DB_HOST` of the same container, and a URL names its host.
+//! Finds out which server a password is for: `DB_PASSWORD` belongs to the `DB_HOST` of the same container, the value `db.password` of a chart
+//! to `db.host`, and a URL names its host.
 
 use std::collections::BTreeMap;
 
@@ -47,8 +48,9 @@ pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String,
     for value in secrets.values().flat_map(BTreeMap::values) {
         url_passwords(value).into_iter().for_each(|place| add(&value[place.clone()], &value[place.end + 1..]));
     }
-    for (_, container) in draft.pods().flat_map(containers) {
-        let all = variables(container, secrets, draft);
+    let inputs =
+        draft.chart.iter().map(|chart| (&Value::Null, chart.inputs.iter().map(|(path, value)| (path.clone(), &**value)).collect()));
+    for (container, all) in draft.pods().flat_map(containers).map(|(_, it)| (it, variables(it, secrets, draft))).chain(inputs) {
         let lower: BTreeMap<String, &str> = all.iter().map(|(name, value)| (name.to_ascii_lowercase(), *value)).collect();
         for (name, password) in &lower {
             let start = CREDENTIALS.iter().find_map(|end| name.strip_suffix(end)).filter(|start| !start.is_empty());
@@ -72,7 +74,7 @@ pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String,
 fn host_of(address: &str) -> Option<&str> {
     let address = address.split_whitespace().next()?;
     let authority = address.split_once("://").map_or(address, |(_, rest)| rest).split(['/', '?', '"', '\'']).next()?;
-    let host = authority.rsplit('@').next()?.split([':', ',', ';']).next()?;
+    let host = authority.rsplit('@').next()?.trim_start_matches("tcp(").split([':', ',', ';', ')']).next()?;
     (!host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c))).then_some(host)
 }
 

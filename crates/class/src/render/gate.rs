@@ -50,6 +50,12 @@ pub fn lead_to_origin(service: &mut Value, origin: &Value) {
 }
 
 impl GatePlan {
+    /// Whether routes lead to other Services than the exposed one.
+    #[must_use]
+    pub fn holds_further_services(&self) -> bool {
+        self.services.iter().skip(1).any(|service| !service.held.is_empty())
+    }
+
     pub(super) fn holds(&self, service: &str, port: u16) -> bool {
         self.services.iter().any(|it| it.id.name == service && it.held.contains(&port.into()))
     }
@@ -115,7 +121,19 @@ impl Renderer<'_> {
             held: it.ports.iter().filter(|port| port.used >= Use::Routed).map(|port| port.of_service).collect(),
             moved: it.ports.iter().filter(|port| port.of_gate != port.number).map(|port| (port.of_service, port.of_gate)).collect(),
         };
-        Ok(Some(Ok(GatePlan { services: services.iter().map(gated).collect(), hostname, open_ports, objects, denied })))
+        Ok(Some(Ok(GatePlan {
+            services: services.iter().map(gated).collect(),
+            hostname,
+            open_ports,
+            hold_s: self.hold_s(),
+            objects,
+            denied,
+        })))
+    }
+
+    fn hold_s(&self) -> u64 {
+        let timeout_s = self.class.template.expose.as_ref().and_then(|expose| expose.timeout_s);
+        timeout_s.unwrap_or(0).saturating_sub(ANSWER_S).clamp(HOLD_S.0, HOLD_S.1)
     }
 
     fn gate_pod(&self, image: &str, listened: &Listened<'_>, services: &[Taken<'_>]) -> Value {
@@ -132,8 +150,7 @@ impl Renderer<'_> {
         };
         // Tenants leave full clusters most often, so the gate must fit on a node without room.
         let requests = json!({"cpu": "0", "memory": "0"});
-        let timeout_s = self.class.template.expose.as_ref().and_then(|expose| expose.timeout_s);
-        let hold_s = timeout_s.map(|timeout_s| timeout_s.saturating_sub(ANSWER_S).min(HOLD_S.1)).filter(|hold_s| *hold_s > HOLD_S.0);
+        let hold_s = Some(self.hold_s()).filter(|hold_s| *hold_s > HOLD_S.0);
         let args = listened.values().map(flag).chain(hold_s.map(|hold_s| format!("--hold-for={hold_s}"))).collect();
         let (mut pod, ports) = (self.proxy_pod(image, ("gate", "gate"), args, &requests, GRACE_S), || listened.values().map(|it| it.0));
         let named = ports().filter(|port| port.target.is_string() && port.of_gate == port.number);

@@ -1,7 +1,7 @@
 //! An imported application means what its input meant.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use roadstead_class::import::{CHART_NAMESPACE, Chart, Imported, Options, Source, Topic};
+use roadstead_class::import::{CHART_NAMESPACE, Chart, Imported, Options, Previous, Source, Topic};
 use roadstead_class::{Site, TrafficEntry, render};
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
@@ -67,7 +67,7 @@ fn a_later_source_of_variables_still_wins() {
 fn paths_and_hostnames_lead_to_their_services_behind_both_kinds_of_entry() {
     let second = "  - {host: api.vendor.example, http: {paths: [{path: /, backend: {service: {name: api, port: {number: 8080}}}}]}}\n";
     let input = case("paths-to-several-services") + second;
-    assert!(to_do(input.clone()).contains("in this order: notes.vendor.example, api.vendor.example"));
+    assert!(to_do(input.clone()).contains("in this order: 1. notes.vendor.example, 2. api.vendor.example"));
     let class = class_in(&imported(input).unwrap().document);
     let mut acme = tenant(&class, &json!({}));
     acme.hostnames.push("api.acme.example".to_owned());
@@ -82,13 +82,18 @@ fn paths_and_hostnames_lead_to_their_services_behind_both_kinds_of_entry() {
 
 /// Imports the renderings of a chart. `data` makes its Secret from the number of the rendering.
 fn of_chart(values: &str, data: impl Fn(u8) -> Value) -> Imported {
+    next_of_chart(None, values, data)
+}
+
+fn next_of_chart(old: Option<&Imported>, values: &str, data: impl Fn(u8) -> Value) -> Imported {
+    let previous = old.map(|old| Previous::read(&old.document, class_in(&old.document)).unwrap());
     let source = |text: String| Source { file: "chart".to_owned(), bytes: text.into_bytes() };
     let rendering = |number| {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "app"}, "stringData": data(number)});
         format!("{}        envFrom: [{{secretRef: {{name: app}}}}]\n---\n{secret}", workload("Deployment", ""))
     };
     let chart = Chart { repeats: (1..5).map(rendering).map(source).collect(), values: vec![source(values.to_owned())], ..Chart::default() };
-    imported_with(rendering(0), &Options { chart: Some(chart), ..options() }).unwrap()
+    imported_with(rendering(0), &Options { chart: Some(chart), previous, ..options() }).unwrap()
 }
 
 fn random(rendering: u8, purpose: u8, length: usize) -> String {
@@ -119,4 +124,45 @@ fn only_inputs_of_a_chart_are_shared_and_none_is_shown() {
     });
     let expected = ["given: [CERT]", "web-app-shared with HOOK, SMTP_PASSWORD", "generate: {CLIENT_SECRET: 32}"];
     assert!(expected.iter().all(|it| class.document.contains(it)) && !class.document.contains("hidden"), "{}", class.document);
+}
+
+#[test]
+fn the_values_of_a_file_stay_with_their_names_when_its_lines_change() {
+    let file = |names: &'static [&str]| move |number| json!({"file": names.iter().zip(0..).map(|(name, at)| format!("{name} = {}\n", random(number, at, 20))).collect::<String>()});
+    let new = next_of_chart(Some(&of_chart("{}", file(&["cipher", "cookie"]))), "{}", file(&["cookie", "added", "cipher"]));
+    assert_eq!(
+        environment(&new, "Deployment/web")["file"],
+        "cookie = generated.file-2\nadded = generated-2.file\ncipher = generated.file\n"
+    );
+}
+
+#[test]
+fn a_value_that_cannot_be_followed_is_not_replaced_in_silence() {
+    let with = |key: &'static str| move |number| json!({key: random(number, 0, 20)});
+    assert!(next_of_chart(Some(&of_chart("{}", with("OLD"))), "{}", with("NEW")).document.contains("add Secret/app.OLD to spec.drops"));
+}
+
+#[test]
+fn an_escaped_or_encoded_password_is_neither_shown_nor_separated_from_its_copy() {
+    let class = of_chart("{pw: 'hidden&hidden'}", |_| json!({"PASSWORD": "hidden&hidden", "file": r#"{"p":"hidden\u0026hidden"}"#}));
+    assert_eq!(environment(&class, "Deployment/web")["file"], r#"{"p":"app.PASSWORD"}"#);
+    for user in ["a", "abc"] {
+        let data = |number| json!({"A": random(number, 0, 20), "B": BASE64_STANDARD.encode(format!("{user}:{}", random(number, 0, 20)))});
+        assert!(of_chart("{}", data).document.contains("given: [A, B]"), "{user}");
+    }
+}
+
+#[test]
+fn a_password_of_the_author_is_kept_for_an_outside_host_and_never_replaced_in_silence() {
+    let with = |values| of_chart(values, |_| json!({"db_password": "hidden-database"})).document;
+    assert!(with("{db: {host: pg.corp.example, password: hidden-database}}").contains("copy: web-app"));
+    assert!(with("{db: {password: hidden-database}}").contains("db.password: each tenant gets a random value in place of yours"));
+}
+
+#[test]
+fn a_job_that_cleans_up_after_a_deletion_is_left_out() {
+    for hook in ["helm.sh/hook: post-delete", "argocd.argoproj.io/hook: PostDelete"] {
+        let input = case("migration-job-blocks-new-version").replace(r#"helm.sh/hook: "post-install,post-upgrade""#, hook);
+        assert!(!imported(input).unwrap().document.contains("kind: Job"), "{hook}");
+    }
 }

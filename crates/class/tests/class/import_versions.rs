@@ -65,7 +65,7 @@ fn a_volume_keeps_its_claim_when_others_are_added_or_it_is_renamed() {
 #[test]
 fn a_volume_is_detached_only_if_the_class_says_so() {
     let unmounted = case(VOLUME).replace("volumeMounts: [{name: data, mountPath: /data}]", "");
-    for input in [case(VOLUME).replace("postgres", "sql"), unmounted] {
+    for input in [case(VOLUME).replace("postgres", "sql"), unmounted, case(VOLUME).replace("/data}", "/data, subPath: new}")] {
         let new = imported(input).unwrap().document;
         assert!(refusals(&first(VOLUME), &new).contains("add Volume/data-postgres-0 to spec.drops"));
         assert_eq!(refusals(&first(VOLUME), &new.replace("  retain:", "  drops: [Volume/data-postgres-0]\n  retain:")), "");
@@ -98,6 +98,28 @@ fn a_class_without_fingerprints_keeps_its_settings_and_a_given_secret() {
     let old = first(PASSWORD).split_once("#=").unwrap().0.replace("generate: {PASSWORD: 17}", "given: [PASSWORD]").replace("7d", "30d");
     let new = next(&old, case(PASSWORD).replace(":1.0", ":1.1")).document;
     assert!(["{name: db, given: [PASSWORD]}", "retain: 30d", "web:1.1"].iter().all(|it| new.contains(it)), "{new}");
+}
+
+#[test]
+fn a_given_secret_gets_new_keys_beside_it_but_no_random_value_for_a_renamed_key() {
+    let old = first(PASSWORD).replace("generate: {PASSWORD: 17}", "given: [PASSWORD]");
+    let variable = "{name: TOKEN, valueFrom: {secretKeyRef: {name: db, key: TOKEN}}}";
+    let input = case(PASSWORD).replace("stringData:", "stringData:\n  TOKEN: hidden").replace("{name: DB_HOST, value: db}", variable);
+    let web = environment(&next(&next(&old, input.clone()).document, input), "Deployment/web");
+    assert_eq!([&web["DB_PASSWORD"], &web["TOKEN"]], ["from outside", "generated.token"]);
+    let renamed = imported(case(PASSWORD).replace(" PASSWORD", " NEW_PASSWORD")).unwrap();
+    assert!(refusals(&old, &renamed.document).contains("add Secret/db.PASSWORD to spec.drops"));
+}
+
+#[test]
+fn a_new_hostname_comes_after_those_that_tenants_have() {
+    let host = |name: &str| {
+        format!(
+            "  - {{host: {name}.vendor.example, http: {{paths: [{{path: /{name}, backend: {{service: {{name: web, port: {{number: 80}}}}}}}}]}}}}\n"
+        )
+    };
+    let old = imported(case(JOB) + &host("admin")).unwrap().document;
+    assert!(next(&old, case(JOB) + &host("api") + &host("admin")).document.contains("2. admin.vendor.example, 3. api.vendor.example"));
 }
 
 proptest! {

@@ -26,8 +26,15 @@ pub(super) struct Journal {
     /// The labels of the namespace and of its claims.
     pub(super) labels: BTreeMap<String, Value>,
     pub(super) claim_templates: BTreeMap<String, Value>,
+    /// The size and StorageClass of each claim.
+    claims: BTreeMap<String, String>,
     /// The StatefulSets that a release creates again. They are stored first, in case it is interrupted.
     pub(super) replacements: BTreeMap<String, Value>,
+}
+
+fn storage_of(claim: &Value) -> Option<String> {
+    let size = claim["spec"]["resources"]["requests"]["storage"].as_str()?;
+    Some(format!("{size} of the StorageClass {}", claim["spec"]["storageClassName"]))
 }
 
 impl Journal {
@@ -37,6 +44,7 @@ impl Journal {
             let (id, metadata) = (id_of(object).to_string(), &object["metadata"]);
             journal.releases.insert(id.clone(), metadata["annotations"][RELEASE_ANNOTATIONS[0]].as_str().map(str::to_owned));
             journal.claim_templates.extend(object["spec"].get("volumeClaimTemplates").map(|it| (id.clone(), it.clone())));
+            journal.claims.extend(storage_of(object).map(|it| (id.clone(), it)));
             if object["kind"] == "Namespace" || object["kind"] == "PersistentVolumeClaim" {
                 journal.labels.insert(id, metadata["labels"].clone());
             }
@@ -53,6 +61,16 @@ impl Journal {
     pub(super) fn secret(&self, namespace: &str) -> Value {
         let metadata = json!({"name": ADOPTION_SECRET, "namespace": namespace, "labels": {NAME_LABEL: self.tenant}});
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {KEY: ByteString(json!(self).to_string().into_bytes())}})
+    }
+
+    /// Names the claims of a Helm release that a move or a version has changed. Helm could not change them back.
+    pub(super) fn changed_claims(&self, found: &Found) -> Vec<String> {
+        let warning = |claim: &Value| {
+            let (id, now) = (id_of(claim).to_string(), storage_of(claim)?);
+            self.release_of(&id, false)?;
+            (*self.claims.get(&id)? != now).then(|| format!("{id} now requests {now}: give Helm these values, or its upgrade fails"))
+        };
+        found.objects.iter().filter_map(warning).collect()
     }
 
     /// The release that an object returns to. If the namespace had only one, it also gets the objects of later class versions.

@@ -20,11 +20,12 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 const DETACHED_WITHIN: Duration = Duration::from_secs(120);
 
 impl Cluster {
-    /// Releases a tenant of this cluster, or ends the release or the adoption of one that the service does not know. Returns its namespace.
+    /// Releases a tenant of this cluster, or ends the release or the adoption of one that the service does not know. Returns its namespace,
+    /// and warnings.
     ///
     /// # Errors
     /// The tenant would not go on running by itself, or a request fails.
-    pub async fn release(&self, name: &str, dry_run: bool) -> Result<String, Error> {
+    pub async fn release(&self, name: &str, dry_run: bool) -> Result<(String, Vec<String>), Error> {
         let tenant = self.tenant(name).await?;
         let namespace = match &tenant {
             Some(tenant) => self.drop_tenant(name, true).await.map(|()| tenant.spec.clone().unwrap_or_default().namespace)?,
@@ -37,8 +38,9 @@ impl Cluster {
         if label == name {
             check_independent(name, tenant.as_ref(), &found)?;
         }
+        let warnings = journal.as_ref().map(|it| it.changed_claims(&found)).unwrap_or_default();
         if dry_run {
-            return Ok(namespace);
+            return Ok((namespace, warnings));
         }
         if tenant.is_some() {
             self.drop_tenant(name, false).await?;
@@ -46,7 +48,7 @@ impl Cluster {
         if let Some(journal) = journal {
             self.give_back(&found, journal).await.map_err(|error| error.hint("the tenant has left the service: repeat the command"))?;
         }
-        Ok(namespace)
+        Ok((namespace, warnings))
     }
 
     async fn namespace_with_journal(&self, name: &str) -> Result<String, Error> {

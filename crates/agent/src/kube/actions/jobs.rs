@@ -19,7 +19,7 @@ impl TenantWork<'_> {
     pub(super) async fn completed_jobs(&self) -> Result<BTreeSet<String>, Failed> {
         let (record, mut names) = (self.read_record().await?, BTreeSet::new());
         for job in self.rendered()?.part(Part::Workloads).filter(|manifest| manifest.id.kind == "Job") {
-            if record.skips(job) || self.has_completed_here(job).await? {
+            if record.skips(job) || record.completed_hooks.contains(&job.id.name) || self.has_completed_here(job).await? {
                 names.insert(job.id.name.clone());
             }
         }
@@ -40,6 +40,7 @@ impl TenantWork<'_> {
         for (id, live) in self.existing(Part::Workloads).iter().filter(|(id, _)| id.kind == "Job" && !completed.contains(&id.name)) {
             self.writer.delete(id, &self.namespace, live).await?;
         }
+        record.completed_hooks.retain(|name| completed.contains(name));
         record.keep_skipping(|name| completed.contains(name));
         for job in skippable_jobs(self.rendered()?).into_iter().filter(|job| completed.contains(&job.id.name) && !known.skips(job)) {
             // A tenant that moves back still has its Jobs here, and their number of completions cannot change.

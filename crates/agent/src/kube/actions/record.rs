@@ -15,7 +15,7 @@ use crate::kube::errors;
 use crate::kube::object::managed_fields::MANAGER;
 use crate::kube::object::{Extra, LiveObject};
 use crate::kube::observe::ownership::{has_volumes, is_tenant_volume, may_delete};
-use crate::kube::observe::{operators, stop_blockers};
+use crate::kube::observe::{hooks, operators, stop_blockers};
 use crate::kube::record::{self, Record, VanishedPod, core_object, renders_secret};
 use crate::kube::requests::{call, patch_as};
 use crate::kube::store::Served;
@@ -62,6 +62,7 @@ impl TenantWork<'_> {
         record.vanished = self.vanished();
         record.operated.extend(self.read_namespace(|cluster, ns| Some(operators::with_claims(cluster, ns, rendered))).unwrap_or_default());
         self.note_version(&mut record)?;
+        record.completed_hooks = self.read_namespace(|cluster, ns| Some(hooks::completed(cluster, ns, rendered))).unwrap_or_default();
         let (is_written, is_new) = self.read_namespace(|_, ns| Some((ns.record.is_some(), ns.is_new))).unwrap_or_default();
         if identities {
             for (name, volume) in record.volumes.iter_mut().filter(|(_, volume)| volume.uid.is_none()) {
@@ -143,9 +144,13 @@ impl TenantWork<'_> {
         self.write_record(&record).await
     }
 
-    /// Whether the tenant has had workloads, here or in an earlier cluster.
+    /// Whether the tenant has had workloads and has completed its first hooks, here or in an earlier cluster.
     pub(super) fn has_run(&self, record: &Record) -> bool {
-        record.ran_elsewhere || record.objects.iter().any(|object| scales(&object.kind) && self.live(&object.id()).is_some())
+        let mut hooks = record.objects.iter().filter(|object| object.kind == "Job" && record.install_hooks.contains(&object.name));
+        let are_complete =
+            hooks.all(|job| record.completed_hooks.contains(&job.name) || self.live(&job.id()).is_some_and(|live| live.is_complete()));
+        record.ran_elsewhere
+            || are_complete && record.objects.iter().any(|object| scales(&object.kind) && self.live(&object.id()).is_some())
     }
 
     /// Keeps a return to an earlier class version, as in an undo, from running its completed Jobs again over the tenant's data.
@@ -155,6 +160,8 @@ impl TenantWork<'_> {
             return Ok(());
         }
         record.upgraded |= self.has_run(record);
+        let first = rendered.hooks.iter().filter(|(id, hook)| id.kind == "Job" && hook.install.is_some() && !record.is_upgraded());
+        record.install_hooks = first.map(|(id, _)| id.name.clone()).collect();
         let jobs = record.objects.iter().filter(|object| object.kind == "Job");
         let completed =
             jobs.filter(|job| self.live(&job.id()).is_some_and(|live| live.is_complete())).map(|job| job.name.clone()).collect();

@@ -4,7 +4,7 @@
 
 use kube::api::{Patch, PatchParams};
 use roadstead_api::v1::object_diff::Change;
-use roadstead_class::{Manifest, ObjectId, Rendered, scales, uses_claim};
+use roadstead_class::{Manifest, ObjectId, Rendered, SecretSource, is_custom_resource, required_secrets, scales, uses_claim};
 use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::reconcile::Part;
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ impl TenantWork<'_> {
                 Failed::Refused(keeps(format!("the cluster would refuse it: {}", refusal.note)))
             } else if let Admission::Refused(why) = &admission {
                 Failed::Refused(keeps(format!("the cluster would refuse the new ones: {why}")))
-            } else if let Some(why) = self.unavailable_volume(manifest).await? {
+            } else if let Some(why) = self.unavailable_volume(manifest).await?.or(self.missing_secret(manifest).await?) {
                 Failed::Refused(keeps(format!("the new ones would lack {why}")))
             } else if self.lacks_node(manifest, Needs::of(&body, &admission)).await? {
                 errors::retry(keeps("no node would take the new ones: check the nodes' cordons, taints, labels and devices".to_owned()))
@@ -153,6 +153,22 @@ impl TenantWork<'_> {
         let unbound = self.volumes_of(workload)?.into_iter().filter(|(_, bound)| bound.is_none());
         let unbound: Vec<VolumeIntent> = unbound.map(|(volume, _)| volume.clone()).collect();
         Ok(storage::check(&self.writer.client, &unbound, self.rendered()?).await?.into_iter().next())
+    }
+
+    /// Only the cluster knows the keys of copied Secrets, and of those that an adopted tenant has kept.
+    async fn missing_secret(&self, workload: &Manifest) -> Result<Option<String>, Failed> {
+        let rendered = self.rendered()?;
+        let has_creators = rendered.part(Part::Workloads).any(|it| is_custom_resource(&it.id.api_version) && self.live(&it.id).is_none());
+        for (name, keys) in required_secrets(workload) {
+            let plan = rendered.secrets.iter().find(|plan| plan.manifest.id.name == name);
+            if plan.map_or(rendered.is_adopted && !has_creators, |plan| matches!(plan.source, SecretSource::Copy { .. })) {
+                let Some(secret) = self.get_secret(name).await? else { return Ok(Some(format!("Secret/{name}"))) };
+                if let Some(key) = keys.iter().find(|key| secret.data.as_ref().is_none_or(|data| !data.contains_key(**key))) {
+                    return Ok(Some(format!("the key {key} of Secret/{name}")));
+                }
+            }
+        }
+        Ok(None)
     }
 
     async fn lacks_node(&self, workload: &Manifest, mut needs: Needs<'_>) -> Result<bool, Failed> {

@@ -138,7 +138,9 @@ pub(crate) fn of_operators(
     let Some(rendered) = desired.rendered.as_ref().ok().filter(|it| it.moves_operator_claims()) else { return Ok((Vec::new(), names)) };
     let had_claims = rendered.operated.iter().find(|id| record.operated.contains(&id.to_string()));
     if let Some(id) = had_claims.filter(|_| foreign(record, claims, &[]).is_empty()) {
-        return Err(Failed::Refused(format!("the claims of {id} no longer exist, so it would start empty: restore them")));
+        return Err(Failed::Refused(format!(
+            "the claims of {id} no longer exist, so it would start empty: restore them, or use an old copy with `migration revert`"
+        )));
     }
     let moving = claims.iter().filter(|claim| names.contains(&claim.name_any()));
     let moving = moving.map(|claim| Ok(MovingVolume { marks: Some(Marks::of(claim)), ..describe(&claim.name_any(), claim, storage)? }));

@@ -64,7 +64,11 @@ impl Wish {
     }
 
     pub(super) fn restart(&self) -> Option<Restart> {
-        let lasts = |step| if step == Restart::Hold { DRAINED_WITHIN + STEP_LASTS } else { STEP_LASTS };
+        let lasts = |step| match step {
+            Restart::Enter => STEP_LASTS,
+            Restart::Hold => DRAINED_WITHIN + STEP_LASTS,
+            Restart::Release => plan_of(&self.tenant).map_or(STEP_LASTS, |plan| Duration::from_secs(plan.hold_s)),
+        };
         self.restart.filter(|(step, asked)| asked.elapsed() < lasts(*step) && may_restart(&self.tenant)).map(|(step, _)| step)
     }
 

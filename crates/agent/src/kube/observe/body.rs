@@ -58,7 +58,8 @@ pub(super) fn is_skipped(cluster: &ClusterState, ns: &NamespaceState, rendered: 
     ns.recorded().is_some_and(|record| record.skips(job))
         || job.body["spec"]["completionMode"] != "Indexed" && cluster.object(ns, &job.id).is_some_and(was_skipped)
         || rendered.hooks.contains_key(&job.id)
-            && turn_of(ns, rendered, &job.id).is_none()
+            && (turn_of(ns, rendered, &job.id).is_none()
+                || ns.recorded().is_some_and(|record| record.completed_hooks.contains(&job.id.name)))
             && cluster.object(ns, &job.id).is_none_or(was_skipped)
 }
 

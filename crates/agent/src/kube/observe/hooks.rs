@@ -8,6 +8,7 @@ use roadstead_core::reconcile::Part;
 use super::body::{is_skipped, turn_of};
 use super::differences::check_object;
 use super::operators;
+use super::switching::{backend_pointers, selects};
 use crate::kube::object::LiveObject;
 use crate::kube::store::{ClusterState, NamespaceState};
 
@@ -24,6 +25,13 @@ pub(crate) struct OpenHook<'a> {
     pub(crate) resumed: Vec<&'a Manifest>,
 }
 
+/// What [`crate::kube::record::Record::completed_hooks`] should contain.
+pub(crate) fn completed(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> BTreeSet<String> {
+    let is_recorded = |id: &ObjectId| ns.recorded().is_some_and(|record| record.completed_hooks.contains(&id.name));
+    let jobs = rendered.hooks.keys().filter(|id| id.kind == "Job");
+    jobs.filter(|id| is_recorded(id) || cluster.object(ns, id).is_some_and(LiveObject::is_complete)).map(|id| id.name.clone()).collect()
+}
+
 pub(crate) fn open<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'a Rendered) -> Option<OpenHook<'a>> {
     let (all, live) = (|| rendered.part(Part::Workloads), |it: &Manifest| cluster.object(ns, &it.id));
     let is_open = |it: &Manifest| {
@@ -36,16 +44,16 @@ pub(crate) fn open<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'
     let (when, job) = turns.min_by_key(|(when, _)| *when)?;
     let is_early = |it: &Manifest| turn_of(ns, rendered, &it.id) == Some(When::Before);
     let workloads = || all().filter(|it| scales(&it.id.kind) || is_custom_resource(&it.id.api_version));
-    // A tenant that has changed its version and its cluster while it was stopped has no old workloads that the hook could use.
-    let lacks_old = ns.recorded().is_some_and(|record| {
-        record.is_upgraded() && record.objects.iter().all(|it| !scales(&it.kind) || cluster.object(ns, &it.id()).is_none())
+    // A tenant that has moved while it was stopped has no old workloads, so the hook needs the new database. A renamed one must wait.
+    let may_add_backends = ns.recorded().is_some_and(|record| {
+        record.is_upgraded() && record.stale(Part::Workloads, rendered).all(|id| !scales(&id.kind) || cluster.object(ns, &id).is_none())
     });
-    let holds_others = when == When::Before && !lacks_old;
+    let holds_others = when == When::Before;
     let waits = |it: &Manifest| match it.id.kind.as_str() {
         "Job" if rendered.hooks.contains_key(&it.id) => is_open(it) && it.id != job.id,
         "ServiceAccount" | "Role" | "RoleBinding" => false,
         "ConfigMap" | "Service" => holds_others && !is_early(it) && live(it).is_some() && !reads(job, &it.id),
-        _ => holds_others && !is_early(it),
+        _ => holds_others && !(is_early(it) || may_add_backends && live(it).is_none() && is_backend(rendered, it)),
     };
     let mut held: BTreeSet<&ObjectId> = all().filter(|it| waits(it)).map(|it| &it.id).collect();
     let resumed: Vec<&Manifest> =
@@ -61,4 +69,17 @@ pub(crate) fn open<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'
         held.insert(&job.id);
     }
     Some(OpenHook { job, when, held, resumed })
+}
+
+/// Whether an object is a custom resource, or a workload with Services to which no route leads.
+fn is_backend(rendered: &Rendered, it: &Manifest) -> bool {
+    let is_routed = |service: &Manifest| {
+        let mut backends = rendered
+            .part(Part::Routes)
+            .flat_map(|route| backend_pointers(&route.body).into_iter().filter_map(|at| route.body.pointer(&at)));
+        backends.any(|backend| backend["name"] == service.id.name)
+    };
+    let mut services =
+        rendered.part(Part::Workloads).filter(|service| service.id.kind == "Service" && selects(&service.body, &it.body)).peekable();
+    is_custom_resource(&it.id.api_version) || scales(&it.id.kind) && services.peek().is_some() && !services.any(is_routed)
 }

@@ -54,6 +54,6 @@ pub(crate) fn lost(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rende
     let had_claims = |id: &ObjectId| ns.recorded().is_some_and(|record| record.operated.contains(&id.to_string()));
     let id = rendered.operated.iter().find(|id| had_claims(id) && cluster.object(ns, id).is_none())?;
     claims(ns).all(|claim| claim.controlled).then(|| {
-        format!("{id} was deleted with its claims: restore the claims, or delete ConfigMap/{RECORD_CONFIG_MAP} to start without their data")
+        format!("{id} was deleted with its claims: restore them, use an old copy with `migration revert`, or delete ConfigMap/{RECORD_CONFIG_MAP} to start without their data")
     })
 }

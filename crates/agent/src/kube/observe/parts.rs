@@ -154,13 +154,14 @@ impl Comparison<'_> {
     }
 
     /// Whether the record must be written, because a rendered object, an existing volume or secret, a vanished pod, an operated
-    /// resource, the version or its ceded fields are missing in it.
+    /// resource, a completed hook, the version or its ceded fields are missing in it.
     fn is_record_outdated(&self, desired: &DesiredTenant, rendered: &Rendered) -> bool {
         let Some(record) = &self.ns.record else { return true };
         if !is_vanished_recorded(self.cluster, self.ns) || record.lacks_version(&desired.intent.class_version(), rendered) {
             return true;
         }
         if record.ceded.as_ref().is_some_and(|ceded| *ceded != ceded_fields(rendered))
+            || record.completed_hooks != hooks::completed(self.cluster, self.ns, rendered)
             || record.operated != operators::with_claims(self.cluster, self.ns, rendered)
         {
             return true;

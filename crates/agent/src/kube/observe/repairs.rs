@@ -8,6 +8,7 @@ use roadstead_core::model::Role;
 use roadstead_core::reconcile::{Part, PartSeen, TenantSeen};
 
 use super::desired::desired_body;
+use super::hooks;
 use super::outgoing::holding_volumes;
 use crate::interpreter::DesiredTenant;
 use crate::kube::store::{ClusterState, DesiredKey, NamespaceState};
@@ -24,8 +25,13 @@ fn desired_key(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTen
 
 /// Remembers that a tenant matches its desired objects, or forgets the match if the desired objects have changed.
 pub(crate) fn remember_match(cluster: &ClusterState, ns: &NamespaceState, desired: &DesiredTenant, seen: &TenantSeen) {
-    // Workloads that wait for an old pod have not been compared.
-    let is_compared = || desired.rendered.as_ref().is_ok_and(|rendered| holding_volumes(cluster, ns, rendered).is_empty());
+    // Workloads that wait for an old pod or a hook have not been compared.
+    let is_compared = || {
+        desired
+            .rendered
+            .as_ref()
+            .is_ok_and(|rendered| holding_volumes(cluster, ns, rendered).is_empty() && hooks::open(cluster, ns, rendered).is_none())
+    };
     let matches = seen.parts.values().all(|part| *part == PartSeen::Ready || matches!(part, PartSeen::Waits(_)) && is_compared());
     let mut matched = ns.matched.lock().unwrap_or_else(PoisonError::into_inner);
     *matched = desired_key(cluster, ns, desired).filter(|key| matches || *matched == Some(*key));

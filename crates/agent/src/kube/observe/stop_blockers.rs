@@ -114,7 +114,7 @@ fn running<'a>(cluster: &'a ClusterState, ns: &'a NamespaceState) -> Option<Stop
         // Pods that are being deleted, or whose controller the agent scales down, will most likely end by themselves, so they come last.
         (pod.deleting, is_known)
     };
-    let (name, pod) = pods().min_by_key(|(name, pod)| rank(name, pod))?;
+    let (name, pod) = pods().min_by_key(|(name, pod)| (pod.ended, rank(name, pod)))?;
     let is_bare = pod.owner.is_empty() && !pod.ended && rank(name, pod) == (false, false);
     Some(if is_bare { StopBlocker::BarePod(name) } else { StopBlocker::Pod(name, &pod.owner, pod.deleting) })
 }

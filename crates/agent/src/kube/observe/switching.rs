@@ -63,7 +63,7 @@ pub(super) fn keep_backend(body: &mut Cow<'_, Value>, cluster: &ClusterState, ns
 }
 
 /// The JSON pointers to all backends of an Ingress or HTTPRoute.
-fn backend_pointers(route: &Value) -> Vec<String> {
+pub(super) fn backend_pointers(route: &Value) -> Vec<String> {
     let (list, end) = if route["kind"] == "Ingress" { ("/http/paths", "/backend/service") } else { ("/backendRefs", "") };
     let count = |rule: &Value| rule.pointer(list).and_then(Value::as_array).map_or(0, Vec::len);
     let rules = route["spec"]["rules"].as_array().into_iter().flatten().enumerate();

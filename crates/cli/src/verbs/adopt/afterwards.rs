@@ -8,7 +8,7 @@ use roadstead_client::{ErrorKind, request_id, send};
 use super::access::Kubeconfig;
 use crate::connection::Connection;
 use crate::failure::{BatchResult, Failure};
-use crate::output::out;
+use crate::output::{out, print_note};
 use crate::verbs::kinds::connect_for_tenants;
 use crate::verbs::settling::until_settled_as_is;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags};
@@ -94,7 +94,8 @@ impl Release {
                     found => found?.status.and_then(|status| status.binding),
                 };
                 let cluster = self.kube.connect(&client, place.as_ref().map(|place| place.cluster.as_str())).await?;
-                let namespace = cluster.release(name, self.dry_run).await?;
+                let (namespace, warnings) = cluster.release(name, self.dry_run).await?;
+                warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
                 out(&format!("tenant/{name} released: namespace {namespace} stays in {}{}\n", cluster.site.cluster, dry(self.dry_run)));
                 Ok::<_, Failure>(())
             };

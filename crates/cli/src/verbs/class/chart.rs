@@ -9,6 +9,10 @@ use roadstead_core::model::{Name, TENANT_NAME};
 
 use crate::failure::Failure;
 
+/// Charts ask whether a cluster has these kinds, and Helm knows only their groups without one.
+const KINDS: &str = "apps/v1/Deployment,apps/v1/StatefulSet,autoscaling/v2/HorizontalPodAutoscaler,batch/v1/CronJob,batch/v1/Job,\
+                     networking.k8s.io/v1/Ingress,policy/v1/PodDisruptionBudget";
+
 fn helm(command: &mut Command, chart: &Path) -> Result<Vec<u8>, Failure> {
     // Helm would take a missing folder for the name of a repository.
     let chart = chart
@@ -39,7 +43,7 @@ pub(super) fn render(chart: &Path, release: &str, values: Vec<Source>) -> Result
         copies.collect::<Result<Vec<_>, _>>().map_err(|error| Failure::failed(format!("cannot write a temporary file: {error}")))?;
     let rendering = |release: &str, flags: &[&str]| {
         let mut command = Command::new("helm");
-        command.args(["template", release, "--namespace", CHART_NAMESPACE]).args(flags);
+        command.args(["template", release, "--namespace", CHART_NAMESPACE, "--api-versions", KINDS]).args(flags);
         command.args(copies.iter().flat_map(|file| [Path::new("--values"), file.path()]));
         helm(&mut command, chart).map(|bytes| Source { file: chart.display().to_string(), bytes })
     };

@@ -43,7 +43,7 @@ spec:
         startupProbe: {httpGet: {port: 8080, path: /ready}, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 300}
 {{- range $name, $hook := dict "seed" "post-install 0" "migrate" "pre-upgrade 10" "save" "pre-upgrade 2" "announce" "post-upgrade 0" }}
 ---
-# Each hook notes its run. Release 0 cannot be migrated.
+# Each hook notes its run. Release 0 cannot be migrated, and release 9 cannot be installed.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -62,5 +62,6 @@ spec:
         - |
           until psql -U app postgres -c "create table if not exists runs (id serial, name text)"; do python3 -c "import time; time.sleep(2)"; done
           test {{ $name }}$RELEASE != migrate0
+          test {{ $name }}$RELEASE != seed9
           psql -U app postgres -c "insert into runs (name) values ('{{ $name }}$RELEASE')"
 {{- end }}

@@ -39,6 +39,8 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const ERROR_LASTS: Duration = Duration::from_secs(15);
 /// How long requests wait for the tenant's other workloads when a pod behind the exposed Service is ready.
 const OTHERS_WITHIN: Duration = Duration::from_secs(10);
+/// The same if routes lead to further Services, whose requests would fail.
+const ROUTED_WITHIN: Duration = Duration::from_secs(40);
 /// A gate that has ended this often in the path of a running tenant stays out, because each end fails the requests in flight.
 const MAX_ENDS: u32 = 3;
 
@@ -198,10 +200,11 @@ impl Task {
         let start = if self.wish.borrow().is_stopping() { Start::NotBegun } else { work.start(plan) };
         let passes = self.gate.call.as_ref().is_some_and(|call| call.order == Order::Pass);
         self.gate.partly_started.take_if(|_| start != Start::Partly || passes);
+        let patience = if plan.holds_further_services() { ROUTED_WITHIN } else { OTHERS_WITHIN };
         match start {
             Start::NotBegun => false,
             Start::Begun => passes,
-            Start::Partly => passes || self.gate.partly_started.get_or_insert_with(Instant::now).elapsed() >= OTHERS_WITHIN,
+            Start::Partly => passes || self.gate.partly_started.get_or_insert_with(Instant::now).elapsed() >= patience,
             Start::Complete => true,
         }
     }
@@ -288,6 +291,8 @@ impl Task {
         match pods.max_by_key(|(_, pod)| pod.created_at) {
             Some((name, pod)) if pod.trouble.is_none() => {
                 let before = self.gate.pod.replace((pod.uid, pod.restarts));
+                // Earlier errors, such as a full quota, are over. The new pod may refuse the first connection.
+                self.gate.failing.take_if(|_| before.is_none());
                 self.gate.ends += u32::from(before.is_some() && before != self.gate.pod);
                 self.gate.control.insert(Control::connect(&work.pods_api(), &name).await?).call(call).await.map(Some)
             }
