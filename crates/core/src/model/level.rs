@@ -170,9 +170,12 @@ impl FeatureLevel {
 
     /// Tenants keep the namespace in which they were adopted, and the names of volumes may contain their tenant's name.
     pub const ADOPTION: Self = Self(17);
+
+    /// A tenant has data to lose if its class requests storage, as for the claims of an operator.
+    pub const OPERATED_DATA: Self = Self(18);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(17);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(18);

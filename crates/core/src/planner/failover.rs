@@ -7,7 +7,7 @@ use super::report::fullness;
 use super::{Casualty, ClusterChange, Data, Error, Proposal};
 use crate::ledger::{Ledger, PlacedTenants, Refusal, Residents};
 use crate::model::{ClusterId, Name, Owner, ShardId, Share, Tenant, TenantId, TenantSpec};
-use crate::rules::migration::{surviving_copies, volume_bytes};
+use crate::rules::migration::{has_data, surviving_copies, volume_bytes};
 use crate::schedule::{self, PlacementCache, describe_reason};
 use crate::state::State;
 
@@ -17,7 +17,7 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
     let serves_here = |tenant: &Tenant| tenant.is_served_by(lost);
     let mut tenants: Vec<Tenant> = state.tenants_of_cluster(lost).filter(serves_here).collect();
     // Tenants with data start only if its loss is accepted, so they must not take the room of tenants that start in any case.
-    tenants.sort_by_cached_key(|tenant| (has_volumes(state, tenant, lost), Reverse(tenant.spec.priority)));
+    tenants.sort_by_cached_key(|tenant| (has_data(state, tenant, lost), Reverse(tenant.spec.priority)));
     let (copies, mut ledger) = surviving_copies(state, lost);
     let mut fleet = Survivors { state, lost, copies, placed: PlacedTenants::default(), arrivals: BTreeMap::new() };
     let mut cache = PlacementCache::default();
@@ -28,10 +28,6 @@ pub(super) fn plan(state: &State, lost: ClusterId) -> Result<Proposal, Error> {
         ClusterChange { cluster, high_water, before: fullness(state.ledger(), cluster), after: fullness(&ledger, cluster) }
     };
     Ok(Proposal { revision: state.revision(), clusters: changed.into_iter().map(change).collect(), failover, ..Proposal::default() })
-}
-
-fn has_volumes(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
-    volume_bytes(state, tenant) > 0 || !state.volumes_in(tenant, cluster).is_empty()
 }
 
 /// The tenants of the other clusters, and the lost cluster's tenants that were placed so far.
@@ -51,7 +47,7 @@ impl<'a> Survivors<'a> {
         } else {
             copy.map_or_else(|| self.place(cache, ledger, &tenant.spec), Ok)
         };
-        let data = if has_volumes(self.state, tenant, self.lost) { copy.map_or(Data::OnlyThere, Data::OlderCopy) } else { Data::None };
+        let data = if has_data(self.state, tenant, self.lost) { copy.map_or(Data::OnlyThere, Data::OlderCopy) } else { Data::None };
         let restart_in = restart.as_ref().ok().copied();
         Casualty { id: tenant.id, tenant: tenant.spec.name.clone(), bytes, data, restart_in, why_not: restart.err().unwrap_or_default() }
     }

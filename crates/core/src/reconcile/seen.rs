@@ -82,6 +82,8 @@ pub struct TenantSeen {
     pub parts: BTreeMap<Part, PartSeen>,
     /// The state of each volume, by name. A volume without an entry was never created.
     pub volumes: BTreeMap<Name, VolumeSeen>,
+    /// Whether an operator has claims that move with the tenant. They are not among the `volumes`.
+    pub has_operator_claims: bool,
     /// Volumes whose claims are smaller than the intent requests. Each entry has the actual size of the claim in bytes.
     pub short_volumes: Vec<(Name, u64)>,
     /// Whether the tenant has stopped completely and cannot write any more: no controller has replicas, no pod exists (not even a

@@ -54,8 +54,10 @@ pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     let is_unclaimed = matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch) && !seen.receiving;
     let exists = |volume: &VolumeIntent| matches!(seen.volumes.get(&volume.name), Some(VolumeSeen::Present { .. }));
     // An orphan that only forwards has no volumes, but an abort would delete its gate.
-    let are_unknown =
-        wanted.volumes.iter().any(|volume| exists(volume) || seen.has_gate) && wanted.volumes.iter().all(|volume| volume.uid.is_none());
+    let has_volumes = wanted.volumes.iter().any(|volume| exists(volume) || seen.has_gate);
+    // No intent names an operator's claims, so only a hand-over shows that they are an old copy.
+    let has_claims = seen.has_operator_claims && seen.handed_over.is_none();
+    let are_unknown = (has_volumes || has_claims) && wanted.volumes.iter().all(|volume| volume.uid.is_none());
     is_target && is_unclaimed && are_unknown || finds_unfinished_copy(wanted, seen)
 }
 

@@ -432,6 +432,8 @@ fn a_move_neither_overwrites_nor_deletes_an_orphan_in_its_target() {
         (step(&fleet, &orphan).actions, step(&fleet, &orphan).condition),
         (Vec::new(), Condition::Blocked(ORPHAN_IN_TARGET.to_owned()))
     );
+    let operated = TenantSeen { volumes: [].into(), has_operator_claims: true, ..orphan.clone() };
+    assert_eq!(step(&fleet, &operated).condition, Condition::Blocked(ORPHAN_IN_TARGET.to_owned()));
     assert!(step(&fleet, &incomplete).actions.contains(&Action::Claim));
     fleet.must(control(Control::Abort));
     assert_eq!((step(&fleet, &orphan).actions, step(&fleet, &orphan).condition), (Vec::new(), Condition::Absent));

@@ -334,6 +334,19 @@ fn a_failover_needs_a_silent_cluster_and_a_confirmation() {
 }
 
 #[test]
+fn a_failover_leaves_a_tenant_whose_only_claims_are_those_of_an_operator() {
+    let (mut fleet, mut operated) = (fleet_with(&[]), ClassVersion { name: name("sql"), volumes: Vec::new(), ..class("1", 100) });
+    operated.requests.total.storage.0 = 10;
+    fleet.must(Ask::PutClass { class: Box::new(operated) });
+    fleet.must(Ask::AdoptTenant { spec: Box::new(TenantSpec { class: name("sql"), ..spec("a") }), cluster: name("c0"), shard: None });
+    fleet.must(store(made(&fleet, Purpose::Failover { cluster: name("c0") })));
+    lose_c0(&mut fleet);
+    fleet.must(fail_over(false));
+    act(&mut fleet);
+    assert_eq!(home_of(&fleet, "a"), "c0");
+}
+
+#[test]
 fn a_failover_leaves_tenants_with_data_unless_their_loss_is_accepted() {
     for accepts_loss in [false, true] {
         let mut fleet = before_a_failover();

@@ -13,7 +13,7 @@ fn is_of_class(ns: &NamespaceState, claim: &str) -> bool {
     ns.recorded().is_some_and(|record| record.volumes.values().any(|volume| volume.claim == claim))
 }
 
-fn claims(ns: &NamespaceState) -> impl Iterator<Item = &LiveObject> {
+pub(super) fn claims(ns: &NamespaceState) -> impl Iterator<Item = &LiveObject> {
     let all = ns.objects.values().flatten().filter(|(_, live)| matches!(live.extra, Extra::Claim { .. }) && !live.deleting);
     all.filter(|(name, _)| !is_of_class(ns, name)).map(|(_, live)| live)
 }

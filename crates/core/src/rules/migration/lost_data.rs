@@ -31,8 +31,10 @@ pub(super) fn rescued_by<'a>(state: &'a State, id: TenantId, copy: &TenantFacts)
     lost_detached(state, id).find(|name| copy.volume(name).is_some_and(|uid| uid != VolumeUid::LOST))
 }
 
-/// Whether a tenant may have data in a cluster: its class has volumes, or the agent has reported a volume.
+/// Whether a tenant may have data in a cluster: its class has volumes or requests storage, or the agent has reported a volume.
 pub(crate) fn has_data(state: &State, tenant: &Tenant, cluster: ClusterId) -> bool {
     let class = state.class(tenant.spec.class.as_str(), &tenant.spec.version);
-    class.is_none_or(|class| !class.volumes.is_empty()) || !state.volumes_in(tenant, cluster).is_empty()
+    let counts_storage = state.level() >= FeatureLevel::OPERATED_DATA;
+    class.is_none_or(|class| !class.volumes.is_empty() || counts_storage && class.requests.total.storage.0 > 0)
+        || !state.volumes_in(tenant, cluster).is_empty()
 }
