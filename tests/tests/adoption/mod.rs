@@ -61,6 +61,7 @@ async fn live(provider: &Provider) -> Result<()> {
     move_three(provider).await.context("in the moves")?;
     dns[..3].iter().for_each(|answer| answer.send_modify(|it| *it = Some(provider.entry(NEW))));
     update(provider).context("in the update")?;
+    restart_database(provider).context("in the update of a database")?;
     release(provider).await.context("in the release")?;
     dns.iter().for_each(|answer| answer.send_modify(|it| *it = None));
     let written: usize = clients.join_all().await.into_iter().sum::<Result<_>>()?;
@@ -164,6 +165,19 @@ fn update(provider: &Provider) -> Result<()> {
         ensure!(names.trim() == "TITLE NEW_SETTING", "{shop} has {names}");
     }
     ensure!(provider.pods(OLD, "app=db")? == databases, "a database has restarted");
+    Ok(())
+}
+
+/// The next version of a chart usually changes the metadata of its Services too, which must not keep the gate out.
+fn restart_database(provider: &Provider) -> Result<()> {
+    let (file, service) = (provider.path("next.yaml"), "kind: Service\n      metadata:\n");
+    let class = std::fs::read_to_string(&file)?.replace("version: 2.0.0", "version: 3.0.0").replace("=16MB", "=17MB");
+    std::fs::write(&file, class.replace(service, &format!("{service}        annotations: {{chart: next}}\n")))?;
+    provider.run(OLD, &format!("apply -f {file}"))?;
+    std::fs::write(&file, provider.run(OLD, "get tenant dune -o yaml")?.replace("shop@2.0.0", "shop@3.0.0"))?;
+    provider.run(OLD, &format!("apply -f {file} --wait --timeout 8m"))?;
+    let objects = provider.kubectl(OLD, "-n dune get service/dune-web pod/dune-db-0 -o yaml")?;
+    ensure!(objects.contains("chart: next") && objects.contains("=17MB"), "{objects}");
     Ok(())
 }
 

@@ -166,8 +166,13 @@ impl TenantWork<'_> {
         let rendered = self.rendered()?;
         let body = self.read_namespace(|cluster, ns| {
             let manifest = rendered.part(Part::Workloads).find(|manifest| manifest.id == *id)?;
-            let is_current = || cluster.object(ns, id).is_some_and(|live| check_object(cluster, ns, manifest, rendered, live).is_ok());
-            // An update decides itself when the Service of a running tenant changes.
+            let is_current = || {
+                cluster.object(ns, id).is_some_and(|live| {
+                    gated::target(&live.managed.to_value()) == gated::target(&manifest.body)
+                        || check_object(cluster, ns, manifest, rendered, live).is_ok()
+                })
+            };
+            // An update decides itself when a Service gets other pods or ports. Its labels may change early, because the update waits for the gate.
             (self.desired.intent.role != Role::Run || is_current()).then(|| body_to_apply(cluster, ns, rendered, manifest))
         });
         let mut body = body.ok_or_else(|| errors::retry(format!("{id} is being changed")))?;

@@ -1,5 +1,7 @@
 //! Looks through a gate: while it is in the path, the origin of each Service shows which pods get its clients.
 
+use std::collections::BTreeSet;
+
 use roadstead_class::{GATE_ORIGIN, ObjectId, Rendered, lead_to_origin, origin_of};
 use serde_json::Value;
 
@@ -32,17 +34,16 @@ pub(crate) fn ungated(cluster: &ClusterState, ns: &NamespaceState, id: &ObjectId
     Some(body)
 }
 
+/// The selector and the ports of a Service.
+pub(crate) fn target(service: &Value) -> (Value, BTreeSet<String>) {
+    let ports = service["spec"]["ports"].as_array().into_iter().flatten();
+    let ports = ports.map(|port| format!("{} {} {}", port["name"], port["port"], port.get("targetPort").unwrap_or(&port["port"])));
+    (service["spec"]["selector"].clone(), ports.collect())
+}
+
 /// Whether an update changes the name of a Service that leads to the gate, its pods, or their ports. The gate cannot keep the old pods
 /// until the new ones are ready, so it must leave the path first.
 pub(crate) fn is_gate_outdated(cluster: &ClusterState, ns: &NamespaceState, rendered: &Rendered) -> bool {
-    let target = |service: &Value| {
-        let ports = service["spec"]["ports"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|port| format!("{} {} {}", port["name"], port["port"], port["targetPort"]));
-        (service["spec"]["selector"].clone(), ports.collect::<std::collections::BTreeSet<_>>())
-    };
     let planned = |id: &ObjectId| {
         let plan = rendered.gate.as_ref()?.as_ref().ok()?;
         let origin = &plan.services.iter().find(|service| service.id == *id)?.origin;
