@@ -8,11 +8,10 @@ use serde_json::Value;
 use crate::class::Class;
 use crate::fields::{at, containers, list, text};
 use crate::finding::Findings;
-use crate::kinds;
 use crate::manifests::named;
-use crate::rendered::{Manifest, Rendered, SecretSource};
+use crate::rendered::{Rendered, SecretSource};
 use crate::volume_use::unmounted_volumes;
-use crate::volumes::replica_volume;
+use crate::{kinds, mounts};
 
 fn refuse(new: &Class, field: &str, entry: &str, problem: &str, findings: &mut Findings) {
     if new.template.drops.iter().all(|meant| meant != entry) {
@@ -61,30 +60,20 @@ pub(crate) fn check_mounts(old: (&Class, &Rendered), new: (&Class, &Rendered), f
     for name in unmounted_volumes(new.0, new.1).filter(|name| was_mounted(name.as_str())) {
         refuse(new.0, "spec.volumes", &format!("Volume/{name}"), &format!("no container would mount volume {name} any more"), findings);
     }
-    let before = mounted_folders(old.1);
-    for (place, (name, folder)) in mounted_folders(new.1) {
-        if let Some((had, _)) =
-            before.get(&place).filter(|had| new.1.volumes.contains_key(had.0.as_str()) && (&had.0, had.1) != (&name, folder))
-        {
-            let problem = format!("{} would find another volume or folder at {} in place of volume {had}", place.0, place.2);
-            refuse(new.0, "spec.manifests", &format!("Volume/{had}"), &problem, findings);
+    for (workload, before, after) in mounts::pairs(old.1, new.1) {
+        let kept = before.paths().filter(|path| after.paths().any(|it| it == *path)).map(|path| (path, path));
+        // A variable such as PGDATA shows where the program looks.
+        let named = before
+            .variables()
+            .filter(|(name, _)| name.contains("DATA"))
+            .filter_map(|(name, was)| Some((was, after.variables().find(|it| it.0 == name && it.1.starts_with('/'))?.1)));
+        for (was, path) in kept.chain(named).filter(|(was, path)| before.at(was) != after.at(path)) {
+            if let Some((had, _)) = before.at(was).filter(|(had, _)| new.1.volumes.contains_key(had.as_str())) {
+                let problem = format!("{workload} would find another volume or folder at {path} in place of volume {had}");
+                refuse(new.0, "spec.manifests", &format!("Volume/{had}"), &problem, findings);
+            }
         }
     }
-}
-
-/// The volume and the `subPath` for each workload, container and path. The first replica stands for all.
-fn mounted_folders(rendered: &Rendered) -> BTreeMap<(String, &str, &str), (String, &str)> {
-    let mut all = BTreeMap::new();
-    for Manifest { id, body } in rendered.manifests().filter(|it| kinds::scales(&it.id.kind)) {
-        let pod = &body["spec"]["template"]["spec"];
-        for (name, mount) in containers(pod).flat_map(|(name, it)| list(it, "volumeMounts").map(move |mount| (name, mount))) {
-            let declared =
-                list(pod, "volumes").find(|it| it["name"] == mount["name"]).map(|it| text(it, "/persistentVolumeClaim/claimName"));
-            let volume = declared.map_or_else(|| replica_volume(text(mount, "/name"), &id.name, 0), str::to_owned);
-            all.insert((id.to_string(), name, text(mount, "/mountPath")), (volume, text(mount, "/subPath").trim_matches('/')));
-        }
-    }
-    all
 }
 
 /// The variables that name a key of a given or copied secret. The password of an adopted database is such a key.

@@ -156,7 +156,7 @@ fn import_reads_files_folders_and_stdin() {
     std::fs::create_dir(folder.path().join("templates")).expect("folder");
     std::fs::copy(BLOG, folder.path().join("templates/blog.yml")).expect("copy");
     let from_file = import(&[BLOG]).output().expect("run");
-    assert!(from_file.status.success() && text(&from_file.stderr).contains("class blog@1.0.0: 3 to do"), "{from_file:?}");
+    assert!(from_file.status.success() && text(&from_file.stderr).contains("class blog@1.0.0: 5 to do"), "{from_file:?}");
     assert_eq!(problems(&text(&from_file.stdout)), Vec::<String>::new());
     assert_eq!(import(&[]).arg(folder.path()).output().expect("run"), from_file);
     assert_eq!(import(&["-"]).stdin(std::fs::File::open(BLOG).expect("open")).output().expect("run"), from_file);

@@ -71,10 +71,19 @@ pub(super) fn is_setting(value: &str) -> bool {
     SWITCHES.contains(&value.to_ascii_lowercase().as_str()) || is_path || value.contains("://") || value.contains("$(")
 }
 
+/// Whether a value is that of an `Authorization` header.
+fn is_authorization(value: &str) -> bool {
+    let token = value.strip_prefix("Bearer ").or(value.strip_prefix("Basic ")).unwrap_or_default();
+    token.len() >= MIN_SEARCHED_CHARS
+        && !token.contains([' ', '$', '{', '%', '<'])
+        && token.chars().skip(1).any(|c| !c.is_ascii_lowercase())
+}
+
 fn is_plain_credential(name: &str, value: &str) -> bool {
     let plain = name.to_ascii_lowercase().replace(['-', '_'], "");
     let is_certain = |start: &str| value.len() >= MIN_SEARCHED_CHARS && SECRET_KEYS.iter().any(|it| start.ends_with(it));
     is_credential(name) && !is_setting(value) && (value.len() >= MIN_KEY_CHARS || plain.strip_suffix("key").is_none_or(is_certain))
+        || is_authorization(value)
 }
 
 /// The positions of the passwords in URLs such as `postgres://user:password@db`.
@@ -116,6 +125,7 @@ pub(super) fn searched(secrets: &Secrets, draft: &Draft) -> Vec<String> {
     let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).filter(|(path, value)| {
         let path = path.to_ascii_lowercase();
         is_plain_credential(&path, value) && !path.contains("existing") && ["password", "token"].iter().any(|end| path.ends_with(end))
+            || is_authorization(value)
     });
     values.extend(inputs.map(|(_, value)| value.as_str()));
     for (key, value) in secrets.values().flatten() {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::draft::{Note, Notes, Object, Topic, remove, valid_name};
 use super::edits::Fingerprints;
-use super::operators;
+use super::{operators, upgrades};
 use crate::change::check_change;
 use crate::check::{check, warnings};
 use crate::class::Class;
@@ -13,6 +13,7 @@ use crate::fields::{containers, list, text};
 use crate::finding::{Finding, Findings};
 use crate::operator_volumes::totals;
 use crate::pod_requests::total_requests;
+use crate::rendered::Rendered;
 use crate::samples::{rendered, samples};
 use crate::units::{bytes, bytes_text};
 use crate::volumes::replica_volume;
@@ -49,6 +50,9 @@ pub(super) fn finish(
         Some(_) | None => {}
     }
     refusals.into_iter().for_each(|refusal| notes.add(Topic::First, "`apply` will refuse this", message(refusal)));
+    if let Some(previous) = previous {
+        upgrades::note_risks((previous, &largest(previous)), (&class, &largest(&class)), &mut notes);
+    }
     warnings(&class).into_iter().for_each(|warning| notes.add(Topic::ToDo, warning.field, warning.problem));
     let is_unlimited = |pod: &Value| containers(pod).any(|(_, container)| container["resources"]["limits"]["memory"].is_null());
     let unlimited: Vec<String> = objects.iter().filter(|it| it.pod().is_some_and(is_unlimited)).map(ToString::to_string).collect();
@@ -64,10 +68,13 @@ pub(super) fn finish(
     Ok(Imported { name, document: lines.join("\n") + "\n", notes })
 }
 
+/// The last sample has the largest values. If it cannot be rendered, the check reports the reason.
+fn largest(class: &Class) -> Rendered {
+    samples(class, &mut Findings::default()).pop().and_then(|sample| rendered(class, &sample.values).ok()).unwrap_or_default()
+}
+
 fn needed(class: &Class) -> Requests {
-    // The last sample has the largest values. If it cannot be rendered, the check reports the reason.
-    let largest =
-        samples(class, &mut Findings::default()).pop().and_then(|sample| rendered(class, &sample.values).ok()).unwrap_or_default();
+    let largest = largest(class);
     let mut requests = total_requests(&largest);
     operators::add_pods(&largest, &mut requests);
     // The placement service adds the volumes of the class itself.

@@ -57,7 +57,7 @@ impl Fingerprints {
         )))
     }
 
-    fn had(&self, path: &str, value: Option<&Value>) -> bool {
+    pub(super) fn had(&self, path: &str, value: Option<&Value>) -> bool {
         self.0.get(&hash(path.as_bytes(), PATH_BYTES)) == value.map(|it| hash(it.to_string().as_bytes(), VALUE_BYTES)).as_ref()
     }
 }
@@ -114,6 +114,9 @@ impl Merge<'_> {
             (None, Some(it), _) if is_per_tenant(it) => {
                 (Topic::ToDo, old, "keeps a tenant's value: check that the input has the same format")
             }
+            (None, Some(it), None) if it["apiVersion"].is_string() && it["metadata"].is_object() => {
+                (Topic::First, new, "is not in the input, so a roll-out deletes it: copy it into the class if tenants need it")
+            }
             (None, ..) => (Topic::Changed, new, "differed, and now follows the input"),
         };
         self.notes.add(topic, place, note);
@@ -140,6 +143,6 @@ impl Merge<'_> {
 }
 
 /// Whether a field, other than a whole object, depends on a tenant's values or name.
-fn is_per_tenant(value: &Value) -> bool {
+pub(super) fn is_per_tenant(value: &Value) -> bool {
     value["apiVersion"].is_null() && ["{{ values.", "{{ tenant."].iter().any(|it| value.to_string().contains(it))
 }

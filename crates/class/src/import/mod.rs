@@ -6,7 +6,7 @@
 //! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
 //! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `disguises`, `servers`,
 //! `secret_texts`, `passwords`, `homes`, `secret_use` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
-//! (those of the `previous` version), `document`.
+//! (those of the `previous` version), `document` with `upgrades`.
 
 mod draft;
 mod disguises;
@@ -33,6 +33,7 @@ mod operators;
 mod expressions;
 mod edits;
 mod previous;
+mod upgrades;
 mod document;
 
 use roadstead_core::model::Name;
@@ -85,6 +86,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let mut secrets = credentials::decode(&written_secrets)?;
     credentials::extract(&mut secrets, &mut draft)?;
     servers::add_namespaces(&secrets, &mut draft);
+    servers::note_shared_stores(&secrets, &mut draft);
     let mut spec = json!({"version": options.version, "retain": RETAIN});
     draft::prepend(&mut spec, &["secrets"], secrets::convert(secrets, &written_secrets, &name, previous, &mut draft));
     draft::prepend(&mut spec, &["volumes"], volumes::convert(&claims, previous, &mut draft)?);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::draft::{Notes, Object, Topic, remove};
-use super::edits::{Fingerprints, Merge};
+use super::edits::{Fingerprints, Merge, is_per_tenant};
 use super::input::FILE_LIMITS;
 use super::jobs;
 use crate::class::Class;
@@ -67,6 +67,7 @@ impl Previous {
             }
         }
         *spec = Merge { written: self.written.as_ref(), notes }.field("spec", Some(&old), Some(spec)).unwrap_or_default();
+        note_fixed_variables(&old, spec, notes);
         // An inherited entry would allow the next loss too.
         if has_drops {
             notes.add(Topic::ToDo, "spec.drops", "is left out: add it again if tenants still have a version from before it");
@@ -93,6 +94,13 @@ impl Previous {
         all
     }
 
+    /// The secret, key and length of each generated value that an import has written.
+    pub(super) fn generated(&self) -> impl Iterator<Item = (&str, &str, &Value)> {
+        let all = list(&self.spec, "secrets")
+            .flat_map(|it| it["generate"].as_object().into_iter().flatten().map(move |(key, chars)| (text(it, "/name"), &**key, chars)));
+        all.filter(|(name, key, chars)| self.written.iter().any(|it| it.had(&format!("spec.secrets.{name}.generate.{key}"), Some(chars))))
+    }
+
     /// The exposed Service and port.
     pub(super) fn exposed(&self) -> Option<(String, u16)> {
         self.class.template.expose.as_ref().map(|expose| (expose.service.clone(), expose.port))
@@ -112,5 +120,25 @@ impl Previous {
         let old = mounts(was).find(|old| mounts(is).any(|new| new["name"] == name && new["mountPath"] == old["mountPath"]))?;
         let declared = list(was, "volumes").find(|volume| volume["name"] == old["name"]);
         Some(declared.map_or(text(old, "/name"), |it| text(it, "/persistentVolumeClaim/claimName")).to_owned())
+    }
+}
+
+/// Names the new variables that have one value for all tenants, although a variable with their name has a value for each tenant.
+fn note_fixed_variables(old: &Value, new: &Value, notes: &mut Notes) {
+    let [old, new] = [old, new].map(|spec| {
+        let mut all = BTreeMap::new();
+        for object in list(spec, "manifests").cloned().map(Object::of) {
+            let variables = object.pod().into_iter().flat_map(containers).flat_map(|(_, container)| list(container, "env"));
+            all.extend(variables.map(|env| ((object.to_string(), text(env, "/name").to_owned()), is_per_tenant(env))));
+        }
+        all
+    });
+    let own: BTreeSet<&String> = old.iter().filter(|(_, is_own)| **is_own).map(|((_, name), _)| name).collect();
+    for ((object, name), _) in new.iter().filter(|(place, is_own)| !**is_own && own.contains(&place.1) && !old.contains_key(place)) {
+        notes.add(
+            Topic::First,
+            object,
+            format!("{name} is the same for all tenants, but other workloads get a tenant's value: use that here"),
+        );
     }
 }

@@ -83,6 +83,7 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
         }
         replacements.insert(name.clone(), if is_whole { Replacement::Whole(own) } else { Replacement::Keys(parts) });
     }
+    previous.into_iter().for_each(|previous| writer.keep_unused(previous));
     let entries = writer.entries;
     for (name, keys) in entries.iter().filter_map(|(name, entry)| Some((name, entry["generate"].as_object()?))) {
         let keys = keys.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -156,6 +157,22 @@ impl Writer<'_> {
         let entry = self.own_entry(secret);
         (entry["data"][key], entry["onChange"]) = (json!(written), json!("restart"));
         true
+    }
+
+    /// Keeps the generated values that the input has dropped, because a later input may have them again. Beside a new value, which may be
+    /// their replacement, they are left out, so that `apply` asks the author.
+    fn keep_unused(&mut self, previous: &Previous) {
+        if self.homes.values().any(|home| self.earlier.entry(&home.secret).is_none()) {
+            return;
+        }
+        for (secret, key, chars) in previous.generated() {
+            let entry = self.own_entry(secret);
+            if entry["copy"].is_null() && entry["given"].is_null() && entry["generate"][key].is_null() {
+                entry["generate"][key] = chars.clone();
+                let note = format!("the input no longer has {key}, which stays generated: check that no data needs it");
+                self.draft.notes.add(Topic::ToDo, format!("Secret/{secret}"), note);
+            }
+        }
     }
 
     fn keep_foreign(&mut self, earlier: &Value, key: &str, value: &str) {

@@ -1,12 +1,12 @@
-//! Finds out which server a password is for: `DB_PASSWORD` belongs to the `DB_HOST` of the same container, the value `db.password` of a chart
-//! to `db.host`, and a URL names its host.
+//! Finds the servers that an application uses, and their passwords: `DB_PASSWORD` belongs to the `DB_HOST` of the same container, the value
+//! `db.password` of a chart to `db.host`, and a URL names its host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::credentials::{Secrets, url_passwords};
-use super::draft::Draft;
+use super::draft::{Draft, Topic};
 use crate::fields::{containers, list, text};
 
 /// The last words of variables that name a server.
@@ -14,6 +14,9 @@ const ADDRESSES: [&str; 10] = ["host", "hostname", "hosts", "server", "addr", "a
 /// The last words of variables with a credential, longest first.
 const CREDENTIALS: [&str; 10] =
     ["secret_access_key", "client_secret", "secret_key", "access_key", "password", "api_key", "passwd", "token", "pass", "pwd"];
+/// Parts of the names of servers that keep data.
+const STORES: [&str; 14] =
+    ["db", "database", "sql", "postgres", "pghost", "redis", "valkey", "cache", "mongo", "search", "broker", "queue", "s3", "storage"];
 
 /// The variables of a container with their values.
 pub(super) fn variables<'a>(container: &'a Value, secrets: &'a Secrets, draft: &'a Draft) -> BTreeMap<String, &'a str> {
@@ -69,6 +72,23 @@ pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String,
         }
     }
     found
+}
+
+/// Tenants would overwrite each other's data in a bucket or an outside database, whether it has a password or not.
+pub(super) fn note_shared_stores(secrets: &Secrets, draft: &mut Draft) {
+    let is_shared = |(name, value): &(String, &str)| {
+        let name = name.to_ascii_lowercase();
+        let is_store = ADDRESSES.iter().any(|end| name.ends_with(end)) && STORES.iter().any(|word| name.contains(word));
+        is_store && host_of(value).is_some_and(|host| !is_inner(host, draft) && !draft.hostnames.contains_key(host))
+            || !value.is_empty() && name.trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
+    };
+    let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).map(|(path, value)| (path.clone(), &**value));
+    let all = draft.pods().flat_map(containers).flat_map(|(_, it)| variables(it, secrets, draft)).chain(inputs);
+    let names: BTreeSet<String> = all.filter(is_shared).map(|(name, _)| name).collect();
+    if !names.is_empty() {
+        let note = "all tenants get the same store: if it is outside of the tenant, put {{ namespace }} into the name of its database, bucket or prefix";
+        draft.notes.add(Topic::First, Vec::from_iter(names).join(", "), note);
+    }
 }
 
 fn host_of(address: &str) -> Option<&str> {

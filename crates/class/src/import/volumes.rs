@@ -185,7 +185,7 @@ fn volume(subject: &str, name: &str, spec: &Value, notes: &mut Notes) -> Result<
         notes.add(
             Topic::LeftOut,
             subject,
-            format!("{field}: volume {name} starts empty on the cluster's default storage, unless you set `storage`"),
+            format!("{field}: a new tenant's volume {name} starts empty on the cluster's default storage, unless you set `storage`"),
         );
     }
     Ok(Volume { name: name.to_owned(), size_bytes, settings, claims: Name::new(name).into_iter().collect() })

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use roadstead_core::model::Role;
+use roadstead_core::model::migration::Side;
 use serde_json::{Value, json};
 
 use super::error::RenderError;
@@ -43,17 +45,20 @@ impl Renderer<'_> {
         let Some(pattern) = usual.first() else { return Ok(usual) };
         let kind = &pattern.id.kind;
         let own: Vec<&RenderedObject> = self.own_routes.iter().filter(|route| route.id.kind == *kind).collect();
+        // A stopped tenant must be able to leave a cluster that cannot serve its version.
+        let is_leaving = self.tenant.role != Role::Run && self.tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
+        let refuse = |problem| if is_leaving { Ok(Vec::new()) } else { Err(RenderError::Setting { field: FIELD, problem }) };
         if own.is_empty() {
             let Some(other) = self.own_routes.iter().find(|route| !self.is_plain(&route.body)) else { return Ok(usual) };
             let problem = format!("the entry of cluster {} does not serve {}: add an {kind} to the class", self.site.cluster, other.id);
-            return Err(RenderError::Setting { field: FIELD, problem });
+            return refuse(problem);
         }
         let lacks_https =
             kind == "HTTPRoute" && self.issued_hostnames().is_empty() && own.iter().any(|it| it.body["spec"]["parentRefs"].is_null());
         if let Some(secret) = self.own_routes.iter().flat_map(|route| certificates(&route.body)).next().filter(|_| lacks_https) {
             let step = "give the Gateway a certificate for the hostnames, and name it in the HTTPRoute's parentRefs";
             let problem = format!("the Gateway of cluster {} does not use the certificate in Secret/{secret}: {step}", self.site.cluster);
-            return Err(RenderError::Setting { field: FIELD, problem });
+            return refuse(problem);
         }
         let route = |written: &RenderedObject| {
             let mut route = self.labelled(written);

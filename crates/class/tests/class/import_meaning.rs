@@ -10,7 +10,7 @@ use crate::fixtures::{site, tenant, workload};
 use crate::import::{application, class_in, environment, imported, imported_with, objects, options, to_do};
 
 pub(crate) fn case(name: &str) -> String {
-    application(&format!("cases/{name}"))
+    application(&format!("../cases/{name}"))
 }
 
 #[test]
@@ -143,6 +143,16 @@ fn a_value_that_cannot_be_followed_is_not_replaced_in_silence() {
 }
 
 #[test]
+fn a_value_that_one_version_lacks_returns_or_is_asked_for() {
+    for (key, text, result) in [("KEY", "", "generate: {KEY: 20}"), ("file", "cipher = ", "add Secret/generated.file to spec.drops")] {
+        let with = |number| json!({key: format!("{text}{}", random(number, 0, 20))});
+        let without = next_of_chart(Some(&of_chart("{}", with)), "{}", |_| json!({"MODE": "on"}));
+        let again = next_of_chart(Some(&without), "{}", with).document;
+        assert!(again.contains(result), "{again}");
+    }
+}
+
+#[test]
 fn an_escaped_or_encoded_password_is_neither_shown_nor_separated_from_its_copy() {
     let class = of_chart("{pw: 'hidden&hidden'}", |_| json!({"PASSWORD": "hidden&hidden", "file": r#"{"p":"hidden\u0026hidden"}"#}));
     assert_eq!(environment(&class, "Deployment/web")["file"], r#"{"p":"app.PASSWORD"}"#);
@@ -165,4 +175,17 @@ fn a_job_that_cleans_up_after_a_deletion_is_left_out() {
         let input = case("migration-job-blocks-new-version").replace(r#"helm.sh/hook: "post-install,post-upgrade""#, hook);
         assert!(!imported(input).unwrap().document.contains("kind: Job"), "{hook}");
     }
+}
+
+#[test]
+fn a_store_that_tenants_would_share_is_a_task_even_without_a_password() {
+    let class = of_chart("{valkey: {host: kv.corp.example}, db: {host: db}}", |_| json!({"S3_BUCKET": "files"})).document;
+    assert!(class.contains("- S3_BUCKET, valkey.host: all tenants get the same store"), "{class}");
+}
+
+#[test]
+fn the_token_of_a_header_is_copied_and_not_shown() {
+    let input = case("new-version-changes-database-password").replace("DB_HOST, value: db}", "HEADER, value: Bearer hidden-token}");
+    let class = imported(input).unwrap().document;
+    assert!(class.contains("copy:") && !class.contains("hidden"), "{class}");
 }

@@ -73,6 +73,25 @@ fn a_volume_is_detached_only_if_the_class_says_so() {
 }
 
 #[test]
+fn a_program_must_find_its_data_where_its_variable_points() {
+    let with = |mount: &str, folder: &str| {
+        let fields = format!("env: [{{name: PGDATA, value: {folder}}}]\n        volumeMounts: [{{name: data, mountPath: {mount}}}]");
+        case(VOLUME).replace("volumeMounts: [{name: data, mountPath: /data}]", &fields)
+    };
+    let old = imported(with("/data", "/data/pg")).unwrap().document;
+    for input in [with("/other", "/data/pg"), with("/data", "/data/18")] {
+        assert!(refusals(&old, &imported(input).unwrap().document).contains("add Volume/data-postgres-0 to spec.drops"));
+    }
+    assert!(next(&old, with("/other", "/other/pg/")).document.contains("no longer finds its files of volume data-postgres-0 at /data"));
+}
+
+#[test]
+fn a_new_major_version_over_a_volume_is_a_task() {
+    let is_noted = |tag| next(&first(VOLUME), case(VOLUME).replace(":1.0", tag)).document.contains("from major version 1");
+    assert_eq!([":1.1", ":2.0"].map(is_noted), [false, true]);
+}
+
+#[test]
 fn a_job_runs_again_if_it_has_changed_or_is_a_hook_for_upgrades() {
     let job = |class: &Imported| objects(class).into_keys().find(|id| id.starts_with("Job/migrate-")).unwrap();
     for (events, suffix, runs_again) in [("post-install", "", false), ("post-install", ".next", true), ("pre-upgrade", "", true)] {
@@ -98,6 +117,13 @@ fn a_class_without_fingerprints_keeps_its_settings_and_a_given_secret() {
     let old = first(PASSWORD).split_once("#=").unwrap().0.replace("generate: {PASSWORD: 17}", "given: [PASSWORD]").replace("7d", "30d");
     let new = next(&old, case(PASSWORD).replace(":1.0", ":1.1")).document;
     assert!(["{name: db, given: [PASSWORD]}", "retain: 30d", "web:1.1"].iter().all(|it| new.contains(it)), "{new}");
+}
+
+#[test]
+fn a_renamed_workload_loses_neither_its_object_nor_a_value_of_its_tenant_in_silence() {
+    let old = first(PASSWORD).split_once("#=").unwrap().0.replace("value: db", "value: '{{ tenant.name }}'");
+    let new = next(&old, case(PASSWORD).replace("Deployment\nmetadata: {name: web}", "Deployment\nmetadata: {name: site}")).document;
+    assert!(["Deployment/web: is not in the input", "Deployment/site: DB_HOST is the same"].iter().all(|it| new.contains(it)), "{new}");
 }
 
 #[test]

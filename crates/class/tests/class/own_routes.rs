@@ -1,6 +1,7 @@
 //! Tests of the routes in a class's manifests.
 
 use roadstead_class::{RenderError, Rendered, Site, TrafficEntry, render};
+use roadstead_core::model::Role;
 use roadstead_core::model::migration::Stage;
 use serde_json::{Value, json};
 
@@ -31,6 +32,7 @@ fn rendered_from(manifests: &str, entry: TrafficEntry, stage: Option<Stage>) -> 
     let mut tenant = fixtures::tenant(&class, &json!({}));
     tenant.hostnames = vec!["a.example".to_owned(), "b.example".to_owned()];
     tenant.copy = stage.map(|stage| fixtures::leaving(&tenant, stage, Some(vec!["192.0.2.1".to_owned()])));
+    tenant.role = if stage == Some(Stage::FinalCopy) { Role::Stopped } else { Role::Run };
     render(&class, &tenant, &Site { entry, forwarder_image: Some("roadstead:1".to_owned()), ..fixtures::site() })
 }
 
@@ -82,7 +84,10 @@ fn a_service_whose_port_is_taken_reaches_the_gate_on_another_one_and_gets_its_ow
 
 #[test]
 fn an_entry_of_another_kind_does_not_drop_paths_in_silence() {
-    let error = rendered(TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() }, None).expect_err("no HTTPRoute");
+    let gateway = || TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
+    let leaving = rendered(gateway(), Some(Stage::FinalCopy)).expect("the tenant can leave");
+    assert!(leaving.manifests().all(|it| it.id.kind != "HTTPRoute"));
+    let error = rendered(gateway(), None).expect_err("no HTTPRoute");
     assert!(error.to_string().contains("does not serve Ingress/shop"), "{error}");
 }
 

@@ -63,14 +63,18 @@ impl Journal {
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {KEY: ByteString(json!(self).to_string().into_bytes())}})
     }
 
-    /// Names the claims of a Helm release that a move or a version has changed. Helm could not change them back.
-    pub(super) fn changed_claims(&self, found: &Found) -> Vec<String> {
+    /// Names what Helm's next upgrade must know: the claims that a move or a version has changed, and the Secrets that a version has added.
+    pub(super) fn warnings(&self, found: &Found) -> Vec<String> {
         let warning = |claim: &Value| {
             let (id, now) = (id_of(claim).to_string(), storage_of(claim)?);
             self.release_of(&id, false)?;
             (*self.claims.get(&id)? != now).then(|| format!("{id} now requests {now}: give Helm these values, or its upgrade fails"))
         };
-        found.objects.iter().filter_map(warning).collect()
+        let secrets = found.objects.iter().filter(|it| it["kind"] == "Secret" && it["type"] == "Opaque").map(|it| id_of(it).to_string());
+        let added =
+            secrets.filter(|id| !self.releases.contains_key(id) && !id.contains("/roadstead-") && self.release_of(id, true).is_some());
+        let added = added.map(|id| format!("{id} was added after the adoption: give Helm its values, or the chart may draw new ones"));
+        found.objects.iter().filter_map(warning).chain(added).collect()
     }
 
     /// The release that an object returns to. If the namespace had only one, it also gets the objects of later class versions.

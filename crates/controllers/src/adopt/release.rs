@@ -38,7 +38,7 @@ impl Cluster {
         if label == name {
             check_independent(name, tenant.as_ref(), &found)?;
         }
-        let warnings = journal.as_ref().map(|it| it.changed_claims(&found)).unwrap_or_default();
+        let warnings = journal.as_ref().map(|it| it.warnings(&found)).unwrap_or_default();
         if dry_run {
             return Ok((namespace, warnings));
         }

@@ -50,8 +50,17 @@ impl Cluster {
         }
         let intent = spec.intent(class, name).map_err(|(field, problem)| Error::invalid(format!("{field}: {problem}")))?;
         let rendered = |intent: &TenantIntent| render(class, intent, &self.site).map_err(|error| Error::failed(error.to_string()));
-        self.prove(found, &rendered(&intent)?).await?;
+        let (journal, unplaced) = (earlier.unwrap_or_else(|| Journal::of(name, found)).secret(found.name()), rendered(&intent)?);
+        let added = |id: TenantId, rendered: &Rendered| -> Vec<Value> {
+            let missing = rendered.parts.values().flatten().filter(|it| found.get(&it.id).is_none()).map(|it| it.body.clone());
+            [journal.clone(), adopted_record(id, rendered, found)].into_iter().chain(missing).collect()
+        };
+        self.prove(found, &unplaced).await?;
         if dry_run {
+            // A quota may have no room for them.
+            for object in added(intent.id, &unplaced) {
+                self.apply(&object, true).await?;
+            }
             return Ok(Taken::Now);
         }
         let cluster = self.site.cluster.clone();
@@ -61,9 +70,8 @@ impl Cluster {
             None => (false, send!(self.service, "record the tenant", placement, adopt_tenant, request)?.tenant.unwrap_or_default()),
         };
         let intent = placed(intent, &tenant).ok_or_else(|| Error::failed("the service has returned no place for the tenant"))?;
-        let (journal, rendered) = (earlier.unwrap_or_else(|| Journal::of(name, found)).secret(found.name()), rendered(&intent)?);
-        let new = rendered.parts.values().flatten().filter(|it| found.get(&it.id).is_none()).map(|it| it.body.clone());
-        let new: Vec<Value> = [journal, adopted_record(intent.id, &rendered, found)].into_iter().chain(new).collect();
+        let rendered = rendered(&intent)?;
+        let new = added(intent.id, &rendered);
         let Err(mut error) = self.write(found, &rendered, &new).await else { return Ok(Taken::Now) };
         // Another command that runs at the same time may have completed the work.
         if self.get(&found.namespace).await.is_ok_and(|now| now.is_some_and(|it| it["metadata"]["labels"][TENANT_LABEL] == tenant.uid)) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use roadstead_class::{Manifest, ObjectId, Rendered, When, is_custom_resource, reads, scales};
 use roadstead_core::reconcile::Part;
+use serde_json::Value;
 
 use super::body::{is_skipped, turn_of};
 use super::differences::check_object;
@@ -53,7 +54,7 @@ pub(crate) fn open<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'
         "Job" if rendered.hooks.contains_key(&it.id) => is_open(it) && it.id != job.id,
         "ServiceAccount" | "Role" | "RoleBinding" => false,
         "ConfigMap" | "Service" => holds_others && !is_early(it) && live(it).is_some() && !reads(job, &it.id),
-        _ => holds_others && !(is_early(it) || may_add_backends && live(it).is_none() && is_backend(rendered, it)),
+        _ => holds_others && !(is_early(it) || may_add_backends && live(it).is_none() && is_backend(rendered, job, it)),
     };
     let mut held: BTreeSet<&ObjectId> = all().filter(|it| waits(it)).map(|it| &it.id).collect();
     let resumed: Vec<&Manifest> =
@@ -71,15 +72,27 @@ pub(crate) fn open<'a>(cluster: &ClusterState, ns: &NamespaceState, rendered: &'
     Some(OpenHook { job, when, held, resumed })
 }
 
-/// Whether an object is a custom resource, or a workload with Services to which no route leads.
-fn is_backend(rendered: &Rendered, it: &Manifest) -> bool {
+/// Whether a hook may need an object: a custom resource, or a workload with a Service, unless that is the application itself. The application
+/// has a route and the hook's image, and the hook's variables do not name it.
+fn is_backend(rendered: &Rendered, hook: &Manifest, it: &Manifest) -> bool {
     let is_routed = |service: &Manifest| {
         let mut backends = rendered
             .part(Part::Routes)
             .flat_map(|route| backend_pointers(&route.body).into_iter().filter_map(|at| route.body.pointer(&at)));
         backends.any(|backend| backend["name"] == service.id.name)
     };
-    let mut services =
-        rendered.part(Part::Workloads).filter(|service| service.id.kind == "Service" && selects(&service.body, &it.body)).peekable();
-    is_custom_resource(&it.id.api_version) || scales(&it.id.kind) && services.peek().is_some() && !services.any(is_routed)
+    let is_named = |service: &&Manifest| {
+        let values = containers(hook).filter_map(|it| it["env"].as_array()).flatten().filter_map(|env| env["value"].as_str());
+        let mut hosts = values.flat_map(|value| value.split(['/', ':', '@']));
+        hosts.any(|host| host == service.id.name || host.contains(".svc") && host.split('.').next() == Some(&service.id.name))
+    };
+    let services: Vec<&Manifest> =
+        rendered.part(Part::Workloads).filter(|service| service.id.kind == "Service" && selects(&service.body, &it.body)).collect();
+    let has_image = containers(it).any(|own| containers(hook).any(|other| other["image"] == own["image"]));
+    let is_application = has_image && services.iter().copied().any(is_routed) && !services.iter().any(is_named);
+    is_custom_resource(&it.id.api_version) || scales(&it.id.kind) && !services.is_empty() && !is_application
+}
+
+fn containers(workload: &Manifest) -> impl Iterator<Item = &Value> {
+    workload.body["spec"]["template"]["spec"]["containers"].as_array().into_iter().flatten()
 }

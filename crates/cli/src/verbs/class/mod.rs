@@ -28,7 +28,7 @@ pub enum ClassVerb {
 #[command(after_help = "Examples:
   roadstead class import manifests/ --name shop > shop.yaml
   roadstead class import --chart ./chart -f values.yaml > shop.yaml
-  roadstead class import --chart ./chart -f values.yaml --from shop.yaml --class-version 2 > next.yaml
+  roadstead class import --chart ./chart --from shop.yaml --class-version 2
   kustomize build . | roadstead class import - --class-version 1.1.0
   roadstead class import web.yaml db.yaml --expose web:8080
 
