@@ -61,7 +61,7 @@ async fn live(provider: &Provider) -> Result<()> {
     move_three(provider).await.context("in the moves")?;
     dns[..3].iter().for_each(|answer| answer.send_modify(|it| *it = Some(provider.entry(NEW))));
     update(provider).context("in the update")?;
-    restart_database(provider).context("in the update of a database")?;
+    restart(provider).context("in an update that ends all web pods")?;
     release(provider).await.context("in the release")?;
     dns.iter().for_each(|answer| answer.send_modify(|it| *it = None));
     let written: usize = clients.join_all().await.into_iter().sum::<Result<_>>()?;
@@ -169,15 +169,20 @@ fn update(provider: &Provider) -> Result<()> {
 }
 
 /// The next version of a chart usually changes the metadata of its Services too, which must not keep the gate out.
-fn restart_database(provider: &Provider) -> Result<()> {
+fn restart(provider: &Provider) -> Result<()> {
     let (file, service) = (provider.path("next.yaml"), "kind: Service\n      metadata:\n");
-    let class = std::fs::read_to_string(&file)?.replace("version: 2.0.0", "version: 3.0.0").replace("=16MB", "=17MB");
+    let class = std::fs::read_to_string(&file)?.replace("version: 2.0.0", "version: 3.0.0").replace("NEW_SETTING", "LAST_SETTING");
+    let ((start, _), (_, end)) = class
+        .split_once("rollingUpdate:\n            maxSurge")
+        .zip(class.split_once("25%\n          type: RollingUpdate"))
+        .context("no strategy")?;
+    let class = format!("{start}type: Recreate{end}");
     std::fs::write(&file, class.replace(service, &format!("{service}        annotations: {{chart: next}}\n")))?;
     provider.run(OLD, &format!("apply -f {file}"))?;
     std::fs::write(&file, provider.run(OLD, "get tenant dune -o yaml")?.replace("shop@2.0.0", "shop@3.0.0"))?;
     provider.run(OLD, &format!("apply -f {file} --wait --timeout 8m"))?;
-    let objects = provider.kubectl(OLD, "-n dune get service/dune-web pod/dune-db-0 -o yaml")?;
-    ensure!(objects.contains("chart: next") && objects.contains("=17MB"), "{objects}");
+    let objects = provider.kubectl(OLD, "-n dune get service/dune-web deploy/dune-web -o yaml")?;
+    ensure!(objects.contains("chart: next") && objects.contains("Recreate"), "{objects}");
     Ok(())
 }
 
