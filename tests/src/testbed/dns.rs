@@ -1,16 +1,17 @@
 //! A name server for Services and their pods, because a whole cluster has no cluster DNS. Nothing routes the address of a Service, so its
 //! name gives the address of a ready pod: clients must use the pod's port.
 //!
-//! Like cluster DNS, it answers from the EndpointSlices that Kubernetes writes. So a wrong selector or name in a Service leaves pods
-//! without names.
+//! Like cluster DNS, it watches the EndpointSlices that Kubernetes writes. So a wrong selector or name in a Service leaves pods without
+//! names, and a busy API server delays no answer.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use futures::StreamExt;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::runtime::reflector::{self, Store};
+use kube::runtime::{WatchStreamExt, watcher};
+use kube::{Api, Client, ResourceExt};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 
@@ -24,29 +25,30 @@ const NO_SUCH_NAME: u8 = 3;
 /// # Errors
 /// If the port is in use.
 pub async fn serve_dns(bridge: IpAddr, client: Client) -> Result<JoinSet<()>> {
-    let socket = Arc::new(UdpSocket::bind((bridge, 53)).await.context("failed to listen for DNS")?);
-    let mut server = JoinSet::new();
+    let socket = UdpSocket::bind((bridge, 53)).await.context("failed to listen for DNS")?;
+    let (mut server, (slices, writer)) = (JoinSet::new(), reflector::store());
+    server.spawn(watcher(Api::all(client), watcher::Config::default()).default_backoff().reflect(writer).for_each(|_| async {}));
     server.spawn(async move {
-        let (mut buffer, mut answers) = ([0; 512], JoinSet::new());
+        let mut buffer = [0; 512];
         while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
-            while answers.try_join_next().is_some() {}
-            let (query, socket, client) = (buffer[..length].to_vec(), Arc::clone(&socket), client.clone());
-            // Resolvers repeat a question that gets no answer.
-            answers.spawn(async move { socket.send_to(&answer(&query, client).await?, from).await.ok() });
+            if let Some(message) = answer(&buffer[..length], &slices) {
+                // Resolvers repeat a question that gets no answer.
+                socket.send_to(&message, from).await.ok();
+            }
         }
     });
     Ok(server)
 }
 
 /// The answer to a query with one question (RFC 1035, section 4).
-async fn answer(query: &[u8], client: Client) -> Option<Vec<u8>> {
+fn answer(query: &[u8], slices: &Store<EndpointSlice>) -> Option<Vec<u8>> {
     let (mut labels, mut at) = (Vec::new(), HEADER_BYTES);
     while let length @ 1.. = usize::from(*query.get(at)?) {
         labels.push(std::str::from_utf8(query.get(at + 1..at + 1 + length)?).ok()?);
         at += 1 + length;
     }
     let mut message = query.get(..at + 1 + ADDRESS_QUESTION.len())?.to_vec();
-    let address = address_of(&labels, client).await.ok()?;
+    let address = address_of(&labels, slices);
     let record = address.filter(|_| message.ends_with(&ADDRESS_QUESTION));
     // Flags of an authoritative answer, the result, and the numbers of questions, answers and other records.
     let result = if address.is_some() { 0 } else { NO_SUCH_NAME };
@@ -59,16 +61,19 @@ async fn answer(query: &[u8], client: Client) -> Option<Vec<u8>> {
 }
 
 /// The address of `POD.SERVICE.NAMESPACE.svc` or `SERVICE.NAMESPACE.svc`, with or without `.cluster.local`.
-async fn address_of(labels: &[&str], client: Client) -> Result<Option<Ipv4Addr>> {
+fn address_of(labels: &[&str], slices: &Store<EndpointSlice>) -> Option<Ipv4Addr> {
     let (pod, service, namespace) = match *labels.strip_suffix(&["cluster", "local"]).unwrap_or(labels) {
         [pod, service, namespace, "svc"] => (Some(pod), service, namespace),
         [service, namespace, "svc"] => (None, service, namespace),
-        _ => return Ok(None),
+        _ => return None,
     };
-    let of_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
-    let slices = Api::<EndpointSlice>::namespaced(client, namespace).list(&of_service).await?;
-    let slices = serde_json::to_value(slices.items)?;
-    let mut endpoints = slices.as_array().into_iter().flatten().filter_map(|slice| slice["endpoints"].as_array()).flatten();
+    let is_of_service = |slice: &EndpointSlice| {
+        slice.namespace().is_some_and(|it| it == namespace)
+            && slice.labels().get("kubernetes.io/service-name").is_some_and(|it| it == service)
+    };
+    let lists: Vec<_> =
+        slices.state().iter().filter(|slice| is_of_service(slice)).map(|slice| serde_json::json!(slice.endpoints)).collect();
+    let mut endpoints = lists.iter().filter_map(|list| list.as_array()).flatten();
     let found = endpoints.find(|endpoint| pod.is_none_or(|pod| endpoint["hostname"] == pod) && endpoint["conditions"]["ready"] == true);
-    Ok(found.and_then(|endpoint| endpoint["addresses"][0].as_str()?.parse().ok()))
+    found?["addresses"][0].as_str()?.parse().ok()
 }

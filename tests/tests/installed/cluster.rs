@@ -160,6 +160,9 @@ impl Site {
     /// The state of all pods, recent events, and the last log lines of Roadstead's pods.
     fn logs(&self) -> String {
         let commands = [
+            // The summary of a run shows only the first lines.
+            "logs -n roadstead -l app.kubernetes.io/name=roadstead --prefix --ignore-errors --tail=2",
+            "logs -n roadstead-system -l app.kubernetes.io/name=roadstead-agent --prefix --tail=2",
             "get pods -A",
             "get events -A --field-selector=type=Warning",
             "logs -n roadstead -l app.kubernetes.io/name=roadstead --all-containers --prefix --ignore-errors --tail=15",
