@@ -68,7 +68,9 @@ fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     let is_at_home = wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Source && !copy.stage.is_switched());
     let is_new = is_at_home && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
     let has_volume = seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
-    matches!(wanted.role, Role::Run | Role::Stopped) && is_new && has_volume && seen.receiving && seen.handed_over.is_none()
+    // No intent names an operator's claims, so only the epoch shows that the tenant was not switched to them.
+    let has_claims = seen.has_operator_claims && matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch);
+    matches!(wanted.role, Role::Run | Role::Stopped) && is_new && (has_volume || has_claims) && seen.receiving && seen.handed_over.is_none()
 }
 
 fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {

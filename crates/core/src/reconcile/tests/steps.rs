@@ -188,6 +188,9 @@ fn a_tenant_that_should_start_with_empty_volumes_does_not_start_with_an_unfinish
     for stage in [Stage::Reserve, Stage::PreCopy, Stage::RollBack] {
         assert_eq!(step(&leaving(placed.clone(), stage), &seen), found, "{stage:?}");
     }
+    let operated = TenantSeen { volumes: [].into(), has_operator_claims: true, ..seen.clone() };
+    assert_eq!(step(&placed, &operated), found);
+    assert_eq!(step(&wanted(1, 1, Role::Run), &operated).actions[0], Action::Claim, "the tenant was switched to this copy");
     placed.volumes[0].uid = Some(VolumeUid(1));
     assert_eq!(step(&placed, &seen).actions[0], Action::Claim, "the placement service has chosen this copy");
 }
