@@ -62,6 +62,10 @@ async fn serving_pods_stay_until_their_successors_could_start() -> Result<()> {
     keeps_pods(&world, &selective, "no node would take the new ones").await?;
     keeps_pods(&world, &with_pod(&world, &base, &json!({"priorityClassName": "gold"})), "no PriorityClass with name gold").await?;
 
+    let mut adopted = with_pod(&world, &base, &json!({"volumes": [{"name": "key", "secret": {"secretName": "licence"}}]}));
+    world.change(&mut adopted, |rendered| rendered.is_adopted = true);
+    keeps_pods(&world, &adopted, "would lack Secret/licence").await?;
+
     let mut larger = with_pod(&world, &base, &json!({"volumes": [{"name": "more", "persistentVolumeClaim": {"claimName": "more"}}]}));
     larger.intent.volumes.push(VolumeIntent { name: name("more"), ..base.intent.volumes[0].clone() });
     world.change(&mut larger, |rendered| {

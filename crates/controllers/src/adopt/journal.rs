@@ -84,3 +84,22 @@ impl Journal {
         self.releases.get(object).map_or(only, Option::as_ref).map(String::as_str)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_names_the_claims_and_secrets_that_helm_does_not_expect() {
+        let metadata = json!({"name": "data", "annotations": {RELEASE_ANNOTATIONS[0]: "acme"}});
+        let claim =
+            |size| json!({"kind": "PersistentVolumeClaim", "metadata": metadata, "spec": {"resources": {"requests": {"storage": size}}}});
+        let secret = |name| json!({"kind": "Secret", "type": "Opaque", "metadata": {"name": name}});
+        let before = Found { objects: vec![claim("1Gi"), secret("db")], ..Found::default() };
+        let journal = Journal::of("acme", &before);
+        assert_eq!(journal.warnings(&before), [""; 0]);
+        let found =
+            journal.warnings(&Found { objects: vec![claim("2Gi"), secret("db"), secret("mail"), secret(ADOPTION_SECRET)], ..before });
+        assert!(matches!(&found[..], [claim, secret] if claim.contains("2Gi") && secret.starts_with("Secret/mail")), "{found:?}");
+    }
+}

@@ -96,3 +96,28 @@ fn is_backend(rendered: &Rendered, hook: &Manifest, it: &Manifest) -> bool {
 fn containers(workload: &Manifest) -> impl Iterator<Item = &Value> {
     workload.body["spec"]["template"]["spec"]["containers"].as_array().into_iter().flatten()
 }
+
+#[cfg(test)]
+mod tests {
+    use roadstead_class::survey::id_of;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_hook_may_need_every_served_workload_but_the_application() {
+        let object = |api_version: &str, kind: &str, name: &str, spec: Value| {
+            let body = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": spec});
+            Manifest { id: id_of(&body), body }
+        };
+        let pods = |app: &str, url: &str| json!({"template": {"metadata": {"labels": {"app": app}}, "spec": {"containers": [{"image": "shop", "env": [{"value": url}]}]}}});
+        let services = ["web", "db"].map(|app| object("v1", "Service", app, json!({"selector": {"app": app}})));
+        let route = object("gateway.networking.k8s.io/v1", "HTTPRoute", "shop", json!({"rules": [{"backendRefs": [{"name": "web"}]}]}));
+        let rendered = Rendered { parts: [(Part::Workloads, services.into()), (Part::Routes, vec![route])].into(), ..Rendered::default() };
+        let needed = |url| {
+            let hook = object("batch/v1", "Job", "migrate", pods("migrate", url));
+            ["db", "web", "worker"].map(|app| is_backend(&rendered, &hook, &object("apps/v1", "Deployment", app, pods(app, ""))))
+        };
+        assert_eq!([needed(""), needed("http://web:80/")], [[true, false, false], [true, true, false]]);
+    }
+}
