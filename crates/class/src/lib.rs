@@ -10,7 +10,7 @@
 //! 3. the result of rendering, in `given_secret`, `rendered` and `cede`, and the cluster's settings in `site`;
 //! 4. reading a class: `manifests` (its objects), `template` (its settings) with `entries`, `volumes`, `operator_volumes`, `secrets`,
 //!    `expose` and `open_ports`, and `class`;
-//! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services` and `route_rules`;
+//! 5. `render`, with `pod_requests` (the sum of what pods request), `references`, `services`, `route_rules` and `route_kinds`;
 //! 6. refusing a class before it is stored: the rules from `pod_security` to `interpreted_values`, `samples` (the values that are tried),
 //!    `change` with `untried`, `drops` and `mounts` (from an earlier version), and `check`;
 //! 7. writing classes, with `yaml_text`: `import` for the manifests of an application, and `survey` for running namespaces.
@@ -50,6 +50,7 @@ mod pod_requests;
 mod references;
 mod services;
 mod route_rules;
+mod route_kinds;
 mod render;
 mod pod_security;
 mod pod_limits;

@@ -5,11 +5,8 @@ use serde_json::{Map, Value, json};
 use super::draft::{Notes, Object, Topic};
 use crate::expose::{MAX_TIMEOUT_S, MIN_BODY_BYTES};
 use crate::fields::list;
+use crate::route_kinds::{CLASS_ANNOTATION, OF_INSTALLATION};
 use crate::units::{bytes, bytes_text, duration};
-
-/// Prefixes of annotations that describe the installation, or ask for a controller, a certificate or a DNS record. Roadstead does that itself.
-const IGNORED: [&str; 7] =
-    ["kubectl.", "meta.helm.sh/", "helm.sh/", "kubernetes.io/ingress.class", "kubernetes.io/tls-acme", "cert-manager.io/", "external-dns."];
 
 /// The largest limits of all routes.
 #[derive(Default)]
@@ -36,7 +33,9 @@ impl RouteSettings {
             is_converted(&format!("timeouts.{field}"), value);
         }
         let mut annotations = route.body["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-        annotations.retain(|name, value| !IGNORED.iter().any(|prefix| name.starts_with(prefix)) && !is_converted(name, value));
+        annotations.retain(|name, value| {
+            name != CLASS_ANNOTATION && !OF_INSTALLATION.iter().any(|prefix| name.starts_with(prefix)) && !is_converted(name, value)
+        });
         annotations
     }
 

@@ -1,34 +1,16 @@
-//! Keeps the routes that do more than `network.expose` can say. Each gets a twin of the other kind if that means the same, so that tenants can
-//! move between clusters with Ingresses and clusters with a Gateway.
+//! Keeps the routes that do more than `network.expose` can say.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::draft::{Draft, Object, Topic, items_mut, remove, set};
 use super::previous::Previous;
 use super::route_settings::RouteSettings;
 use super::services::Backend;
 use crate::fields::{list, text};
-
-/// Parts of the names of annotations without which a route would admit or deliver other requests.
-const ESSENTIAL: [&str; 12] = [
-    "auth",
-    "source-range",
-    "allow",
-    "deny",
-    "rewrite",
-    "app-root",
-    "regex",
-    "protocol",
-    "passthrough",
-    "-services",
-    "snippet",
-    "middlewares",
-];
-/// The limit of the Gateway API for one HTTPRoute.
-const MAX_RULES: usize = 16;
+use crate::route_kinds::untranslatable;
 
 /// A rule of an Ingress or HTTPRoute.
 pub(super) struct Rule<'a> {
@@ -102,8 +84,6 @@ pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous:
         && rules.iter().any(|(rule, _)| (rule.path, rule.path_type) == ("/", "Prefix"))
         && routes.iter().all(|(_, annotations)| annotations.is_empty());
     let has_both_kinds = rules.iter().any(|(rule, _)| rule.route.kind != rules[0].0.route.kind);
-    let has_twins = routes.iter().flat_map(|(_, annotations)| annotations.keys()).all(|name| ESSENTIAL.iter().all(|it| !name.contains(it)))
-        && rules.iter().all(|(rule, _)| !rule.is_special && !rule.path.contains(['(', '*', '$', '[']));
     for (own, annotations) in routes {
         let route = own[0].0.route;
         if is_plain {
@@ -111,22 +91,14 @@ pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous:
             continue;
         }
         draft.notes.add(Topic::Changed, route, "stays, with the tenant's hostnames and the cluster's entry");
-        let (hosts, is_ingress) = (by_hostname(own, has_roles), route.is("Ingress"));
-        let mut bodies = vec![if is_ingress { ingress(&route.name, &hosts) } else { as_written(route, has_roles) }];
+        let mut body = if route.is("Ingress") { ingress(&route.name, &by_hostname(own, has_roles)) } else { as_written(route, has_roles) };
         if !annotations.is_empty() {
-            set(&mut bodies[0], &["metadata", "annotations"], Value::Object(annotations));
+            set(&mut body, &["metadata", "annotations"], Value::Object(annotations));
         }
-        match (has_both_kinds, has_twins, is_ingress) {
-            (true, ..) => {}
-            (_, true, true) => bodies.extend(http_routes(&route.name, &hosts)),
-            (_, true, false) => bodies.push(ingress(&route.name, &hosts)),
-            (_, false, _) => draft.notes.add(
-                Topic::First,
-                route,
-                "restricts or changes requests: check that the entry of each cluster supports its settings",
-            ),
+        if let Some(part) = untranslatable(&body).filter(|_| !has_both_kinds) {
+            draft.notes.add(Topic::First, route, format!("check that the entry of each cluster supports its {part} and other settings"));
         }
-        draft.objects.extend(bodies.into_iter().map(Object::of));
+        draft.objects.push(Object::of(body));
     }
     settings
 }
@@ -184,24 +156,10 @@ fn ingress(name: &str, hosts: &[Host<'_>]) -> Value {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": name}, "spec": {"rules": hosts.iter().map(rule).collect::<Value>()}})
 }
 
-fn http_route(name: &str, hostnames: Option<Value>, rules: Value) -> Value {
-    let spec: Map<String, Value> =
-        hostnames.map(|it| ("hostnames".to_owned(), it)).into_iter().chain([("rules".to_owned(), rules)]).collect();
-    json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": name}, "spec": spec})
-}
-
-fn http_routes(name: &str, hosts: &[Host<'_>]) -> Vec<Value> {
-    let rule = |(path, kind, (name, port)): &(&str, &str, &Backend)| {
-        let path = json!({"type": if *kind == "Exact" { "Exact" } else { "PathPrefix" }, "value": path});
-        json!({"matches": [{"path": path}], "backendRefs": [{"name": name, "port": port}]})
-    };
-    let parts = hosts.iter().flat_map(|(host, paths)| paths.chunks(MAX_RULES).map(move |paths| (host, paths))).zip(1..);
-    let name = |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") };
-    parts.map(|((host, paths), number)| http_route(&name(number), host.map(|it| json!([it])), paths.iter().map(rule).collect())).collect()
-}
-
 fn as_written(route: &Object, has_roles: bool) -> Value {
     let mut rules = route.body["spec"]["rules"].clone();
     items_mut(&mut rules, "").flat_map(|rule| items_mut(rule, "/backendRefs")).for_each(|backend| drop(remove(backend, "/namespace")));
-    http_route(&route.name, route.body["spec"].get("hostnames").filter(|_| has_roles).cloned(), rules)
+    let hostnames = route.body["spec"].get("hostnames").filter(|_| has_roles).map(|it| ("hostnames", it.clone()));
+    let spec: Value = hostnames.into_iter().chain([("rules", rules)]).collect();
+    json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": route.name}, "spec": spec})
 }

@@ -13,12 +13,11 @@ use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::fields::{entry, items_mut, list};
 use crate::rendered::{GatePlan, Manifest};
+use crate::route_kinds::{CLASS_ANNOTATION, translated, untranslatable};
 use crate::route_rules::{Target, certificates, targets};
 use crate::site::TrafficEntry;
 
 const FIELD: &str = "spec.manifests";
-/// The annotation that named a controller before `ingressClassName`. Kubernetes refuses a new Ingress in which they differ.
-const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 impl Renderer<'_> {
     /// The Services and ports that routes lead to, except the exposed one.
@@ -44,14 +43,27 @@ impl Renderer<'_> {
     ) -> Result<Vec<Manifest>, RenderError> {
         let Some(pattern) = usual.first() else { return Ok(usual) };
         let kind = &pattern.id.kind;
-        let own: Vec<&RenderedObject> = self.own_routes.iter().filter(|route| route.id.kind == *kind).collect();
+        let port_of = |to: &Target<'_>| to.port_in(objects.iter().map(|it| &it.body));
+        let mut own: Vec<Manifest> = self.own_routes.iter().filter(|route| route.id.kind == *kind).map(|it| self.labelled(it)).collect();
         // A stopped tenant must be able to leave a cluster that cannot serve its version.
         let is_leaving = self.tenant.role != Role::Run && self.tenant.copy.as_ref().is_some_and(|copy| copy.side == Side::Source);
         let refuse = |problem| if is_leaving { Ok(Vec::new()) } else { Err(RenderError::Setting { field: FIELD, problem }) };
         if own.is_empty() {
-            let Some(other) = self.own_routes.iter().find(|route| !self.is_plain(&route.body)) else { return Ok(usual) };
-            let problem = format!("the entry of cluster {} does not serve {}: add an {kind} to the class", self.site.cluster, other.id);
-            return refuse(problem);
+            if self.own_routes.iter().all(|route| self.is_plain(&route.body)) {
+                return Ok(usual);
+            }
+            for RenderedObject { id, body, .. } in &self.own_routes {
+                if let Some(part) = untranslatable(body) {
+                    let cluster = &self.site.cluster;
+                    return refuse(format!(
+                        "the entry of cluster {cluster} does not serve {id} with its {part}: add an {kind} to the class"
+                    ));
+                }
+                for (spec, number) in translated(body, &self.tenant.hostnames, port_of).into_iter().zip(1_u32..) {
+                    let name = if number == 1 { id.name.clone() } else { format!("{}.{number}", id.name) };
+                    own.push(self.own(&pattern.id.api_version, kind, &name, json!({"spec": spec})));
+                }
+            }
         }
         let lacks_https =
             kind == "HTTPRoute" && self.issued_hostnames().is_empty() && own.iter().any(|it| it.body["spec"]["parentRefs"].is_null());
@@ -60,15 +72,12 @@ impl Renderer<'_> {
             let problem = format!("the Gateway of cluster {} does not use the certificate in Secret/{secret}: {step}", self.site.cluster);
             return refuse(problem);
         }
-        let route = |written: &RenderedObject| {
-            let mut route = self.labelled(written);
+        let route = |mut route: Manifest| {
             self.limit_hostnames(&mut route)?;
             let is_of_entry = self.is_of_entry(&route.body);
             complete(&mut route.body, &pattern.body, is_of_entry)?;
             if forwards {
-                lead_away(&mut route.body, |to| {
-                    gate.zip(to.port_in(objects.iter().map(|it| &it.body))).is_some_and(|(gate, port)| gate.holds(to.service, port))
-                });
+                lead_away(&mut route.body, |to| gate.zip(port_of(&to)).is_some_and(|(gate, port)| gate.holds(to.service, port)));
             }
             Some(route)
         };

@@ -4,6 +4,7 @@
 use super::controller::{CONTOUR, ENVOY_GATEWAY, F5_NGINX, INGRESS_NGINX};
 use super::renderer::Renderer;
 use crate::expose::Expose;
+use crate::route_kinds::{CLASS_ANNOTATION, lost_settings};
 use crate::site::TrafficEntry;
 
 const CONTOUR_TIMEOUT: &str = "projectcontour.io/response-timeout";
@@ -32,7 +33,7 @@ impl Renderer<'_> {
     pub(super) fn ingress_annotations(&self, expose: &Expose, service: &str) -> Vec<(&'static str, String)> {
         let (mut annotations, controller) = (limit_annotations(expose), self.controller());
         // GKE's controller skips an Ingress that names its class only in the spec.
-        annotations.extend(self.gke_ingress_class().map(|class| ("kubernetes.io/ingress.class", class.to_owned())));
+        annotations.extend(self.gke_ingress_class().map(|class| (CLASS_ANNOTATION, class.to_owned())));
         // Other controllers pass WebSockets by default.
         if controller == F5_NGINX {
             annotations.push(("nginx.org/websocket-services", service.to_owned()));
@@ -50,7 +51,7 @@ impl Renderer<'_> {
         expose.timeout_s.or((is_envoy && (self.tenant.adoption.is_none() || self.tenant.copy.is_some())).then_some(HOLD_TIMEOUT_S))
     }
 
-    /// The settings of `network.expose` that have no effect in this cluster.
+    /// The settings of `network.expose` and of the class's routes that have no effect in this cluster.
     pub(super) fn ignored_settings(&self) -> Vec<String> {
         let Some(expose) = self.class.template.expose.as_ref().filter(|_| !self.tenant.hostnames.is_empty()) else { return Vec::new() };
         let (entry, has_body_size, has_timeout) = match &self.site.entry {
@@ -75,6 +76,13 @@ impl Renderer<'_> {
         {
             let problem = format!("Roadstead knows no such setting for {entry}: set the limit in the controller");
             warnings.extend(is_ignored.then(|| format!("network.expose.{field} has no effect, because {problem}")));
+        }
+        let is_ingress = matches!(self.site.entry, TrafficEntry::Ingress { .. });
+        if self.own_routes.iter().all(|route| (route.id.kind == "Ingress") != is_ingress) {
+            for route in &self.own_routes {
+                let lost = lost_settings(&route.body).filter(|name| *name != CLASS_ANNOTATION);
+                warnings.extend(lost.map(|name| format!("{name} of {} has no effect with {entry}", route.id)));
+            }
         }
         if expose.https == Some(true) && self.site.issuer.is_none() {
             let cluster = &self.site.cluster;

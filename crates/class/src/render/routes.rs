@@ -13,12 +13,11 @@ use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::fields::entry;
 use crate::rendered::{GatePlan, Manifest};
+use crate::route_kinds::MAX_OF_HTTP_ROUTE;
 use crate::site::{LISTENER_SET, TrafficEntry};
 
 /// Name of the first route. Further routes have the same name with a number at the end.
 const NAME: &str = "tenant";
-/// Maximum number of hostnames in one HTTPRoute, as defined by the Gateway API.
-const HOSTNAMES_OF_ROUTE: usize = 16;
 /// The annotation prefixes that external-dns reads: the first before version 0.22, the second since that version.
 const DNS_PREFIXES: [&str; 2] = ["external-dns.alpha.kubernetes.io", "external-dns.kubernetes.io"];
 
@@ -89,7 +88,7 @@ impl Renderer<'_> {
                     let name_of_route = if index == 0 { NAME.to_owned() } else { format!("{NAME}-{}", index + 1) };
                     self.own("gateway.networking.k8s.io/v1", "HTTPRoute", &name_of_route, json!({"spec": spec}))
                 };
-                hostnames.chunks(HOSTNAMES_OF_ROUTE).enumerate().map(route).collect()
+                hostnames.chunks(MAX_OF_HTTP_ROUTE).enumerate().map(route).collect()
             }
         };
         let mut routes = self.with_own_routes(objects, usual, gate, service == FORWARDER || self.elsewhere().is_some())?;

@@ -13,6 +13,7 @@ use crate::fields::{items_mut, list, remove, text};
 use crate::import::{in_plain_text, valid_name};
 use crate::pod_requests::total_requests;
 use crate::rendered::{Manifest, Rendered};
+use crate::route_kinds::untranslatable;
 use crate::site::{Site, TrafficEntry};
 use crate::{kinds, route_rules};
 
@@ -135,7 +136,6 @@ fn detach_routes(manifests: &mut [Value], site: &Site, remarks: &mut Vec<Remark>
         let spec = &mut route["spec"];
         match (&site.entry, id.kind.as_str()) {
             (TrafficEntry::Ingress { class, .. }, "Ingress") => {
-                remarks.push(Topic::Move.remark(format!("{id} may need an HTTPRoute in the class if the target's entry is a Gateway")));
                 let named = remove(spec, "/ingressClassName").unwrap_or_default();
                 if named != *class {
                     spec["ingressClassName"] = named;
@@ -162,6 +162,10 @@ fn detach_routes(manifests: &mut [Value], site: &Site, remarks: &mut Vec<Remark>
             _ => remarks.push(
                 Topic::Obstacle.remark(format!("{id} does not suit the cluster's entry: run `roadstead join` with --ingress or --gateway")),
             ),
+        }
+        let certificate = route_rules::certificates(route).next().map(|_| "certificate".to_owned());
+        if let Some(part) = untranslatable(route).or(certificate) {
+            remarks.push(Topic::Move.remark(format!("{id} may need a target with the same kind of entry, because of its {part}")));
         }
     }
     hostnames

@@ -310,10 +310,10 @@ fn an_optional_secret_that_the_input_lacks_is_a_task() {
 }
 
 #[test]
-fn a_route_keeps_its_annotations_and_gets_no_twin_that_would_lack_an_essential_one() {
-    for (name, has_twin) in [("backend-protocol", false), ("auth-url", false), ("proxy-buffering", true)] {
+fn a_route_keeps_its_annotations_and_one_that_needs_its_entry_is_a_task() {
+    for (name, is_portable) in [("backend-protocol", false), ("auth-url", false), ("proxy-buffering", true)] {
         let class = imported(application("files").replace("proxy-body-size: 4G", &format!("{name}: value"))).unwrap();
         assert_eq!(objects(&class)["Ingress/files"]["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{name}")], "value");
-        assert_eq!(class.document.contains("kind: HTTPRoute"), has_twin, "{name}");
+        assert_eq!(class.document.contains("each cluster supports its annotation"), !is_portable, "{name}");
     }
 }

@@ -83,12 +83,12 @@ fn a_service_whose_port_is_taken_reaches_the_gate_on_another_one_and_gets_its_ow
 }
 
 #[test]
-fn an_entry_of_another_kind_does_not_drop_paths_in_silence() {
+fn an_entry_of_another_kind_does_not_drop_annotations_in_silence() {
     let gateway = || TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
     let leaving = rendered(gateway(), Some(Stage::FinalCopy)).expect("the tenant can leave");
     assert!(leaving.manifests().all(|it| it.id.kind != "HTTPRoute"));
     let error = rendered(gateway(), None).expect_err("no HTTPRoute");
-    assert!(error.to_string().contains("does not serve Ingress/shop"), "{error}");
+    assert!(error.to_string().contains("does not serve Ingress/shop with its annotation edge.example/cache"), "{error}");
 }
 
 #[test]
@@ -101,4 +101,42 @@ fn a_gateway_does_not_drop_a_certificate_in_silence() {
     };
     assert!(with(Value::Null).expect_err("no HTTPS").to_string().contains("the certificate in Secret/own-tls"));
     with(json!([{"name": "edge", "namespace": "edge"}])).expect("the class names its Gateway");
+}
+
+#[test]
+fn a_gateway_serves_the_paths_of_an_ingress_unless_a_certificate_or_a_private_entry_would_be_lost() {
+    let behind_gateway = |field: &str| {
+        let manifests = MANIFESTS.replace("/cache", "/buffer").replace("tls: [{secretName: own-tls}]", field);
+        let entry = TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
+        rendered_from(&manifests.replace("rival.example", "b.example"), entry, None)
+    };
+    let rendered = behind_gateway("").expect("valid");
+    let summary =
+        |spec: &Value| json!([spec["hostnames"], spec["rules"][0]["matches"][0]["path"]["value"], spec["rules"][0]["backendRefs"]]);
+    assert_eq!(
+        rendered.manifests().filter(|it| it.id.kind == "HTTPRoute").map(|it| summary(&it.body["spec"])).collect::<Value>(),
+        json!([[["a.example", "b.example"], "/api", [{"name": "api", "port": 81}]], [["b.example"], "/", [{"name": "web", "port": 80}]]])
+    );
+    assert_eq!(rendered.warnings, ["edge.example/buffer of Ingress/shop has no effect with the Gateway API"]);
+    for (field, named) in [("tls: [{secretName: own-tls}]", "Secret/own-tls"), ("ingressClassName: private", "its ingressClassName")] {
+        assert!(behind_gateway(field).expect_err(field).to_string().contains(named), "{field}");
+    }
+}
+
+#[test]
+fn an_ingress_controller_serves_the_paths_of_an_http_route_that_matches_nothing_else() {
+    let with = |condition: Value| {
+        let rules =
+            json!([{"matches": [condition], "backendRefs": [{"name": "api", "port": 81}]}, {"backendRefs": [{"name": "web", "port": 80}]}]);
+        let route = json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "shop"}, "spec": {"rules": rules}});
+        rendered_from(&format!("{}---\n{route:#}", MANIFESTS.rsplit_once("---").expect("documents").0), fixtures::site().entry, None)
+    };
+    let rendered = with(json!({"path": {"type": "Exact", "value": "/api"}})).expect("valid");
+    let path =
+        |path, kind, name, port| json!({"path": path, "pathType": kind, "backend": {"service": {"name": name, "port": {"number": port}}}});
+    assert_eq!(
+        rendered.manifests().last().expect("a route").body["spec"]["rules"][1],
+        json!({"host": "b.example", "http": {"paths": [path("/api", "Exact", "api", 81), path("/", "Prefix", "web", 80)]}})
+    );
+    assert!(with(json!({"method": "GET"})).expect_err("a method").to_string().contains("its method"));
 }
