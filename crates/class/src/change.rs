@@ -162,7 +162,12 @@ fn objects(old: &Rendered, new: &Rendered, findings: &mut Findings) {
     for after in new.manifests() {
         let Some(before) = old.manifests().find(|before| before.id == after.id) else { continue };
         for field in immutable_changes(before, after) {
-            let problem = format!("{}: {field} would change, but Kubernetes does not allow that: give the object another name", after.id);
+            let step = match (before.body["spec"]["volumeClaimTemplates"][0].is_object(), field == "spec.volumeClaimTemplates") {
+                (true, true) => "keep its volumes per replica, and give a new volume no `perReplica`",
+                (true, false) => "keep the field, because under another name the object gets empty volumes",
+                (false, _) => "give the object another name",
+            };
+            let problem = format!("{}: {field} would change, but Kubernetes does not allow that: {step}", after.id);
             findings.add("spec.manifests", problem);
         }
     }

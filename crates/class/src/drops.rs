@@ -13,6 +13,9 @@ use crate::rendered::{Rendered, SecretSource};
 use crate::volume_use::unmounted_volumes;
 use crate::{kinds, mounts};
 
+/// The default of the official image of PostgreSQL up to version 17.
+const PG_DATA: (&str, &str) = ("PGDATA", "/var/lib/postgresql/data");
+
 fn refuse(new: &Class, field: &str, entry: &str, problem: &str, findings: &mut Findings) {
     if new.template.drops.iter().all(|meant| meant != entry) {
         findings.add(field, format!("{problem}: keep it as it was, or add {entry} to spec.drops"));
@@ -63,10 +66,9 @@ pub(crate) fn check_mounts(old: (&Class, &Rendered), new: (&Class, &Rendered), f
     for (workload, before, after) in mounts::pairs(old.1, new.1) {
         let kept = before.paths().filter(|path| after.paths().any(|it| it == *path)).map(|path| (path, path));
         // A variable such as PGDATA shows where the program looks.
-        let named = before
-            .variables()
-            .filter(|(name, _)| name.contains("DATA"))
-            .filter_map(|(name, was)| Some((was, after.variables().find(|it| it.0 == name && it.1.starts_with('/'))?.1)));
+        let [had, has] = [&before, &after].map(|it| [PG_DATA].into_iter().chain(it.variables()).collect::<BTreeMap<_, _>>());
+        let named = had.iter().filter(|(name, _)| name.contains("DATA")).filter_map(|(name, was)| Some((*was, *has.get(name)?)));
+        let named = named.filter(|(_, path)| path.starts_with('/'));
         for (was, path) in kept.chain(named).filter(|(was, path)| before.at(was) != after.at(path)) {
             if let Some((had, _)) = before.at(was).filter(|(had, _)| new.1.volumes.contains_key(had.as_str())) {
                 let problem = format!("{workload} would find another volume or folder at {path} in place of volume {had}");

@@ -11,6 +11,7 @@ use crate::class::Class;
 use crate::fields::{at, containers, list, selects, text};
 use crate::finding::Findings;
 use crate::kinds;
+use crate::names::{is_label_value, is_object_name};
 use crate::pod_limits;
 use crate::pod_security;
 use crate::rendered::{Manifest, Rendered};
@@ -40,6 +41,9 @@ pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings)
         pod_limits::check(rendered, pod, &mut report);
         placement(pod, &mut report);
         for (name, container) in containers(pod) {
+            if !name.is_empty() && (name.contains('.') || !is_object_name(name) || !is_label_value(name)) {
+                report(format!("Kubernetes refuses the container name {name:?}: use up to 63 lower-case letters, digits and dashes"));
+            }
             probe_ports(name, container, &["startupProbe", "readinessProbe"], &mut report);
             limits(name, container, &mut report);
         }

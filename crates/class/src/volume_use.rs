@@ -13,7 +13,7 @@ use crate::finding::{Finding, Findings};
 use crate::kinds;
 use crate::pod_requests::{most_pods, whole};
 use crate::rendered::{Manifest, ObjectId, Rendered};
-use crate::volumes::AccessMode;
+use crate::volumes::{AccessMode, is_shadowed};
 
 /// Volumes that several pods would share, each with its finding.
 pub(crate) type Shared = BTreeMap<Name, Finding>;
@@ -162,8 +162,10 @@ pub(crate) fn unmounted_volumes<'a>(class: &'a Class, rendered: &'a Rendered) ->
     };
     let is_mounted = move |volume: &Name| match class.replicas_of(volume) {
         Some(replicas) => pods().any(|(workload, pod)| workload.id.name == replicas.stateful_set && mounts(pod, &replicas.name)),
-        None => pods().any(|(_, pod)| {
-            list(pod, "volumes").any(|own| own["persistentVolumeClaim"]["claimName"] == volume.as_str() && mounts(pod, text(own, "/name")))
+        None => pods().any(|(workload, pod)| {
+            list(pod, "volumes")
+                .filter(|own| !is_shadowed(&workload.body, own))
+                .any(|own| own["persistentVolumeClaim"]["claimName"] == volume.as_str() && mounts(pod, text(own, "/name")))
         }),
     };
     class.volumes.iter().map(|volume| &volume.name).filter(move |name| !is_mounted(name))

@@ -145,3 +145,8 @@ pub(crate) fn parse(field: &str, value: Value, findings: &mut Findings) -> Setti
     }
     settings
 }
+
+/// Whether Kubernetes ignores a volume of a workload's pods, because a claim template has the same name.
+pub(crate) fn is_shadowed(workload: &Value, volume: &Value) -> bool {
+    crate::fields::list(&workload["spec"], "volumeClaimTemplates").any(|template| template["metadata"]["name"] == volume["name"])
+}

@@ -81,7 +81,9 @@ fn is_authorization(value: &str) -> bool {
 
 fn is_plain_credential(name: &str, value: &str) -> bool {
     let plain = name.to_ascii_lowercase().replace(['-', '_'], "");
-    let is_certain = |start: &str| value.len() >= MIN_SEARCHED_CHARS && SECRET_KEYS.iter().any(|it| start.ends_with(it));
+    let is_certain = |start: &str| {
+        start.ends_with("secretaccess") || value.len() >= MIN_SEARCHED_CHARS && SECRET_KEYS.iter().any(|it| start.ends_with(it))
+    };
     is_credential(name) && !is_setting(value) && (value.len() >= MIN_KEY_CHARS || plain.strip_suffix("key").is_none_or(is_certain))
         || is_authorization(value)
 }

@@ -92,8 +92,7 @@ pub(super) fn complete_accounts(draft: &mut Draft) {
         remove(&mut account.body, "/imagePullSecrets");
     }
     for name in missing {
-        let body = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}});
-        let account = Object { kind: "ServiceAccount".to_owned(), name, body };
+        let account = Object::of(json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}}));
         draft.notes.add(Topic::Changed, &account, "added, because pods use it");
         draft.objects.push(account);
     }

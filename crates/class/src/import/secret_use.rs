@@ -70,7 +70,7 @@ pub(super) fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Va
         draft.notes.add(
             Topic::First,
             format!("Secret/{name}"),
-            "is not in the input: if another party issues its values, use `copy` for it",
+            "is not in the input: if another party issues its values, use `copy` for it, and create its original in each cluster",
         );
     }
     created

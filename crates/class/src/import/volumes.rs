@@ -9,7 +9,7 @@ use super::draft::{Draft, Notes, Object, Topic, containers_mut, free_name, items
 use super::previous::Previous;
 use crate::fields::{list, text};
 use crate::units::{bytes, bytes_text};
-use crate::volumes::{MAX_REPLICA_VOLUMES, replica_volume};
+use crate::volumes::{MAX_REPLICA_VOLUMES, is_shadowed, replica_volume};
 
 /// Size of a volume whose claim is not in the input.
 const ASSUMED_SIZE: &str = "10Gi";
@@ -30,6 +30,7 @@ struct Volume {
 
 /// Returns the entries of `spec.volumes`.
 pub(super) fn convert(claims: &[Object], previous: Option<&Previous>, draft: &mut Draft) -> Result<Vec<Value>, Vec<String>> {
+    draft.objects.iter_mut().for_each(|workload| remove_shadowed(workload, &mut draft.notes));
     let mut volumes = Vec::new();
     convert_claims(claims, previous, &mut volumes, draft).map_err(|problem| vec![problem])?;
     adapt_users(&volumes, draft);
@@ -50,6 +51,14 @@ pub(super) fn convert(claims: &[Object], previous: Option<&Previous>, draft: &mu
         entry
     };
     Ok(volumes.into_iter().map(entry).collect())
+}
+
+fn remove_shadowed(workload: &mut Object, notes: &mut Notes) {
+    let (subject, written) = (workload.to_string(), workload.body.clone());
+    let Some(volumes) = workload.pod_mut().and_then(|pod| pod.get_mut("volumes")?.as_array_mut()) else { return };
+    for volume in volumes.extract_if(.., |volume| is_shadowed(&written, volume)) {
+        notes.add(Topic::LeftOut, &subject, format!("the pod's volume {}: a claim template replaces it", text(&volume, "/name")));
+    }
 }
 
 fn earlier(previous: Option<&Previous>) -> impl Iterator<Item = &Value> {

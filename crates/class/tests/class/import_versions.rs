@@ -5,6 +5,7 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 use roadstead_class::check_change;
 use roadstead_class::import::{Imported, Options, Previous, Topic};
+use serde_json::json;
 
 use crate::import::{APPLICATIONS, application, class_in, environment, imported, imported_with, objects, options};
 use crate::import_meaning::case;
@@ -87,8 +88,53 @@ fn a_program_must_find_its_data_where_its_variable_points() {
 
 #[test]
 fn a_new_major_version_over_a_volume_is_a_task() {
-    let is_noted = |tag| next(&first(VOLUME), case(VOLUME).replace(":1.0", tag)).document.contains("from major version 1");
-    assert_eq!([":1.1", ":2.0"].map(is_noted), [false, true]);
+    let old = imported(case(VOLUME).replace(":1.0", ":1.0-pg15")).unwrap().document;
+    let is_noted = |tag| next(&old, case(VOLUME).replace(":1.0", tag)).document.contains("may not read the files of postgres:1.0-pg15");
+    assert_eq!([":1.1-pg15", ":2.0-pg15", ":1.0-pg17", ":latest"].map(is_noted), [false, true, true, true]);
+}
+
+fn with_setting(setting: &str) -> String {
+    case(VOLUME).replace("volumeMounts:", &format!("{setting}\n        volumeMounts:"))
+}
+
+#[test]
+fn a_setting_that_leads_away_from_existing_data_is_a_task() {
+    for (setting, new, note) in [
+        ("args: [--dir=/data/OLD]", "new", "no longer name /data/OLD"),
+        ("env: [{name: URL, value: 'sqlite://OLD'}]", "/tmp/a.db", "now name /tmp/a.db"),
+        ("env: [{name: POSTGRES_DB, value: OLD}]", "new", "changes POSTGRES_DB"),
+    ] {
+        let old = imported(with_setting(setting)).unwrap().document;
+        assert_eq!(["OLD", new].map(|it| next(&old, with_setting(&setting.replace("OLD", it))).document.contains(note)), [false, true]);
+    }
+}
+
+#[test]
+fn postgresql_does_not_leave_or_enter_its_default_folder() {
+    let [unset, same, below] = ["", "env: [{name: PGDATA, value: /data}]", "env: [{name: PGDATA, value: /data/pg}]"]
+        .map(|setting| imported(with_setting(setting).replace("/data", "/var/lib/postgresql/data")).unwrap().document);
+    let refused = [(&unset, &same), (&unset, &below), (&below, &unset)].map(|(old, new)| refusals(old, new).contains("spec.drops"));
+    assert_eq!(refused, [false, true, true]);
+}
+
+#[test]
+fn a_claim_is_followed_into_a_workload_of_another_kind_or_name() {
+    let with = |kind: &str, name: &str, folder: &str| {
+        let container =
+            json!({"name": name, "image": "app:1", "volumeMounts": [{"name": "data", "mountPath": "/data", "subPath": folder}]});
+        let pod = json!({"containers": [container], "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "files"}}]});
+        let mut spec =
+            json!({"selector": {"matchLabels": {"app": name}}, "template": {"metadata": {"labels": {"app": name}}, "spec": pod}});
+        if kind == "StatefulSet" {
+            spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": {"resources": {"requests": {"storage": "1Gi"}}}}]);
+        }
+        imported(json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}).to_string()).unwrap().document
+    };
+    let all = [with("Deployment", "b", "x"), with("Deployment", "b", "y"), with("StatefulSet", "a", "x")];
+    assert_eq!(
+        all.map(|new| refusals(&with("Deployment", "a", "x"), &new).contains("add Volume/files to spec.drops")),
+        [false, true, true]
+    );
 }
 
 #[test]
