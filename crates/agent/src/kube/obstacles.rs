@@ -50,6 +50,10 @@ pub(super) async fn find(writer: &Writer, settings: &MoveSettings, desired: &Des
     listed(&writer.store.read())?;
     let mut checks = Vec::new();
     if copy.stage == Stage::Reserve {
+        let namespace = namespace_of(desired);
+        if let NamespaceSeen::Foreign(what) = observe_namespace(writer.store.read().namespaces.get(&namespace), desired.intent.id) {
+            return Ok(vec![format!("the name of its namespace, {namespace}, is taken by {what}")]);
+        }
         checks = before_copy(writer, settings, desired, copy, rendered).await;
     }
     if copy.side == Side::Target {
@@ -86,10 +90,6 @@ async fn before_copy(
     copy: &CopyIntent,
     rendered: &Rendered,
 ) -> Vec<Found> {
-    let namespace = namespace_of(desired);
-    if let NamespaceSeen::Foreign(what) = observe_namespace(writer.store.read().namespaces.get(&namespace), desired.intent.id) {
-        return vec![Ok(vec![format!("the name of its namespace, {namespace}, is taken by {what}")])];
-    }
     let movers: Api<Pod> = Api::namespaced(writer.client.clone(), MOVER_NAMESPACE);
     let mover = manifests::mover(settings, desired.intent.id, ANY_UID, "any-node");
     let mut checks = vec![unreachable_relay(settings, copy).await, try_to_create(&movers, "the pod that copies volumes", mover).await];

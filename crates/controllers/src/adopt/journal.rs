@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use roadstead_class::survey::{Found, RELEASE_ANNOTATIONS, id_of};
-use roadstead_class::{ADOPTION_SECRET, NAME_LABEL};
+use roadstead_class::{ADOPTION_SECRET, NAME_LABEL, ObjectId, replica_volume};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ pub(super) struct Journal {
     pub(super) releases: BTreeMap<String, Option<String>>,
     /// The labels of the namespace and of its claims.
     pub(super) labels: BTreeMap<String, Value>,
-    pub(super) claim_templates: BTreeMap<String, Value>,
+    claim_templates: BTreeMap<String, Value>,
     /// The size and StorageClass of each claim.
     claims: BTreeMap<String, String>,
     /// The StatefulSets that a release creates again. They are stored first, in case it is interrupted.
@@ -63,7 +63,19 @@ impl Journal {
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {KEY: ByteString(json!(self).to_string().into_bytes())}})
     }
 
-    /// Names what Helm's next upgrade must know: the claims that a move or a version has changed, and the Secrets that a version has added.
+    /// The earlier claim templates of a StatefulSet. One that names a StorageClass gets that of its claims, which a move may have changed.
+    pub(super) fn templates_of(&self, set: &ObjectId, found: &Found) -> Option<Value> {
+        let mut templates = self.claim_templates.get(&set.to_string())?.clone();
+        for template in templates.as_array_mut()?.iter_mut().filter(|it| it["spec"]["storageClassName"].is_string()) {
+            let name = replica_volume(template["metadata"]["name"].as_str()?, &set.name, 0);
+            if let Some(claim) = found.of_kind("PersistentVolumeClaim").find(|it| it["metadata"]["name"] == name) {
+                template["spec"]["storageClassName"] = claim["spec"]["storageClassName"].clone();
+            }
+        }
+        Some(templates)
+    }
+
+    /// Names what the next upgrade must know: the storage that a move or a version has changed, and the Secrets and routes that it has added.
     pub(super) fn warnings(&self, found: &Found) -> Vec<String> {
         let warning = |claim: &Value| {
             let (id, now) = (id_of(claim).to_string(), storage_of(claim)?);
@@ -74,7 +86,15 @@ impl Journal {
         let added =
             secrets.filter(|id| !self.releases.contains_key(id) && !id.contains("/roadstead-") && self.release_of(id, true).is_some());
         let added = added.map(|id| format!("{id} was added after the adoption: give Helm its values, or the chart may draw new ones"));
-        found.objects.iter().filter_map(warning).chain(added).collect()
+        let sets = found.of_kind("StatefulSet").map(id_of).filter_map(|id| {
+            let now = self.templates_of(&id, found).filter(|now| Some(now) != self.claim_templates.get(&id.to_string()))?;
+            let classes: Value = now.as_array()?.iter().map(|it| it["spec"]["storageClassName"].clone()).collect();
+            Some(format!("{id} now has the StorageClasses {classes}: put them in its volumeClaimTemplates, or its upgrade fails"))
+        });
+        let routes = found.objects.iter().filter(|it| it["kind"] == "Ingress" || it["kind"] == "HTTPRoute").map(|it| id_of(it).to_string());
+        let routes = routes.filter(|id| !self.releases.contains_key(id));
+        let routes = routes.map(|id| format!("{id} was added after the adoption: keep it until a route of your own serves the hostnames"));
+        found.objects.iter().filter_map(warning).chain(sets).chain(added).chain(routes).collect()
     }
 
     /// The release that an object returns to. If the namespace had only one, it also gets the objects of later class versions.
@@ -88,6 +108,16 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_claim_template_follows_its_claims_to_another_storage_class() {
+        let claim = |name, class| json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": {"storageClassName": class}});
+        let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {"volumeClaimTemplates": [claim("data", "old")]}});
+        let on = |class| Found { objects: vec![set.clone(), claim("data-db-0", class)], ..Found::default() };
+        let journal = Journal::of("acme", &on("old"));
+        assert_eq!(journal.templates_of(&id_of(&set), &on("new")), Some(json!([claim("data", "new")])));
+        assert_eq!(["old", "new"].map(|class| journal.warnings(&on(class)).len()), [0, 1]);
+    }
 
     #[test]
     fn a_release_names_the_claims_and_secrets_that_helm_does_not_expect() {

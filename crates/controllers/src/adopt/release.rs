@@ -18,6 +18,8 @@ use crate::error::Error;
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How long the garbage collector may take to detach a StatefulSet's pods.
 const DETACHED_WITHIN: Duration = Duration::from_secs(120);
+const NO_JOURNAL: &str =
+    "the records of its adoption and of Helm are lost, as after a failover: Helm needs `upgrade --install --take-ownership`";
 
 impl Cluster {
     /// Releases a tenant of this cluster, or ends the release or the adoption of one that the service does not know. Returns its namespace,
@@ -33,12 +35,16 @@ impl Cluster {
         };
         let found = self.read_one(&namespace).await?.unwrap_or_default();
         let label = &found.namespace["metadata"]["labels"][NAME_LABEL];
-        let journal =
-            Journal::read(&found)?.filter(|it| it.tenant == name).or_else(|| (label == name).then(|| Journal::of(name, &Found::default())));
         if label == name {
             check_independent(name, tenant.as_ref(), &found)?;
         }
-        let warnings = journal.as_ref().map(|it| it.warnings(&found)).unwrap_or_default();
+        let (mut warnings, journal) = match Journal::read(&found)?.filter(|it| it.tenant == name) {
+            Some(journal) => (journal.warnings(&found), Some(journal)),
+            None if label == name => (vec![NO_JOURNAL.to_owned()], Some(Journal::of(name, &Found::default()))),
+            None => (vec![format!("it has never had namespace {namespace} in this cluster, so the service only forgets it")], None),
+        };
+        let trouble = tenant.as_ref().and_then(|it| it.status.as_ref()?.trouble.as_ref()).filter(|_| label == name);
+        warnings.extend(trouble.map(|it| format!("its agent still reports: {}", it.why)));
         if dry_run {
             return Ok((namespace, warnings));
         }
@@ -182,7 +188,7 @@ fn has_placeholders(set: &Value) -> bool {
     set["spec"]["volumeClaimTemplates"][0]["spec"]["selector"]["matchLabels"][VOLUME_LABEL].is_string()
 }
 
-/// A moved StatefulSet with its earlier templates, which are immutable. One that a later class version has added gets them from its claims.
+/// A moved StatefulSet with real templates, which are immutable. One that a later class version has added gets them from its claims.
 fn replacement(set: &Value, found: &Found, journal: &Journal) -> Option<Value> {
     let (id, metadata) = (id_of(set), &set["metadata"]);
     let from_claim = |template: &Value| {
@@ -193,7 +199,7 @@ fn replacement(set: &Value, found: &Found, journal: &Journal) -> Option<Value> {
         Some(json!({"metadata": {"name": name}, "spec": spec}))
     };
     let mut spec = has_placeholders(set).then(|| set["spec"].clone())?;
-    let earlier = journal.claim_templates.get(&id.to_string()).cloned();
+    let earlier = journal.templates_of(&id, found);
     spec["volumeClaimTemplates"] = earlier.or_else(|| spec["volumeClaimTemplates"].as_array()?.iter().map(from_claim).collect())?;
     let metadata: Value = ["name", "namespace", "labels", "annotations"]
         .into_iter()

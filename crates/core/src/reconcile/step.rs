@@ -21,7 +21,8 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
             idle(Condition::Absent)
         }
         NamespaceSeen::Foreign(what) if wanted.adoption.is_some() && wanted.copy.is_none() && wanted.role != Role::Absent => {
-            idle(Condition::Blocked(format!("it is not taken over yet, and finds {what}: repeat `roadstead adopt`, or release it")))
+            let steps = "if its adoption here was interrupted, repeat `roadstead adopt`; after a failover, free the name";
+            idle(Condition::Blocked(format!("it has not taken its namespace over, and finds {what}: {steps}")))
         }
         NamespaceSeen::Foreign(what) => idle(Condition::Blocked(format!("the name of its namespace is taken by {what}"))),
         NamespaceSeen::Ours(epoch) if *epoch > wanted.epoch => {

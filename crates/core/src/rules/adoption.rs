@@ -23,7 +23,9 @@ pub(crate) fn check_control(state: &State, name: &Name, control: AdoptionControl
         (AdoptionControl::GiveBack, Phase::Bound { .. }) if tenant.old_copies.is_empty() => return Ok(tenant),
         (AdoptionControl::GiveBack, Phase::Pending { .. }) => "it is in no cluster",
         // No agent would ever remove the other cluster's volumes and routes.
-        (AdoptionControl::GiveBack, _) => "another cluster still has a part of it; end its move with `roadstead migration finish`",
+        (AdoptionControl::GiveBack, _) => {
+            "another cluster still has a part of it; run `roadstead migration finish`, and wait for its removal"
+        }
     };
     Err(in_use(Kind::Tenant, name.as_str(), refusal))
 }

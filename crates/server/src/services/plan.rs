@@ -8,7 +8,7 @@ use roadstead_api::v1::plan_service_server::PlanService;
 use roadstead_class::Class;
 use roadstead_core::decide::planning::{make_at, name_for};
 use roadstead_core::model::plan::{Plan, PlanControl, PlanRequest};
-use roadstead_core::model::{Ask, Failure, Kind, Name, Outcome, Rejection, RequestId};
+use roadstead_core::model::{Ask, Failure, Kind, Name, Outcome, Rejection, RequestId, TenantSpec};
 use roadstead_core::rules::headroom::headroom;
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
@@ -56,7 +56,7 @@ impl Plans {
         let (now, frozen) = (self.context.now(&state, LINEARIZABLE).await?, Arc::clone(&state));
         let make = move || {
             let mut made = make_at(&frozen, &order, seed, now, class_obstacle).map_err(|why| no_plan(&why))?;
-            made.notes.extend(note_on_lost_secrets(&frozen, &made));
+            made.notes.extend(notes_on_failover(&frozen, &made));
             Ok(made)
         };
         let made = self.context.heavy(make).await?;
@@ -68,18 +68,22 @@ impl Plans {
     }
 }
 
-/// Warns that a failover does not bring the secrets that only the lost cluster could read, also for tenants without volumes.
-fn note_on_lost_secrets(state: &State, plan: &Plan) -> Option<String> {
+/// Warns of what tenants will lack after a failover, even those without volumes.
+fn notes_on_failover(state: &State, plan: &Plan) -> Vec<String> {
+    let note = |text: &str, concerns: &mut dyn FnMut(&TenantSpec) -> bool| {
+        let restarted = plan.moves.iter().filter(|_| plan.purpose.is_failover()).filter_map(|planned| state.tenant_by_id(planned.id));
+        let mut concerned = restarted.map(|tenant| tenant.spec).filter(|spec| concerns(spec));
+        let first = concerned.next()?.name;
+        let more = Some(concerned.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}"));
+        Some(format!("{first} {text}{}", more.unwrap_or_default()))
+    };
     let mut by_class = BTreeMap::new();
-    let restarted = plan.moves.iter().filter(|_| plan.purpose.is_failover()).filter_map(|planned| state.tenant_by_id(planned.id));
-    let mut concerned = restarted.map(|tenant| tenant.spec).filter(|spec| {
+    let secrets = note("loses its secrets: generated ones get new values, and given ones must be set again", &mut |spec| {
         let parsed = || Class::parse(state.class(spec.class.as_str(), &spec.version)?).ok();
         *by_class.entry((spec.class.clone(), spec.version.clone())).or_insert_with(|| parsed().is_some_and(|class| class.has_own_secrets()))
     });
-    let first = concerned.next()?.name;
-    let more =
-        Some(concerned.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}")).unwrap_or_default();
-    Some(format!("{first} loses its secrets: generated ones get new values, and given ones must be set again{more}"))
+    let adopted = "was adopted: it loses all Secrets and Helm's records, and starts only if its namespace's name is free in the target";
+    secrets.into_iter().chain(note(adopted, &mut |spec| spec.adoption.is_some())).collect()
 }
 
 /// The error for a plan that cannot be made. The usual message speaks of a change, but making a plan changes nothing.

@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 
 use roadstead_class::{Rendered, SecretSource};
 use roadstead_core::model::Role;
-use roadstead_core::reconcile::{Part, PartSeen, TenantSeen};
+use roadstead_core::reconcile::{NamespaceSeen, Part, PartSeen, TenantSeen};
 
 use super::desired::desired_body;
 use super::hooks;
@@ -32,7 +32,8 @@ pub(crate) fn remember_match(cluster: &ClusterState, ns: &NamespaceState, desire
             .as_ref()
             .is_ok_and(|rendered| holding_volumes(cluster, ns, rendered).is_empty() && hooks::open(cluster, ns, rendered).is_none())
     };
-    let matches = seen.parts.values().all(|part| *part == PartSeen::Ready || matches!(part, PartSeen::Waits(_)) && is_compared());
+    let matches = matches!(seen.namespace, NamespaceSeen::Ours(_))
+        && seen.parts.values().all(|part| *part == PartSeen::Ready || matches!(part, PartSeen::Waits(_)) && is_compared());
     let mut matched = ns.matched.lock().unwrap_or_else(PoisonError::into_inner);
     *matched = desired_key(cluster, ns, desired).filter(|key| matches || *matched == Some(*key));
 }

@@ -124,7 +124,7 @@ async fn until_started(client: &Client, mut plan: v1::Plan, waiting: Waiting) ->
             started_at = Instant::now();
             let wait = format!("plan/{} is done; tenants that are not ready yet: {starting}", plan.name);
             if std::mem::replace(&mut printed, starting) != starting {
-                print_note!("{wait}");
+                print_note!("{wait}; `roadstead get tenants` shows their states");
             }
             waiting.check(&wait, "run this command again to go on waiting")?;
         }
