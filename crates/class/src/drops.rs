@@ -3,15 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use crate::class::Class;
-use crate::fields::{at, containers, list, text};
 use crate::finding::Findings;
 use crate::manifests::named;
-use crate::rendered::{Rendered, SecretSource};
+use crate::rendered::Rendered;
 use crate::volume_use::unmounted_volumes;
-use crate::{kinds, mounts};
+use crate::{mounts, secret_reads};
 
 /// The default of the official image of PostgreSQL up to version 17.
 const PG_DATA: (&str, &str) = ("PGDATA", "/var/lib/postgresql/data");
@@ -36,15 +33,13 @@ pub(crate) fn check_change(old: &Class, new: &Class, findings: &mut Findings) {
         let problem = format!("the value {secret}.{key} would be replaced{how}, but existing data may need it");
         refuse(new, "spec.secrets", &format!("Secret/{secret}.{key}"), &problem, findings);
     };
-    let (read_before, read_after) = (generated_variables(old), generated_variables(new));
-    for (variable, values) in &read_before {
-        let gone = values.iter().filter(|value| read_after.get(variable).is_some_and(|now| !now.contains(value)));
-        gone.for_each(|value| replace(*value, &format!(" in {} of {}", variable.1, variable.0)));
-    }
-    for (variable, (secret, key)) in given_variables(old) {
-        if read_after.get(&variable).is_some_and(|now| !now.is_empty()) {
-            replace((secret, key), &format!(" in {} of {}", variable.1, variable.0));
-        }
+    let [(generated, foreign), (generated_now, foreign_now)] =
+        [old, new].map(|it| (secret_reads::generated(it), secret_reads::foreign(it)));
+    for (place, now) in generated_now.iter().filter(|(place, _)| generated.contains_key(place)) {
+        let has_new_value = now.iter().any(|value| !generated[place].contains(value));
+        let overwritten = foreign[place].iter().filter(|value| has_new_value && !foreign_now[place].contains(value));
+        let gone = generated[place].iter().filter(|value| !now.contains(value)).chain(overwritten);
+        gone.for_each(|value| replace(*value, &format!(" in {} of {}", place.1, place.0)));
     }
     // A value that is only dropped is kept, and nothing takes its place.
     let has_new_source = after.written.iter().any(|secret| {
@@ -64,59 +59,18 @@ pub(crate) fn check_mounts(old: (&Class, &Rendered), new: (&Class, &Rendered), f
         refuse(new.0, "spec.volumes", &format!("Volume/{name}"), &format!("no container would mount volume {name} any more"), findings);
     }
     for (workload, before, after) in mounts::pairs(old.1, new.1) {
-        let kept = before.paths().filter(|path| after.paths().any(|it| it == *path)).map(|path| (path, path));
+        let kept =
+            after.paths().filter(|path| after.on_volume(path).is_some() || before.paths().any(|it| it == *path)).map(|path| (path, path));
         // A variable such as PGDATA shows where the program looks.
         let [had, has] = [&before, &after].map(|it| [PG_DATA].into_iter().chain(it.variables()).collect::<BTreeMap<_, _>>());
         let named = had.iter().filter(|(name, _)| name.contains("DATA")).filter_map(|(name, was)| Some((*was, *has.get(name)?)));
         let named = named.filter(|(_, path)| path.starts_with('/'));
         for (was, path) in kept.chain(named).filter(|(was, path)| before.at(was) != after.at(path)) {
             if let Some((had, _)) = before.at(was).filter(|(had, _)| new.1.volumes.contains_key(had.as_str())) {
+                let path = path.trim_end_matches('/');
                 let problem = format!("{workload} would find another volume or folder at {path} in place of volume {had}");
                 refuse(new.0, "spec.manifests", &format!("Volume/{had}"), &problem, findings);
             }
         }
     }
-}
-
-/// The variables that name a key of a given or copied secret. The password of an adopted database is such a key.
-fn given_variables(class: &Class) -> impl Iterator<Item = ((String, String), (&str, &str))> {
-    let all = class.objects.iter().flat_map(|object| {
-        let variables = containers(&object.body["spec"]["template"]["spec"]).flat_map(|(_, container)| list(container, "env"));
-        variables.map(|env| {
-            (
-                (named(object), text(env, "/name").to_owned()),
-                (text(env, "/valueFrom/secretKeyRef/name"), text(env, "/valueFrom/secretKeyRef/key")),
-            )
-        })
-    });
-    all.filter(|(_, (secret, _))| {
-        class.template.secrets.get(secret).is_some_and(|it| matches!(it.source, SecretSource::Given(_) | SecretSource::Copy { .. }))
-    })
-}
-
-/// For each workload and variable, the secret and key of the generated values that its containers read.
-pub(crate) fn generated_variables(class: &Class) -> BTreeMap<(String, String), Vec<(&str, &str)>> {
-    let (secrets, mut all) = (&class.template.secrets, BTreeMap::<_, Vec<_>>::new());
-    for object in &class.objects {
-        let template = kinds::pod_template(&object.kind).and_then(|path| at(&object.body, path)).unwrap_or(&Value::Null);
-        for (_, container) in containers(&template["spec"]) {
-            let mut variables = BTreeMap::new();
-            for from in list(container, "envFrom") {
-                let name = text(from, "/secretRef/name");
-                for key in secrets.get(name).into_iter().flat_map(|it| it.generated_keys().chain(it.texts.keys())) {
-                    variables.insert(format!("{}{key}", text(from, "/prefix")), secrets.generated_in(name, key));
-                }
-            }
-            for env in list(container, "env") {
-                let source = &env["valueFrom"]["secretKeyRef"];
-                let mut values = secrets.generated_in(text(source, "/name"), text(source, "/key"));
-                values.extend(
-                    variables.iter().filter(|(name, _)| text(env, "/value").contains(&format!("$({name})"))).flat_map(|(_, it)| it),
-                );
-                variables.insert(text(env, "/name").to_owned(), values);
-            }
-            variables.into_iter().for_each(|(name, values)| all.entry((named(object), name)).or_default().extend(values));
-        }
-    }
-    all
 }

@@ -95,7 +95,12 @@ pub(super) fn note_remains(spec: &Value, hostnames: &BTreeMap<String, usize>, no
         scalars(body, &mut String::new(), &mut |path, text| {
             let plain = text.replace(['\\', '[', ']'], "");
             let remains = traces.iter().flat_map(|trace| plain.match_indices(trace)).any(|(at, _)| !plain[..at].ends_with('@'));
-            if remains && !path.ends_with(".image") {
+            let is_domain = text.starts_with('.') && text[1..].contains('.') && hostnames.keys().any(|it| it.ends_with(text));
+            if text.match_indices("/{{ hostnames").any(|(at, _)| !text[..at].ends_with('/')) {
+                let note = format!("{path} has the hostname in a path, which changes with it: use a fixed name if data is stored there");
+                notes.add(Topic::First, format!("{kind}/{name}"), note);
+            }
+            if (remains || is_domain) && !path.ends_with(".image") {
                 notes.add(
                     Topic::First,
                     format!("{kind}/{name}"),

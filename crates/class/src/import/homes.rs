@@ -9,10 +9,14 @@ use super::passwords::{Passwords, Place, keys};
 use super::previous::Previous;
 use super::secret_texts::words;
 use super::servers::variables;
-use crate::drops::generated_variables;
 use crate::fields::containers;
 use crate::rendered::SecretSource;
+use crate::secret_reads;
 use crate::secret_text::{Form, SecretText, TextPart};
+
+/// The ends of the names of a split secret's parts.
+pub(super) const SHARED: &str = "shared";
+pub(super) const GIVEN: &str = "given";
 
 pub(super) struct Home {
     pub(super) secret: String,
@@ -55,11 +59,14 @@ pub(super) fn choose(secrets: &Secrets, passwords: &Passwords, previous: Option<
 
 /// A password is the earlier one if the same key contains it, or the same variable of the same workload.
 fn inherited(secrets: &Secrets, passwords: &Passwords, previous: &Previous, draft: &Draft) -> BTreeMap<String, Home> {
-    let (before, read) = (&previous.class.template.secrets, generated_variables(&previous.class));
+    let (before, read) = (&previous.class.template.secrets, secret_reads::generated(&previous.class));
     let (mut alone, mut in_files) = (Vec::new(), Vec::new());
     for (secret, key, value) in keys(secrets) {
         let places = passwords.text(key, value).unwrap_or_default();
-        let old = before.generated_in(&written_in(secret, Some(previous)), key);
+        // The author may have let Roadstead generate a part that an import had split off.
+        let mut parts =
+            [written_in(secret, Some(previous))].into_iter().chain([SHARED, GIVEN].map(|end| format!("{}-{end}", valid_name(secret))));
+        let old = parts.find_map(|part| Some(before.generated_in(&part, key)).filter(|old| !old.is_empty())).unwrap_or_default();
         match (&places[..], &old[..], before.get(&written_in(secret, Some(previous))).and_then(|it| it.texts.get(key))) {
             ([place], [old], _) => alone.push((place.password.clone(), *old)),
             (_, _, Some(text)) => in_files.extend(by_context(value, &places, text).into_iter().map(|(new, at)| (new, old[at]))),

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use roadstead_core::model::MAX_NAME_LEN;
 use serde_json::{Value, json};
 
-use super::draft::{Draft, Object, containers_mut, free_name, items_mut, set};
-use crate::fields::{list, text};
+use super::draft::{Draft, Notes, Object, Topic, containers_mut, free_name, items_mut, set};
+use crate::fields::{containers, list, text};
 use crate::manifests::{HOOK, ON_CHANGE};
 use crate::references::of_pod;
 use crate::rendered::Hook;
@@ -92,11 +92,28 @@ pub(super) fn remove_hashes(old: &mut Value, input: &Value) -> BTreeMap<String, 
 }
 
 /// A Job that has not changed keeps its `earlier` name, so that it does not run again.
-pub(super) fn add_hashes(spec: &mut Value, earlier: &BTreeMap<String, String>) {
+pub(super) fn add_hashes(spec: &mut Value, earlier: &BTreeMap<String, String>, notes: &mut Notes) {
     let named = |name, hash: String| earlier.get(&hash).cloned().unwrap_or_else(|| format!("{}-{hash}", stem(name)));
     let names: Vec<_> =
         jobs(spec).filter(|(name, _)| !name.contains("{{")).map(|(name, job)| (name.to_owned(), named(name, hash(job, spec)))).collect();
     rename(spec, &names);
+    for object in list(spec, "manifests").cloned().map(Object::of) {
+        for (old, new) in names.iter().filter(|(old, new)| old != new && *new != object.name && refers_to(&object, old)) {
+            notes.add(Topic::First, &object, format!("seems to refer to Job/{old}, which is now {new}: select the Job by a label"));
+        }
+    }
+}
+
+/// Whether a container has the word `job` just before this name, as in `kubectl wait job/NAME`, or a Role lists the name.
+fn refers_to(object: &Object, job: &str) -> bool {
+    let names_it = |container: &Value| {
+        let written = container.to_string().to_ascii_lowercase();
+        let words: Vec<&str> =
+            written.split(|c: char| !c.is_ascii_alphanumeric() && !"-._".contains(c)).filter(|it| !["", "value"].contains(it)).collect();
+        words.windows(2).any(|pair| pair[0].contains("job") && pair[1] == job)
+    };
+    object.pod().into_iter().flat_map(containers).any(|(_, container)| names_it(container))
+        || list(&object.body, "rules").flat_map(|rule| list(rule, "resourceNames")).any(|name| name == job)
 }
 
 fn rename(spec: &mut Value, names: &[(String, String)]) {

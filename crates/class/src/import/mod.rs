@@ -104,6 +104,6 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let written = edits::Fingerprints::of(&spec);
     let earlier_jobs = previous.map(|previous| previous.carry_edits(&mut spec, &mut draft.notes)).unwrap_or_default();
     expressions::note_remains(&spec, &draft.hostnames, &mut draft.notes);
-    jobs::add_hashes(&mut spec, &earlier_jobs);
+    jobs::add_hashes(&mut spec, &earlier_jobs, &mut draft.notes);
     document::finish(name, spec, &written, previous.map(|previous| &previous.class), draft.notes)
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::draft::{Draft, Object, Topic};
 use super::previous::Previous;
 use super::route_settings::RouteSettings;
-use super::routes::rules_of;
+use super::routes::{note_left_out, rules_of};
 use super::services::Backend;
 use crate::fields::{list, text};
 use crate::services::is_public;
@@ -47,6 +47,7 @@ pub(super) fn convert(
     if let Some((service, port)) = chosen.filter(|(service, port)| backend(draft, service, &Value::from(*port)).is_none()) {
         return Err(vec![format!("--expose {service}:{port}: the input has no such Service and port; choose one of [{}]", choices(draft))]);
     }
+    routes.iter().for_each(|route| note_left_out(route, &mut draft.notes));
     let mut rules = Vec::new();
     for rule in routes.iter().flat_map(rules_of) {
         match backend(draft, rule.service, rule.port) {

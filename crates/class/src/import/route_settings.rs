@@ -25,6 +25,14 @@ impl RouteSettings {
             self.https = true;
             notes.add(Topic::ToDo, route, "tls became `https: true`: join the clusters with --cluster-issuer");
         }
+        for listener in list(spec, "parentRefs").filter_map(|parent| parent.get("sectionName").or(parent.get("port"))) {
+            self.https |= ["https", "secure", "443"].iter().any(|word| listener.to_string().contains(word));
+            notes.add(
+                Topic::First,
+                route,
+                format!("used only the listener {listener}: without parentRefs it uses all, also those without TLS"),
+            );
+        }
         let mut is_converted = |setting: &str, value: &Value| {
             let field = self.convert(setting, &value.as_str().map_or_else(|| value.to_string(), str::to_owned));
             field.map(|field| notes.add(Topic::Changed, route, format!("{setting} became spec.network.expose.{field}"))).is_some()

@@ -5,12 +5,13 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use super::draft::{Draft, Object, Topic, items_mut, remove, set};
+use super::draft::{Draft, Notes, Object, Topic, items_mut, remove, set};
 use super::previous::Previous;
 use super::route_settings::RouteSettings;
 use super::services::Backend;
 use crate::fields::{list, text};
-use crate::route_kinds::untranslatable;
+use crate::route_kinds::{CLASS_ANNOTATION, untranslatable};
+use crate::route_rules::hostnames;
 
 /// A rule of an Ingress or HTTPRoute.
 pub(super) struct Rule<'a> {
@@ -79,19 +80,38 @@ pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous:
         .chunk_by(|a, b| std::ptr::eq(a.0.route, b.0.route))
         .map(|own| (own, settings.add(own[0].0.route, &mut draft.notes)))
         .collect();
+    // A route behind another entry than the others may be private.
+    let entries: BTreeSet<&str> = rules.iter().map(|(rule, _)| entry_of(rule.route)).collect();
+    let has_both_kinds = rules.iter().any(|(rule, _)| rule.route.kind != rules[0].0.route.kind);
+    let keeps_entries =
+        entries.len() > 1 + usize::from(has_both_kinds) || entries.iter().any(|it| it.contains("internal") || it.contains("private"));
     let is_plain = !has_roles
+        && !keeps_entries
         && rules.iter().all(|(rule, found)| found == expose && !rule.is_special)
         && rules.iter().any(|(rule, _)| (rule.path, rule.path_type) == ("/", "Prefix"))
         && routes.iter().all(|(_, annotations)| annotations.is_empty());
-    let has_both_kinds = rules.iter().any(|(rule, _)| rule.route.kind != rules[0].0.route.kind);
     for (own, annotations) in routes {
         let route = own[0].0.route;
         if is_plain {
             draft.notes.add(Topic::Changed, route, "became spec.network.expose; each tenant has its own hostnames");
             continue;
         }
-        draft.notes.add(Topic::Changed, route, "stays, with the tenant's hostnames and the cluster's entry");
         let mut body = if route.is("Ingress") { ingress(&route.name, &by_hostname(own, has_roles)) } else { as_written(route, has_roles) };
+        if let Some(entry) = Some(entry_of(route)).filter(|entry| keeps_entries && !entry.is_empty()) {
+            let (field, value) = if route.is("Ingress") {
+                ("ingressClassName", json!(entry))
+            } else {
+                ("parentRefs", route.body["spec"]["parentRefs"].clone())
+            };
+            body["spec"][field] = value;
+            let step = format!("remove {field} if it is public, or else admit that entry in spec.network.open");
+            draft.notes.add(Topic::First, route, format!("keeps its entry {entry}, because it may be private: {step}"));
+        } else {
+            draft.notes.add(Topic::Changed, route, "stays, with the tenant's hostnames and the cluster's entry");
+        }
+        for (name, secret) in annotations.iter().filter(|(name, _)| name.ends_with("-secret")) {
+            draft.notes.add(Topic::First, route, format!("{name} names {secret}: check that spec.secrets has it"));
+        }
         if !annotations.is_empty() {
             set(&mut body, &["metadata", "annotations"], Value::Object(annotations));
         }
@@ -101,6 +121,25 @@ pub(super) fn convert(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous:
         draft.objects.push(Object::of(body));
     }
     settings
+}
+
+/// The name of a route's IngressClass or first Gateway.
+fn entry_of(route: &Object) -> &str {
+    let (spec, annotations) = (&route.body["spec"], &route.body["metadata"]["annotations"]);
+    [&spec["ingressClassName"], &annotations[CLASS_ANNOTATION], &spec["parentRefs"][0]["name"]]
+        .into_iter()
+        .find_map(Value::as_str)
+        .unwrap_or_default()
+}
+
+/// Names what [`rules_of`] does not return.
+pub(super) fn note_left_out(route: &Object, notes: &mut Notes) {
+    if rules_of(route).is_empty() {
+        notes.add(Topic::First, route, "is left out, because it leads to no Service: if it redirects, add it to the class or to the entry");
+    }
+    for wildcard in hostnames(&route.body).filter(|it| it.contains('*')) {
+        notes.add(Topic::First, route, format!("{wildcard} is left out: give each tenant the hostnames that it needs"));
+    }
 }
 
 /// Hostnames with the same rules are one. Returns whether there are several, so that their order in a tenant matters.

@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 use super::draft::{containers_mut, items_mut, prepend, remove, set};
 use crate::fields::{list, text};
 
+/// In [`Replacement::Keys`]: stands for further keys, which only `envFrom` reads.
+pub(super) const UNKNOWN_KEYS: &str = "*";
+
 /// What replaces a Secret of the input.
 pub(super) enum Replacement {
     /// The secret with this name has all keys.
@@ -84,7 +87,7 @@ fn replace_files(volume: &mut Value, replacements: &BTreeMap<String, Replacement
 fn projections(source: &Value, name_field: &str, keys: &BTreeMap<String, String>) -> Vec<Value> {
     let mut items: Vec<Value> = list(source, "items").cloned().collect();
     if items.is_empty() {
-        items = keys.keys().map(|key| json!({"key": key, "path": key})).collect();
+        items = keys.keys().filter(|key| *key != UNKNOWN_KEYS).map(|key| json!({"key": key, "path": key})).collect();
     }
     let project = |item: Value| match keys.get(text(&item, "/key")) {
         Some(secret) => json!({"secret": {"name": secret, "items": [item]}}),

@@ -70,7 +70,8 @@ pub(super) fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Va
         draft.notes.add(
             Topic::First,
             format!("Secret/{name}"),
-            "is not in the input: if another party issues its values, use `copy` for it, and create its original in each cluster",
+            "is not in the input: the length and format of generated values are guesses, so check what the application needs. \
+             For values that another party issues, use `copy`, and create the original in each cluster",
         );
     }
     created

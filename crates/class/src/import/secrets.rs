@@ -10,18 +10,14 @@ use serde_json::{Value, json};
 use super::credentials::Secrets;
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::expressions::secret_text;
-use super::homes::{self, Home};
+use super::homes::{self, GIVEN, Home, SHARED};
 use super::passwords::{Passwords, Place};
 use super::previous::Previous;
-use super::secret_references::{self, Replacement};
+use super::secret_references::{self, Replacement, UNKNOWN_KEYS};
 use super::secret_use::match_with_use;
 use crate::fields::{list, text};
 use crate::references::of_pod;
 use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
-
-/// The ends of the names of a split secret's parts.
-const SHARED: &str = "shared";
-const GIVEN: &str = "given";
 
 /// Returns the entries of `spec.secrets`, and changes the pods' references to match them. `input` has the Secrets as they were written.
 pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous: Option<&Previous>, draft: &mut Draft) -> Vec<Value> {
@@ -54,6 +50,12 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
                 let is_given = if has_fixed_keys(name) { keys.values().any(is_own) } else { is_own(value) };
                 foreign.entry(if is_given { GIVEN } else { SHARED }).or_default().push((key, value));
             }
+        }
+        // Nothing shows which of two copies has a key, so both stay.
+        let second = format!("{own}-{SHARED}");
+        if let [Some(_), Some(entry)] = [&own, &second].map(|name| earlier.entry(name).filter(|it| it["copy"].is_string())) {
+            writer.entries.insert(second.clone(), entry.clone());
+            parts.insert(UNKNOWN_KEYS.to_owned(), second);
         }
         let lost = earlier.entry(&own).into_iter().flat_map(|it| list(it, "given")).filter(|it| !keys.contains_key(text(it, "")));
         for key in lost.filter(|_| parts.values().any(|part| *part == written && written != own)) {

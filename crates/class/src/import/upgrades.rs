@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::draft::{Notes, Topic};
 use crate::class::Class;
-use crate::drops::generated_variables;
 use crate::mounts::{self, Mounts};
 use crate::rendered::Rendered;
+use crate::secret_reads;
 
 const STEP: &str = "read the vendor's steps for existing data";
 /// Ends of the names of files that contain data, wherever they are.
@@ -21,9 +21,9 @@ pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), not
             risks.into_iter().for_each(|risk| notes.add(Topic::First, &workload, format!("{risk}: {STEP}")));
         }
     }
-    let still_read: BTreeSet<_> = generated_variables(new.0).into_values().flatten().collect();
-    for (secret, key) in generated_variables(old.0).into_values().flatten().filter(|value| !still_read.contains(value)) {
-        notes.add(Topic::First, format!("Secret/{secret}"), format!("no variable has {key} any more: {STEP}"));
+    let still_read: BTreeSet<_> = secret_reads::generated(new.0).into_values().flatten().collect();
+    for (secret, key) in secret_reads::generated(old.0).into_values().flatten().filter(|value| !still_read.contains(value)) {
+        notes.add(Topic::First, format!("Secret/{secret}"), format!("no variable or file has {key} any more: {STEP}"));
     }
 }
 

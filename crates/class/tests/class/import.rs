@@ -317,3 +317,20 @@ fn a_route_keeps_its_annotations_and_one_that_needs_its_entry_is_a_task() {
         assert_eq!(class.document.contains("each cluster supports its annotation"), !is_portable, "{name}");
     }
 }
+
+#[test]
+fn a_route_that_may_be_private_keeps_its_entry_and_a_redirect_is_named() {
+    let route = |name: &str, gateway: &str, rule: &str| {
+        let spec = format!("{{parentRefs: [{{name: {gateway}, sectionName: https}}], rules: [{rule}]}}");
+        format!("---\n{{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {{name: {name}}}, spec: {spec}}}\n")
+    };
+    let service = "---\n{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}\n";
+    let with = |gateway: &str, rule: &str| {
+        let main = route("main", "edge", "{backendRefs: [{name: web, port: 80}]}");
+        imported(workload("Deployment", "") + service + &main + &route("second", gateway, rule)).unwrap().document
+    };
+    let admin = "{matches: [{path: {value: /admin}}], backendRefs: [{name: web, port: 80}]}";
+    assert!(with("office", admin).contains("- name: office") && !with("edge", admin).contains("parentRefs:"));
+    let redirected = with("edge", "{filters: [{type: RequestRedirect}]}");
+    assert!(redirected.contains("HTTPRoute/second: is left out") && redirected.contains("https: true"), "{redirected}");
+}

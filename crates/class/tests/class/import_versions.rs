@@ -5,7 +5,7 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 use roadstead_class::check_change;
 use roadstead_class::import::{Imported, Options, Previous, Topic};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::import::{APPLICATIONS, application, class_in, environment, imported, imported_with, objects, options};
 use crate::import_meaning::case;
@@ -203,4 +203,45 @@ proptest! {
         let start = whole.find("#= ").unwrap() + 4;
         prop_assert!(Previous::read(&whole[..start + at.index(whole.trim_end().len() - start)], class_in(&whole)).is_err());
     }
+}
+
+/// An application whose pods have these fields, and read the Secret `app` with a password and a key that another party issues.
+fn with_secret(mut container: Value, volumes: Value) -> String {
+    (container["name"], container["image"]) = (json!("web"), json!("web:1"));
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container], "volumes": volumes}});
+    let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
+    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec});
+    format!(
+        "{web}\n---\n{{apiVersion: v1, kind: Secret, metadata: {{name: app}}, stringData: {{password: hidden-one, smtp_password: hidden-two}}}}"
+    )
+}
+
+#[test]
+fn a_mounted_value_is_replaced_only_if_the_class_says_so() {
+    let input = with_secret(
+        json!({"volumeMounts": [{"name": "keys", "mountPath": "/keys"}]}),
+        json!([{"name": "keys", "secret": {"secretName": "app"}}]),
+    );
+    let old = imported(input).unwrap().document;
+    let generated = old.replace("copy: web-app-shared", "generate: {smtp_password: 32}");
+    assert!(refusals(&old, &generated).contains("would be replaced in /keys/smtp_password"), "{old}");
+    let swapped = old.replace("path: password", "path: other").replace("path: smtp_password", "path: password");
+    assert!(refusals(&old, &swapped).contains("add Secret/app.password to spec.drops"));
+}
+
+#[test]
+fn both_parts_of_a_split_secret_stay_when_both_are_copies() {
+    let input = with_secret(json!({"envFrom": [{"secretRef": {"name": "app"}}]}), json!([]));
+    let old = imported(input.clone()).unwrap().document.replace("generate: {password: 32}", "copy: own");
+    let new = next(&old, input).document;
+    assert!(new.contains("copy: own") && new.matches("name: app-shared").count() == 2, "{new}");
+}
+
+#[test]
+fn a_reference_to_a_renamed_job_is_a_task() {
+    let is_noted = |arguments: &str| {
+        let waiting = with_secret(json!({"command": arguments.split(' ').collect::<Vec<_>>()}), json!([])).replace("web", "waiting");
+        imported(format!("{}\n---\n{waiting}", case(JOB))).unwrap().document.contains("seems to refer to Job/migrate")
+    };
+    assert_eq!(["wait job/migrate", "job migrate", "manage migrate"].map(is_noted), [true, true, false]);
 }
