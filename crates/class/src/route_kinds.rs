@@ -29,9 +29,13 @@ pub(crate) fn untranslatable(route: &Value) -> Option<String> {
     };
     let of_match =
         |it: &Value| other_field(it, &["path"]).or_else(|| (it["path"]["type"] == "RegularExpression").then(|| "pattern".into()));
+    // Most controllers let such a path match a part of a segment, too.
+    let of_path =
+        |it: &Value| (it["pathType"] == "ImplementationSpecific" && Target::of_path(it).path.len() > 1).then(|| "pathType".into());
     let of_rule = |rule: &Value| {
         other_field(rule, &["host", "http", "name", "matches", "backendRefs", "timeouts"])
             .or_else(|| list(rule, "matches").find_map(of_match))
+            .or_else(|| list(&rule["http"], "paths").find_map(of_path))
             .or_else(|| other_field(&rule["backendRefs"][0], &["group", "kind", "name", "port", "weight"]))
             .or_else(|| (route["kind"] == "HTTPRoute" && list(rule, "backendRefs").count() != 1).then(|| "backendRefs".into()))
     };

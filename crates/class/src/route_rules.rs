@@ -10,18 +10,25 @@ pub(crate) struct Target<'r> {
     pub(crate) service: &'r str,
     /// The port's number or name.
     port: &'r Value,
+    /// Whether its weight is 0.
+    pub(crate) is_idle: bool,
 }
 
 impl<'r> Target<'r> {
     /// Reads a path of an Ingress.
     pub(crate) fn of_path(path: &'r Value) -> Self {
         let (service, port) = (text(path, "/backend/service/name"), &path["backend"]["service"]["port"]);
-        Self { path: text(path, "/path"), service, port: port.get("number").unwrap_or(&port["name"]) }
+        Self { path: text(path, "/path"), service, port: port.get("number").unwrap_or(&port["name"]), is_idle: false }
     }
 
     /// Reads a backend in a rule of an HTTPRoute.
     pub(crate) fn of_backend(rule: &'r Value, backend: &'r Value) -> Self {
-        Self { path: text(rule, "/matches/0/path/value"), service: text(backend, "/name"), port: &backend["port"] }
+        Self {
+            path: text(rule, "/matches/0/path/value"),
+            service: text(backend, "/name"),
+            port: &backend["port"],
+            is_idle: backend["weight"] == 0,
+        }
     }
 
     /// The number of the port; `None` unless one of these objects is a Service with this port and a selector.

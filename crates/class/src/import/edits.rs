@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use roadstead_core::model::TENANT_NAME;
 use serde_json::Value;
 
 use super::draft::{Notes, Topic};
@@ -114,6 +115,12 @@ impl Merge<'_> {
             (None, Some(it), _) if is_per_tenant(it) => {
                 (Topic::ToDo, old, "keeps a tenant's value: check that the input has the same format")
             }
+            (None, Some(it), Some(now)) if is_setting(path) && has_identity(it) && !has_identity(now) => {
+                (Topic::First, old, "keeps the tenant's name or address, although the input has one text for all tenants: check that")
+            }
+            (None, ..) if is_setting(path) => {
+                (Topic::First, new, "is changed or removed by the input: check that you gave it the tenants' values")
+            }
             (None, Some(it), None) if it["apiVersion"].is_string() && it["metadata"].is_object() => {
                 (Topic::First, new, "is not in the input, so a roll-out deletes it: copy it into the class if tenants need it")
             }
@@ -145,4 +152,15 @@ impl Merge<'_> {
 /// Whether a field, other than a whole object, depends on a tenant's values or name.
 pub(super) fn is_per_tenant(value: &Value) -> bool {
     value["apiVersion"].is_null() && ["{{ values.", "{{ tenant."].iter().any(|it| value.to_string().contains(it))
+}
+
+pub(super) fn has_identity(value: &Value) -> bool {
+    [TENANT_NAME, "{{ namespace", "{{ hostnames"].iter().any(|it| value.to_string().contains(it))
+}
+
+/// Whether a field tells a program what to do, such as where to find its data.
+fn is_setting(path: &str) -> bool {
+    let has_field = |name: &str| path.split('.').any(|step| step == name);
+    ["env", "args", "command", "workingDir", "data", "subPath"].into_iter().any(has_field)
+        && !["valueFrom", "volumes"].into_iter().any(has_field)
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::draft::{Notes, Object, Topic, remove};
-use super::edits::{Fingerprints, Merge, is_per_tenant};
+use super::edits::{Fingerprints, Merge, has_identity, is_per_tenant};
 use super::input::FILE_LIMITS;
 use super::jobs;
 use crate::class::Class;
@@ -58,7 +58,10 @@ impl Previous {
             let note = "does not show which manifests you have edited, because it has no lines with #=: read the list under Changed";
             notes.add(Topic::First, "--from", note);
             let paths = |spec: &Value| -> BTreeSet<String> {
-                list(spec, "manifests").flat_map(targets).map(|it| format!("{} to {}", it.path, it.service)).collect()
+                list(spec, "manifests")
+                    .flat_map(targets)
+                    .map(|it| format!("/{} to {}", it.path.trim_start_matches('/'), it.service))
+                    .collect()
             };
             let (had, wanted) = (paths(&old), paths(spec));
             if !had.is_empty() && !wanted.is_empty() && had != wanted {
@@ -129,7 +132,10 @@ fn note_fixed_variables(old: &Value, new: &Value, notes: &mut Notes) {
         let mut all = BTreeMap::new();
         for object in list(spec, "manifests").cloned().map(Object::of) {
             let variables = object.pod().into_iter().flat_map(containers).flat_map(|(_, container)| list(container, "env"));
-            all.extend(variables.map(|env| ((object.to_string(), text(env, "/name").to_owned()), is_per_tenant(env))));
+            all.extend(
+                variables
+                    .map(|env| ((object.to_string(), text(env, "/name").to_owned()), is_per_tenant(env) || has_identity(&env["value"]))),
+            );
         }
         all
     });

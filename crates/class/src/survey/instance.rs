@@ -79,9 +79,13 @@ impl Instance {
         if workload.is_none() {
             remarks.push(Topic::Obstacle.remark("it has no Deployment and no StatefulSet of its own"));
         }
-        let labels = found.namespace["metadata"]["labels"].as_object().into_iter().flat_map(|labels| labels.keys());
-        for label in labels.filter(|label| !label.contains("kubernetes.io/") && *label != "name") {
-            remarks.push(Topic::LeftOut.remark(format!("the namespace's label {label} is not set in other clusters")));
+        for what in ["label", "annotation"] {
+            let names = found.namespace["metadata"][format!("{what}s")].as_object().into_iter().flat_map(|all| all.keys());
+            for name in
+                names.filter(|it| *it != "name" && !["kubernetes.io/", "helm.sh/", "roadstead.dev/"].iter().any(|own| it.contains(own)))
+            {
+                remarks.push(Topic::LeftOut.remark(format!("the namespace's {what} {name} is not set in other clusters")));
+            }
         }
         let (application, requests) = (application(found, workload.unwrap_or(&Value::Null)), requests(&manifests));
         let namespace = valid_name(found.name());

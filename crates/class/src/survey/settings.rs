@@ -103,7 +103,9 @@ pub(super) fn secrets(found: &Found, manifests: &[Value]) -> Vec<Value> {
 pub(super) fn network(manifests: &[Value], remarks: &mut Vec<Remark>) -> Value {
     let (mut network, mut backends) = (json!({}), Vec::new());
     for route in manifests.iter().filter(|it| it["kind"] == "Ingress" || it["kind"] == "HTTPRoute") {
-        backends.extend(route_rules::targets(route).filter_map(|it| Some((it.path.len(), it.service, it.port_in(manifests.iter())?))));
+        backends.extend(
+            route_rules::targets(route).filter_map(|it| Some(((it.is_idle, it.path.len()), it.service, it.port_in(manifests.iter())?))),
+        );
         let settings = json!([route["metadata"]["annotations"], route["spec"]]).to_string().to_ascii_lowercase();
         if ["rewrite", "auth-", "source-range", "middlewares"].iter().any(|word| settings.contains(word)) {
             remarks.push(
@@ -112,7 +114,7 @@ pub(super) fn network(manifests: &[Value], remarks: &mut Vec<Remark>) -> Value {
             );
         }
     }
-    if let Some(&(_, service, port)) = backends.iter().min_by_key(|(length, ..)| *length) {
+    if let Some(&(_, service, port)) = backends.iter().min_by_key(|(rank, ..)| *rank) {
         // The routes keep their own certificates.
         network["expose"] = json!({"service": service, "port": port, "https": false});
     }

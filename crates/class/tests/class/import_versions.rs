@@ -245,3 +245,12 @@ fn a_reference_to_a_renamed_job_is_a_task() {
     };
     assert_eq!(["wait job/migrate", "job migrate", "manage migrate"].map(is_noted), [true, true, false]);
 }
+
+#[test]
+fn a_class_without_fingerprints_keeps_the_tenants_name_in_its_settings_and_names_other_changes() {
+    let with = |value: &str| with_setting(&format!("env: [{{name: DIR, value: {value}}}]"));
+    let adopted = |value| imported(with(value)).unwrap().document.split("# Keep the next").next().unwrap().to_owned();
+    assert!(next(&adopted("tenant--name"), with("main")).document.contains("value: tenant--name"));
+    let changed = next(&adopted("old"), with("main"));
+    assert!(changed.notes.iter().any(|note| note.topic == Topic::First && note.text.contains("env.DIR.value: is changed")));
+}

@@ -105,10 +105,10 @@ fn a_gateway_does_not_drop_a_certificate_in_silence() {
 
 #[test]
 fn a_gateway_serves_the_paths_of_an_ingress_unless_a_certificate_or_a_private_entry_would_be_lost() {
+    let entry = TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
     let behind_gateway = |field: &str| {
         let manifests = MANIFESTS.replace("/cache", "/buffer").replace("tls: [{secretName: own-tls}]", field);
-        let entry = TrafficEntry::Gateway { name: "edge".to_owned(), namespace: "edge".to_owned() };
-        rendered_from(&manifests.replace("rival.example", "b.example"), entry, None)
+        rendered_from(&manifests.replace("rival.example", "b.example"), entry.clone(), None)
     };
     let rendered = behind_gateway("").expect("valid");
     let summary =
@@ -118,6 +118,8 @@ fn a_gateway_serves_the_paths_of_an_ingress_unless_a_certificate_or_a_private_en
         json!([[["a.example", "b.example"], "/api", [{"name": "api", "port": 81}]], [["b.example"], "/", [{"name": "web", "port": 80}]]])
     );
     assert_eq!(rendered.warnings, ["edge.example/buffer of Ingress/shop has no effect with the Gateway API"]);
+    let loose = MANIFESTS.replace("/cache", "/buffer").replace("Prefix", "ImplementationSpecific");
+    assert!(rendered_from(&loose, entry.clone(), None).expect_err("a loose path").to_string().contains("its pathType"));
     for (field, named) in [("tls: [{secretName: own-tls}]", "Secret/own-tls"), ("ingressClassName: private", "its ingressClassName")] {
         assert!(behind_gateway(field).expect_err(field).to_string().contains(named), "{field}");
     }
