@@ -118,6 +118,10 @@ impl Cluster {
         namespace.map_or_else(|| Api::all_with(self.kube.clone(), kind), |name| Api::namespaced_with(self.kube.clone(), name, kind))
     }
 
+    pub(super) fn serves(&self, kind: &str) -> bool {
+        kind == "Namespace" || self.kinds.iter().any(|it| it.kind == kind)
+    }
+
     pub(super) fn kind(&self, api_version: &str, kind: &str) -> Result<ApiResource, Error> {
         let found = self.kinds.iter().find(|it| it.api_version == api_version && it.kind == kind).cloned();
         let found = found.or_else(|| (kind == "Namespace").then(namespaces));

@@ -97,6 +97,15 @@ impl Journal {
         found.objects.iter().filter_map(warning).chain(sets).chain(added).chain(routes).collect()
     }
 
+    /// A warning if Helm's record has a kind that the cluster lacks. Helm then refuses every upgrade.
+    pub(super) fn unserved_kind(&self, is_served: impl Fn(&str) -> bool) -> Option<String> {
+        let mut kinds = self.releases.iter().filter_map(|(id, release)| Some((id.split_once('/')?.0, release.as_ref()?)));
+        let (kind, release) = kinds.find(|(kind, _)| !is_served(kind))?;
+        Some(format!(
+            "this cluster lacks the kind {kind}, which Helm's record of {release} contains: install its definition, or every upgrade fails"
+        ))
+    }
+
     /// The release that an object returns to. If the namespace had only one, it also gets the objects of later class versions.
     pub(super) fn release_of(&self, object: &str, is_of_class: bool) -> Option<&str> {
         let mut all = self.releases.values().flatten();
@@ -128,6 +137,7 @@ mod tests {
         let before = Found { objects: vec![claim("1Gi"), secret("db")], ..Found::default() };
         let journal = Journal::of("acme", &before);
         assert_eq!(journal.warnings(&before), [""; 0]);
+        assert_eq!(["Secret", "PersistentVolumeClaim"].map(|lacked| journal.unserved_kind(|kind| kind != lacked).is_some()), [false, true]);
         let found =
             journal.warnings(&Found { objects: vec![claim("2Gi"), secret("db"), secret("mail"), secret(ADOPTION_SECRET)], ..before });
         assert!(matches!(&found[..], [claim, secret] if claim.contains("2Gi") && secret.starts_with("Secret/mail")), "{found:?}");

@@ -41,8 +41,9 @@ impl Cluster {
         let (mut warnings, journal) = match Journal::read(&found)?.filter(|it| it.tenant == name) {
             Some(journal) => (journal.warnings(&found), Some(journal)),
             None if label == name => (vec![NO_JOURNAL.to_owned()], Some(Journal::of(name, &Found::default()))),
-            None => (vec![format!("it has never had namespace {namespace} in this cluster, so the service only forgets it")], None),
+            None => (vec![format!("namespace {namespace} is not marked for it, so the service only forgets the tenant")], None),
         };
+        warnings.extend(journal.as_ref().and_then(|it| it.unserved_kind(|kind| self.serves(kind))));
         let trouble = tenant.as_ref().and_then(|it| it.status.as_ref()?.trouble.as_ref()).filter(|_| label == name);
         warnings.extend(trouble.map(|it| format!("its agent still reports: {}", it.why)));
         if dry_run {
@@ -160,7 +161,11 @@ fn check_independent(name: &str, tenant: Option<&v1::Tenant>, found: &Found) -> 
     if let Some(tenant) = tenant {
         let has_quota = found.of_kind("ResourceQuota").any(|it| it["metadata"]["name"] == "tenant")
             && found.of_kind("NetworkPolicy").any(|it| it["metadata"]["name"] == "within");
-        if tenant.spec.as_ref().is_some_and(|spec| spec.desired() != v1::Desired::Running) {
+        if tenant.status.as_ref().is_some_and(|status| !matches!(status.phase(), v1::Phase::Placed | v1::Phase::Running)) {
+            return Err(
+                Error::failed("it is deleted, and its agent still has its namespace").hint(format!("roadstead describe tenant {name}"))
+            );
+        } else if tenant.spec.as_ref().is_some_and(|spec| spec.desired() != v1::Desired::Running) {
             return Err(Error::failed("it is hibernated").hint(format!("roadstead wake {name} --wait")));
         } else if has_quota || tenant.status.as_ref().is_some_and(|status| status.deferred.is_empty()) {
             return Err(Error::failed("it has Roadstead's policies and quota in place of its own")

@@ -171,7 +171,8 @@ impl FeatureLevel {
     /// Tenants keep the namespace in which they were adopted, and the names of volumes may contain their tenant's name.
     pub const ADOPTION: Self = Self(17);
 
-    /// A tenant has data to lose if its class requests storage, as for the claims of an operator.
+    /// A tenant has data to lose if its class requests storage, as for the claims of an operator. An adopted tenant whose deletion is stuck
+    /// can be given back.
     pub const OPERATED_DATA: Self = Self(18);
 }
 

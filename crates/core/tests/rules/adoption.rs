@@ -3,7 +3,7 @@
 use crate::common::*;
 use roadstead_core::model::AdoptionControl::{Confine, GiveBack};
 use roadstead_core::model::intent::TenantIntent;
-use roadstead_core::model::{Ask, Bytes, Command, FeatureLevel, Rejection, TenantSpec, VolumeSpec};
+use roadstead_core::model::{Ask, Bytes, Command, FeatureLevel, Rejection, TenantSpec, TroubleKind, VolumeSpec};
 use roadstead_core::rules::intent;
 
 fn fleet_at(level: FeatureLevel) -> Fleet {
@@ -66,4 +66,16 @@ fn a_volume_with_its_tenants_name_has_its_size_and_its_uid() {
     assert_eq!((volume.name, volume.size, volume.uid.is_some()), (name("data-a"), Bytes(5), true));
     let long = TenantSpec { version: "2".to_owned(), ..adopted(&"a".repeat(60)) };
     assert!(matches!(fleet.refused(adopt(long)), Rejection::Invalid { .. }));
+}
+
+#[test]
+fn an_adopted_tenant_whose_purge_is_stuck_is_given_back() {
+    let (mut fleet, give_back) = (fleet_at(FeatureLevel::OPERATED_DATA), || Ask::ControlAdoption(name("a"), GiveBack));
+    fleet.must(adopt(adopted("a")));
+    fleet.must(Ask::ReleaseTenant { name: name("a"), purge: true, expected: None });
+    assert!(matches!(fleet.refused(give_back()), Rejection::InUse { .. }));
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, "the name of its namespace is taken")));
+    fleet.must(give_back());
+    assert!(fleet.state.tenant("a").is_none());
+    fleet.check();
 }
