@@ -18,7 +18,7 @@ const PATH_BYTES: usize = 5;
 const VALUE_BYTES: usize = 4;
 /// Gives lines of 4,096 characters.
 const LINE_BYTES: usize = 3072;
-const MANIFESTS: &str = "spec.manifests.";
+pub(super) const MANIFESTS: &str = "spec.manifests.";
 
 /// The hash of each field's value, by the hash of its path.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +64,7 @@ impl Fingerprints {
 }
 
 /// The fields of a map, or the items of a list in which each has its own name.
-fn members(value: &Value) -> Option<Vec<(String, &Value)>> {
+pub(super) fn members(value: &Value) -> Option<Vec<(String, &Value)>> {
     if let Some(fields) = value.as_object() {
         return Some(fields.iter().map(|(key, field)| (key.clone(), field)).collect());
     }
@@ -159,7 +159,7 @@ pub(super) fn has_identity(value: &Value) -> bool {
 }
 
 /// Whether a field tells a program what to do, such as where to find its data.
-fn is_setting(path: &str) -> bool {
+pub(super) fn is_setting(path: &str) -> bool {
     let has_field = |name: &str| path.split('.').any(|step| step == name);
     ["env", "args", "command", "workingDir", "data", "subPath"].into_iter().any(has_field)
         && !["valueFrom", "volumes"].into_iter().any(has_field)

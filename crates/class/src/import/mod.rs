@@ -6,7 +6,7 @@
 //! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
 //! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `disguises`, `servers`,
 //! `secret_texts`, `passwords`, `homes`, `secret_use` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
-//! (those of the `previous` version), `document` with `upgrades`.
+//! (those of the `previous` version, with `upgrades`), `document`.
 
 mod draft;
 mod disguises;
@@ -32,8 +32,8 @@ mod workloads;
 mod operators;
 mod expressions;
 mod edits;
-mod previous;
 mod upgrades;
+mod previous;
 mod document;
 
 use roadstead_core::model::Name;

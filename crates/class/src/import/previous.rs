@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::draft::{Notes, Object, Topic, remove};
 use super::edits::{Fingerprints, Merge, has_identity, is_per_tenant};
 use super::input::FILE_LIMITS;
-use super::jobs;
+use super::{jobs, upgrades};
 use crate::class::Class;
 use crate::fields::{containers, list, text};
 use crate::manifest_text::{self, Booleans};
@@ -71,6 +71,7 @@ impl Previous {
         }
         *spec = Merge { written: self.written.as_ref(), notes }.field("spec", Some(&old), Some(spec)).unwrap_or_default();
         note_fixed_variables(&old, spec, notes);
+        upgrades::note_changed_settings("spec", &old, spec, notes);
         // An inherited entry would allow the next loss too.
         if has_drops {
             notes.add(Topic::ToDo, "spec.drops", "is left out: add it again if tenants still have a version from before it");

@@ -187,6 +187,12 @@ impl Writer<'_> {
                 format!("Secret/{name}"),
                 format!("give each tenant the new key {key} before it gets this version"),
             );
+        } else if value.is_empty() {
+            self.draft.notes.add(
+                Topic::ToDo,
+                format!("Secret/{name}"),
+                format!("{key} is empty in the input, but tenants keep their values"),
+            );
         } else if value.contains('\n') && !value.starts_with("-----BEGIN") {
             let note = format!("{key} is a file that the class does not contain: if the input has changed it, update it yourself");
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);

@@ -77,10 +77,8 @@ pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String,
 /// Tenants would overwrite each other's data in a bucket or an outside database, whether it has a password or not.
 pub(super) fn note_shared_stores(secrets: &Secrets, draft: &mut Draft) {
     let is_shared = |(name, value): &(String, &str)| {
-        let name = name.to_ascii_lowercase();
-        let is_store = ADDRESSES.iter().any(|end| name.ends_with(end)) && STORES.iter().any(|word| name.contains(word));
-        is_store && host_of(value).is_some_and(|host| !is_inner(host, draft) && !draft.hostnames.contains_key(host))
-            || !value.is_empty() && name.trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
+        names_store(name) && host_of(value).is_some_and(|host| !is_inner(host, draft) && !draft.hostnames.contains_key(host))
+            || !value.is_empty() && names_bucket(name)
     };
     let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).map(|(path, value)| (path.clone(), &**value));
     let all = draft.pods().flat_map(containers).flat_map(|(_, it)| variables(it, secrets, draft)).chain(inputs);
@@ -89,6 +87,16 @@ pub(super) fn note_shared_stores(secrets: &Secrets, draft: &mut Draft) {
         let note = "all tenants get the same store: if it is outside of the tenant, put {{ namespace }} into the name of its database, bucket or prefix";
         draft.notes.add(Topic::First, Vec::from_iter(names).join(", "), note);
     }
+}
+
+/// Whether a setting with this name has the address of a database or another store.
+pub(super) fn names_store(setting: &str) -> bool {
+    let name = setting.to_ascii_lowercase();
+    ADDRESSES.iter().any(|end| name.ends_with(end)) && STORES.iter().any(|word| name.contains(word))
+}
+
+pub(super) fn names_bucket(setting: &str) -> bool {
+    setting.to_ascii_lowercase().trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
 }
 
 fn host_of(address: &str) -> Option<&str> {

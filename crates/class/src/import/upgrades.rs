@@ -1,8 +1,12 @@
 //! Names the changes of a next version that may not suit existing data. Only the vendor knows, so `apply` accepts them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
 
 use super::draft::{Notes, Topic};
+use super::edits::{MANIFESTS, has_identity, is_setting, members};
+use super::servers::{names_bucket, names_store};
 use crate::class::Class;
 use crate::mounts::{self, Mounts};
 use crate::rendered::Rendered;
@@ -11,8 +15,10 @@ use crate::secret_reads;
 const STEP: &str = "read the vendor's steps for existing data";
 /// Ends of the names of files that contain data, wherever they are.
 const DATABASE_FILES: [&str; 3] = [".db", ".sqlite", ".sqlite3"];
-/// Ends of the names of variables that name a database or an account.
-const AT_FIRST_START: [&str; 5] = ["_DB", "_DATABASE", "DB_NAME", "_USER", "_USERNAME"];
+/// Ends of the names of variables that choose a database.
+const DATABASE_NAMES: [&str; 5] = ["_DB", "DATABASE", "DB_NAME", "DATABASE_NAME", "_SCHEMA"];
+/// The same for accounts.
+const ACCOUNT_NAMES: [&str; 2] = ["_USER", "_USERNAME"];
 
 pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), notes: &mut Notes) {
     for (workload, before, after) in mounts::pairs(old.1, new.1) {
@@ -25,6 +31,31 @@ pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), not
     for (secret, key) in secret_reads::generated(old.0).into_values().flatten().filter(|value| !still_read.contains(value)) {
         notes.add(Topic::First, format!("Secret/{secret}"), format!("no variable or file has {key} any more: {STEP}"));
     }
+}
+
+/// Compares a field of two versions' `spec`, and names what a forgotten file of values would change. A missing field is null.
+pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes: &mut Notes) {
+    // New and dropped objects have no counterpart to compare with.
+    if old == new || old["apiVersion"] != new["apiVersion"] {
+        return;
+    }
+    let (place, name) = (path.strip_prefix(MANIFESTS).unwrap_or(path), path.rsplit('.').next().unwrap_or_default());
+    let [before, after] = [old, new].map(|it| members(it).into_iter().flatten().collect::<BTreeMap<_, _>>());
+    let is_leaf = before.is_empty() && after.is_empty();
+    let risk = if is_setting(path) && (names_store(name) || names_bucket(name) || DATABASE_NAMES.iter().any(|end| name.ends_with(end))) {
+        "changes, but data does not follow to another store"
+    } else if is_leaf && is_setting(path) && has_identity(old) && !has_identity(new) && !new.is_null() {
+        "had the tenant's name or address, and is now the same for all tenants"
+    } else if new.is_null() && (path.starts_with("spec.network.expose") || before.contains_key("copy") || before.contains_key("given")) {
+        "is gone from the input"
+    } else {
+        for key in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            let [old, new] = [&before, &after].map(|all| all.get(key).copied().unwrap_or(&Value::Null));
+            note_changed_settings(&format!("{path}.{key}"), old, new, notes);
+        }
+        return;
+    };
+    notes.add(Topic::First, place, format!("{risk}: check that this is meant"));
 }
 
 fn moved_files(before: &Mounts<'_>, after: &Mounts<'_>) -> Vec<String> {
@@ -50,14 +81,9 @@ fn other_program(before: &Mounts<'_>, after: &Mounts<'_>) -> Vec<String> {
     let image = (from.0 != to.0 || major_versions(from.1) != major_versions(to.1))
         .then(|| format!("has a volume, and {}:{} may not read the files of {}:{}", to.0, to.1, from.0, from.1));
     let (had, has) = (before.variables(), after.variables());
-    let changed = had
-        .keys()
-        .chain(has.keys())
-        .filter(|name| AT_FIRST_START.iter().any(|end| name.ends_with(end)) && had.get(*name) != has.get(*name));
-    changed
-        .map(|name| format!("changes {name}, but databases and accounts are often created only in an empty volume"))
-        .chain(image)
-        .collect()
+    let changed =
+        had.keys().chain(has.keys()).filter(|name| ACCOUNT_NAMES.iter().any(|end| name.ends_with(end)) && had.get(*name) != has.get(*name));
+    changed.map(|name| format!("changes {name}, but accounts are often created only in an empty volume")).chain(image).collect()
 }
 
 /// The first number of a tag, and that of PostgreSQL in a tag such as `2.17-pg16`.

@@ -102,7 +102,9 @@ fn a_setting_that_leads_away_from_existing_data_is_a_task() {
     for (setting, new, note) in [
         ("args: [--dir=/data/OLD]", "new", "no longer name /data/OLD"),
         ("env: [{name: URL, value: 'sqlite://OLD'}]", "/tmp/a.db", "now name /tmp/a.db"),
-        ("env: [{name: POSTGRES_DB, value: OLD}]", "new", "changes POSTGRES_DB"),
+        ("env: [{name: POSTGRES_DB, value: OLD}]", "new", "POSTGRES_DB: changes, but data"),
+        ("env: [{name: POSTGRES_USER, value: OLD}]", "new", "changes POSTGRES_USER"),
+        ("env: [{name: OLD, value: 'postgres://db/shop'}]", "DATABASE_URL", "DATABASE_URL: changes, but data"),
     ] {
         let old = imported(with_setting(setting)).unwrap().document;
         assert_eq!(["OLD", new].map(|it| next(&old, with_setting(&setting.replace("OLD", it))).document.contains(note)), [false, true]);
@@ -253,4 +255,12 @@ fn a_class_without_fingerprints_keeps_the_tenants_name_in_its_settings_and_names
     assert!(next(&adopted("tenant--name"), with("main")).document.contains("value: tenant--name"));
     let changed = next(&adopted("old"), with("main"));
     assert!(changed.notes.iter().any(|note| note.topic == Topic::First && note.text.contains("env.DIR.value: is changed")));
+}
+
+#[test]
+fn a_setting_that_loses_the_tenants_hostname_and_a_route_that_loses_https_are_tasks() {
+    let input = with_setting("env: [{name: DOMAIN, value: notes.vendor.example}]");
+    let old = imported(input.replace("  rules:", "  tls: [{}]\n  rules:")).unwrap().document;
+    let new = next(&old, input.replace("host: notes.", "host: www.")).document;
+    assert!(new.contains("env.DOMAIN.value: had the tenant's name or address") && new.contains("expose.https: is gone"), "{new}");
 }
