@@ -132,7 +132,10 @@ impl Merge<'_> {
 
     /// Items have the order of the input. One that only the old list has stays behind its predecessor, to which a variable may refer.
     fn members(&mut self, path: &str, old: &Value, new: &Value) -> Option<Value> {
-        let (before, after) = members(old).zip(members(new)).filter(|_| old.is_array() == new.is_array())?;
+        let (mut before, after) = members(old).zip(members(new)).filter(|_| old.is_array() == new.is_array())?;
+        if self.written.is_none() && path.ends_with(".containers") {
+            follow_rename(&mut before, &after);
+        }
         let (mut keys, mut next) = (after.iter().map(|(key, _)| key.clone()).collect::<Vec<_>>(), 0);
         for (key, _) in &before {
             let known = keys.iter().position(|other| other == key);
@@ -146,6 +149,15 @@ impl Merge<'_> {
             self.field(&format!("{path}.{key}"), before.get(&key).copied(), after.get(&key).copied()).map(|value| (key, value))
         });
         Some(if new.is_array() { merged.map(|(_, value)| value).collect() } else { merged.collect() })
+    }
+}
+
+/// If one item is gone and one is new, gives the old one the new name.
+fn follow_rename(before: &mut [(String, &Value)], after: &[(String, &Value)]) {
+    let added: Vec<_> = after.iter().filter(|new| before.iter().all(|old| old.0 != new.0)).collect();
+    let mut gone: Vec<_> = before.iter_mut().filter(|old| after.iter().all(|new| old.0 != new.0)).collect();
+    if let ([old], [new]) = (&mut gone[..], &added[..]) {
+        old.0.clone_from(&new.0);
     }
 }
 

@@ -92,7 +92,12 @@ impl Previous {
             let host = rule["host"].as_str().unwrap_or(text(route, "/spec/hostnames/0"));
             if let Some(position) = host.split_once("hostnames[").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok()) {
                 let alone = json!({"spec": {"rules": [rule]}});
-                all.extend(targets(&alone).map(|it| (position, [text(route, "/metadata/name"), it.path, it.service].map(str::to_owned))));
+                all.extend(targets(&alone).map(|it| {
+                    (
+                        position,
+                        [text(route, "/metadata/name"), if it.path.is_empty() { "/" } else { it.path }, it.service].map(str::to_owned),
+                    )
+                }));
             }
         }
         all
@@ -133,6 +138,7 @@ fn note_fixed_variables(old: &Value, new: &Value, notes: &mut Notes) {
         let mut all = BTreeMap::new();
         for object in list(spec, "manifests").cloned().map(Object::of) {
             let variables = object.pod().into_iter().flat_map(containers).flat_map(|(_, container)| list(container, "env"));
+            let variables = variables.filter(|env| env["value"].is_string());
             all.extend(
                 variables
                     .map(|env| ((object.to_string(), text(env, "/name").to_owned()), is_per_tenant(env) || has_identity(&env["value"]))),

@@ -1,5 +1,6 @@
 //! Keeps the routes that do more than `network.expose` can say.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -159,9 +160,16 @@ fn number_hostnames(rules: &[(Rule<'_>, Backend)], expose: &Backend, previous: O
             |old: &(usize, [String; 3])| rules.iter().any(|(rule, _)| old.1 == [&*rule.route.name, rule.path, rule.service]);
         let alike =
             earlier.iter().filter(|old| !roles.contains_key(&old.0) && likeness(old) >= Some(if is_kept_by_other(old) { 3 } else { 2 }));
+        // A renamed Service usually keeps its paths and the start of its name.
+        let rank = |old: &&(usize, [String; 3])| {
+            let paths: BTreeSet<&str> = earlier.iter().filter(|it| it.0 == old.0).map(|it| &*it.1[1]).collect();
+            let services = role.iter().filter(|it| it.1 == old.1[1]).map(|(.., (service, _))| service);
+            let common = services.map(|service| service.chars().zip(old.1[2].chars()).take_while(|(a, b)| a == b).count()).max();
+            (likeness(old), paths == role.iter().map(|it| it.1).collect(), common, Reverse(old.0))
+        };
         let next = roles.keys().chain(earlier.iter().map(|old| &old.0)).max().map_or(0, |last: &usize| last.saturating_add(1));
         let same = roles.iter().find(|(_, (_, other))| *other == role).map(|(index, _)| *index);
-        let index = same.or(alike.max_by_key(|old| likeness(old)).map(|old| old.0)).unwrap_or(next);
+        let index = same.or(alike.max_by_key(rank).map(|old| old.0)).unwrap_or(next);
         roles.entry(index).or_insert((*hostname, role));
         draft.hostnames.insert((*hostname).to_owned(), index);
     }

@@ -7,7 +7,7 @@ use roadstead_core::model::Name;
 use roadstead_core::model::secret::MAX_KEYS;
 use serde_json::{Value, json};
 
-use super::credentials::Secrets;
+use super::credentials::{Secrets, is_credential};
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::expressions::secret_text;
 use super::homes::{self, GIVEN, Home, SHARED};
@@ -195,6 +195,9 @@ impl Writer<'_> {
             );
         } else if value.contains('\n') && !value.starts_with("-----BEGIN") {
             let note = format!("{key} is a file that the class does not contain: if the input has changed it, update it yourself");
+            self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
+        } else if earlier["given"].is_array() && !is_credential(key) && !value.starts_with(['-', char::REPLACEMENT_CHARACTER]) {
+            let note = format!("tenants keep their own {key}: if the input has changed this text, use `roadstead secret set`");
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         } else if let Some(original) = earlier["copy"].as_str() {
             self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check that its original, {original}, has the key {key}"));

@@ -252,7 +252,10 @@ fn a_reference_to_a_renamed_job_is_a_task() {
 fn a_class_without_fingerprints_keeps_the_tenants_name_in_its_settings_and_names_other_changes() {
     let with = |value: &str| with_setting(&format!("env: [{{name: DIR, value: {value}}}]"));
     let adopted = |value| imported(with(value)).unwrap().document.split("# Keep the next").next().unwrap().to_owned();
-    assert!(next(&adopted("tenant--name"), with("main")).document.contains("value: tenant--name"));
+    for input in [with("main"), with("main").replace("- name: postgres", "- name: server")] {
+        let new = next(&adopted("tenant--name"), input).document;
+        assert_eq!(["value: tenant--name", "value: main"].map(|it| new.matches(it).count()), [1, 0], "{new}");
+    }
     let changed = next(&adopted("old"), with("main"));
     assert!(changed.notes.iter().any(|note| note.topic == Topic::First && note.text.contains("env.DIR.value: is changed")));
 }
@@ -263,4 +266,14 @@ fn a_setting_that_loses_the_tenants_hostname_and_a_route_that_loses_https_are_ta
     let old = imported(input.replace("  rules:", "  tls: [{}]\n  rules:")).unwrap().document;
     let new = next(&old, input.replace("host: notes.", "host: www.")).document;
     assert!(new.contains("env.DOMAIN.value: had the tenant's name or address") && new.contains("expose.https: is gone"), "{new}");
+}
+
+#[test]
+fn hostnames_keep_their_positions_when_their_services_are_renamed() {
+    let second = "  - {host: api.vendor.example, http: {paths: [{path: /, backend: {service: {name: api, port: {number: 8080}}}}]}}\n";
+    let input = case("paths-to-several-services") + second;
+    let renamed =
+        input.replace("Service\nmetadata: {name: ", "Service\nmetadata: {name: new-").replace("service: {name: ", "service: {name: new-");
+    let new = next(&imported(input).unwrap().document, renamed).document;
+    assert!(new.contains("name: new-api") && new.contains("1. notes.vendor.example, 2. api.vendor.example"), "{new}");
 }
