@@ -154,9 +154,10 @@ async fn move_three(provider: &Provider) -> Result<()> {
     Ok(())
 }
 
-/// The new version removes a field that the earlier owner has written.
+/// The new version removes a field that the earlier owner has written, and adds a secret.
 fn update(provider: &Provider) -> Result<()> {
     let (class, databases) = (std::fs::read_to_string(provider.path("shops/shop-1.0.0.yaml"))?, provider.pods(OLD, "app=db")?);
+    let class = class.replace("\n  secrets:\n", "\n  secrets:\n  - {name: added, generate: {key: 32}}\n");
     std::fs::write(provider.path("next.yaml"), class.replace("version: 1.0.0", "version: 2.0.0").replace("OLD_SETTING", "NEW_SETTING"))?;
     provider.run(OLD, &format!("apply -f {}", provider.path("next.yaml")))?;
     provider.run(OLD, "rollout shop@2.0.0 --cohort 100% --soak 1s --wait")?;
@@ -202,6 +203,8 @@ async fn release(provider: &Provider) -> Result<()> {
             provider.kubectl(site, &format!("-n {shop} get deploy -o jsonpath={{..env}}"))?.contains("Released"),
             "{shop} is not upgraded"
         );
+        let added = provider.kubectl(site, &format!("-n {shop} get secret added -o jsonpath={{..annotations}}"))?;
+        ensure!(added.contains("helm.sh/resource-policy") == provider.uses_helm, "a rollback would delete the new secret: {added}");
         ensure!(provider.pods(site, "app=db")? == databases, "a database has restarted");
     }
     Ok(())

@@ -20,6 +20,7 @@ pub use self::classes::{SurveyedClass, SurveyedTenant};
 pub use self::compare::{changed_field, mismatches};
 pub use self::found::{Found, HELM_RELEASE_TYPE, RELEASE_ANNOTATIONS, Remark, Topic, id_of};
 use self::instance::Instance;
+pub use self::owners::DETACHED;
 use crate::import::free_name;
 use crate::site::Site;
 

@@ -11,7 +11,7 @@ use crate::names::SYSTEM_NAMESPACES;
 
 /// The annotation with which an administrator confirms that no controller reconciles a namespace any more. The controller may run in
 /// another cluster, and its marks outlast it.
-const DETACHED: &str = "roadstead.dev/detached";
+pub const DETACHED: &str = "roadstead.dev/detached";
 /// Prefixes of field managers that write only when a person or Kubernetes asks for it.
 const PASSIVE: [&str; 7] = ["kubectl", "kube-", "k3s", "k9s", "roadstead", "before-first-apply", "helm"];
 /// Part of a label, annotation or field manager; the controller; and how to detach it.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use roadstead_class::survey::{Found, RELEASE_ANNOTATIONS, id_of};
-use roadstead_class::{ADOPTION_SECRET, NAME_LABEL, ObjectId, replica_volume};
+use roadstead_class::{ADOPTION_SECRET, NAME_LABEL, ObjectId, TENANT_LABEL, replica_volume};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -79,8 +79,8 @@ impl Journal {
     pub(super) fn warnings(&self, found: &Found) -> Vec<String> {
         let warning = |claim: &Value| {
             let (id, now) = (id_of(claim).to_string(), storage_of(claim)?);
-            self.release_of(&id, false)?;
-            (*self.claims.get(&id)? != now).then(|| format!("{id} now requests {now}: give Helm these values, or its upgrade fails"))
+            self.release_of(&id, claim["metadata"]["labels"][TENANT_LABEL].is_string())?;
+            (self.claims.get(&id) != Some(&now)).then(|| format!("{id} now requests {now}: give Helm these values, or its upgrade fails"))
         };
         let secrets = found.objects.iter().filter(|it| it["kind"] == "Secret" && it["type"] == "Opaque").map(|it| id_of(it).to_string());
         let added =
@@ -136,6 +136,9 @@ mod tests {
         let secret = |name| json!({"kind": "Secret", "type": "Opaque", "metadata": {"name": name}});
         let before = Found { objects: vec![claim("1Gi"), secret("db")], ..Found::default() };
         let journal = Journal::of("acme", &before);
+        let mut added = claim("1Gi");
+        added["metadata"] = json!({"name": "uploads", "labels": {TENANT_LABEL: "1"}});
+        assert!(journal.warnings(&Found { objects: vec![added], ..Found::default() })[0].contains("uploads now requests"));
         assert_eq!(journal.warnings(&before), [""; 0]);
         assert_eq!(["Secret", "PersistentVolumeClaim"].map(|lacked| journal.unserved_kind(|kind| kind != lacked).is_some()), [false, true]);
         let found =

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kube::api::DeleteParams;
 use roadstead_api::v1;
-use roadstead_class::survey::{Found, HELM_RELEASE_TYPE, RELEASE_ANNOTATIONS, id_of};
+use roadstead_class::survey::{DETACHED, Found, HELM_RELEASE_TYPE, RELEASE_ANNOTATIONS, id_of};
 use roadstead_class::{ADOPTION_SECRET, GATE, NAME_LABEL, TENANT_LABEL, VOLUME_LABEL, replica_volume};
 use roadstead_client::ErrorKind;
 use serde_json::{Value, json};
@@ -22,12 +22,12 @@ const NO_JOURNAL: &str =
     "the records of its adoption and of Helm are lost, as after a failover: Helm needs `upgrade --install --take-ownership`";
 
 impl Cluster {
-    /// Releases a tenant of this cluster, or ends the release or the adoption of one that the service does not know. Returns its namespace,
-    /// and warnings.
+    /// Releases a tenant of this cluster, or ends the release or the adoption of one that the service does not know. Returns its namespace
+    /// if that was marked for it, and warnings.
     ///
     /// # Errors
     /// The tenant would not go on running by itself, or a request fails.
-    pub async fn release(&self, name: &str, dry_run: bool) -> Result<(String, Vec<String>), Error> {
+    pub async fn release(&self, name: &str, dry_run: bool) -> Result<(Option<String>, Vec<String>), Error> {
         let tenant = self.tenant(name).await?;
         let namespace = match &tenant {
             Some(tenant) => self.drop_tenant(name, true).await.map(|()| tenant.spec.clone().unwrap_or_default().namespace)?,
@@ -41,11 +41,12 @@ impl Cluster {
         let (mut warnings, journal) = match Journal::read(&found)?.filter(|it| it.tenant == name) {
             Some(journal) => (journal.warnings(&found), Some(journal)),
             None if label == name => (vec![NO_JOURNAL.to_owned()], Some(Journal::of(name, &Found::default()))),
-            None => (vec![format!("namespace {namespace} is not marked for it, so the service only forgets the tenant")], None),
+            None => (vec![format!("its cluster has no namespace {namespace} that is marked for it")], None),
         };
         warnings.extend(journal.as_ref().and_then(|it| it.unserved_kind(|kind| self.serves(kind))));
         let trouble = tenant.as_ref().and_then(|it| it.status.as_ref()?.trouble.as_ref()).filter(|_| label == name);
         warnings.extend(trouble.map(|it| format!("its agent still reports: {}", it.why)));
+        let namespace = journal.is_some().then_some(namespace);
         if dry_run {
             return Ok((namespace, warnings));
         }
@@ -110,8 +111,9 @@ impl Cluster {
     async fn hand_to_owner(&self, object: &Value, journal: &Journal) -> Result<(), Error> {
         let (id, metadata) = (id_of(object).to_string(), &object["metadata"]);
         let earlier = journal.labels.get(&id).and_then(Value::as_object);
-        let is_added =
-            |key: &&String| key.starts_with("roadstead.dev/") || earlier.is_some() && key.starts_with("pod-security.kubernetes.io/");
+        let is_added = |key: &&String| {
+            key.starts_with("roadstead.dev/") && *key != DETACHED || earlier.is_some() && key.starts_with("pod-security.kubernetes.io/")
+        };
         let without_own = |field: &str| -> Value {
             metadata[field]
                 .as_object()
@@ -130,6 +132,10 @@ impl Cluster {
             annotations[RELEASE_ANNOTATIONS[0]] = json!(release);
             annotations[RELEASE_ANNOTATIONS[1]] = metadata.get("namespace").unwrap_or(&metadata["name"]).clone();
             labels["app.kubernetes.io/managed-by"] = json!("Helm");
+            // A rollback deletes what Helm's last record lacks.
+            if (object["kind"] == "PersistentVolumeClaim" || object["kind"] == "Secret") && !journal.releases.contains_key(&id) {
+                annotations["helm.sh/resource-policy"] = json!("keep");
+            }
         }
         // The tenant's label goes last, because a repeated command finds the object by it.
         let last = labels.as_object_mut().and_then(|labels| labels.remove_entry(TENANT_LABEL)).into_iter().collect::<Value>();

@@ -96,7 +96,9 @@ impl Release {
                 let cluster = self.kube.connect(&client, place.as_ref().map(|place| place.cluster.as_str())).await?;
                 let (namespace, warnings) = cluster.release(name, self.dry_run).await?;
                 warnings.iter().for_each(|warning| print_note!("warning: tenant/{name}: {warning}"));
-                out(&format!("tenant/{name} released: namespace {namespace} stays in {}{}\n", cluster.site.cluster, dry(self.dry_run)));
+                let stays = |namespace| format!("namespace {namespace} stays in {}", cluster.site.cluster);
+                let result = namespace.map_or_else(|| "the service only forgets it".to_owned(), stays);
+                out(&format!("tenant/{name} released: {result}{}\n", dry(self.dry_run)));
                 Ok::<_, Failure>(())
             };
             all.add(Box::pin(released).await.map_err(|failure| failure.at(&format!("tenant/{name}"))))?;
