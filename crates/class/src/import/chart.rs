@@ -86,9 +86,15 @@ pub(super) fn observe(chart: &Chart, objects: &mut Vec<Object>, draft: &mut Draf
 /// Adds the hooks that only an upgrade has, and turns the Jobs that only an installation has into hooks.
 fn add_upgrade_hooks(upgrade: &[Object], objects: &mut Vec<Object>) {
     let count = |all: &[Object], like: &Object| all.iter().filter(|it| it.kind == like.kind && events(it) == events(like)).count();
-    // Equal numbers mean that only the names differ, which may be random.
+    let is_left_out = |it: &Object| it.body["metadata"]["annotations"]["helm.sh/hook"].is_string() && events(it).is_empty();
+    let commands = |it: &Object| -> Vec<Value> {
+        it.pod().into_iter().flat_map(containers).flat_map(|(_, it)| ["name", "command", "args"].map(|field| it[field].clone())).collect()
+    };
+    // Equal numbers and commands mean that only the names differ, which may be random.
     let lacks = |other: &[Object], own: &[Object], it: &Object| {
-        count(other, it) < count(own, it) && other.iter().all(|other| other.to_string() != it.to_string())
+        let is_other_job =
+            it.is("Job") && !is_left_out(it) && other.iter().all(|other| !other.is("Job") || commands(other) != commands(it));
+        (is_other_job || count(other, it) < count(own, it)) && other.iter().all(|other| other.to_string() != it.to_string())
     };
     let install = objects.clone();
     for job in objects.iter_mut().filter(|it| it.is("Job") && events(it).is_empty() && lacks(upgrade, &install, it)) {
@@ -148,7 +154,11 @@ fn random_parts<'t>(own: &'t str, others: &[&str]) -> Option<Vec<&'t str>> {
         return None;
     }
     let (bytes, mut places) = (own.as_bytes(), Vec::<std::ops::Range<usize>>::new());
-    for at in (0..own.len()).filter(|at| others.iter().any(|other| other.as_bytes()[*at] != bytes[*at])) {
+    let (drawn, equal): (Vec<usize>, Vec<usize>) =
+        (0..own.len()).partition(|at| others.iter().any(|other| other.as_bytes()[*at] != bytes[*at]));
+    // Some charts draw one sign so often that all renderings have it at the same position.
+    let is_whole = equal.iter().all(|at| !bytes[*at].is_ascii_alphanumeric() && drawn.iter().any(|other| bytes[*other] == bytes[*at]));
+    for at in if is_whole { (0..own.len()).collect() } else { drawn } {
         match places.last_mut() {
             Some(last) if at - last.end <= MAX_GAP && bytes[last.end..at].iter().all(|it| it.is_ascii_alphanumeric() || *it == b'-') => {
                 last.end = at + 1

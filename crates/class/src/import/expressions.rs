@@ -86,7 +86,8 @@ pub(super) fn insert(network: &Network, max_replicas: u32, draft: &mut Draft) ->
     values
 }
 
-/// Names the texts that still contain a hostname or the namespace of the input: as a part of another name, escaped or encoded.
+/// Names the texts that still contain a hostname or the namespace of the input, as a part of another name, escaped or encoded. Also names
+/// a parent domain, and a hostname in a path.
 pub(super) fn note_remains(spec: &Value, hostnames: &BTreeMap<String, usize>, notes: &mut Notes) {
     let names = hostnames.keys().map(String::as_str).chain([CHART_NAMESPACE]);
     let traces: Vec<String> = names.flat_map(|name| in_base64(name).chain([name.to_owned()])).collect();
@@ -95,7 +96,9 @@ pub(super) fn note_remains(spec: &Value, hostnames: &BTreeMap<String, usize>, no
         scalars(body, &mut String::new(), &mut |path, text| {
             let plain = text.replace(['\\', '[', ']'], "");
             let remains = traces.iter().flat_map(|trace| plain.match_indices(trace)).any(|(at, _)| !plain[..at].ends_with('@'));
-            let is_domain = text.starts_with('.') && text[1..].contains('.') && hostnames.keys().any(|it| it.ends_with(text));
+            let domain = text.trim_start_matches('.');
+            let is_domain =
+                domain.contains('.') && hostnames.keys().any(|it| it.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.')));
             if text.match_indices("/{{ hostnames").any(|(at, _)| !text[..at].ends_with('/')) {
                 let note = format!("{path} has the hostname in a path, which changes with it: use a fixed name if data is stored there");
                 notes.add(Topic::First, format!("{kind}/{name}"), note);

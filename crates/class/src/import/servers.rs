@@ -95,6 +95,12 @@ pub(super) fn names_store(setting: &str) -> bool {
     ADDRESSES.iter().any(|end| name.ends_with(end)) && STORES.iter().any(|word| name.contains(word))
 }
 
+/// The same for the name of a database, or of its schema.
+pub(super) fn names_database(setting: &str) -> bool {
+    let name = setting.to_ascii_lowercase();
+    ["db", "database", "schema", "sql"].iter().any(|end| name.trim_end_matches("name").trim_end_matches('_').ends_with(end))
+}
+
 pub(super) fn names_bucket(setting: &str) -> bool {
     setting.to_ascii_lowercase().trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
 }

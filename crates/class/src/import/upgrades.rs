@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::draft::{Notes, Topic};
 use super::edits::{MANIFESTS, has_identity, is_setting, members};
-use super::servers::{names_bucket, names_store};
+use super::servers::{names_bucket, names_database, names_store};
 use crate::class::Class;
 use crate::mounts::{self, Mounts};
 use crate::rendered::Rendered;
@@ -15,9 +15,7 @@ use crate::secret_reads;
 const STEP: &str = "read the vendor's steps for existing data";
 /// Ends of the names of files that contain data, wherever they are.
 const DATABASE_FILES: [&str; 3] = [".db", ".sqlite", ".sqlite3"];
-/// Ends of the names of variables that choose a database.
-const DATABASE_NAMES: [&str; 5] = ["_DB", "DATABASE", "DB_NAME", "DATABASE_NAME", "_SCHEMA"];
-/// The same for accounts.
+/// Ends of the names of variables that name an account.
 const ACCOUNT_NAMES: [&str; 2] = ["_USER", "_USERNAME"];
 
 pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), notes: &mut Notes) {
@@ -42,7 +40,7 @@ pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes:
     let (place, name) = (path.strip_prefix(MANIFESTS).unwrap_or(path), path.rsplit('.').next().unwrap_or_default());
     let [before, after] = [old, new].map(|it| members(it).into_iter().flatten().collect::<BTreeMap<_, _>>());
     let is_leaf = before.is_empty() && after.is_empty();
-    let risk = if is_setting(path) && (names_store(name) || names_bucket(name) || DATABASE_NAMES.iter().any(|end| name.ends_with(end))) {
+    let risk = if is_setting(path) && (chooses_store(name) || store_lines(old) != store_lines(new)) {
         "changes, but data does not follow to another store"
     } else if is_leaf && is_setting(path) && has_identity(old) && !has_identity(new) && !new.is_null() {
         "had the tenant's name or address, and is now the same for all tenants"
@@ -56,6 +54,24 @@ pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes:
         return;
     };
     notes.add(Topic::First, place, format!("{risk}: check that this is meant"));
+}
+
+fn chooses_store(setting: &str) -> bool {
+    names_store(setting) || names_bucket(setting) || names_database(setting)
+}
+
+/// The lines of a configuration file that choose a store, or stand below a heading such as `[database]`.
+fn store_lines(file: &Value) -> Vec<&str> {
+    let mut is_below = false;
+    let lines = file.as_str().filter(|it| it.contains('\n')).unwrap_or_default().lines().map(str::trim);
+    let is_of_store = |line: &&str| {
+        let is_named = chooses_store(line.split(['=', ':']).next().unwrap_or_default().trim_matches(|c: char| !c.is_alphanumeric()));
+        if line.starts_with('[') || line.ends_with(':') {
+            is_below = is_named;
+        }
+        is_named || is_below
+    };
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#')).filter(is_of_store).collect()
 }
 
 fn moved_files(before: &Mounts<'_>, after: &Mounts<'_>) -> Vec<String> {

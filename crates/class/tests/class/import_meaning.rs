@@ -189,3 +189,25 @@ fn the_token_of_a_header_is_copied_and_not_shown() {
     let class = imported(input).unwrap().document;
     assert!(class.contains("copy:") && !class.contains("hidden"), "{class}");
 }
+
+#[test]
+fn a_sign_that_a_chart_draws_often_does_not_split_a_password() {
+    let class = of_chart("{}", |number| {
+        let mut key = format!("@{}@{}", random(number, 0, 19), random(number, 1, 18));
+        key.insert(usize::from(number) + 2, '@');
+        json!({"key": key})
+    });
+    assert!(class.document.contains("generate: {key: 40}"), "{}", class.document);
+}
+
+#[test]
+fn a_job_of_installations_and_a_job_of_upgrades_both_become_hooks() {
+    let rendering = |name: &str| {
+        let pod = json!({"restartPolicy": "Never", "containers": [{"name": "job", "image": "app:1", "args": [name]}]});
+        let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {"template": {"spec": pod}}});
+        format!("{}---\n{job}", workload("Deployment", ""))
+    };
+    let chart = Chart { upgrade: Some(Source { file: "chart".to_owned(), bytes: rendering("migrate").into_bytes() }), ..Chart::default() };
+    let class = imported_with(rendering("load"), &Options { chart: Some(chart), ..options() }).unwrap().document;
+    assert!(class.contains("hook: post-install\n") && class.contains("hook: post-upgrade\n"), "{class}");
+}

@@ -103,6 +103,8 @@ fn a_setting_that_leads_away_from_existing_data_is_a_task() {
         ("args: [--dir=/data/OLD]", "new", "no longer name /data/OLD"),
         ("env: [{name: URL, value: 'sqlite://OLD'}]", "/tmp/a.db", "now name /tmp/a.db"),
         ("env: [{name: POSTGRES_DB, value: OLD}]", "new", "POSTGRES_DB: changes, but data"),
+        ("env: [{name: APP_POSTGRESQL__NAME, value: OLD}]", "new", "__NAME: changes, but data"),
+        (r#"env: [{name: INI, value: "[database]\npath = OLD"}]"#, "new", "INI.value: changes, but data"),
         ("env: [{name: POSTGRES_USER, value: OLD}]", "new", "changes POSTGRES_USER"),
         ("env: [{name: OLD, value: 'postgres://db/shop'}]", "DATABASE_URL", "DATABASE_URL: changes, but data"),
     ] {
