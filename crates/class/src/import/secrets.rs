@@ -197,7 +197,9 @@ impl Writer<'_> {
             let note = format!("{key} is a file that the class does not contain: if the input has changed it, update it yourself");
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         } else if earlier["given"].is_array() && !is_credential(key) && !value.starts_with(['-', char::REPLACEMENT_CHARACTER]) {
-            let note = format!("tenants keep their own {key}: if the input has changed this text, use `roadstead secret set`");
+            let note = format!(
+                "tenants keep their own {key}: if the input has changed it, use `roadstead secret set`, with the present values of the other keys"
+            );
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         } else if let Some(original) = earlier["copy"].as_str() {
             self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check that its original, {original}, has the key {key}"));

@@ -44,6 +44,14 @@ fn for_tenant(tenant: &v1::Tenant) -> String {
                 .to_owned()
         }
     };
+    let is_adopted = tenant.spec.as_ref().is_some_and(|spec| !spec.namespace.is_empty());
+    if is_adopted
+        && status.trouble.as_ref().is_some_and(|it| matches!(it.kind(), v1::trouble::Kind::Blocked | v1::trouble::Kind::VolumeLost))
+    {
+        return format!(
+            "\nNext: if a restore has undone its release, delete nothing, and repeat `roadstead release {name}`. Otherwise, {next}\n"
+        );
+    }
     format!("\nNext: {next}\n")
 }
 

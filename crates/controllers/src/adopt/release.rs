@@ -30,7 +30,12 @@ impl Cluster {
     pub async fn release(&self, name: &str, dry_run: bool) -> Result<(Option<String>, Vec<String>), Error> {
         let tenant = self.tenant(name).await?;
         let namespace = match &tenant {
-            Some(tenant) => self.drop_tenant(name, true).await.map(|()| tenant.spec.clone().unwrap_or_default().namespace)?,
+            Some(tenant) => {
+                let is_moving = tenant.status.as_ref().is_some_and(|status| status.r#move.is_some());
+                let hint = "change its DNS records first, because a finished move no longer forwards requests";
+                self.drop_tenant(name, true).await.map_err(|error| if is_moving { error.hint(hint) } else { error })?;
+                tenant.spec.clone().unwrap_or_default().namespace
+            }
             None => self.namespace_with_journal(name).await?,
         };
         let found = self.read_one(&namespace).await?.unwrap_or_default();
