@@ -202,7 +202,10 @@ impl Writer<'_> {
             );
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         } else if let Some(original) = earlier["copy"].as_str() {
-            self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check that its original, {original}, has the key {key}"));
+            let note =
+                format!("is a copy, which no import changes: if the input has changed or removed values, update {original} yourself");
+            self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
+            self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check the value of {key} in its original, {original}"));
         }
     }
 

@@ -15,6 +15,8 @@ use crate::secret_reads;
 const STEP: &str = "read the vendor's steps for existing data";
 /// Ends of the names of files that contain data, wherever they are.
 const DATABASE_FILES: [&str; 3] = [".db", ".sqlite", ".sqlite3"];
+/// Ends of the names of settings that choose a kind of storage.
+const BACKEND_NAMES: [&str; 5] = ["service", "type", "backend", "driver", "provider"];
 /// Ends of the names of variables that name an account.
 const ACCOUNT_NAMES: [&str; 2] = ["_USER", "_USERNAME"];
 
@@ -57,7 +59,9 @@ pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes:
 }
 
 fn chooses_store(setting: &str) -> bool {
-    names_store(setting) || names_bucket(setting) || names_database(setting)
+    let name = setting.to_ascii_lowercase();
+    let is_backend = name.contains("storage") && BACKEND_NAMES.iter().any(|end| name.ends_with(end));
+    is_backend || names_store(setting) || names_bucket(setting) || names_database(setting)
 }
 
 /// The lines of a configuration file that choose a store, or stand below a heading such as `[database]`.

@@ -95,11 +95,33 @@ fn adapt_container(container: &mut Value, of_pod: &Value, note: &mut impl FnMut(
     if !assumed.is_empty() {
         note(Topic::ToDo, &format!("check the assumed request of container {name}: {}", assumed.join(" and ")));
     }
-    // Kubernetes uses the last of two variables with one name, but cannot apply such a list.
     if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut) {
-        let mut later: Vec<Value> = variables.iter().rev().map(|env| env["name"].clone()).collect();
-        variables.retain(|_| later.pop().is_some_and(|name| !later.contains(&name)));
+        remove_overridden(variables);
     }
+}
+
+/// Kubernetes uses the last of two variables with one name, but cannot apply such a list. The first one stays under another name if a
+/// variable refers to its value.
+fn remove_overridden(variables: &mut Vec<Value>) {
+    let names: Vec<String> = variables.iter().map(|env| text(env, "/name").to_owned()).collect();
+    for (at, name) in names.iter().enumerate() {
+        let Some(next) = (at + 1..names.len()).find(|later| names[*later] == *name) else { continue };
+        let earlier = names[..at].iter().filter(|other| *other == name).count();
+        let (reference, renamed) = (format!("$({name})"), format!("OVERRIDDEN_{earlier}_{name}"));
+        let mut is_read = false;
+        for env in variables[at + 1..=next].iter_mut().filter(|env| text(env, "/value").contains(&reference)) {
+            // `$$` escapes a dollar sign.
+            let parts: Vec<String> = text(env, "/value").split("$$").map(|it| it.replace(&reference, &format!("$({renamed})"))).collect();
+            set(env, &["value"], json!(parts.join("$$")));
+            is_read = true;
+        }
+        if is_read {
+            set(&mut variables[at], &["name"], json!(renamed));
+        } else {
+            variables[at] = Value::Null;
+        }
+    }
+    variables.retain(|env| !env.is_null());
 }
 
 /// The strictest level that admits all pods.

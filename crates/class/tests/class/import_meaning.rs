@@ -211,3 +211,12 @@ fn a_job_of_installations_and_a_job_of_upgrades_both_become_hooks() {
     let class = imported_with(rendering("load"), &Options { chart: Some(chart), ..options() }).unwrap().document;
     assert!(class.contains("hook: post-install\n") && class.contains("hook: post-upgrade\n"), "{class}");
 }
+
+#[test]
+fn a_reference_to_an_overridden_variable_keeps_its_value() {
+    let all = [("A", "1"), ("B", "$(A)"), ("A", "$(A)2"), ("C", "unused"), ("C", "$(A)")]
+        .map(|(name, value)| json!({"name": name, "value": value}));
+    let web = environment(&imported(format!("{}        env: {}\n", workload("Deployment", ""), json!(all))).unwrap(), "Deployment/web");
+    assert_eq!([&web["A"], &web["B"], &web["C"]], ["12", "1", "12"]);
+    assert!(!web.contains_key("OVERRIDDEN_0_C"));
+}

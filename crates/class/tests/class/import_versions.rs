@@ -105,6 +105,7 @@ fn a_setting_that_leads_away_from_existing_data_is_a_task() {
         ("env: [{name: POSTGRES_DB, value: OLD}]", "new", "POSTGRES_DB: changes, but data"),
         ("env: [{name: APP_POSTGRESQL__NAME, value: OLD}]", "new", "__NAME: changes, but data"),
         (r#"env: [{name: INI, value: "[database]\npath = OLD"}]"#, "new", "INI.value: changes, but data"),
+        ("env: [{name: STORAGE_SERVICE, value: OLD}]", "new", "STORAGE_SERVICE: changes, but data"),
         ("env: [{name: POSTGRES_USER, value: OLD}]", "new", "changes POSTGRES_USER"),
         ("env: [{name: OLD, value: 'postgres://db/shop'}]", "DATABASE_URL", "DATABASE_URL: changes, but data"),
     ] {
@@ -238,7 +239,7 @@ fn both_parts_of_a_split_secret_stay_when_both_are_copies() {
     let input = with_secret(json!({"envFrom": [{"secretRef": {"name": "app"}}]}), json!([]));
     let old = imported(input.clone()).unwrap().document.replace("generate: {password: 32}", "copy: own");
     let new = next(&old, input).document;
-    assert!(new.contains("copy: own") && new.matches("name: app-shared").count() == 2, "{new}");
+    assert!(new.contains("copy: own") && new.contains("update own yourself") && new.matches("name: app-shared").count() == 2, "{new}");
 }
 
 #[test]
