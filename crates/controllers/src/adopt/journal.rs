@@ -38,8 +38,12 @@ fn storage_of(claim: &Value) -> Option<String> {
 }
 
 impl Journal {
+    pub(super) fn empty(tenant: &str) -> Self {
+        Self { tenant: tenant.to_owned(), ..Self::default() }
+    }
+
     pub(super) fn of(tenant: &str, found: &Found) -> Self {
-        let mut journal = Self { tenant: tenant.to_owned(), ..Self::default() };
+        let mut journal = Self::empty(tenant);
         for object in found.objects.iter().chain([&found.namespace]).filter(|it| it["metadata"]["ownerReferences"].is_null()) {
             let (id, metadata) = (id_of(object).to_string(), &object["metadata"]);
             journal.releases.insert(id.clone(), metadata["annotations"][RELEASE_ANNOTATIONS[0]].as_str().map(str::to_owned));

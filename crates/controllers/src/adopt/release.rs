@@ -45,7 +45,7 @@ impl Cluster {
         }
         let (mut warnings, journal) = match Journal::read(&found)?.filter(|it| it.tenant == name) {
             Some(journal) => (journal.warnings(&found), Some(journal)),
-            None if label == name => (vec![NO_JOURNAL.to_owned()], Some(Journal::of(name, &Found::default()))),
+            None if label == name => (vec![NO_JOURNAL.to_owned()], Some(Journal::empty(name))),
             None => (vec![format!("its cluster has no namespace {namespace} that is marked for it")], None),
         };
         warnings.extend(journal.as_ref().and_then(|it| it.unserved_kind(|kind| self.serves(kind))));
@@ -137,10 +137,11 @@ impl Cluster {
             annotations[RELEASE_ANNOTATIONS[0]] = json!(release);
             annotations[RELEASE_ANNOTATIONS[1]] = metadata.get("namespace").unwrap_or(&metadata["name"]).clone();
             labels["app.kubernetes.io/managed-by"] = json!("Helm");
-            // A rollback deletes what Helm's last record lacks.
-            if (object["kind"] == "PersistentVolumeClaim" || object["kind"] == "Secret") && !journal.releases.contains_key(&id) {
-                annotations["helm.sh/resource-policy"] = json!("keep");
-            }
+        }
+        // A rollback deletes what Helm's last record lacks. An empty journal does not say whether Helm owned the namespace.
+        let is_unrecorded = release.is_some() && !journal.releases.contains_key(&id) || journal.releases.is_empty();
+        if is_unrecorded && (object["kind"] == "PersistentVolumeClaim" || object["kind"] == "Secret") {
+            annotations["helm.sh/resource-policy"] = json!("keep");
         }
         // The tenant's label goes last, because a repeated command finds the object by it.
         let last = labels.as_object_mut().and_then(|labels| labels.remove_entry(TENANT_LABEL)).into_iter().collect::<Value>();
