@@ -62,7 +62,8 @@ pub(crate) fn check_mounts(old: (&Class, &Rendered), new: (&Class, &Rendered), f
         let kept =
             after.paths().filter(|path| after.on_volume(path).is_some() || before.paths().any(|it| it == *path)).map(|path| (path, path));
         // A variable such as PGDATA shows where the program looks.
-        let [had, has] = [&before, &after].map(|it| [PG_DATA].into_iter().chain(it.variables()).collect::<BTreeMap<_, _>>());
+        let [had, has] =
+            [&before, &after].map(|it| [(PG_DATA.0.to_owned(), PG_DATA.1)].into_iter().chain(it.variables()).collect::<BTreeMap<_, _>>());
         let named = had.iter().filter(|(name, _)| name.contains("DATA")).filter_map(|(name, was)| Some((*was, *has.get(name)?)));
         let named = named.filter(|(_, path)| path.starts_with('/'));
         for (was, path) in kept.chain(named).filter(|(was, path)| before.at(was) != after.at(path)) {

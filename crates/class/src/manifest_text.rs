@@ -1,6 +1,7 @@
 //! Reads the YAML of a manifest file, and finds mistakes that are no longer visible after parsing.
 
 use serde_json::Value;
+use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::fields::text;
 use crate::kinds;
@@ -22,7 +23,13 @@ pub(crate) enum Booleans {
 
 /// Reads all documents of a file.
 pub(crate) fn read(content: &str, booleans: Booleans, limits: YamlLimits) -> Result<Vec<Value>, String> {
+    read_with(content, booleans, DuplicateKeyPolicy::Error, limits)
+}
+
+/// Like [`read`], for a file that may repeat a key.
+pub(crate) fn read_with(content: &str, booleans: Booleans, repeated: DuplicateKeyPolicy, limits: YamlLimits) -> Result<Vec<Value>, String> {
     let options = serde_saphyr::options! {
+        duplicate_keys: repeated,
         budget: serde_saphyr::budget! {
             max_documents: limits.documents,
             max_nodes: limits.nodes,

@@ -25,7 +25,8 @@ pub(crate) fn pairs<'a>(old: &'a Rendered, new: &'a Rendered) -> impl Iterator<I
                 .map(move |(name, container)| ((workload.id.to_string(), name), Mounts { rendered, workload, container }))
         })
     };
-    let (mut kept, mut gone): (BTreeMap<_, _>, BTreeMap<_, _>) = all(old).partition(|(place, _)| all(new).any(|it| it.0 == *place));
+    let places: BTreeSet<_> = all(new).map(|(place, _)| place).collect();
+    let (mut kept, mut gone): (BTreeMap<_, _>, BTreeMap<_, _>) = all(old).partition(|(place, _)| places.contains(place));
     all(new).filter_map(move |(place, after)| {
         let before = kept.remove(&place).or_else(|| {
             let is_alike = |before: &Mounts<'_>| {
@@ -68,13 +69,16 @@ impl<'a> Mounts<'a> {
     }
 
     /// The variables whose values are written in the container or in a ConfigMap.
-    pub(crate) fn variables(&self) -> BTreeMap<&'a str, &'a str> {
+    pub(crate) fn variables(&self) -> BTreeMap<String, &'a str> {
         let own = list(self.container, "env").filter_map(|env| {
             let source = &env["valueFrom"]["configMapKeyRef"];
             let in_map = || self.config_map(&source["name"]).find(|(key, _)| source["key"] == *key).map(|(_, value)| value);
-            Some((text(env, "/name"), env["value"].as_str().or_else(in_map)?))
+            Some((text(env, "/name").to_owned(), env["value"].as_str().or_else(in_map)?))
         });
-        list(self.container, "envFrom").flat_map(|from| self.config_map(&from["configMapRef"]["name"])).chain(own).collect()
+        let of_map = |from: &'a Value| {
+            self.config_map(&from["configMapRef"]["name"]).map(|(key, value)| ([text(from, "/prefix"), key].concat(), value))
+        };
+        list(self.container, "envFrom").flat_map(of_map).chain(own).collect()
     }
 
     /// The absolute paths in its variables, arguments and mounted ConfigMaps.

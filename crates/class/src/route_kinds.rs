@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::fields::list;
-use crate::route_rules::{Target, targets};
+use crate::route_rules::{Target, items_or_null, targets};
 
 /// The most hostnames, and the most rules, that the Gateway API allows in one HTTPRoute.
 pub(crate) const MAX_OF_HTTP_ROUTE: usize = 16;
@@ -44,6 +44,7 @@ pub(crate) fn untranslatable(route: &Value) -> Option<String> {
         .map(|name| format!("annotation {name}"))
         .or_else(|| other_field(&route["spec"], &["hostnames", "rules", "tls"]))
         .or_else(|| list(&route["spec"], "rules").find_map(of_rule))
+        .or_else(|| targets(route).any(|it| it.is_idle).then(|| "weight".into()))
         .or_else(|| targets(route).find(|it| it.path.contains(['(', '*', '$', '[', '+', '?', '|'])).map(|it| format!("path {}", it.path)))
 }
 
@@ -55,7 +56,7 @@ pub(crate) fn translated(route: &Value, hostnames: &[String], port_of: impl Fn(&
 fn http_route_specs(ingress: &Value, hostnames: &[String], port_of: impl Fn(&Target<'_>) -> Option<u16>) -> Vec<Value> {
     let rule_for = |path: &Value| {
         let (target, kind) = (Target::of_path(path), if path["pathType"] == "Exact" { "Exact" } else { "PathPrefix" });
-        let path = json!({"type": kind, "value": if target.path.is_empty() { "/" } else { target.path }});
+        let path = json!({"type": kind, "value": target.path});
         json!({"matches": [{"path": path}], "backendRefs": [{"name": target.service, "port": port_of(&target)}]})
     };
     let mut specs = Vec::new();
@@ -79,9 +80,4 @@ fn ingress_spec(http_route: &Value) -> Value {
         }
     }
     json!({"rules": items_or_null(http_route, "hostnames").map(|host| json!({"host": host, "http": {"paths": paths}})).collect::<Value>()})
-}
-
-/// In an HTTPRoute, an empty list of matches or hostnames means all.
-fn items_or_null<'v>(owner: &'v Value, field: &'v str) -> impl Iterator<Item = &'v Value> {
-    (0..list(owner, field).count().max(1)).map(move |index| &owner[field][index])
 }

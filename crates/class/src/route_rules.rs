@@ -6,6 +6,7 @@ use crate::fields::{list, text};
 
 /// Where a route sends the requests for a path.
 pub(crate) struct Target<'r> {
+    /// `/` if the rule names none.
     pub(crate) path: &'r str,
     pub(crate) service: &'r str,
     /// The port's number or name.
@@ -18,13 +19,13 @@ impl<'r> Target<'r> {
     /// Reads a path of an Ingress.
     pub(crate) fn of_path(path: &'r Value) -> Self {
         let (service, port) = (text(path, "/backend/service/name"), &path["backend"]["service"]["port"]);
-        Self { path: text(path, "/path"), service, port: port.get("number").unwrap_or(&port["name"]), is_idle: false }
+        Self { path: or_root(text(path, "/path")), service, port: port.get("number").unwrap_or(&port["name"]), is_idle: false }
     }
 
     /// Reads a backend in a rule of an HTTPRoute.
     pub(crate) fn of_backend(rule: &'r Value, backend: &'r Value) -> Self {
         Self {
-            path: text(rule, "/matches/0/path/value"),
+            path: or_root(text(rule, "/matches/0/path/value")),
             service: text(backend, "/name"),
             port: &backend["port"],
             is_idle: backend["weight"] == 0,
@@ -37,6 +38,15 @@ impl<'r> Target<'r> {
         let port = list(spec, "ports").find(|it| it["port"] == *self.port || it["name"] == *self.port)?;
         u16::try_from(port["port"].as_u64()?).ok().filter(|_| spec["selector"].is_object())
     }
+}
+
+fn or_root(path: &str) -> &str {
+    if path.is_empty() { "/" } else { path }
+}
+
+/// In an HTTPRoute, an empty list of matches or hostnames means all.
+pub(crate) fn items_or_null<'v>(owner: &'v Value, field: &'v str) -> impl Iterator<Item = &'v Value> {
+    (0..list(owner, field).count().max(1)).map(move |index| &owner[field][index])
 }
 
 pub(crate) fn targets(route: &Value) -> impl Iterator<Item = Target<'_>> {

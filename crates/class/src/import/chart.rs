@@ -43,7 +43,7 @@ pub(super) fn observe(chart: &Chart, objects: &mut Vec<Object>, draft: &mut Draf
             .iter()
             .for_each(|it| observed.inputs.extend(texts_of(&with_quoted_credentials(it))));
     }
-    let repeats: Vec<Vec<Object>> = chart.repeats.iter().map(|it| input::read(std::slice::from_ref(it))).collect::<Result<_, _>>()?;
+    let repeats: Vec<Vec<Object>> = chart.repeats.iter().map(|it| input::read(std::slice::from_ref(it), true)).collect::<Result<_, _>>()?;
     for (index, object) in objects.iter_mut().enumerate() {
         // The name of an object may be random too.
         let twins =
@@ -72,10 +72,10 @@ pub(super) fn observe(chart: &Chart, objects: &mut Vec<Object>, draft: &mut Draf
             }
         }
     }
-    if let Some(renamed) = chart.renamed.as_ref().and_then(|it| input::read(std::slice::from_ref(it)).ok()) {
+    if let Some(renamed) = chart.renamed.as_ref().and_then(|it| input::read(std::slice::from_ref(it), true).ok()) {
         note_release_name(&renamed, objects, draft);
     }
-    if let Some(upgrade) = chart.upgrade.as_ref().and_then(|it| input::read(std::slice::from_ref(it)).ok()) {
+    if let Some(upgrade) = chart.upgrade.as_ref().and_then(|it| input::read(std::slice::from_ref(it), true).ok()) {
         note_upgrade(&upgrade, &repeats, draft);
         add_upgrade_hooks(&upgrade, objects);
     }

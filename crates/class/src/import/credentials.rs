@@ -28,7 +28,8 @@ const CREDENTIALS: [&str; 10] = ["password", "passwords", "passcode", "passwd", 
 /// Words before `KEY` that make a shorter value a credential too.
 const SECRET_KEYS: [&str; 7] = ["api", "encryption", "secret", "access", "private", "signing", "master"];
 /// Values of switches such as `ALLOW_EMPTY_PASSWORD`.
-const SWITCHES: [&str; 9] = ["", "0", "1", "yes", "no", "true", "false", "on", "off"];
+const SWITCHES: [&str; 16] =
+    ["", "0", "1", "yes", "no", "true", "false", "on", "off", "always", "never", "enabled", "disabled", "required", "optional", "none"];
 
 /// The values of secrets, by name and key.
 pub(super) type Secrets = BTreeMap<String, BTreeMap<String, String>>;
@@ -65,10 +66,20 @@ pub(super) fn is_credential(name: &str) -> bool {
     CREDENTIALS.iter().any(|word| name.ends_with(word)) || (name.ends_with("pass") && !name.ends_with("bypass"))
 }
 
-/// Whether a value is a switch, a path or an address. The name of the value's key or variable does not matter.
+/// Whether a value is `$NAME`, `${NAME}` or `$__env{NAME}`, which the application replaces.
+fn is_reference(value: &str) -> bool {
+    let is_name = |name: &str| name.contains('_') && name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
+    value.strip_prefix('$').is_some_and(|rest| is_name(rest) || rest.starts_with(['{', '_']) && rest.ends_with('}'))
+}
+
+/// Whether a value is a switch, a path, an address or a reference. The name of the value's key or variable does not matter.
 pub(super) fn is_setting(value: &str) -> bool {
     let is_path = value.starts_with('/') && value.matches('/').count() > 1 && !value.contains(|c: char| c.is_ascii_uppercase());
-    SWITCHES.contains(&value.to_ascii_lowercase().as_str()) || is_path || value.contains("://") || value.contains("$(")
+    SWITCHES.contains(&value.to_ascii_lowercase().as_str())
+        || is_path
+        || value.contains("://")
+        || value.contains("$(")
+        || is_reference(value)
 }
 
 /// Whether a value is that of an `Authorization` header.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use serde_saphyr::DuplicateKeyPolicy;
 
 use super::draft::Object;
 use crate::field_types::is_boolean;
@@ -31,14 +32,16 @@ pub struct Source {
 }
 
 /// Reads all objects, in the order of the input. Identical objects count once.
-pub(super) fn read(sources: &[Source]) -> Result<Vec<Object>, Vec<String>> {
+///
+/// A chart may repeat a key, and Helm takes the last one. In other files, a repeated key usually means that a `---` is missing.
+pub(super) fn read(sources: &[Source], is_chart: bool) -> Result<Vec<Object>, Vec<String>> {
     if sources.iter().map(|source| source.bytes.len()).sum::<usize>() > MAX_INPUT_BYTES {
         return Err(vec![format!("the input has more than {MAX_INPUT_BYTES} bytes: import one application at a time")]);
     }
     let (mut objects, mut problems) = (Vec::<Object>::new(), Vec::new());
     let mut seen: BTreeMap<(bool, String), (&str, usize)> = BTreeMap::new();
     for Source { file, bytes } in sources {
-        for object in read_file(bytes).map_err(|problem| problems.push(format!("{file}: {problem}"))).unwrap_or_default() {
+        for object in read_file(bytes, is_chart).map_err(|problem| problems.push(format!("{file}: {problem}"))).unwrap_or_default() {
             let (first_file, index) = *seen.entry((object.is_custom(), object.to_string())).or_insert((file, objects.len()));
             match objects.get(index) {
                 None => objects.push(object),
@@ -55,11 +58,12 @@ pub(super) fn read(sources: &[Source]) -> Result<Vec<Object>, Vec<String>> {
     if problems.is_empty() { Ok(objects) } else { Err(problems) }
 }
 
-fn read_file(bytes: &[u8]) -> Result<Vec<Object>, String> {
+fn read_file(bytes: &[u8], is_chart: bool) -> Result<Vec<Object>, String> {
     let content = std::str::from_utf8(bytes).ok().filter(|content| !content.contains('\0'));
     let content = content.ok_or("is not UTF-8 text: save the file in this encoding")?.trim_start_matches('\u{feff}');
+    let repeated = if is_chart { DuplicateKeyPolicy::LastWins } else { DuplicateKeyPolicy::Error };
     let read = |booleans| {
-        manifest_text::read(content, booleans, FILE_LIMITS)
+        manifest_text::read_with(content, booleans, repeated, FILE_LIMITS)
             .map_err(|problem| if is_helm_template(content) { HELM_TEMPLATE.to_owned() } else { problem })
     };
     let mut objects = Vec::new();

@@ -72,7 +72,8 @@ pub struct Options {
 /// # Errors
 /// The problems that the author must solve in the input, each with its file or object.
 pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<String>> {
-    let (mut draft, mut input, previous) = (draft::Draft::default(), input::read(sources)?, options.previous.as_ref());
+    let (mut draft, mut input, previous) =
+        (draft::Draft::default(), input::read(sources, options.chart.is_some())?, options.previous.as_ref());
     if let Some(chart) = &options.chart {
         chart::observe(chart, &mut input, &mut draft)?;
     }

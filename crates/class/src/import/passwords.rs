@@ -58,6 +58,8 @@ pub(super) struct Place {
 
 pub(super) struct Passwords {
     generated: BTreeSet<String>,
+    /// The credentials that are not generated, and that a class must not reveal either.
+    fixed: BTreeSet<String>,
     /// Texts that stand for a password wherever they occur.
     forms: BTreeMap<String, (String, Option<Form>)>,
     chart: Observed,
@@ -69,7 +71,8 @@ impl Passwords {
     pub(super) fn find(all: &Secrets, used: &Secrets, is_fixed: impl Fn(&str, &str) -> bool, draft: &mut Draft) -> Self {
         let (servers, searched) = (servers::of_passwords(all, draft), searched(all, draft));
         let chart = draft.chart.clone().unwrap_or_default();
-        let mut found = Self { generated: BTreeSet::new(), forms: BTreeMap::new(), chart, public: Public::of(draft) };
+        let mut found =
+            Self { generated: BTreeSet::new(), fixed: BTreeSet::new(), forms: BTreeMap::new(), chart, public: Public::of(draft) };
         let mut issued = BTreeSet::new();
         for (secret, key, value) in keys(all) {
             let is_used = used.get(secret).is_some_and(|keys| keys.contains_key(key));
@@ -102,7 +105,7 @@ impl Passwords {
             }
         }
         found.add_forms(all, &searched);
-        found.generated.retain(|password| !issued.contains(password.as_str()));
+        found.fixed.extend(found.generated.extract_if(.., |password| issued.contains(password.as_str())));
         // A text that the class cannot write needs its passwords as they are, which may exclude further texts.
         loop {
             let foreign = keys(used).filter(|(secret, key, value)| is_fixed(secret, key) || found.text(key, value).is_none());
@@ -112,7 +115,7 @@ impl Passwords {
                 found.note_replaced_inputs(&servers, draft);
                 return found;
             }
-            found.generated.retain(|password| !fixed.contains(password));
+            found.fixed.extend(found.generated.extract_if(.., |password| fixed.contains(password)));
         }
     }
 
@@ -239,8 +242,8 @@ impl Passwords {
         let (places, mut rest) = (self.places(key, value), value.to_owned());
         places.iter().rev().for_each(|place| rest.replace_range(place.range.clone(), " "));
         let has_format = is_credential(key) && places.is_empty() && !is_setting(value) && !self.public.knows(value);
-        let is_public =
-            (rest == "base64: " || self.public.allows(&rest)) && self.generated.iter().all(|password| !self.may_hide(&rest, password));
+        let is_public = (rest == "base64: " || self.public.allows(&rest))
+            && self.generated.union(&self.fixed).all(|password| !self.may_hide(&rest, password));
         let is_explained = !self.chart.unexplained.contains(value) && places.iter().all(|place| self.generated.contains(&place.password));
         (is_explained && is_public && !has_format).then_some(places)
     }

@@ -58,10 +58,7 @@ impl Previous {
             let note = "does not show which manifests you have edited, because it has no lines with #=: read the list under Changed";
             notes.add(Topic::First, "--from", note);
             let paths = |spec: &Value| -> BTreeSet<String> {
-                list(spec, "manifests")
-                    .flat_map(targets)
-                    .map(|it| format!("/{} to {}", it.path.trim_start_matches('/'), it.service))
-                    .collect()
+                list(spec, "manifests").flat_map(targets).map(|it| format!("{} to {}", it.path, it.service)).collect()
             };
             let (had, wanted) = (paths(&old), paths(spec));
             if !had.is_empty() && !wanted.is_empty() && had != wanted {
@@ -92,12 +89,7 @@ impl Previous {
             let host = rule["host"].as_str().unwrap_or(text(route, "/spec/hostnames/0"));
             if let Some(position) = host.split_once("hostnames[").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok()) {
                 let alone = json!({"spec": {"rules": [rule]}});
-                all.extend(targets(&alone).map(|it| {
-                    (
-                        position,
-                        [text(route, "/metadata/name"), if it.path.is_empty() { "/" } else { it.path }, it.service].map(str::to_owned),
-                    )
-                }));
+                all.extend(targets(&alone).map(|it| (position, [text(route, "/metadata/name"), it.path, it.service].map(str::to_owned))));
             }
         }
         all

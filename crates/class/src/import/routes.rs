@@ -12,7 +12,7 @@ use super::route_settings::RouteSettings;
 use super::services::Backend;
 use crate::fields::{list, text};
 use crate::route_kinds::{CLASS_ANNOTATION, untranslatable};
-use crate::route_rules::hostnames;
+use crate::route_rules::{hostnames, items_or_null};
 
 /// A rule of an Ingress or HTTPRoute.
 pub(super) struct Rule<'a> {
@@ -62,7 +62,7 @@ pub(super) fn rules_of<'a>(route: &'a Object) -> Vec<Rule<'a>> {
         rules.extend(
             list(&it["http"], "paths").map(|path| rule(&it["host"], &path["path"], text(path, "/pathType"), false, &path["backend"])),
         );
-        for path in (0..list(it, "matches").count().max(1)).map(|index| &it["matches"][index]["path"]) {
+        for path in items_or_null(it, "matches").map(|it| &it["path"]) {
             rules.extend(
                 list(it, "backendRefs").map(|backend| rule(&Value::Null, &path["value"], text(path, "/type"), is_special, backend)),
             );

@@ -83,16 +83,17 @@ fn moved_files(before: &Mounts<'_>, after: &Mounts<'_>) -> Vec<String> {
         let (volume, _) = before.on_volume(path).filter(|had| after.at(path).as_ref() != Some(had))?;
         Some(format!("no longer finds its files of volume {volume} at {path}"))
     });
-    let named = [("no longer name", before, after), ("now name", after, before)].into_iter().filter_map(|(verb, one, other)| {
-        let known = other.named_paths();
-        let places: BTreeSet<_> = known.iter().filter_map(|path| other.on_volume(path)).collect();
-        let is_data = |path: &&str| match one.on_volume(path) {
-            Some(place) => !places.contains(&place),
-            None => DATABASE_FILES.iter().any(|end| path.ends_with(end)),
-        };
-        let paths: Vec<&str> = one.named_paths().difference(&known).copied().filter(is_data).collect();
-        (!paths.is_empty()).then(|| format!("may look for its data elsewhere, because its settings {verb} {}", paths.join(", ")))
-    });
+    let [old, new] = [before, after].map(|it| (it, it.named_paths()));
+    let named =
+        [("no longer name", &old, &new), ("now name", &new, &old)].into_iter().filter_map(|(verb, (one, named), (other, known))| {
+            let places: BTreeSet<_> = known.iter().filter_map(|path| other.on_volume(path)).collect();
+            let is_data = |path: &&str| match one.on_volume(path) {
+                Some(place) => !places.contains(&place),
+                None => DATABASE_FILES.iter().any(|end| path.ends_with(end)),
+            };
+            let paths: Vec<&str> = named.difference(known).copied().filter(is_data).collect();
+            (!paths.is_empty()).then(|| format!("may look for its data elsewhere, because its settings {verb} {}", paths.join(", ")))
+        });
     remounted.chain(named).collect()
 }
 

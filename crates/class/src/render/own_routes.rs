@@ -13,7 +13,7 @@ use super::renderer::{RenderedObject, Renderer};
 use crate::expose::Expose;
 use crate::fields::{entry, items_mut, list};
 use crate::rendered::{GatePlan, Manifest};
-use crate::route_kinds::{CLASS_ANNOTATION, translated, untranslatable};
+use crate::route_kinds::{CLASS_ANNOTATION, lost_settings, translated, untranslatable};
 use crate::route_rules::{Target, certificates, targets};
 use crate::site::TrafficEntry;
 
@@ -94,13 +94,15 @@ impl Renderer<'_> {
     /// Whether a route only sends all requests to the exposed Service, so that an entry of another kind can do without it.
     fn is_plain(&self, route: &Value) -> bool {
         let exposed = self.class.template.expose.as_ref().map(|expose| expose.service.as_str());
-        let has_settings = route["metadata"]["annotations"].as_object().into_iter().flatten().any(|(name, _)| name != CLASS_ANNOTATION);
-        let is_plain =
-            |rule: &Value| rule["filters"].is_null() && list(rule, "matches").all(|it| it.as_object().is_some_and(|it| it.len() == 1));
-        !has_settings
+        let is_exact = |rule: &Value| {
+            list(rule, "matches").any(|it| it["path"]["type"] == "Exact")
+                || list(&rule["http"], "paths").any(|it| it["pathType"] == "Exact")
+        };
+        untranslatable(route).is_none()
+            && lost_settings(route).next().is_none()
             && route["spec"]["tls"].is_null()
-            && list(&route["spec"], "rules").all(is_plain)
-            && targets(route).all(|target| matches!(target.path, "" | "/") && Some(target.service) == exposed)
+            && !list(&route["spec"], "rules").any(is_exact)
+            && targets(route).all(|target| target.path == "/" && Some(target.service) == exposed)
     }
 
     /// Drops hostnames that the tenant does not have, and writes all that it has where a route names none. `None` if no rule is left.

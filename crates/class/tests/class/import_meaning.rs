@@ -220,3 +220,23 @@ fn a_reference_to_an_overridden_variable_keeps_its_value() {
     assert_eq!([&web["A"], &web["B"], &web["C"]], ["12", "1", "12"]);
     assert!(!web.contains_key("OVERRIDDEN_0_C"));
 }
+
+#[test]
+fn the_encoded_form_of_a_given_password_stays_out_of_the_class() {
+    let header = BASE64_STANDARD.encode("app:dbpass123456");
+    let class = of_chart("{}", |_| json!({"DB_PASSWORD": "dbpass123456", "AUTH": header})).document;
+    assert!(class.contains("given: [AUTH, DB_PASSWORD]") && !class.contains(&header), "{class}");
+}
+
+#[test]
+fn switches_and_references_are_not_passwords() {
+    let class = of_chart("{}", |_| json!({"REQUIRE_PASSWORD": "always", "A_TOKEN": "$OTHER_TOKEN", "B_TOKEN": "${OTHER}"}));
+    assert_eq!(Vec::from_iter(environment(&class, "Deployment/web").into_values())[..3], ["$OTHER_TOKEN", "${OTHER}", "always"]);
+}
+
+#[test]
+fn the_last_of_a_charts_repeated_keys_counts() {
+    let input = workload("Deployment", "") + "        env: [{name: MODE, value: first, value: last}]";
+    let class = imported_with(input, &Options { chart: Some(Chart::default()), ..options() }).unwrap();
+    assert_eq!(environment(&class, "Deployment/web")["MODE"], "last");
+}

@@ -142,3 +142,13 @@ fn an_ingress_controller_serves_the_paths_of_an_http_route_that_matches_nothing_
     );
     assert!(with(json!({"method": "GET"})).expect_err("a method").to_string().contains("its method"));
 }
+
+#[test]
+fn a_private_or_idle_route_to_the_exposed_service_is_not_published_on_another_kind_of_entry() {
+    for (parents, weight, named) in [(json!([{"name": "inside"}]), 1, "its parentRefs"), (Value::Null, 0, "its weight")] {
+        let spec = json!({"parentRefs": parents, "rules": [{"backendRefs": [{"name": "web", "port": 80, "weight": weight}]}]});
+        let route = json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "shop"}, "spec": spec});
+        let manifests = format!("{}---\n{route:#}", MANIFESTS.rsplit_once("---").expect("documents").0);
+        assert!(rendered_from(&manifests, fixtures::site().entry, None).expect_err(named).to_string().contains(named));
+    }
+}
