@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::WorkingCopy;
 use super::group::{Members, queued_group};
 use super::pass::Pass;
-use crate::model::migration::{AbortCause, MoveOptions, Stage};
+use crate::model::migration::{AbortCause, MoveOptions, Side, Stage};
 use crate::model::plan::{MoveState, RunState};
 use crate::model::shared_storage::Way;
 use crate::model::{ClusterId, EventKind, Millis, Phase, Rejection, Tenant, TenantId, Timestamp};
@@ -155,7 +155,7 @@ pub fn forecast_drain(
             continue;
         }
         let reported = || {
-            let (_, _, what) = recent_obstacles(state, tenant.id).filter(|(_, at, _)| *at == cluster).last()?;
+            let (_, _, what) = recent_obstacles(state, tenant.id).filter(|(side, at, _)| (*side, *at) == (Side::Source, cluster)).last()?;
             Some(format!("{what} (found at the last attempt; `roadstead move {}` tries again now)", tenant.spec.name))
         };
         match tenant.phase {

@@ -31,7 +31,7 @@ fn examine(task: &Task<'_>, cluster: ClusterId, tenant: Tenant) -> Option<Examin
     let ends_move = |kind: &EventKind| matches!(kind, EventKind::Switched { .. } | EventKind::RolledBack { .. });
     let last_move = events.iter().rev().find(|event| ends_move(&event.kind)).map(|event| event.time);
     let obstacles: Vec<_> = if last_move.is_some() { recent_obstacles(state, tenant.id).collect() } else { Vec::new() };
-    let reported = obstacles.iter().rfind(|(_, at, _)| *at == cluster).map(|(_, _, what)| what.as_str());
+    let reported = obstacles.iter().rfind(|(side, at, _)| (*side, *at) == (Side::Source, cluster)).map(|(_, _, what)| what.as_str());
     let blocked = blocked_targets(state, &tenant, way_of_next_move(state, &tenant)).into_iter().map(|(cluster, _)| cluster);
     let blocked: Vec<_> = blocked.chain(task.avoided_by(&tenant.spec.class)).chain(worse_targets(state, &tenant)).collect();
     Some(Examined {

@@ -50,6 +50,15 @@ fn a_target_with_an_obstacle_is_chosen_again_only_on_request() {
 }
 
 #[test]
+fn a_target_with_an_obstacle_is_chosen_again_for_another_version() {
+    let mut fleet = with_obstacle(Side::Target);
+    roll_back(&mut fleet);
+    let update = super::move_updates::new_version(&mut fleet, "2", 200, true);
+    fleet.must(update);
+    assert!(forecast_move(&fleet.state, &name("a"), &[], None, None).expect("movable").target.is_some());
+}
+
+#[test]
 fn a_drain_lists_a_tenant_with_an_obstacle_in_its_source() {
     let mut fleet = with_obstacle(Side::Source);
     let source = moving(&fleet).source.cluster;

@@ -3,7 +3,9 @@
 use super::has_lost_data;
 use crate::ledger::{Neighbours, Refusal};
 use crate::model::migration::{AbortCause, Migration, Moving, OBSTACLE_LASTS, Side, Stage};
-use crate::model::{Binding, ClusterId, Desired, EventKind, FeatureLevel, Millis, MovePolicy, Tenant, TenantId, Timestamp, places};
+use crate::model::{
+    Binding, ClusterId, Desired, EventKind, FeatureLevel, Millis, MovePolicy, SpecChange, Tenant, TenantId, Timestamp, places,
+};
 use crate::rules::group::left_behind;
 use crate::schedule::{Cause, describe_refusal};
 use crate::state::State;
@@ -38,7 +40,7 @@ impl Migration {
 }
 
 /// The obstacles that recently ended migrations of a tenant, oldest first, each with its side and the cluster of that side. A later
-/// switch refutes the obstacles of its source.
+/// switch refutes the obstacles of its source, and another version or other values may have removed all.
 pub(crate) fn recent_obstacles(state: &State, id: TenantId) -> impl Iterator<Item = (Side, ClusterId, String)> {
     let recent = state.events_of(id).0.into_iter().filter(|event| state.time().since(event.time) < OBSTACLE_LASTS);
     let mut found = Vec::new();
@@ -47,6 +49,10 @@ pub(crate) fn recent_obstacles(state: &State, id: TenantId) -> impl Iterator<Ite
             found.push((side, if side == Side::Source { from } else { to }, what));
         } else if let EventKind::Switched { from, .. } = event.kind {
             found.retain(|(side, cluster, _)| (*side, *cluster) != (Side::Source, from));
+        } else if let EventKind::SpecChanged(changes) = event.kind
+            && changes.iter().any(|change| matches!(change, SpecChange::Class { .. } | SpecChange::Values))
+        {
+            found.clear();
         }
     }
     found.into_iter()
