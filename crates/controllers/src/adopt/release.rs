@@ -32,9 +32,15 @@ impl Cluster {
         let namespace = match &tenant {
             Some(tenant) => {
                 let is_moving = tenant.status.as_ref().is_some_and(|status| status.r#move.is_some());
-                let hint = "change its DNS records first, because a finished move no longer forwards requests";
+                let namespace = tenant.spec.clone().unwrap_or_default().namespace;
+                let is_released = |found: Found| found.namespace["metadata"]["labels"][NAME_LABEL].is_null();
+                let hint = if is_moving && self.read_one(&namespace).await?.is_some_and(is_released) {
+                    "if a restore has undone its release, follow docs/guides/restore.md"
+                } else {
+                    "change its DNS records first, because a finished move no longer forwards requests"
+                };
                 self.drop_tenant(name, true).await.map_err(|error| if is_moving { error.hint(hint) } else { error })?;
-                tenant.spec.clone().unwrap_or_default().namespace
+                namespace
             }
             None => self.namespace_with_journal(name).await?,
         };
