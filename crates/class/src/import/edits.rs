@@ -18,6 +18,8 @@ const PATH_BYTES: usize = 5;
 const VALUE_BYTES: usize = 4;
 /// Gives lines of 4,096 characters.
 const LINE_BYTES: usize = 3072;
+/// The most lines of a file that one note quotes.
+const MAX_SHOWN_LINES: usize = 8;
 pub(super) const MANIFESTS: &str = "spec.manifests.";
 
 /// The hash of each field's value, by the hash of its path.
@@ -103,6 +105,16 @@ impl Merge<'_> {
             (Some(written), ..) if written.had(path, new) => (Topic::Changed, old, "keeps your edit"),
             (Some(_), _, None) if path.starts_with(MANIFESTS) => {
                 (Topic::First, new, "is gone from the input, and your edit of it too: check that")
+            }
+            (Some(_), Some(Value::String(own)), Some(Value::String(input))) if input.contains('\n') => {
+                let lacking: Vec<&str> = input.lines().filter(|line| own.lines().all(|it| it != *line)).map(str::trim).collect();
+                let first = &lacking[..lacking.len().min(MAX_SHOWN_LINES)];
+                let note = format!(
+                    "keeps your edit, but the input has changed it too: add what you need of its {} other lines, such as {first:?}",
+                    lacking.len()
+                );
+                self.notes.add(Topic::First, place, note);
+                return old.cloned();
             }
             (Some(_), ..) => {
                 (Topic::First, old, "keeps your edit, but the input has changed it too: compare with an import without --from")

@@ -5,7 +5,7 @@
 //!
 //! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
 //! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `disguises`, `servers`,
-//! `secret_texts`, `passwords`, `homes`, `secret_use` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
+//! `secret_texts`, `passwords`, `homes`, `secret_use`, `logins` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
 //! (those of the `previous` version, with `upgrades`), `document`.
 
 mod draft;
@@ -25,6 +25,7 @@ mod secret_texts;
 mod passwords;
 mod homes;
 mod secret_use;
+mod logins;
 mod secrets;
 mod secret_references;
 mod volumes;
@@ -87,7 +88,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let mut secrets = credentials::decode(&written_secrets)?;
     credentials::extract(&mut secrets, &mut draft)?;
     servers::add_namespaces(&secrets, &mut draft);
-    servers::note_shared_stores(&secrets, &mut draft);
+    servers::note_shared_stores(&secrets, previous.map(|it| &it.spec), &mut draft);
     let mut spec = json!({"version": options.version, "retain": RETAIN});
     draft::prepend(&mut spec, &["secrets"], secrets::convert(secrets, &written_secrets, &name, previous, &mut draft));
     draft::prepend(&mut spec, &["volumes"], volumes::convert(&claims, previous, &mut draft)?);

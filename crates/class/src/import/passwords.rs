@@ -11,6 +11,7 @@ use super::credentials::{MIN_KEY_CHARS, Secrets, is_credential, is_setting, sear
 use super::disguises::{encodes, escaped};
 use super::draft::{Draft, Object, Observed, Topic};
 use super::secret_texts::{Public, words};
+use super::secret_use::is_unknown;
 use super::servers;
 use crate::manifests::scalars;
 use crate::secret_text::Form;
@@ -158,7 +159,7 @@ impl Passwords {
             } else if !is_random && holders.iter().any(|(_, key, _)| *key != holders[0].1) {
                 let subject = holders.into_iter().map(named).collect::<Vec<_>>().join(", ");
                 draft.notes.add(
-                    Topic::ToDo,
+                    Topic::First,
                     subject,
                     "are equal in the input, and stay equal: give unrelated passwords different values there",
                 );
@@ -252,8 +253,7 @@ impl Passwords {
     pub(super) fn is_input(&self, value: &str) -> bool {
         let is_random = self.chart.unexplained.contains(value) || self.chart.random.iter().any(|it| value.contains(it));
         let is_given = |input: &str| input == value || !self.public.knows(input) && (value.contains(input) || input.contains(value));
-        !is_random
-            && (value.starts_with(char::REPLACEMENT_CHARACTER) || self.chart.inputs.iter().any(|(_, input)| is_given(input.trim_end())))
+        !is_random && (is_unknown(value) || self.chart.inputs.iter().any(|(_, input)| is_given(input.trim_end())))
     }
 
     /// Whether other texts encode or hash a password. A generated value has one form at most, so such a password must be plain.

@@ -11,7 +11,10 @@ use super::draft::Draft;
 use crate::manifests::scalars;
 
 /// A value of a chart whose name ends with one of these words is a setting.
-const SETTINGS: [&str; 12] = ["user", "database", "db", "name", "host", "port", "domain", "email", "level", "mode", "type", "region"];
+const SETTINGS: [&str; 16] = [
+    "user", "database", "db", "name", "host", "port", "domain", "email", "level", "mode", "type", "region", "service", "provider",
+    "driver", "from",
+];
 /// Words that are common in addresses and settings.
 const COMMON: &str = "sslmode disable prefer require charset utf8 utf8mb4 true false yes no on off none debug info warn warning error production \
                       http https ws wss tcp jdbc postgres postgresql mysql redis amqp mongodb svc cluster local localhost host port user dbname password";

@@ -9,6 +9,11 @@ use super::draft::{Draft, Object, Topic};
 use super::operators::is_known_database;
 use crate::references::{self, secret_of};
 
+/// Whether a value stands in for one that the input lacks.
+pub(super) fn is_unknown(value: &str) -> bool {
+    value.starts_with(char::REPLACEMENT_CHARACTER)
+}
+
 /// Removes unused secrets and keys, and adds the secrets that pods need but the input lacks. Returns the entries for the secrets that
 /// Kubernetes operators create.
 pub(super) fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Value> {
@@ -71,7 +76,7 @@ pub(super) fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Va
             Topic::First,
             format!("Secret/{name}"),
             "is not in the input: the length and format of generated values are guesses, so check what the application needs. \
-             For values that another party issues, use `copy`, and create the original in each cluster",
+             Pods that need the same value must read the same key. For values that another party issues, use `copy`, and create the original in each cluster",
         );
     }
     created

@@ -11,10 +11,11 @@ use super::credentials::{Secrets, is_credential};
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::expressions::secret_text;
 use super::homes::{self, GIVEN, Home, SHARED};
+use super::logins;
 use super::passwords::{Passwords, Place};
 use super::previous::Previous;
 use super::secret_references::{self, Replacement, UNKNOWN_KEYS};
-use super::secret_use::match_with_use;
+use super::secret_use::{is_unknown, match_with_use};
 use crate::fields::{list, text};
 use crate::references::of_pod;
 use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
@@ -23,6 +24,7 @@ use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
 pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous: Option<&Previous>, draft: &mut Draft) -> Vec<Value> {
     let mut used = all.clone();
     let created = match_with_use(&mut used, draft);
+    logins::link(&mut used, draft);
     used.iter().for_each(|(name, keys)| all.entry(name.clone()).or_default().extend(keys.clone()));
     let earlier =
         Earlier(previous.map_or(&Value::Null, |previous| &previous.spec), previous.into_iter().flat_map(Previous::objects).collect());
@@ -196,7 +198,7 @@ impl Writer<'_> {
         } else if value.contains('\n') && !value.starts_with("-----BEGIN") {
             let note = format!("{key} is a file that the class does not contain: if the input has changed it, update it yourself");
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
-        } else if earlier["given"].is_array() && !is_credential(key) && !value.starts_with(['-', char::REPLACEMENT_CHARACTER]) {
+        } else if earlier["given"].is_array() && !is_credential(key) && !value.starts_with('-') && !is_unknown(value) {
             let note = format!(
                 "tenants keep their own {key}: if the input has changed it, use `roadstead secret set`, with the present values of the other keys"
             );
@@ -231,6 +233,9 @@ impl Writer<'_> {
             format!("create Secret {original}{with} in the template namespace of each cluster. {shared}"),
         );
         for (key, value) in keys {
+            if value.contains('%') && ["URL_PASSWORD", "URI_PASSWORD", "DSN_PASSWORD"].iter().any(|end| key.ends_with(end)) {
+                self.draft.notes.add(Topic::First, &subject, format!("{key} is inserted into a URL: keep its % escapes in the original"));
+            }
             let written = secret_text(value, Vec::new(), self.draft);
             if written.contains("{{ hostnames") || written.contains("{{ namespace") {
                 let note = format!(

@@ -42,11 +42,20 @@ pub(super) fn variables<'a>(container: &'a Value, secrets: &'a Secrets, draft: &
 /// For each password with a known server: the server's name if it is outside of the tenant, or `None` if it is inside.
 pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String, Option<String>> {
     let mut found = BTreeMap::<String, Option<String>>::new();
+    for (password, host) in logins(secrets, draft) {
+        let known = found.entry(password).or_default();
+        *known = known.take().or((!is_inner(&host, draft)).then_some(host));
+    }
+    found
+}
+
+/// Each password with the name of a server for which it is used.
+pub(super) fn logins(secrets: &Secrets, draft: &Draft) -> BTreeSet<(String, String)> {
+    let mut found = BTreeSet::new();
     let mut add = |password: &str, address: &str| {
-        if let Some(host) = host_of(address).filter(|host| !draft.hostnames.contains_key(*host)) {
-            let known = found.entry(password.to_owned()).or_default();
-            *known = known.take().or((!is_inner(host, draft)).then(|| host.to_owned()));
-        }
+        found.extend(
+            host_of(address).filter(|host| !draft.hostnames.contains_key(*host)).map(|host| (password.to_owned(), host.to_owned())),
+        );
     };
     for value in secrets.values().flat_map(BTreeMap::values) {
         url_passwords(value).into_iter().for_each(|place| add(&value[place.clone()], &value[place.end + 1..]));
@@ -56,12 +65,10 @@ pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String,
     for (container, all) in draft.pods().flat_map(containers).map(|(_, it)| (it, variables(it, secrets, draft))).chain(inputs) {
         let lower: BTreeMap<String, &str> = all.iter().map(|(name, value)| (name.to_ascii_lowercase(), *value)).collect();
         for (name, password) in &lower {
-            let start = CREDENTIALS.iter().find_map(|end| name.strip_suffix(end)).filter(|start| !start.is_empty());
-            start
-                .into_iter()
-                .flat_map(|start| ADDRESSES.map(|end| lower.get(&format!("{start}{end}"))))
-                .flatten()
-                .for_each(|it| add(password, it));
+            let Some(start) = CREDENTIALS.iter().find_map(|end| name.strip_suffix(end)).filter(|start| !start.is_empty()) else { continue };
+            let beside: Vec<&str> = ADDRESSES.iter().filter_map(|end| lower.get(&format!("{start}{end}")).copied()).collect();
+            let in_values = host_in_values(start, draft).filter(|_| beside.is_empty());
+            beside.into_iter().chain(in_values).for_each(|address| add(password, address));
         }
         for url in all.values().copied().chain(list(container, "args").filter_map(Value::as_str)) {
             if let Some((start, address)) = url.split_once(")@")
@@ -74,11 +81,19 @@ pub(super) fn of_passwords(secrets: &Secrets, draft: &Draft) -> BTreeMap<String,
     found
 }
 
+/// A chart may write `settings.database.host` into a file, and its password into `APP_DATABASE_PASSWORD`.
+fn host_in_values<'d>(start: &str, draft: &'d Draft) -> Option<&'d str> {
+    let end = format!(".{}.host", start.strip_suffix('_')?.rsplit_once('_')?.1);
+    draft.chart.as_ref()?.inputs.iter().find(|(path, _)| path.ends_with(&end)).map(|(_, host)| host.as_str())
+}
+
 /// Tenants would overwrite each other's data in a bucket or an outside database, whether it has a password or not.
-pub(super) fn note_shared_stores(secrets: &Secrets, draft: &mut Draft) {
+pub(super) fn note_shared_stores(secrets: &Secrets, previous: Option<&Value>, draft: &mut Draft) {
+    let edited = previous.map(Value::to_string).unwrap_or_default();
+    let is_per_tenant = |bucket: &str| edited.contains(&format!("{bucket}-{{{{ namespace")) && !edited.contains(&format!("\"{bucket}\""));
     let is_shared = |(name, value): &(String, &str)| {
         names_store(name) && host_of(value).is_some_and(|host| !is_inner(host, draft) && !draft.hostnames.contains_key(host))
-            || !value.is_empty() && names_bucket(name)
+            || !value.is_empty() && names_bucket(name) && !is_per_tenant(value)
     };
     let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).map(|(path, value)| (path.clone(), &**value));
     let all = draft.pods().flat_map(containers).flat_map(|(_, it)| variables(it, secrets, draft)).chain(inputs);
@@ -113,7 +128,7 @@ fn host_of(address: &str) -> Option<&str> {
 }
 
 /// A name without a dot is looked up in the tenant's namespace.
-fn is_inner(host: &str, draft: &Draft) -> bool {
+pub(super) fn is_inner(host: &str, draft: &Draft) -> bool {
     let name = host.split_once(".svc").map_or(host, |(name, _)| name);
     let is_own =
         |last: &str| draft.namespaces.contains(last) || draft.of_kind("Service").any(|service| service.name == last && name == host);

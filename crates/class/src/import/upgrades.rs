@@ -36,7 +36,10 @@ pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), not
 /// Compares a field of two versions' `spec`, and names what a forgotten file of values would change. A missing field is null.
 pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes: &mut Notes) {
     // New and dropped objects have no counterpart to compare with.
-    if old == new || old["apiVersion"] != new["apiVersion"] {
+    // A new URL that takes its host from another variable names no new store.
+    let is_derived =
+        old.is_null() && new["value"].as_str().is_some_and(|url| url.contains("@$(") || url.contains("://$(") && !url.contains('@'));
+    if old == new || old["apiVersion"] != new["apiVersion"] || is_derived {
         return;
     }
     let (place, name) = (path.strip_prefix(MANIFESTS).unwrap_or(path), path.rsplit('.').next().unwrap_or_default());

@@ -240,3 +240,19 @@ fn the_last_of_a_charts_repeated_keys_counts() {
     let class = imported_with(input, &Options { chart: Some(Chart::default()), ..options() }).unwrap();
     assert_eq!(environment(&class, "Deployment/web")["MODE"], "last");
 }
+
+#[test]
+fn an_application_and_its_database_agree_on_a_password_that_the_input_lacks() {
+    let from = |name: &str, secret: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": name}}});
+    let input = |names: &[&str]| {
+        let server = workload("Deployment", "").replace("web", "db");
+        let service = "{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {selector: {app: db}, ports: [{port: 3306}]}}";
+        let client = json!([{"name": "DB_HOST", "value": "db"}, from("DB_PASSWORD", "client")]);
+        let own: Value = names.iter().map(|name| from(name, "server")).collect();
+        format!("{}        env: {client}\n---\n{server}        env: {own}\n---\n{service}", workload("Deployment", ""))
+    };
+    let class = imported(input(&["MYSQL_PASSWORD", "MYSQL_ROOT_PASSWORD"])).unwrap();
+    let [web, db] = ["Deployment/web", "Deployment/db"].map(|it| environment(&class, it));
+    assert!(web["DB_PASSWORD"] == db["MYSQL_PASSWORD"] && web["DB_PASSWORD"] != db["MYSQL_ROOT_PASSWORD"], "{web:?} {db:?}");
+    assert!(to_do(input(&["MYSQL_ROOT_PASSWORD"])).contains("must equal a password of db"));
+}
