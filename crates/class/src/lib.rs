@@ -57,6 +57,7 @@ mod pod_limits;
 mod pods;
 mod field_types;
 mod reachability;
+mod unkept;
 mod volume_use;
 mod operator_quota;
 mod interpreted_values;

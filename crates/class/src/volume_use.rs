@@ -13,6 +13,7 @@ use crate::finding::{Finding, Findings};
 use crate::kinds;
 use crate::pod_requests::{most_pods, whole};
 use crate::rendered::{Manifest, ObjectId, Rendered};
+use crate::unkept::is_empty_dir;
 use crate::volumes::{AccessMode, is_shadowed};
 
 /// Volumes that several pods would share, each with its finding.
@@ -133,9 +134,7 @@ pub(crate) fn overlapping_updates(class: &Class, rendered: &Rendered) -> Vec<Fin
 pub(crate) fn find_hidden(rendered: &Rendered, is_used: bool, findings: &mut Findings) {
     for manifest in rendered.manifests() {
         let Some(template) = kinds::pod_template(&manifest.id.kind).and_then(|path| at(&manifest.body, path)) else { continue };
-        // A volume without a source is an `emptyDir`, too.
-        let is_scratch = |volume: &&Value| volume.as_object().is_some_and(|fields| fields.len() == 1 || fields.contains_key("emptyDir"));
-        for name in list(&template["spec"], "volumes").filter(is_scratch).map(|volume| text(volume, "/name")) {
+        for name in list(&template["spec"], "volumes").filter(|volume| is_empty_dir(volume)).map(|volume| text(volume, "/name")) {
             if rendered.volumes.contains_key(name) && rendered.manifests().any(|user| uses_claim(user, name)) == is_used {
                 let problem = "hides the class's volume with this name, and loses its files at each restart and move: remove or rename it";
                 findings.add("spec.manifests", format!("{}: the emptyDir {name} {problem}", manifest.id));

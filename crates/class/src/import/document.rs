@@ -16,6 +16,7 @@ use crate::pod_requests::total_requests;
 use crate::rendered::Rendered;
 use crate::samples::{rendered, samples};
 use crate::units::{bytes, bytes_text};
+use crate::unkept::loss_of;
 use crate::volumes::replica_volume;
 use crate::yaml_text::{manifests, one_line, yaml};
 
@@ -50,9 +51,11 @@ pub(super) fn finish(
         Some(_) | None => {}
     }
     refusals.into_iter().for_each(|refusal| notes.add(Topic::First, "`apply` will refuse this", message(refusal)));
+    let rendered = largest(&class);
     if let Some(previous) = previous {
-        upgrades::note_risks((previous, &largest(previous)), (&class, &largest(&class)), &mut notes);
+        upgrades::note_risks((previous, &largest(previous)), (&class, &rendered), &mut notes);
     }
+    note_unkept(&class, &rendered, &mut notes);
     warnings(&class).into_iter().for_each(|warning| notes.add(Topic::ToDo, warning.field, warning.problem));
     let is_unlimited = |pod: &Value| containers(pod).any(|(_, container)| container["resources"]["limits"]["memory"].is_null());
     let unlimited: Vec<String> = objects.iter().filter(|it| it.pod().is_some_and(is_unlimited)).map(ToString::to_string).collect();
@@ -61,11 +64,22 @@ pub(super) fn finish(
         let note = format!(
             "containers without a memory limit are killed above {limit}: give them limits, or raise spec.requests.largestPod.memory"
         );
-        notes.add(Topic::First, unlimited.join(", "), note);
+        let was_raised = previous.is_some_and(|it| it.requests.largest_pod.memory > needed(it).largest_pod.memory);
+        notes.add(if was_raised { Topic::ToDo } else { Topic::First }, unlimited.join(", "), note);
     }
     let notes: Vec<Note> = notes.0.into_iter().collect();
     let lines = [comments(&notes), fields(&name, spec, class.requests), manifests(&files), written.comment()].concat();
     Ok(Imported { name, document: lines.join("\n") + "\n", notes })
+}
+
+fn note_unkept(class: &Class, rendered: &Rendered, notes: &mut Notes) {
+    for (id, loss) in rendered.manifests().filter_map(|it| Some((&it.id, loss_of(&it.body)?))) {
+        notes.add(Topic::First, id, loss);
+    }
+    if class.volumes.is_empty() && class.template.operator_volumes.is_empty() {
+        let note = "there are none, so tenants lose their files at each restart and move: if they keep data, give the input a claim";
+        notes.add(Topic::First, "spec.volumes", note);
+    }
 }
 
 /// The last sample has the largest values. If it cannot be rendered, the check reports the reason.

@@ -35,7 +35,7 @@ pub struct Note {
 }
 
 /// Collects notes, sorted and without duplicates.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Notes(pub(super) BTreeSet<Note>);
 
 impl Notes {

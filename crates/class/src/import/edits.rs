@@ -103,6 +103,9 @@ impl Merge<'_> {
         }
         let (topic, kept, note) = match (self.written, old, new) {
             (Some(written), ..) if written.had(path, new) => (Topic::Changed, old, "keeps your edit"),
+            (Some(_), Some(it), None) if path.starts_with(MANIFESTS) && has_identity(it) => {
+                (Topic::First, new, "is gone or became a secret, and your edit of it is lost: if it kept tenants apart, repeat it")
+            }
             (Some(_), _, None) if path.starts_with(MANIFESTS) => {
                 (Topic::First, new, "is gone from the input, and your edit of it too: check that")
             }

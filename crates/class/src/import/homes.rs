@@ -1,15 +1,17 @@
 //! Chooses the secret and key under which each password is generated. Tenants have their values under the names of the previous version, and a
 //! secret is generated only once, so old values keep their place and new ones need a new secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::credentials::{MIN_KEY_CHARS, Secrets};
 use super::draft::{Draft, Topic, free_name, valid_name};
 use super::passwords::{Passwords, Place, keys};
 use super::previous::Previous;
 use super::secret_texts::words;
+use super::secret_use::is_unknown;
 use super::servers::variables;
 use crate::fields::containers;
+use crate::manifests::scalars;
 use crate::rendered::SecretSource;
 use crate::secret_reads;
 use crate::secret_text::{Form, SecretText, TextPart};
@@ -113,8 +115,36 @@ fn by_context(file: &str, places: &[Place], earlier: &SecretText) -> Vec<(String
     pairs().filter(is_best).map(|(a, b)| (places[a].password.clone(), b)).collect()
 }
 
-/// Names the inherited values that no longer suit the input. They stay, because tenants' data may need them.
-pub(super) fn note_misfits(homes: &BTreeMap<String, Home>, passwords: &Passwords, draft: &mut Draft) {
+/// The passwords that would be generated for the first time, although tenants may have them already: the previous version has them in plain
+/// text, or the author now sets what was a default of the application. `servers` has the passwords of logins, which have no such default.
+pub(super) fn in_use(
+    homes: &BTreeMap<String, Home>,
+    passwords: &Passwords,
+    previous: &Previous,
+    servers: &BTreeMap<String, Option<String>>,
+) -> BTreeSet<String> {
+    // Beside a dropped value, a new one may be its replacement, about which `apply` asks the author.
+    let may_be_renamed = previous.generated().any(|(secret, key, _)| homes.values().all(|it| it.secret != secret || it.key != key));
+    let is_in_use = |password: &&String| {
+        let mut was_written = false;
+        scalars(&previous.spec, &mut String::new(), &mut |_, text| was_written |= text.contains(*password));
+        was_written && !passwords.is_word(password)
+            || passwords.is_input(password) && !is_unknown(password) && !servers.contains_key(*password) && !may_be_renamed
+    };
+    homes.iter().filter(|(_, home)| is_new(home, previous)).map(|(password, _)| password).filter(is_in_use).cloned().collect()
+}
+
+fn is_new(home: &Home, previous: &Previous) -> bool {
+    previous.class.template.secrets.get(&home.secret).is_none()
+}
+
+/// Names the new values, and the inherited ones that no longer suit the input. These stay, because tenants' data may need them.
+pub(super) fn note_misfits(homes: &BTreeMap<String, Home>, passwords: &Passwords, previous: Option<&Previous>, draft: &mut Draft) {
+    for Home { secret, key, .. } in homes.values().filter(|home| previous.is_some_and(|previous| is_new(home, previous))) {
+        let note =
+            format!("existing tenants get a new random {key}: if their data needs a value that they had before, use `copy` or `given`");
+        draft.notes.add(Topic::First, format!("Secret/{secret}"), note);
+    }
     for (password, Home { secret, key, chars, form }) in homes {
         let (needed, subject) = (passwords.shape(password), format!("Secret/{secret}"));
         if (needed.0 > *chars || needed.1 != *form) && (password.len() >= MIN_KEY_CHARS || draft.random().any(|it| it == password)) {

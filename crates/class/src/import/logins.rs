@@ -20,7 +20,9 @@ pub(super) fn link(secrets: &mut Secrets, draft: &mut Draft) {
             of_pod(server).iter().any(|it| it.kind == "Secret" && it.name == secret && (it.keys.is_empty() || it.keys.contains(&key)))
         };
         let read: Vec<_> = keys(secrets).filter(|(secret, key, _)| reads(secret, key)).collect();
-        let named = |value: &str| keys(secrets).find(|it| it.2 == value).map(|(secret, key, _)| format!("Secret/{secret} {key}"));
+        let named = |value: &str| {
+            read.iter().copied().chain(keys(secrets)).find(|it| it.2 == value).map(|(secret, key, _)| format!("Secret/{secret} {key}"))
+        };
         let is_open = (is_unknown(&password) || read.iter().any(|it| is_unknown(it.2))) && read.iter().all(|it| it.2 != password);
         let Some(subject) = named(&password).filter(|_| is_open && !password.is_empty()) else { continue };
         let Some(own) = users_password(server, &read, secrets, draft).filter(|own| is_unknown(own) || is_unknown(&password)) else {

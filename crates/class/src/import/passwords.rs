@@ -68,13 +68,20 @@ pub(super) struct Passwords {
 }
 
 impl Passwords {
-    /// `used` is the part of `all` that the class keeps. The passwords in the keys that `is_fixed` selects are not generated.
-    pub(super) fn find(all: &Secrets, used: &Secrets, is_fixed: impl Fn(&str, &str) -> bool, draft: &mut Draft) -> Self {
+    /// `used` is the part of `all` that the class keeps. The `kept` passwords, and those in the keys that `is_fixed` selects,
+    /// are not generated.
+    pub(super) fn find(
+        all: &Secrets,
+        used: &Secrets,
+        is_fixed: impl Fn(&str, &str) -> bool,
+        kept: &BTreeSet<String>,
+        draft: &mut Draft,
+    ) -> Self {
         let (servers, searched) = (servers::of_passwords(all, draft), searched(all, draft));
         let chart = draft.chart.clone().unwrap_or_default();
         let mut found =
             Self { generated: BTreeSet::new(), fixed: BTreeSet::new(), forms: BTreeMap::new(), chart, public: Public::of(draft) };
-        let mut issued = BTreeSet::new();
+        let mut issued: BTreeSet<&str> = kept.iter().map(String::as_str).collect();
         for (secret, key, value) in keys(all) {
             let is_used = used.get(secret).is_some_and(|keys| keys.contains_key(key));
             for (name, range) in found.credentials(key, value) {
@@ -112,7 +119,7 @@ impl Passwords {
             let foreign = keys(used).filter(|(secret, key, value)| is_fixed(secret, key) || found.text(key, value).is_none());
             let fixed: BTreeSet<String> = foreign.flat_map(|(_, key, value)| found.needed_by(key, value)).collect();
             if fixed.is_disjoint(&found.generated) {
-                found.note_doubts(used, draft);
+                found.note_doubts(used, &servers, draft);
                 found.note_replaced_inputs(&servers, draft);
                 return found;
             }
@@ -132,12 +139,14 @@ impl Passwords {
     }
 
     /// Names the relations that the input cannot prove or refute.
-    fn note_doubts(&self, used: &Secrets, draft: &mut Draft) {
+    fn note_doubts(&self, used: &Secrets, servers: &BTreeMap<String, Option<String>>, draft: &mut Draft) {
         for password in &self.generated {
             let named = |(secret, key, _)| format!("Secret/{secret} {key}");
             let Some(subject) = keys(used).find(|(.., value)| value.contains(password)).map(named) else { continue };
             let (is_random, form) = (self.chart.random.contains(password), self.shape(password).1);
             let holders: Vec<_> = keys(used).filter(|(_, key, value)| value == password && is_credential(key)).collect();
+            // A server and its client must agree.
+            let is_login = servers.contains_key(password) && holders.len() == 2 && holders[0].0 != holders[1].0;
             if let Some(other) = still_in(password, draft) {
                 draft.notes.add(
                     Topic::First,
@@ -156,7 +165,7 @@ impl Passwords {
                 && !password.contains(|c: char| c.is_ascii_uppercase())
             {
                 draft.notes.add(Topic::ToDo, subject, "had no capitals, but a generated value has: add the filter `hex` if that matters");
-            } else if !is_random && holders.iter().any(|(_, key, _)| *key != holders[0].1) {
+            } else if !is_random && !is_login && holders.iter().any(|(_, key, _)| *key != holders[0].1) {
                 let subject = holders.into_iter().map(named).collect::<Vec<_>>().join(", ");
                 draft.notes.add(
                     Topic::First,
@@ -254,6 +263,11 @@ impl Passwords {
         let is_random = self.chart.unexplained.contains(value) || self.chart.random.iter().any(|it| value.contains(it));
         let is_given = |input: &str| input == value || !self.public.knows(input) && (value.contains(input) || input.contains(value));
         !is_random && (is_unknown(value) || self.chart.inputs.iter().any(|(_, input)| is_given(input.trim_end())))
+    }
+
+    /// Whether a password is also a word of the manifests, such as `postgres`.
+    pub(super) fn is_word(&self, password: &str) -> bool {
+        self.public.knows(password)
     }
 
     /// Whether other texts encode or hash a password. A generated value has one form at most, so such a password must be plain.

@@ -42,6 +42,7 @@ impl Public {
         }
         let is_private = |(path, value): &&(String, String)| {
             !SETTINGS.iter().any(|end| path.to_ascii_lowercase().ends_with(end))
+                && !["file://", "env://"].iter().any(|scheme| value.starts_with(scheme))
                 && (!public.knows(value) || is_credential(path) && !public.words.contains(value) && value.len() >= MIN_KEY_CHARS)
         };
         public.private = draft.chart.as_ref().map(|chart| {

@@ -1,7 +1,7 @@
 //! Writes `spec.secrets`. Each key is generated, or a text of the class, or comes from outside: as a copy that all tenants share, or as a
 //! value that is given to each tenant.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::model::Name;
 use roadstead_core::model::secret::MAX_KEYS;
@@ -12,10 +12,11 @@ use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::expressions::secret_text;
 use super::homes::{self, GIVEN, Home, SHARED};
 use super::logins;
-use super::passwords::{Passwords, Place};
+use super::passwords::{Passwords, Place, keys};
 use super::previous::Previous;
 use super::secret_references::{self, Replacement, UNKNOWN_KEYS};
 use super::secret_use::{is_unknown, match_with_use};
+use super::servers::of_passwords;
 use crate::fields::{list, text};
 use crate::references::of_pod;
 use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
@@ -30,9 +31,9 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
         Earlier(previous.map_or(&Value::Null, |previous| &previous.spec), previous.into_iter().flat_map(Previous::objects).collect());
     let type_of = |name: &str| input.iter().find(|it| it.name == name).map(|it| text(&it.body, "/type"));
     let has_fixed_keys = |name: &str| GIVEN_TYPES.iter().any(|(it, _)| Some(*it) == type_of(name));
-    let passwords = Passwords::find(&all, &used, |name, key| has_fixed_keys(name) || earlier.foreign(name, key).is_some(), draft);
-    let homes = homes::choose(&used, &passwords, previous, draft);
-    homes::note_misfits(&homes, &passwords, draft);
+    let (passwords, homes) =
+        generated(&all, &used, |name, key| has_fixed_keys(name) || earlier.foreign(name, key).is_some(), previous, draft);
+    homes::note_misfits(&homes, &passwords, previous, draft);
     let mut writer = Writer { class, earlier: &earlier, passwords: &passwords, homes: &homes, entries: BTreeMap::new(), draft };
     for Home { secret, key, chars, .. } in homes.values() {
         writer.own_entry(secret)["generate"][key] = json!(chars);
@@ -99,6 +100,34 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
     }
     draft.objects.iter_mut().filter_map(Object::pod_mut).for_each(|pod| secret_references::replace(pod, &replacements));
     entries.into_values().chain(created).collect()
+}
+
+/// The generated passwords with their homes. A value that existing tenants may already use is not generated.
+fn generated(
+    all: &Secrets,
+    used: &Secrets,
+    is_fixed: impl Fn(&str, &str) -> bool,
+    previous: Option<&Previous>,
+    draft: &mut Draft,
+) -> (Passwords, BTreeMap<String, Home>) {
+    let (notes, mut kept) = (draft.notes.clone(), BTreeSet::new());
+    loop {
+        let passwords = Passwords::find(all, used, &is_fixed, &kept, draft);
+        let homes = homes::choose(used, &passwords, previous, draft);
+        let in_use = previous.map(|previous| homes::in_use(&homes, &passwords, previous, &of_passwords(all, draft))).unwrap_or_default();
+        if in_use.is_subset(&kept) {
+            for (secret, key, _) in keys(used).filter(|(.., value)| kept.iter().any(|password| value.contains(password))) {
+                draft.notes.add(
+                    Topic::First,
+                    format!("Secret/{secret}"),
+                    format!("{key} is not generated, because existing tenants' data may need the input's value"),
+                );
+            }
+            return (passwords, homes);
+        }
+        kept.extend(in_use);
+        draft.notes = notes.clone();
+    }
 }
 
 /// The `spec` and the objects of the previous version.

@@ -15,6 +15,7 @@ use crate::pod_requests::total_requests;
 use crate::rendered::{Manifest, Rendered};
 use crate::route_kinds::untranslatable;
 use crate::site::{Site, TrafficEntry};
+use crate::unkept::loss_of;
 use crate::{kinds, route_rules};
 
 /// What a container without requests counts for. With nothing, a cluster would seem to have room for any number of them.
@@ -68,6 +69,7 @@ impl Instance {
             let step = "move it to a Secret, or add --i-know if every reader of the fleet may see it";
             remarks.push(Topic::Obstacle.remark(format!("{place} seems to contain a credential: {step}")));
         }
+        remarks.extend(manifests.iter().filter_map(|it| Some(Topic::Move.remark(format!("{} {}", id_of(it), loss_of(it)?)))));
         for bound in manifests.iter().filter(|it| may_refuse_holders(it)) {
             remarks
                 .push(Topic::Move.remark(format!("{} may refuse the pods that a move adds: run `roadstead confine` first", id_of(bound))));

@@ -70,6 +70,10 @@ fn volume(mut entry: Value, claims: &[&Value], site: &Site, remarks: &mut Vec<Re
         remarks.push(Topic::Move.remark(format!("{id} is a block device, which cannot be copied")));
     }
     let size = |claim: &Value| bytes(&claim["spec"]["resources"]["requests"]["storage"]).unwrap_or(0);
+    let capacity = &claims[0]["status"]["capacity"]["storage"];
+    if bytes(capacity).is_some_and(|bytes| bytes / 2 > size(claims[0])) {
+        remarks.push(Topic::Move.remark(format!("{id} has a volume of {}, and requests that much after a move", text(capacity, ""))));
+    }
     Volume { entry, claims: claims.iter().map(|claim| (id_of(claim).name, size(claim))).collect() }
 }
 

@@ -256,3 +256,22 @@ fn an_application_and_its_database_agree_on_a_password_that_the_input_lacks() {
     assert!(web["DB_PASSWORD"] == db["MYSQL_PASSWORD"] && web["DB_PASSWORD"] != db["MYSQL_ROOT_PASSWORD"], "{web:?} {db:?}");
     assert!(to_do(input(&["MYSQL_ROOT_PASSWORD"])).contains("must equal a password of db"));
 }
+
+#[test]
+fn a_key_that_tenants_may_already_use_is_not_generated_in_the_next_version() {
+    let new = |_| json!({"SECRET_KEY": "Abcdefghijklmnopq"});
+    for (old, values, source) in [("Abcdefghijklmnopq", "{}", "given: [SECRET_KEY]"), ("other", "{key: Abcdefghijklmnopq}", "copy:")] {
+        let class = next_of_chart(Some(&of_chart("{}", |_| json!({"CIPHER": old}))), values, new).document;
+        assert!(class.contains(source) && !class.contains("generate: {"), "{class}");
+    }
+}
+
+#[test]
+fn data_on_no_volume_is_a_task() {
+    let mounted = |path: &str| {
+        to_do(format!("{}        volumeMounts: [{{name: a, mountPath: {path}}}]\n      volumes: [{{name: a}}]", workload("Deployment", "")))
+    };
+    assert!(mounted("/var/lib/app").contains("loses the files in /var/lib/app"));
+    assert!(!mounted("/app/tmp").contains("loses") && mounted("/app/tmp").contains("spec.volumes: there are none"));
+    assert!(to_do(workload("Deployment", "").replace("web:1", "postgres:17")).contains("loses its database"));
+}

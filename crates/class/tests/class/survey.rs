@@ -153,3 +153,12 @@ proptest! {
         all.iter().for_each(|found| assert_renders_as_found(&survey, found));
     }
 }
+
+#[test]
+fn a_survey_names_data_on_no_volume_and_claims_that_a_move_enlarges() {
+    let found = changed(shop("acme", "a"), CONTAINER, "volumeMounts", json!([{"name": "files", "mountPath": "/uploads"}]));
+    let mut found = changed(found, "/spec/template/spec", "volumes", json!([{"name": "files", "emptyDir": {}}]));
+    found.objects[4]["status"] = json!({"capacity": {"storage": "200Gi"}});
+    let remarks = format!("{:?}", surveyed(&[found]));
+    assert!(remarks.contains("loses the files in /uploads") && remarks.contains("has a volume of 200Gi"), "{remarks}");
+}

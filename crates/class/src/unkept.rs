@@ -1,0 +1,38 @@
+//! Finds data that seems to be on no volume. Many charts keep nothing by default, and Roadstead moves tenants by itself.
+
+use serde_json::Value;
+
+use crate::fields::{list, text};
+use crate::kinds;
+use crate::volumes::is_shadowed;
+
+/// Folders whose files a program can create again.
+const SCRATCH_FOLDERS: [&str; 12] = ["tmp", "temp", "cache", ".cache", "run", "log", "logs", "shm", "etc", "conf", "certs", "sockets"];
+/// The starts of the names of images that keep data.
+const DATABASES: [&str; 6] = ["postgres", "mysql", "mariadb", "mongo", "minio", "clickhouse"];
+
+/// Whether a pod's volume is an `emptyDir`, which it also is without a source.
+pub(crate) fn is_empty_dir(volume: &Value) -> bool {
+    volume.as_object().is_some_and(|fields| fields.len() == 1 || fields.contains_key("emptyDir"))
+}
+
+/// What an object would lose, as the rest of a sentence that begins with its name.
+pub(crate) fn loss_of(object: &Value) -> Option<String> {
+    let pod = Some(&object["spec"]["template"]["spec"]).filter(|_| kinds::scales(text(object, "/kind")))?;
+    let is_unkept = |mount: &&Value| {
+        list(pod, "volumes").any(|it| it["name"] == mount["name"] && is_empty_dir(it) && !is_shadowed(object, it))
+            && !text(mount, "/mountPath").split('/').any(|folder| SCRATCH_FOLDERS.contains(&folder))
+    };
+    let mounts = list(pod, "containers").flat_map(|container| list(container, "volumeMounts"));
+    let paths: Vec<&str> = mounts.filter(is_unkept).map(|mount| text(mount, "/mountPath")).collect();
+    let has_claim =
+        list(pod, "volumes").any(|it| it["persistentVolumeClaim"].is_object()) || object["spec"]["volumeClaimTemplates"][0].is_object();
+    let image = text(pod, "/containers/0/image").rsplit('/').next()?;
+    let is_database = DATABASES.iter().any(|name| image.starts_with(name)) && !image.contains("exporter");
+    let what = match paths[..] {
+        [] if is_database && !has_claim => "its database".to_owned(),
+        [] => return None,
+        _ => format!("the files in {}", paths.join(", ")),
+    };
+    Some(format!("loses {what} at each restart and move, also an automatic one: give it a claim if that is data"))
+}
