@@ -30,7 +30,7 @@ pub(crate) fn run(parser: Parser, minutes: u32) -> Result<bool> {
         Parser::Frames => ("frames", None),
         Parser::Expressions => ("expressions", Some("-dict=tests/fuzz/expressions.dict")),
         Parser::Documents => ("documents", Some("examples")),
-        Parser::Secrets => ("secrets", None),
+        Parser::Secrets => ("secrets", Some("tests/fuzz/secrets")),
         Parser::Trace => ("trace", Some("examples/history")),
         Parser::Websocket => ("websocket", None),
     };
