@@ -16,6 +16,13 @@ pub(crate) fn is_empty_dir(volume: &Value) -> bool {
     volume.as_object().is_some_and(|fields| fields.len() == 1 || fields.contains_key("emptyDir"))
 }
 
+/// Whether a Deployment or StatefulSet has a claim.
+pub(crate) fn has_claim(workload: &Value) -> bool {
+    let spec = &workload["spec"];
+    list(&spec["template"]["spec"], "volumes").any(|it| it["persistentVolumeClaim"].is_object())
+        || spec["volumeClaimTemplates"][0].is_object()
+}
+
 /// What an object would lose, as the rest of a sentence that begins with its name.
 pub(crate) fn loss_of(object: &Value) -> Option<String> {
     let pod = Some(&object["spec"]["template"]["spec"]).filter(|_| kinds::scales(text(object, "/kind")))?;
@@ -25,12 +32,10 @@ pub(crate) fn loss_of(object: &Value) -> Option<String> {
     };
     let mounts = list(pod, "containers").flat_map(|container| list(container, "volumeMounts"));
     let paths: Vec<&str> = mounts.filter(is_unkept).map(|mount| text(mount, "/mountPath")).collect();
-    let has_claim =
-        list(pod, "volumes").any(|it| it["persistentVolumeClaim"].is_object()) || object["spec"]["volumeClaimTemplates"][0].is_object();
     let image = text(pod, "/containers/0/image").rsplit('/').next()?;
     let is_database = DATABASES.iter().any(|name| image.starts_with(name)) && !image.contains("exporter");
     let what = match paths[..] {
-        [] if is_database && !has_claim => "its database".to_owned(),
+        [] if is_database && !has_claim(object) => "its database".to_owned(),
         [] => return None,
         _ => format!("the files in {}", paths.join(", ")),
     };

@@ -34,6 +34,11 @@ const SWITCHES: [&str; 16] =
 /// The values of secrets, by name and key.
 pub(super) type Secrets = BTreeMap<String, BTreeMap<String, String>>;
 
+/// Each key with the name of its secret and its value.
+pub(super) fn keys(secrets: &Secrets) -> impl Iterator<Item = (&str, &str, &str)> {
+    secrets.iter().flat_map(|(name, keys)| keys.iter().map(move |(key, value)| (&**name, &**key, &**value)))
+}
+
 /// Reads the data of Secrets.
 pub(super) fn decode(objects: &[Object]) -> Result<Secrets, Vec<String>> {
     let mut secrets = Secrets::new();

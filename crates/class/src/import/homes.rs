@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::credentials::{MIN_KEY_CHARS, Secrets};
+use super::credentials::{MIN_KEY_CHARS, Secrets, keys};
 use super::draft::{Draft, Topic, free_name, valid_name};
-use super::passwords::{Passwords, Place, keys};
+use super::passwords::{Passwords, Place};
 use super::previous::Previous;
 use super::secret_texts::words;
 use super::secret_use::is_unknown;

@@ -4,13 +4,24 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::credentials::Secrets;
+use super::credentials::{Secrets, is_credential, keys};
 use super::draft::{Draft, Topic};
-use super::passwords::keys;
 use super::secret_use::is_unknown;
 use super::servers::{is_inner, logins, variables};
-use crate::fields::{containers, selects};
+use crate::fields::{containers, list, selects, text};
 use crate::references::of_pod;
+
+/// The keys and values that variables read as the password for a server of the tenant. The keys may have any name, such as `pw`.
+pub(super) fn password_keys(secrets: &Secrets, draft: &Draft) -> BTreeSet<(String, String)> {
+    let inner: BTreeSet<String> = logins(secrets, draft).into_iter().filter(|(_, host)| is_inner(host, draft)).map(|it| it.0).collect();
+    let all = draft.pods().flat_map(containers).flat_map(|(_, container)| list(container, "env"));
+    let read: BTreeSet<&str> = all
+        .filter(|env| is_credential(text(env, "/name").trim_end_matches("_FILE")))
+        .filter_map(|env| env["valueFrom"]["secretKeyRef"]["key"].as_str().or(text(env, "/value").rsplit('/').next()))
+        .collect();
+    let found = keys(secrets).filter(|(_, key, value)| inner.contains(*value) && (read.contains(key) || is_unknown(value)));
+    found.map(|(_, key, value)| (key.to_owned(), value.to_owned())).collect()
+}
 
 pub(super) fn link(secrets: &mut Secrets, draft: &mut Draft) {
     let mut open: Vec<_> = logins(secrets, draft).into_iter().filter(|(_, host)| is_inner(host, draft)).collect();
@@ -30,8 +41,10 @@ pub(super) fn link(secrets: &mut Secrets, draft: &mut Draft) {
             draft.notes.add(Topic::First, subject, note);
             continue;
         };
-        let note =
-            format!("now equals {}, because it is for {host}: check that both are for the same account", named(&own).unwrap_or_default());
+        let note = format!(
+            "is for {host}, so it shares one value with {}: check that both are for the same account, and keep them equal if you set them",
+            named(&own).unwrap_or_default()
+        );
         draft.notes.add(Topic::First, subject, note);
         let (from, to) = if is_unknown(&password) { (password, own) } else { (own, password) };
         let values = secrets.values_mut().flat_map(|keys| keys.values_mut()).chain(open.iter_mut().map(|(password, _)| password));

@@ -89,6 +89,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     credentials::extract(&mut secrets, &mut draft)?;
     servers::add_namespaces(&secrets, &mut draft);
     servers::note_shared_stores(&secrets, previous.map(|it| &it.spec), &mut draft);
+    volumes::note_local_storage(&secrets, &mut draft);
     let mut spec = json!({"version": options.version, "retain": RETAIN});
     draft::prepend(&mut spec, &["secrets"], secrets::convert(secrets, &written_secrets, &name, previous, &mut draft));
     draft::prepend(&mut spec, &["volumes"], volumes::convert(&claims, previous, &mut draft)?);

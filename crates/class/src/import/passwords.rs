@@ -7,12 +7,12 @@ use std::ops::Range;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::credentials::{MIN_KEY_CHARS, Secrets, is_credential, is_setting, searched, settings_in, url_passwords};
+use super::credentials::{MIN_KEY_CHARS, Secrets, is_credential, is_setting, keys, searched, settings_in, url_passwords};
 use super::disguises::{encodes, escaped};
 use super::draft::{Draft, Object, Observed, Topic};
 use super::secret_texts::{Public, words};
 use super::secret_use::is_unknown;
-use super::servers;
+use super::{logins, servers};
 use crate::manifests::scalars;
 use crate::secret_text::Form;
 use crate::secrets::SECRET_CHARS;
@@ -63,6 +63,8 @@ pub(super) struct Passwords {
     fixed: BTreeSet<String>,
     /// Texts that stand for a password wherever they occur.
     forms: BTreeMap<String, (String, Option<Form>)>,
+    /// See [`logins::password_keys`].
+    of_logins: BTreeSet<(String, String)>,
     chart: Observed,
     public: Public,
 }
@@ -79,8 +81,14 @@ impl Passwords {
     ) -> Self {
         let (servers, searched) = (servers::of_passwords(all, draft), searched(all, draft));
         let chart = draft.chart.clone().unwrap_or_default();
-        let mut found =
-            Self { generated: BTreeSet::new(), fixed: BTreeSet::new(), forms: BTreeMap::new(), chart, public: Public::of(draft) };
+        let mut found = Self {
+            generated: BTreeSet::new(),
+            fixed: BTreeSet::new(),
+            forms: BTreeMap::new(),
+            of_logins: logins::password_keys(all, draft),
+            chart,
+            public: Public::of(draft),
+        };
         let mut issued: BTreeSet<&str> = kept.iter().map(String::as_str).collect();
         for (secret, key, value) in keys(all) {
             let is_used = used.get(secret).is_some_and(|keys| keys.contains_key(key));
@@ -132,8 +140,7 @@ impl Passwords {
         let replaced = self.chart.inputs.iter().filter(|(_, value)| self.generated.contains(value) && !servers.contains_key(value));
         let paths: Vec<&str> = replaced.map(|(path, _)| path.as_str()).collect();
         if !paths.is_empty() {
-            let note =
-                "each tenant gets a random value in place of yours: if another party has issued one of them, use `copy` for its secret";
+            let note = "each tenant gets a random value in place of yours: if another party has issued one of them, read it from a secret with `copy`";
             draft.notes.add(Topic::First, paths.join(", "), note);
         }
     }
@@ -179,8 +186,9 @@ impl Passwords {
     /// The parts of a value that are credentials, each with its name.
     fn credentials<'a>(&self, key: &'a str, value: &'a str) -> Vec<(&'a str, Range<usize>)> {
         let random = self.chart.random.iter().flat_map(|it| value.match_indices(it)).map(|(at, it)| (key, at..at + it.len()));
+        let name = if self.of_logins.iter().any(|it| it.0 == key && it.1 == value) { "password" } else { key };
         // Laravel marks its keys with this prefix.
-        let whole = is_password(key, value).then(|| (key, value.len() - value.trim_start_matches("base64:").len()..value.len()));
+        let whole = is_password(name, value).then(|| (key, value.len() - value.trim_start_matches("base64:").len()..value.len()));
         let in_urls = url_passwords(value).into_iter().map(|range| (key, range));
         let mut found = Vec::<(&str, Range<usize>)>::new();
         for (name, range) in
@@ -291,11 +299,6 @@ impl Passwords {
         };
         (shape.0.min(*SECRET_CHARS.end() as usize), shape.1)
     }
-}
-
-/// Each key with the name of its secret and its value.
-pub(super) fn keys(secrets: &Secrets) -> impl Iterator<Item = (&str, &str, &str)> {
-    secrets.iter().flat_map(|(name, keys)| keys.iter().map(move |(key, value)| (&**name, &**key, &**value)))
 }
 
 /// Whether a random text can replace a whole value. It cannot replace a file, a hash or one half of a pair of keys.

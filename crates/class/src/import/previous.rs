@@ -77,6 +77,14 @@ impl Previous {
         for (name, schema) in old["values"]["properties"].as_object().into_iter().flatten() {
             if spec["values"]["properties"][name].is_null() {
                 spec["values"]["properties"][name] = schema.clone();
+                let is_used = |spec: &Value| spec["manifests"].to_string().contains(&format!("values.{name}"));
+                if is_used(&old) && !is_used(spec) {
+                    notes.add(
+                        Topic::First,
+                        format!("values.{name}"),
+                        "has no effect any more: if tenants set it, use it in the new manifests",
+                    );
+                }
             }
         }
         jobs

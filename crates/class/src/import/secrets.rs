@@ -7,12 +7,12 @@ use roadstead_core::model::Name;
 use roadstead_core::model::secret::MAX_KEYS;
 use serde_json::{Value, json};
 
-use super::credentials::{Secrets, is_credential};
+use super::credentials::{Secrets, is_credential, keys};
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
 use super::expressions::secret_text;
 use super::homes::{self, GIVEN, Home, SHARED};
 use super::logins;
-use super::passwords::{Passwords, Place, keys};
+use super::passwords::{Passwords, Place};
 use super::previous::Previous;
 use super::secret_references::{self, Replacement, UNKNOWN_KEYS};
 use super::secret_use::{is_unknown, match_with_use};
@@ -242,6 +242,13 @@ impl Writer<'_> {
 
     fn add_foreign(&mut self, name: &str, part: &str, source: &str, keys: &[(&String, &String)]) {
         if let Some(earlier) = self.earlier.entry(part).filter(|it| it["copy"].is_string() || it["given"].is_array()) {
+            for (key, _) in keys.iter().filter(|_| earlier["copy"].is_string()) {
+                self.draft.notes.add(
+                    Topic::First,
+                    format!("Secret/{part}"),
+                    format!("add the new key {key} to its original in each cluster"),
+                );
+            }
             return keys.iter().for_each(|(key, value)| self.keep_foreign(earlier, key, value));
         }
         let names: Vec<&str> = keys.iter().map(|(key, _)| key.as_str()).collect();

@@ -13,6 +13,7 @@ use crate::rendered::Rendered;
 use crate::secret_reads;
 
 const STEP: &str = "read the vendor's steps for existing data";
+const OTHER_STORE: &str = "changes, but data does not follow to another store";
 /// Ends of the names of files that contain data, wherever they are.
 const DATABASE_FILES: [&str; 3] = [".db", ".sqlite", ".sqlite3"];
 /// Ends of the names of settings that choose a kind of storage.
@@ -22,6 +23,13 @@ const ACCOUNT_NAMES: [&str; 2] = ["_USER", "_USERNAME"];
 
 pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), notes: &mut Notes) {
     for (workload, before, after) in mounts::pairs(old.1, new.1) {
+        // `note_changed_settings` finds no counterpart of a workload with another name or kind.
+        if old.1.manifests().all(|it| it.id.to_string() != workload) {
+            let (had, has) = (before.variables(), after.variables());
+            for name in had.keys().chain(has.keys()).filter(|name| chooses_store(name) && had.get(*name) != has.get(*name)) {
+                notes.add(Topic::First, &workload, format!("{name} {OTHER_STORE}: check that this is meant"));
+            }
+        }
         if before.claims().next().is_some() {
             let risks = [moved_files(&before, &after), other_program(&before, &after)].concat();
             risks.into_iter().for_each(|risk| notes.add(Topic::First, &workload, format!("{risk}: {STEP}")));
@@ -46,7 +54,7 @@ pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes:
     let [before, after] = [old, new].map(|it| members(it).into_iter().flatten().collect::<BTreeMap<_, _>>());
     let is_leaf = before.is_empty() && after.is_empty();
     let risk = if is_setting(path) && (chooses_store(name) || store_lines(old) != store_lines(new)) {
-        "changes, but data does not follow to another store"
+        OTHER_STORE
     } else if is_leaf && is_setting(path) && has_identity(old) && !has_identity(new) && !new.is_null() {
         "had the tenant's name or address, and is now the same for all tenants"
     } else if new.is_null() && (path.starts_with("spec.network.expose") || before.contains_key("copy") || before.contains_key("given")) {

@@ -5,10 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use roadstead_core::model::Name;
 use serde_json::{Map, Value, json};
 
+use super::credentials::Secrets;
 use super::draft::{Draft, Notes, Object, Topic, containers_mut, free_name, items_mut, prepend, remove, set};
 use super::previous::Previous;
-use crate::fields::{list, text};
+use super::servers::variables;
+use crate::fields::{containers, list, text};
+use crate::kinds;
 use crate::units::{bytes, bytes_text};
+use crate::unkept::has_claim;
 use crate::volumes::{MAX_REPLICA_VOLUMES, is_shadowed, replica_volume};
 
 /// Size of a volume whose claim is not in the input.
@@ -51,6 +55,23 @@ pub(super) fn convert(claims: &[Object], previous: Option<&Previous>, draft: &mu
         entry
     };
     Ok(volumes.into_iter().map(entry).collect())
+}
+
+/// Names the workloads without a claim that are told to store files locally.
+pub(super) fn note_local_storage(secrets: &Secrets, draft: &mut Draft) {
+    let is_local = |(name, value): &(String, &str)| {
+        let name = name.to_ascii_lowercase();
+        ["storage", "upload", "attachment"].iter().any(|it| name.contains(it)) && ["local", "disk", "file", "filesystem"].contains(value)
+    };
+    let setting = |workload: &Object| {
+        let (name, _) = containers(workload.pod()?).flat_map(|(_, it)| variables(it, secrets, draft)).find(is_local)?;
+        Some((workload.to_string(), name))
+    };
+    let unclaimed = draft.objects.iter().filter(|it| kinds::scales(&it.kind) && !has_claim(&it.body));
+    for (workload, name) in unclaimed.filter_map(setting).collect::<Vec<_>>() {
+        let note = format!("{name} keeps files in the container, which loses them at each restart and move: use a claim or a bucket");
+        draft.notes.add(Topic::First, workload, note);
+    }
 }
 
 fn remove_shadowed(workload: &mut Object, notes: &mut Notes) {

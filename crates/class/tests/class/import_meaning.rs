@@ -251,9 +251,12 @@ fn an_application_and_its_database_agree_on_a_password_that_the_input_lacks() {
         let own: Value = names.iter().map(|name| from(name, "server")).collect();
         format!("{}        env: {client}\n---\n{server}        env: {own}\n---\n{service}", workload("Deployment", ""))
     };
-    let class = imported(input(&["MYSQL_PASSWORD", "MYSQL_ROOT_PASSWORD"])).unwrap();
-    let [web, db] = ["Deployment/web", "Deployment/db"].map(|it| environment(&class, it));
-    assert!(web["DB_PASSWORD"] == db["MYSQL_PASSWORD"] && web["DB_PASSWORD"] != db["MYSQL_ROOT_PASSWORD"], "{web:?} {db:?}");
+    for renamed in ["", "DB_PASSWORD", "MYSQL_PASSWORD"] {
+        let input = input(&["MYSQL_PASSWORD", "MYSQL_ROOT_PASSWORD"]).replace(&format!(r#""key":"{renamed}""#), r#""key":"pw""#);
+        let class = imported(input).unwrap();
+        let [web, db] = ["Deployment/web", "Deployment/db"].map(|it| environment(&class, it));
+        assert!(web["DB_PASSWORD"] == db["MYSQL_PASSWORD"] && web["DB_PASSWORD"] != db["MYSQL_ROOT_PASSWORD"], "{web:?} {db:?}");
+    }
     assert!(to_do(input(&["MYSQL_ROOT_PASSWORD"])).contains("must equal a password of db"));
 }
 
@@ -274,4 +277,5 @@ fn data_on_no_volume_is_a_task() {
     assert!(mounted("/var/lib/app").contains("loses the files in /var/lib/app"));
     assert!(!mounted("/app/tmp").contains("loses") && mounted("/app/tmp").contains("spec.volumes: there are none"));
     assert!(to_do(workload("Deployment", "").replace("web:1", "postgres:17")).contains("loses its database"));
+    assert!(to_do(workload("Deployment", "") + "        env: [{name: STORAGE, value: local}]").contains("STORAGE keeps files"));
 }
