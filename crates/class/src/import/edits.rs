@@ -113,7 +113,7 @@ impl Merge<'_> {
                 let lacking: Vec<&str> = input.lines().filter(|line| own.lines().all(|it| it != *line)).map(str::trim).collect();
                 let first = &lacking[..lacking.len().min(MAX_SHOWN_LINES)];
                 let note = format!(
-                    "keeps your edit, but the input has changed it too: add what you need of its {} other lines, such as {first:?}",
+                    "keeps your edit, but the input has changed it too: keep your lines, and add the new ones among its {} others, such as {first:?}",
                     lacking.len()
                 );
                 self.notes.add(Topic::First, place, note);

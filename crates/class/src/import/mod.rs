@@ -6,7 +6,7 @@
 //! Modules in the order of the steps: `input`, `chart` (what is random), `objects` (which are kept) with `jobs` and `rights`, `network` with
 //! `route_settings`, `routes` and `services`, `credentials` (passwords outside of Secrets), `secrets` with `disguises`, `servers`,
 //! `secret_texts`, `passwords`, `homes`, `secret_use`, `logins` and `secret_references`, `volumes`, `workloads`, `operators`, `expressions`, `edits`
-//! (those of the `previous` version, with `upgrades`), `document`.
+//! (those of the `previous` version, with `separation` and `upgrades`), `document`.
 
 mod draft;
 mod disguises;
@@ -33,6 +33,7 @@ mod workloads;
 mod operators;
 mod expressions;
 mod edits;
+mod separation;
 mod upgrades;
 mod previous;
 mod document;
@@ -88,7 +89,8 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let mut secrets = credentials::decode(&written_secrets)?;
     credentials::extract(&mut secrets, &mut draft)?;
     servers::add_namespaces(&secrets, &mut draft);
-    servers::note_shared_stores(&secrets, previous.map(|it| &it.spec), &mut draft);
+    separation::check_stores(&secrets, &draft)?;
+    separation::note_shared_stores(&secrets, &mut draft);
     volumes::note_local_storage(&secrets, &mut draft);
     let mut spec = json!({"version": options.version, "retain": RETAIN});
     draft::prepend(&mut spec, &["secrets"], secrets::convert(secrets, &written_secrets, &name, previous, &mut draft));

@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::credentials::{MIN_KEY_CHARS, Secrets, is_credential, is_setting, keys, searched, settings_in, url_passwords};
 use super::disguises::{encodes, escaped};
-use super::draft::{Draft, Object, Observed, Topic};
+use super::draft::{CHART_NAMESPACE, Draft, Object, Observed, Topic};
 use super::secret_texts::{Public, words};
 use super::secret_use::is_unknown;
 use super::{logins, servers};
@@ -271,6 +271,11 @@ impl Passwords {
         let is_random = self.chart.unexplained.contains(value) || self.chart.random.iter().any(|it| value.contains(it));
         let is_given = |input: &str| input == value || !self.public.knows(input) && (value.contains(input) || input.contains(value));
         !is_random && (is_unknown(value) || self.chart.inputs.iter().any(|(_, input)| is_given(input.trim_end())))
+    }
+
+    /// Whether the author has put the tenant's namespace into a value, so that tenants must not share it.
+    pub(super) fn is_per_tenant(&self, value: &str) -> bool {
+        self.chart.inputs.iter().any(|(_, input)| input.contains(CHART_NAMESPACE) && value.contains(input.trim_end()))
     }
 
     /// Whether a password is also a word of the manifests, such as `postgres`.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::draft::{Notes, Object, Topic, remove};
-use super::edits::{Fingerprints, Merge, has_identity, is_per_tenant};
+use super::edits::{Fingerprints, Merge};
 use super::input::FILE_LIMITS;
-use super::{jobs, upgrades};
+use super::{jobs, separation, upgrades};
 use crate::class::Class;
 use crate::fields::{containers, list, text};
 use crate::manifest_text::{self, Booleans};
@@ -66,8 +66,9 @@ impl Previous {
                 spec["manifests"] = list(spec, "manifests").filter(|it| targets(it).next().is_none()).cloned().collect();
             }
         }
+        let input = spec.clone();
         *spec = Merge { written: self.written.as_ref(), notes }.field("spec", Some(&old), Some(spec)).unwrap_or_default();
-        note_fixed_variables(&old, spec, notes);
+        separation::extend_edits(&old, &input, spec, notes);
         upgrades::note_changed_settings("spec", &old, spec, notes);
         // An inherited entry would allow the next loss too.
         if has_drops {
@@ -129,29 +130,5 @@ impl Previous {
         let old = mounts(was).find(|old| mounts(is).any(|new| new["name"] == name && new["mountPath"] == old["mountPath"]))?;
         let declared = list(was, "volumes").find(|volume| volume["name"] == old["name"]);
         Some(declared.map_or(text(old, "/name"), |it| text(it, "/persistentVolumeClaim/claimName")).to_owned())
-    }
-}
-
-/// Names the new variables that have one value for all tenants, although a variable with their name has a value for each tenant.
-fn note_fixed_variables(old: &Value, new: &Value, notes: &mut Notes) {
-    let [old, new] = [old, new].map(|spec| {
-        let mut all = BTreeMap::new();
-        for object in list(spec, "manifests").cloned().map(Object::of) {
-            let variables = object.pod().into_iter().flat_map(containers).flat_map(|(_, container)| list(container, "env"));
-            let variables = variables.filter(|env| env["value"].is_string());
-            all.extend(
-                variables
-                    .map(|env| ((object.to_string(), text(env, "/name").to_owned()), is_per_tenant(env) || has_identity(&env["value"]))),
-            );
-        }
-        all
-    });
-    let own: BTreeSet<&String> = old.iter().filter(|(_, is_own)| **is_own).map(|((_, name), _)| name).collect();
-    for ((object, name), _) in new.iter().filter(|(place, is_own)| !**is_own && own.contains(&place.1) && !old.contains_key(place)) {
-        notes.add(
-            Topic::First,
-            object,
-            format!("{name} is the same for all tenants, but other workloads get a tenant's value: use that here"),
-        );
     }
 }

@@ -11,9 +11,9 @@ use super::draft::Draft;
 use crate::manifests::scalars;
 
 /// A value of a chart whose name ends with one of these words is a setting.
-const SETTINGS: [&str; 19] = [
+const SETTINGS: [&str; 21] = [
     "user", "database", "db", "name", "host", "port", "domain", "email", "level", "mode", "type", "region", "service", "provider",
-    "driver", "from", "locale", "language", "timezone",
+    "driver", "from", "locale", "language", "timezone", "bucket", "prefix",
 ];
 /// Words that are common in addresses and settings.
 const COMMON: &str = "sslmode disable prefer require charset utf8 utf8mb4 true false yes no on off none debug info warn warning error production \

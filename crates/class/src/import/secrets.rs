@@ -49,7 +49,8 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
             } else if !has_fixed_keys(name) && writer.write(&written, key, value) {
                 parts.insert(key.clone(), written.clone());
             } else {
-                let is_own = |value: &String| writer.draft.chart.is_some() && !passwords.is_input(value);
+                let is_own =
+                    |value: &String| writer.draft.chart.is_some() && (!passwords.is_input(value) || passwords.is_per_tenant(value));
                 let is_given = if has_fixed_keys(name) { keys.values().any(is_own) } else { is_own(value) };
                 foreign.entry(if is_given { GIVEN } else { SHARED }).or_default().push((key, value));
             }
@@ -241,17 +242,14 @@ impl Writer<'_> {
     }
 
     fn add_foreign(&mut self, name: &str, part: &str, source: &str, keys: &[(&String, &String)]) {
+        let names: Vec<&str> = keys.iter().map(|(key, _)| key.as_str()).collect();
         if let Some(earlier) = self.earlier.entry(part).filter(|it| it["copy"].is_string() || it["given"].is_array()) {
-            for (key, _) in keys.iter().filter(|_| earlier["copy"].is_string()) {
-                self.draft.notes.add(
-                    Topic::First,
-                    format!("Secret/{part}"),
-                    format!("add the new key {key} to its original in each cluster"),
-                );
+            if let Some(original) = earlier["copy"].as_str() {
+                let note = format!("{original} needs {} in each cluster: add the keys that it lacks", names.join(", "));
+                self.draft.notes.add(Topic::First, format!("Secret/{part}"), note);
             }
             return keys.iter().for_each(|(key, value)| self.keep_foreign(earlier, key, value));
         }
-        let names: Vec<&str> = keys.iter().map(|(key, _)| key.as_str()).collect();
         let (subject, with) =
             (format!("Secret/{name}"), if keys.is_empty() { String::new() } else { format!(" with {}", names.join(", ")) });
         if source == GIVEN {
@@ -275,7 +273,7 @@ impl Writer<'_> {
             let written = secret_text(value, Vec::new(), self.draft);
             if written.contains("{{ hostnames") || written.contains("{{ namespace") {
                 let note = format!(
-                    "{key} contains a hostname or namespace that differs between tenants: use a variable or the Service's short name"
+                    "{key} contains a hostname or namespace that differs between tenants: use `given`, a variable or the Service's short name"
                 );
                 self.draft.notes.add(Topic::First, &subject, note);
             }

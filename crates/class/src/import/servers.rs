@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::credentials::{Secrets, url_passwords};
-use super::draft::{Draft, Topic};
+use super::draft::Draft;
 use crate::fields::{containers, list, text};
 
 /// The last words of variables that name a server.
@@ -87,23 +87,6 @@ fn host_in_values<'d>(start: &str, draft: &'d Draft) -> Option<&'d str> {
     draft.chart.as_ref()?.inputs.iter().find(|(path, _)| path.ends_with(&end)).map(|(_, host)| host.as_str())
 }
 
-/// Tenants would overwrite each other's data in a bucket or an outside database, whether it has a password or not.
-pub(super) fn note_shared_stores(secrets: &Secrets, previous: Option<&Value>, draft: &mut Draft) {
-    let edited = previous.map(Value::to_string).unwrap_or_default();
-    let is_per_tenant = |bucket: &str| edited.contains(&format!("{bucket}-{{{{ namespace")) && !edited.contains(&format!("\"{bucket}\""));
-    let is_shared = |(name, value): &(String, &str)| {
-        names_store(name) && host_of(value).is_some_and(|host| !is_inner(host, draft) && !draft.hostnames.contains_key(host))
-            || !value.is_empty() && names_bucket(name) && !is_per_tenant(value)
-    };
-    let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).map(|(path, value)| (path.clone(), &**value));
-    let all = draft.pods().flat_map(containers).flat_map(|(_, it)| variables(it, secrets, draft)).chain(inputs);
-    let names: BTreeSet<String> = all.filter(is_shared).map(|(name, _)| name).collect();
-    if !names.is_empty() {
-        let note = "all tenants get the same store: if it is outside of the tenant, put {{ namespace }} into the name of its database, bucket or prefix";
-        draft.notes.add(Topic::First, Vec::from_iter(names).join(", "), note);
-    }
-}
-
 /// Whether a setting with this name has the address of a database or another store.
 pub(super) fn names_store(setting: &str) -> bool {
     let name = setting.to_ascii_lowercase();
@@ -120,7 +103,7 @@ pub(super) fn names_bucket(setting: &str) -> bool {
     setting.to_ascii_lowercase().trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
 }
 
-fn host_of(address: &str) -> Option<&str> {
+pub(super) fn host_of(address: &str) -> Option<&str> {
     let address = address.split_whitespace().next()?;
     let authority = address.split_once("://").map_or(address, |(_, rest)| rest).split(['/', '?', '"', '\'']).next()?;
     let host = authority.rsplit('@').next()?.trim_start_matches("tcp(").split([':', ',', ';', ')']).next()?;

@@ -69,7 +69,8 @@ pub(super) fn note_local_storage(secrets: &Secrets, draft: &mut Draft) {
     };
     let unclaimed = draft.objects.iter().filter(|it| kinds::scales(&it.kind) && !has_claim(&it.body));
     for (workload, name) in unclaimed.filter_map(setting).collect::<Vec<_>>() {
-        let note = format!("{name} keeps files in the container, which loses them at each restart and move: use a claim or a bucket");
+        let note =
+            format!("{name} seems to keep files in the container, which loses them at each restart and move: use a claim or a bucket");
         draft.notes.add(Topic::First, workload, note);
     }
 }

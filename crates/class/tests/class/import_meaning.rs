@@ -277,5 +277,16 @@ fn data_on_no_volume_is_a_task() {
     assert!(mounted("/var/lib/app").contains("loses the files in /var/lib/app"));
     assert!(!mounted("/app/tmp").contains("loses") && mounted("/app/tmp").contains("spec.volumes: there are none"));
     assert!(to_do(workload("Deployment", "").replace("web:1", "postgres:17")).contains("loses its database"));
-    assert!(to_do(workload("Deployment", "") + "        env: [{name: STORAGE, value: local}]").contains("STORAGE keeps files"));
+    assert!(to_do(workload("Deployment", "") + "        env: [{name: STORAGE, value: local}]").contains("STORAGE seems to keep files"));
+}
+
+#[test]
+fn a_word_in_a_charts_values_separates_tenants_and_an_expression_is_refused() {
+    let (bucket, url) = (format!("files_{CHART_NAMESPACE}"), format!("postgres://app:hidden-12@db.example/{CHART_NAMESPACE}"));
+    let class = of_chart(&format!("bucket: {bucket}"), |_| json!({"BUCKET": bucket}));
+    assert_eq!(environment(&class, "Deployment/web")["BUCKET"], "files_acme-0000000000000007");
+    assert!(!class.document.contains("same store"));
+    assert!(of_chart(&format!("url: {url}"), |_| json!({"DB_URL": url})).document.contains("given: [DB_URL]"));
+    let input = workload("Deployment", "") + "        env: [{name: S3_PREFIX, value: '{{ namespace }}/'}]";
+    assert!(format!("{:?}", imported(input).unwrap_err()).contains("S3_PREFIX: an expression"));
 }

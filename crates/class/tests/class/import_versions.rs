@@ -280,3 +280,11 @@ fn hostnames_keep_their_positions_when_their_services_are_renamed() {
     let new = next(&imported(input).unwrap().document, renamed).document;
     assert!(new.contains("name: new-api") && new.contains("1. notes.vendor.example, 2. api.vendor.example"), "{new}");
 }
+
+#[test]
+fn a_new_container_gets_the_edit_that_separates_tenants() {
+    let input = crate::fixtures::workload("Deployment", "") + "        env: [{name: S3_PREFIX, value: files}]\n";
+    let edited = imported(input.clone()).unwrap().document.replace("value: files", "value: files-{{ namespace }}");
+    let class = next(&edited, input + "      - {name: cron, image: 'cron:1', env: [{name: S3_PREFIX, value: files}]}").document;
+    assert_eq!(class.matches("files-{{ namespace }}").count(), 2, "{class}");
+}
