@@ -71,20 +71,16 @@ pub(super) fn is_credential(name: &str) -> bool {
     CREDENTIALS.iter().any(|word| name.ends_with(word)) || (name.ends_with("pass") && !name.ends_with("bypass"))
 }
 
-/// Whether a value is `$NAME`, `${NAME}` or `$__env{NAME}`, which the application replaces.
+/// Whether a value of a chart is `$NAME`, `${NAME}` or `$__env{NAME}`, which the application replaces.
 fn is_reference(value: &str) -> bool {
     let is_name = |name: &str| name.contains('_') && name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
     value.strip_prefix('$').is_some_and(|rest| is_name(rest) || rest.starts_with(['{', '_']) && rest.ends_with('}'))
 }
 
-/// Whether a value is a switch, a path, an address or a reference. The name of the value's key or variable does not matter.
+/// Whether a value is a switch, a path or an address. The name of the value's key or variable does not matter.
 pub(super) fn is_setting(value: &str) -> bool {
     let is_path = value.starts_with('/') && value.matches('/').count() > 1 && !value.contains(|c: char| c.is_ascii_uppercase());
-    SWITCHES.contains(&value.to_ascii_lowercase().as_str())
-        || is_path
-        || value.contains("://")
-        || value.contains("$(")
-        || is_reference(value)
+    SWITCHES.contains(&value.to_ascii_lowercase().as_str()) || is_path || value.contains("://") || value.contains("$(")
 }
 
 /// Whether a value is that of an `Authorization` header.
@@ -142,7 +138,10 @@ pub(super) fn searched(secrets: &Secrets, draft: &Draft) -> Vec<String> {
     let mut values: BTreeSet<&str> = draft.random().map(String::as_str).collect();
     let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).filter(|(path, value)| {
         let path = path.to_ascii_lowercase();
-        is_plain_credential(&path, value) && !path.contains("existing") && ["password", "token"].iter().any(|end| path.ends_with(end))
+        is_plain_credential(&path, value)
+            && !is_reference(value)
+            && !path.contains("existing")
+            && ["password", "token"].iter().any(|end| path.ends_with(end))
             || is_authorization(value)
     });
     values.extend(inputs.map(|(_, value)| value.as_str()));

@@ -89,7 +89,7 @@ pub fn import(sources: &[Source], options: &Options) -> Result<Imported, Vec<Str
     let mut secrets = credentials::decode(&written_secrets)?;
     credentials::extract(&mut secrets, &mut draft)?;
     servers::add_namespaces(&secrets, &mut draft);
-    separation::check_stores(&secrets, &draft)?;
+    separation::check_stores(&secrets, &mut draft)?;
     separation::note_shared_stores(&secrets, &mut draft);
     volumes::note_local_storage(&secrets, &mut draft);
     let mut spec = json!({"version": options.version, "retain": RETAIN});

@@ -10,18 +10,19 @@ use super::edits::{has_identity, is_per_tenant};
 use super::servers::{host_of, is_inner, names_bucket, names_database, names_store, variables};
 use crate::fields::{containers, items_mut, list, text};
 
-/// Refuses an expression of a class in the name of a store. It would stay text, so all tenants would get the same name.
-pub(super) fn check_stores(secrets: &Secrets, draft: &Draft) -> Result<(), Vec<String>> {
+/// Finds expressions of a class in the names of stores. Refuses only those in the author's values, because a vendor may mean the text.
+pub(super) fn check_stores(secrets: &Secrets, draft: &mut Draft) -> Result<(), Vec<String>> {
     let is_mistake = |(name, value): &(String, &str)| {
         (names_bucket(name) || names_database(name) || names_store(name) || name.to_ascii_lowercase().ends_with("prefix"))
             && ["{{namespace}}", "{{tenant.name}}"].iter().any(|it| value.replace(' ', "").contains(it))
     };
-    match settings(secrets, draft).filter(is_mistake).last() {
-        Some((name, _)) => {
-            Err(vec![format!("{name}: an expression in the input stays text, so tenants would share a store: {}", step(draft))])
-        }
-        None => Ok(()),
+    let mistakes: BTreeSet<String> = settings(secrets, draft).filter(is_mistake).map(|(name, _)| name).collect();
+    let problem = format!("an expression in the input stays text, so tenants would share a store: {}", step(draft));
+    if let Some((path, _)) = draft.chart.iter().flat_map(|chart| &chart.inputs).find(|(path, _)| mistakes.contains(path)) {
+        return Err(vec![format!("{path}: {problem}")]);
     }
+    mistakes.into_iter().for_each(|name| draft.notes.add(Topic::First, name, &problem));
+    Ok(())
 }
 
 /// Names the stores that all tenants would use, whether they have a password or not.

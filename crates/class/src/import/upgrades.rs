@@ -8,6 +8,7 @@ use super::draft::{Notes, Topic};
 use super::edits::{MANIFESTS, has_identity, is_setting, members};
 use super::servers::{names_bucket, names_database, names_store};
 use crate::class::Class;
+use crate::fields::text;
 use crate::mounts::{self, Mounts};
 use crate::rendered::Rendered;
 use crate::secret_reads;
@@ -43,10 +44,10 @@ pub(super) fn note_risks(old: (&Class, &Rendered), new: (&Class, &Rendered), not
 
 /// Compares a field of two versions' `spec`, and names what a forgotten file of values would change. A missing field is null.
 pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes: &mut Notes) {
+    // A new URL that takes its host from another store's variable names no new store.
+    let host = text(new, "/value").split_once("@$(").and_then(|(_, rest)| rest.split(')').next());
+    let is_derived = old.is_null() && host.is_some_and(names_store);
     // New and dropped objects have no counterpart to compare with.
-    // A new URL that takes its host from another variable names no new store.
-    let is_derived =
-        old.is_null() && new["value"].as_str().is_some_and(|url| url.contains("@$(") || url.contains("://$(") && !url.contains('@'));
     if old == new || old["apiVersion"] != new["apiVersion"] || is_derived {
         return;
     }

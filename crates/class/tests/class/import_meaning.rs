@@ -230,14 +230,23 @@ fn the_encoded_form_of_a_given_password_stays_out_of_the_class() {
 
 #[test]
 fn switches_and_references_are_not_passwords() {
-    let class = of_chart("{}", |_| json!({"REQUIRE_PASSWORD": "always", "A_TOKEN": "$OTHER_TOKEN", "B_TOKEN": "${OTHER}"}));
-    assert_eq!(Vec::from_iter(environment(&class, "Deployment/web").into_values())[..3], ["$OTHER_TOKEN", "${OTHER}", "always"]);
+    let class = of_chart("{}", |_| json!({"REQUIRE_PASSWORD": "always"}));
+    assert_eq!(environment(&class, "Deployment/web")["REQUIRE_PASSWORD"], "always");
+    let input = workload("Deployment", "") + "        args: ['login $SOURCE_PASSWORD']";
+    assert!(imported_with(input, &with_values("password: $SOURCE_PASSWORD")).unwrap().document.contains("login $SOURCE_PASSWORD"));
+}
+
+fn with_values(values: &str) -> Options {
+    Options {
+        chart: Some(Chart { values: vec![Source { file: "values".to_owned(), bytes: values.into() }], ..Chart::default() }),
+        ..options()
+    }
 }
 
 #[test]
 fn the_last_of_a_charts_repeated_keys_counts() {
     let input = workload("Deployment", "") + "        env: [{name: MODE, value: first, value: last}]";
-    let class = imported_with(input, &Options { chart: Some(Chart::default()), ..options() }).unwrap();
+    let class = imported_with(input, &with_values("{}")).unwrap();
     assert_eq!(environment(&class, "Deployment/web")["MODE"], "last");
 }
 
@@ -288,5 +297,7 @@ fn a_word_in_a_charts_values_separates_tenants_and_an_expression_is_refused() {
     assert!(!class.document.contains("same store"));
     assert!(of_chart(&format!("url: {url}"), |_| json!({"DB_URL": url})).document.contains("given: [DB_URL]"));
     let input = workload("Deployment", "") + "        env: [{name: S3_PREFIX, value: '{{ namespace }}/'}]";
-    assert!(format!("{:?}", imported(input).unwrap_err()).contains("S3_PREFIX: an expression"));
+    assert!(to_do(input.clone()).contains("S3_PREFIX: an expression"));
+    let refusal = imported_with(input, &with_values("prefix: '{{ namespace }}/'")).unwrap_err();
+    assert!(format!("{refusal:?}").contains("prefix: an expression"));
 }
