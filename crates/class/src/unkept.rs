@@ -31,7 +31,8 @@ pub(crate) fn loss_of(object: &Value) -> Option<String> {
             && !text(mount, "/mountPath").split('/').any(|folder| SCRATCH_FOLDERS.contains(&folder))
     };
     let mounts = list(pod, "containers").flat_map(|container| list(container, "volumeMounts"));
-    let paths: Vec<&str> = mounts.filter(is_unkept).map(|mount| text(mount, "/mountPath")).collect();
+    let mut paths: Vec<&str> = mounts.filter(is_unkept).map(|mount| text(mount, "/mountPath")).collect();
+    paths.dedup();
     let image = text(pod, "/containers/0/image").rsplit('/').next()?;
     let is_database = DATABASES.iter().any(|name| image.starts_with(name)) && !image.contains("exporter");
     let what = match paths[..] {

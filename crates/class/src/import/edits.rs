@@ -109,6 +109,11 @@ impl Merge<'_> {
             (Some(_), _, None) if path.starts_with(MANIFESTS) => {
                 (Topic::First, new, "is gone from the input, and your edit of it too: check that")
             }
+            (Some(_), None, Some(it)) if it["apiVersion"].is_string() => (
+                Topic::First,
+                old,
+                "stays left out. If you have renamed it, your copy lacks the input's changes, such as a new image: rename it in the input",
+            ),
             (Some(_), Some(Value::String(own)), Some(Value::String(input))) if input.contains('\n') => {
                 let lacking: Vec<&str> = input.lines().filter(|line| own.lines().all(|it| it != *line)).map(str::trim).collect();
                 let first = &lacking[..lacking.len().min(MAX_SHOWN_LINES)];

@@ -175,7 +175,9 @@ impl Writer<'_> {
             self.entries.get(secret).into_iter().chain(self.earlier.entry(secret)).find_map(|it| it["generate"][key].as_u64())
         {
             if places.is_none_or(|places| places.is_empty()) {
-                let note = format!("{key} stays generated, although the input now needs a certain value: check that");
+                let note = format!(
+                    "{key} stays generated, although the input now needs a certain value: for an outside server, use `copy` or `given`"
+                );
                 self.draft.notes.add(Topic::First, format!("Secret/{secret}"), note);
             }
             self.own_entry(secret)["generate"][key] = json!(chars);

@@ -7,13 +7,13 @@ use serde_json::Value;
 use super::credentials::Secrets;
 use super::draft::{CHART_NAMESPACE, Draft, Notes, Object, Topic, containers_mut};
 use super::edits::{has_identity, is_per_tenant};
-use super::servers::{host_of, is_inner, names_bucket, names_database, names_store, variables};
+use super::servers::{host_of, is_inner, names_bucket, names_database, names_prefix, names_store, variables};
 use crate::fields::{containers, items_mut, list, text};
 
 /// Finds expressions of a class in the names of stores. Refuses only those in the author's values, because a vendor may mean the text.
 pub(super) fn check_stores(secrets: &Secrets, draft: &mut Draft) -> Result<(), Vec<String>> {
     let is_mistake = |(name, value): &(String, &str)| {
-        (names_bucket(name) || names_database(name) || names_store(name) || name.to_ascii_lowercase().ends_with("prefix"))
+        (names_bucket(name) || names_database(name) || names_store(name) || names_prefix(name))
             && ["{{namespace}}", "{{tenant.name}}"].iter().any(|it| value.replace(' ', "").contains(it))
     };
     let mistakes: BTreeSet<String> = settings(secrets, draft).filter(is_mistake).map(|(name, _)| name).collect();
@@ -55,7 +55,9 @@ fn settings<'a>(secrets: &'a Secrets, draft: &'a Draft) -> impl Iterator<Item = 
 /// A word in a chart's values reaches every place, also in later versions. An edit of the class reaches only one.
 fn step(draft: &Draft) -> String {
     let (place, word) = if draft.chart.is_some() { ("your values", CHART_NAMESPACE) } else { ("the class", "{{ namespace }}") };
-    format!("put {word}, which becomes the tenant's namespace, into the name of its database, bucket or prefix in {place}")
+    format!(
+        "put {word}, which becomes the tenant's namespace, into the name of its database, bucket or prefix in {place}. Existing data does not follow to a new name"
+    )
 }
 
 /// Gives a new container the tenant's value that the author gave to the same variable elsewhere. `merged` is `input` with the edits of `old`.

@@ -103,6 +103,11 @@ pub(super) fn names_bucket(setting: &str) -> bool {
     setting.to_ascii_lowercase().trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
 }
 
+/// Whether a setting chooses a part of a bucket, or the tables of a database.
+pub(super) fn names_prefix(setting: &str) -> bool {
+    ["prefix", "rootdirectory"].iter().any(|end| setting.to_ascii_lowercase().ends_with(end))
+}
+
 pub(super) fn host_of(address: &str) -> Option<&str> {
     let address = address.split_whitespace().next()?;
     let authority = address.split_once("://").map_or(address, |(_, rest)| rest).split(['/', '?', '"', '\'']).next()?;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::draft::{Notes, Topic};
 use super::edits::{MANIFESTS, has_identity, is_setting, members};
-use super::servers::{names_bucket, names_database, names_store};
+use super::servers::{names_bucket, names_database, names_prefix, names_store};
 use crate::class::Class;
 use crate::fields::text;
 use crate::mounts::{self, Mounts};
@@ -58,6 +58,8 @@ pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes:
         OTHER_STORE
     } else if is_leaf && is_setting(path) && has_identity(old) && !has_identity(new) && !new.is_null() {
         "had the tenant's name or address, and is now the same for all tenants"
+    } else if is_leaf && is_setting(path) && own_names(old) != own_names(new) {
+        "has another name with the tenant's namespace, and data under the old name does not follow"
     } else if new.is_null() && (path.starts_with("spec.network.expose") || before.contains_key("copy") || before.contains_key("given")) {
         "is gone from the input"
     } else {
@@ -70,10 +72,19 @@ pub(super) fn note_changed_settings(path: &str, old: &Value, new: &Value, notes:
     notes.add(Topic::First, place, format!("{risk}: check that this is meant"));
 }
 
+/// The lines that contain the tenant's namespace, other than in the address of a Service.
+fn own_names(setting: &Value) -> Vec<&str> {
+    text(setting, "")
+        .lines()
+        .map(str::trim)
+        .filter(|line| line.match_indices("{{ namespace").any(|(at, _)| !line[..at].ends_with('.')))
+        .collect()
+}
+
 fn chooses_store(setting: &str) -> bool {
     let name = setting.to_ascii_lowercase();
     let is_backend = name.contains("storage") && BACKEND_NAMES.iter().any(|end| name.ends_with(end));
-    is_backend || names_store(setting) || names_bucket(setting) || names_database(setting)
+    is_backend || names_store(setting) || names_bucket(setting) || names_database(setting) || names_prefix(setting)
 }
 
 /// The lines of a configuration file that choose a store, or stand below a heading such as `[database]`.

@@ -301,3 +301,11 @@ fn a_word_in_a_charts_values_separates_tenants_and_an_expression_is_refused() {
     let refusal = imported_with(input, &with_values("prefix: '{{ namespace }}/'")).unwrap_err();
     assert!(format!("{refusal:?}").contains("prefix: an expression"));
 }
+
+#[test]
+fn another_prefix_in_a_store_is_a_task() {
+    for (key, value) in [("S3_PREFIX", "new"), ("LOCATION", CHART_NAMESPACE)] {
+        let class = next_of_chart(Some(&of_chart("{}", |_| json!({key: "old"}))), "{}", |_| json!({key: value}));
+        assert!(class.notes.iter().any(|note| note.text.contains(key) && note.text.contains("does not follow")), "{:?}", class.notes);
+    }
+}
