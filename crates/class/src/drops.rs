@@ -41,6 +41,10 @@ pub(crate) fn check_change(old: &Class, new: &Class, findings: &mut Findings) {
         let gone = generated[place].iter().filter(|value| !now.contains(value)).chain(overwritten);
         gone.for_each(|value| replace(*value, &format!(" in {} of {}", place.1, place.0)));
     }
+    for (workload, copy) in secret_reads::whole_copies(new).difference(&secret_reads::whole_copies(old)) {
+        let gone = generated.iter().filter(|(place, _)| place.0 == *workload && !generated_now.contains_key(place));
+        gone.flat_map(|(_, values)| values).for_each(|value| replace(*value, &format!(" by the copy {copy}")));
+    }
     // A value that is only dropped is kept, and nothing takes its place.
     let has_new_source = after.written.iter().any(|secret| {
         before.get(secret.name.as_str()).is_none_or(|was| std::mem::discriminant(&was.source) != std::mem::discriminant(&secret.source))

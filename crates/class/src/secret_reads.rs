@@ -1,6 +1,6 @@
 //! Finds the keys of secrets that reach a class's containers, as variables or as files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
@@ -29,12 +29,26 @@ pub(crate) fn foreign(class: &Class) -> Reads<'_> {
     reads(class, |key| Vec::from_iter(is_foreign(key.0).then_some(key)))
 }
 
+/// Each workload with the copied secrets from which it takes all keys as variables. Only a cluster knows these keys.
+pub(crate) fn whole_copies(class: &Class) -> BTreeSet<(String, &str)> {
+    let is_copy = |name: &&str| class.template.secrets.get(name).is_some_and(|it| matches!(it.source, SecretSource::Copy { .. }));
+    let mut all = BTreeSet::new();
+    for (workload, pod) in pods(class) {
+        let names = containers(pod).flat_map(|(_, it)| list(it, "envFrom")).map(|from| text(from, "/secretRef/name"));
+        all.extend(names.filter(is_copy).map(|name| (workload.clone(), name)));
+    }
+    all
+}
+
+fn pods(class: &Class) -> impl Iterator<Item = (String, &Value)> {
+    class.objects.iter().filter_map(|object| Some((named(object), &at(&object.body, kinds::pod_template(&object.kind)?)?["spec"])))
+}
+
 fn reads<'a>(class: &'a Class, values_in: impl Fn(Key<'a>) -> Vec<Key<'a>>) -> Reads<'a> {
     let mut all = Reads::new();
-    for object in &class.objects {
-        let pod = &kinds::pod_template(&object.kind).and_then(|path| at(&object.body, path)).unwrap_or(&Value::Null)["spec"];
+    for (workload, pod) in pods(class) {
         for (place, keys) in containers(pod).flat_map(|(_, it)| variables(class, it).into_iter().chain(files(class, pod, it))) {
-            all.entry((named(object), place)).or_default().extend(keys.into_iter().flat_map(&values_in));
+            all.entry((workload.clone(), place)).or_default().extend(keys.into_iter().flat_map(&values_in));
         }
     }
     all

@@ -8,7 +8,6 @@ use super::draft::{Draft, Topic, free_name, valid_name};
 use super::passwords::{Passwords, Place};
 use super::previous::Previous;
 use super::secret_texts::words;
-use super::secret_use::is_unknown;
 use super::servers::variables;
 use crate::fields::containers;
 use crate::manifests::scalars;
@@ -128,8 +127,7 @@ pub(super) fn in_use(
     let is_in_use = |password: &&String| {
         let mut was_written = false;
         scalars(&previous.spec, &mut String::new(), &mut |_, text| was_written |= text.contains(*password));
-        was_written && !passwords.is_word(password)
-            || passwords.is_input(password) && !is_unknown(password) && !servers.contains_key(*password) && !may_be_renamed
+        was_written && !passwords.is_word(password) || passwords.is_input(password) && !servers.contains_key(*password) && !may_be_renamed
     };
     homes.iter().filter(|(_, home)| is_new(home, previous)).map(|(password, _)| password).filter(is_in_use).cloned().collect()
 }

@@ -95,6 +95,8 @@ impl Passwords {
             for (name, range) in found.credentials(key, value) {
                 let (password, subject) = (&value[range], format!("Secret/{secret}"));
                 found.generated.insert(password.to_owned());
+                // A chart shows neither the format of an existing Secret's values, nor which of them must match.
+                issued.extend((draft.chart.is_some() && is_unknown(password)).then_some(password));
                 let names = format!("{secret} {key} {name}").to_ascii_lowercase().replace(['-', '_'], "");
                 // A server inside of the tenant would need the password too.
                 let is_only_in_file = name != key && keys(all).filter(|(.., other)| other.contains(password)).count() == 1;
@@ -108,7 +110,9 @@ impl Passwords {
                         draft.notes.add(Topic::First, subject, format!("{key} is for {host}, which is outside of the tenant: {step}"));
                         issued.insert(password);
                     }
-                    None if is_used && seems_issued && (draft.chart.is_none() || found.is_input(password)) => drop(issued.insert(password)),
+                    None if is_used && seems_issued && (draft.chart.is_none() || is_unknown(password) || found.is_input(password)) => {
+                        issued.insert(password);
+                    }
                     None if is_used && seems_issued => {
                         draft.notes.add(
                             Topic::ToDo,
@@ -270,7 +274,7 @@ impl Passwords {
     pub(super) fn is_input(&self, value: &str) -> bool {
         let is_random = self.chart.unexplained.contains(value) || self.chart.random.iter().any(|it| value.contains(it));
         let is_given = |input: &str| input == value || !self.public.knows(input) && (value.contains(input) || input.contains(value));
-        !is_random && (is_unknown(value) || self.chart.inputs.iter().any(|(_, input)| is_given(input.trim_end())))
+        !is_random && !is_unknown(value) && self.chart.inputs.iter().any(|(_, input)| is_given(input.trim_end()))
     }
 
     /// Whether the author has put the tenant's namespace into a value, so that tenants must not share it.

@@ -72,12 +72,15 @@ pub(super) fn match_with_use(secrets: &mut Secrets, draft: &mut Draft) -> Vec<Va
         let unknown =
             keys.enumerate().map(|(index, key)| ((*key).to_owned(), format!("{}{}.{index}", char::REPLACEMENT_CHARACTER, secrets.len())));
         secrets.insert(name.to_owned(), unknown.collect());
-        draft.notes.add(
-            Topic::First,
-            format!("Secret/{name}"),
+        let note = if draft.chart.is_some() {
+            "is not in the chart, so you supply it: with `given` for each tenant, or with `copy` for all. \
+             To get generated values, let the chart write this Secret"
+        } else {
             "is not in the input: the length and format of generated values are guesses, so check what the application needs. \
-             Pods that need the same value must read the same key. For values that another party issues, use `copy`, and create the original in each cluster",
-        );
+             Pods that need the same value must read the same key. For values that another party issues, use `copy`, and create the \
+             original in each cluster"
+        };
+        draft.notes.add(Topic::First, format!("Secret/{name}"), note);
     }
     created
 }

@@ -309,3 +309,19 @@ fn another_prefix_in_a_store_is_a_task() {
         assert!(class.notes.iter().any(|note| note.text.contains(key) && note.text.contains("does not follow")), "{:?}", class.notes);
     }
 }
+
+#[test]
+fn the_values_of_a_charts_existing_secret_are_not_guessed() {
+    let variables = ["HTPASSWD", "PASSWD"].map(|key| json!({"name": key, "valueFrom": {"secretKeyRef": {"name": "own", "key": key}}}));
+    let class = imported_with(format!("{}        env: {}", workload("Deployment", ""), json!(variables)), &with_values("{}")).unwrap();
+    assert!(class.document.contains("{name: own, given: [HTPASSWD, PASSWD]}"), "{}", class.document);
+}
+
+#[test]
+fn a_copy_does_not_replace_generated_variables_in_silence() {
+    let old = of_chart("{}", |number| json!({"CIPHER": random(number, 0, 20)})).document;
+    let previous = Previous::read(&old, class_in(&old)).ok();
+    let input = workload("Deployment", "") + "        envFrom: [{secretRef: {name: own}}]";
+    let class = imported_with(input, &Options { previous, ..with_values("{}") }).unwrap().document;
+    assert!(class.contains("add Secret/app.CIPHER to spec.drops"), "{class}");
+}
