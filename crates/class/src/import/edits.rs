@@ -115,7 +115,8 @@ impl Merge<'_> {
                 "stays left out. If you have renamed it, your copy lacks the input's changes, such as a new image: rename it in the input",
             ),
             (Some(_), Some(Value::String(own)), Some(Value::String(input))) if input.contains('\n') => {
-                let lacking: Vec<&str> = input.lines().filter(|line| own.lines().all(|it| it != *line)).map(str::trim).collect();
+                let own: BTreeSet<&str> = own.lines().collect();
+                let lacking: Vec<&str> = input.lines().filter(|line| !own.contains(line)).map(str::trim).collect();
                 let first = &lacking[..lacking.len().min(MAX_SHOWN_LINES)];
                 let note = format!(
                     "keeps your edit, but the input has changed it too: keep your lines, and add the new ones among its {} others, such as {first:?}",

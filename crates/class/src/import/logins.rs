@@ -13,7 +13,7 @@ use crate::references::of_pod;
 
 /// The keys and values that variables read as the password for a server of the tenant. The keys may have any name, such as `pw`.
 pub(super) fn password_keys(secrets: &Secrets, draft: &Draft) -> BTreeSet<(String, String)> {
-    let inner: BTreeSet<String> = logins(secrets, draft).into_iter().filter(|(_, host)| is_inner(host, draft)).map(|it| it.0).collect();
+    let inner: BTreeSet<String> = inner_logins(secrets, draft).into_iter().map(|it| it.0).collect();
     let all = draft.pods().flat_map(containers).flat_map(|(_, container)| list(container, "env"));
     let read: BTreeSet<&str> = all
         .filter(|env| is_credential(text(env, "/name").trim_end_matches("_FILE")))
@@ -24,11 +24,12 @@ pub(super) fn password_keys(secrets: &Secrets, draft: &Draft) -> BTreeSet<(Strin
 }
 
 pub(super) fn link(secrets: &mut Secrets, draft: &mut Draft) {
-    let mut open: Vec<_> = logins(secrets, draft).into_iter().filter(|(_, host)| is_inner(host, draft)).collect();
+    let mut open = inner_logins(secrets, draft);
     while let Some((password, host)) = open.pop() {
         let Some(server) = pod_behind(&host, draft) else { continue };
+        let references = of_pod(server);
         let reads = |secret: &str, key: &str| {
-            of_pod(server).iter().any(|it| it.kind == "Secret" && it.name == secret && (it.keys.is_empty() || it.keys.contains(&key)))
+            references.iter().any(|it| it.kind == "Secret" && it.name == secret && (it.keys.is_empty() || it.keys.contains(&key)))
         };
         let read: Vec<_> = keys(secrets).filter(|(secret, key, _)| reads(secret, key)).collect();
         let named = |value: &str| {
@@ -50,6 +51,10 @@ pub(super) fn link(secrets: &mut Secrets, draft: &mut Draft) {
         let values = secrets.values_mut().flat_map(|keys| keys.values_mut()).chain(open.iter_mut().map(|(password, _)| password));
         values.filter(|value| **value == from).for_each(|value| value.clone_from(&to));
     }
+}
+
+fn inner_logins(secrets: &Secrets, draft: &Draft) -> Vec<(String, String)> {
+    logins(secrets, draft).into_iter().filter(|(_, host)| is_inner(host, draft)).collect()
 }
 
 fn pod_behind<'d>(host: &str, draft: &'d Draft) -> Option<&'d Value> {

@@ -7,14 +7,13 @@ use serde_json::Value;
 use super::credentials::Secrets;
 use super::draft::{CHART_NAMESPACE, Draft, Notes, Object, Topic, containers_mut};
 use super::edits::{has_identity, is_per_tenant};
-use super::servers::{host_of, is_inner, names_bucket, names_database, names_prefix, names_store, variables};
+use super::servers::{host_of, is_inner, locates_data, names_bucket, names_database, names_store, variables};
 use crate::fields::{containers, items_mut, list, text};
 
 /// Finds expressions of a class in the names of stores. Refuses only those in the author's values, because a vendor may mean the text.
 pub(super) fn check_stores(secrets: &Secrets, draft: &mut Draft) -> Result<(), Vec<String>> {
     let is_mistake = |(name, value): &(String, &str)| {
-        (names_bucket(name) || names_database(name) || names_store(name) || names_prefix(name))
-            && ["{{namespace}}", "{{tenant.name}}"].iter().any(|it| value.replace(' ', "").contains(it))
+        locates_data(name) && ["{{namespace}}", "{{tenant.name}}"].iter().any(|it| value.replace(' ', "").contains(it))
     };
     let mistakes: BTreeSet<String> = settings(secrets, draft).filter(is_mistake).map(|(name, _)| name).collect();
     let problem = format!("an expression in the input stays text, so tenants would share a store: {}", step(draft));

@@ -104,8 +104,13 @@ pub(super) fn names_bucket(setting: &str) -> bool {
 }
 
 /// Whether a setting chooses a part of a bucket, or the tables of a database.
-pub(super) fn names_prefix(setting: &str) -> bool {
+fn names_prefix(setting: &str) -> bool {
     ["prefix", "rootdirectory"].iter().any(|end| setting.to_ascii_lowercase().ends_with(end))
+}
+
+/// Whether a setting says where data is kept.
+pub(super) fn locates_data(setting: &str) -> bool {
+    names_store(setting) || names_bucket(setting) || names_database(setting) || names_prefix(setting)
 }
 
 pub(super) fn host_of(address: &str) -> Option<&str> {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::draft::{Notes, Topic};
 use super::edits::{MANIFESTS, has_identity, is_setting, members};
-use super::servers::{names_bucket, names_database, names_prefix, names_store};
+use super::servers::{locates_data, names_store};
 use crate::class::Class;
 use crate::fields::text;
 use crate::mounts::{self, Mounts};
@@ -84,7 +84,7 @@ fn own_names(setting: &Value) -> Vec<&str> {
 fn chooses_store(setting: &str) -> bool {
     let name = setting.to_ascii_lowercase();
     let is_backend = name.contains("storage") && BACKEND_NAMES.iter().any(|end| name.ends_with(end));
-    is_backend || names_store(setting) || names_bucket(setting) || names_database(setting) || names_prefix(setting)
+    is_backend || locates_data(setting)
 }
 
 /// The lines of a configuration file that choose a store, or stand below a heading such as `[database]`.

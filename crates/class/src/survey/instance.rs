@@ -69,7 +69,12 @@ impl Instance {
             let step = "move it to a Secret, or add --i-know if every reader of the fleet may see it";
             remarks.push(Topic::Obstacle.remark(format!("{place} seems to contain a credential: {step}")));
         }
-        remarks.extend(manifests.iter().filter_map(|it| Some(Topic::Move.remark(format!("{} {}", id_of(it), loss_of(it)?)))));
+        // The manifests lack their `volumeClaimTemplates`.
+        let originals = found
+            .objects
+            .iter()
+            .filter(|it| manifests.iter().any(|kept| kept["kind"] == it["kind"] && kept["metadata"]["name"] == it["metadata"]["name"]));
+        remarks.extend(originals.filter_map(|it| Some(Topic::Move.remark(format!("{} {}", id_of(it), loss_of(it)?)))));
         for bound in manifests.iter().filter(|it| may_refuse_holders(it)) {
             remarks
                 .push(Topic::Move.remark(format!("{} may refuse the pods that a move adds: run `roadstead confine` first", id_of(bound))));

@@ -159,7 +159,10 @@ fn edits_outlast_several_versions_and_a_conflict_is_a_first_task() {
     let third = next(&second.document, case(&format!("{JOB}.next")).replace("256Mi", "400Mi"));
     for (class, conflicts) in [(second, 0), (third, 2)] {
         assert_eq!(["300Mi", "web:1.1", "retain: 30d"].map(|it| class.document.matches(it).count()), [2, 2, 1], "{}", class.document);
-        assert_eq!(class.notes.iter().filter(|note| note.topic == Topic::First && note.text.contains("your edit")).count(), conflicts);
+        let tasks = class.notes.iter().filter(|note| note.topic == Topic::First);
+        let (of_edits, others): (Vec<_>, Vec<_>) = tasks.partition(|note| note.text.contains("your edit"));
+        assert_eq!(of_edits.len(), conflicts);
+        assert!(matches!(others[..], [only] if only.text.starts_with("spec.volumes")), "{others:?}");
     }
 }
 

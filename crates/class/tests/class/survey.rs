@@ -162,3 +162,9 @@ fn a_survey_names_data_on_no_volume_and_claims_that_a_move_enlarges() {
     let remarks = format!("{:?}", surveyed(&[found]));
     assert!(remarks.contains("loses the files in /uploads") && remarks.contains("has a volume of 200Gi"), "{remarks}");
 }
+
+#[test]
+fn a_database_with_a_claim_for_each_replica_loses_nothing() {
+    let remarks = format!("{:?}", surveyed(&[changed(shop("acme", "a"), CONTAINER, "image", json!("postgres:17"))]));
+    assert!(remarks.contains("postgres:17") && !remarks.contains("loses"), "{remarks}");
+}

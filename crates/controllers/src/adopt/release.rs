@@ -31,8 +31,8 @@ impl Cluster {
         let tenant = self.tenant(name).await?;
         let namespace = match &tenant {
             Some(tenant) => {
-                let is_moving = tenant.status.as_ref().is_some_and(|status| status.r#move.is_some());
                 let namespace = tenant.spec.clone().unwrap_or_default().namespace;
+                let is_moving = !namespace.is_empty() && tenant.status.as_ref().is_some_and(|status| status.r#move.is_some());
                 let is_released = |found: Found| found.namespace["metadata"]["labels"][NAME_LABEL].is_null();
                 let hint = if is_moving && self.read_one(&namespace).await?.is_some_and(is_released) {
                     "if a restore has undone its release, follow docs/guides/restore.md"
