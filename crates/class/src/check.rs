@@ -81,7 +81,7 @@ pub fn check(class: &Class) -> Vec<Finding> {
 /// Checks pods and their Services. An adopted class could not be corrected without a restart, so it only gets warnings.
 fn workloads(class: &Class, sample: &Sample, rendered: &Rendered, shared: &mut Shared, findings: &mut Findings) {
     unresolved(class, rendered).refusals.into_iter().for_each(|Finding { field, problem }| findings.add(field, problem));
-    reachability::check(class, rendered, findings);
+    reachability::check(class, &sample.values, rendered, findings);
     pods::check(class, rendered, findings);
     sum(rendered, &mut |id: &ObjectId, problem: String| findings.add("spec.manifests", format!("{id}: {problem}")));
     find_shared(class, &sample.name, rendered, shared);

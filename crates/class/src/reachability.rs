@@ -11,6 +11,8 @@ use crate::manifests::scalars;
 use crate::open_ports::{OpenPort, Sources};
 use crate::references::secret_of;
 use crate::rendered::{Manifest, Rendered};
+use crate::route_rules::targets;
+use crate::samples::with_all_routes;
 use crate::services;
 
 const FIELD: &str = "spec.network";
@@ -38,7 +40,7 @@ fn has_operator(objects: &[&Value]) -> bool {
 }
 
 /// Refuses blocked ports of load balancers and node ports, Services without a possible client, and exposed or open Services without pods.
-pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings) {
+pub(crate) fn check(class: &Class, values: &Value, rendered: &Rendered, findings: &mut Findings) {
     services_without_pods(rendered, |name| has_outside_clients(class, name), findings);
     let objects: Vec<&Value> = rendered.manifests().map(|manifest| &manifest.body).collect();
     for (name, service) in services_of(rendered) {
@@ -50,7 +52,11 @@ pub(crate) fn check(class: &Class, rendered: &Rendered, findings: &mut Findings)
         }
         let opened = || class.template.open.iter().filter(|open| open.is_of(name));
         if !services::is_public(service) {
-            if exposed_port(class, name).is_none() && opened().count() == 0 && has_no_client(name, service, &objects) {
+            let leads_here = |all: Rendered| all.manifests().flat_map(|it| targets(&it.body)).any(|target| target.service == name);
+            if !has_outside_clients(class, name)
+                && has_no_client(name, service, &objects)
+                && !with_all_routes(class, values).is_ok_and(leads_here)
+            {
                 let way_out = "name it under `expose` (HTTP) or `open` (other protocols), or remove it";
                 findings.add(FIELD, format!("nothing can reach Service/{name}, because the tenant has no other pods: {way_out}"));
             }

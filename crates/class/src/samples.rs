@@ -1,7 +1,7 @@
 //! The sets of values with which a class is checked, and the tenant and cluster that they are rendered for.
 
 use roadstead_core::model::intent::TenantIntent;
-use roadstead_core::model::{Incarnation, Name, Revision, TENANT_NAME, TenantId};
+use roadstead_core::model::{Incarnation, MAX_HOSTNAMES, Name, Revision, TENANT_NAME, TenantId};
 use serde_json::{Value, json};
 
 use crate::class::Class;
@@ -96,11 +96,20 @@ pub(crate) fn rendered(class: &Class, values: &Value) -> Result<Rendered, Render
 }
 
 pub(crate) fn in_epoch(class: &Class, values: &Value, epoch: Revision) -> Result<Rendered, RenderError> {
-    let entry = match class.routes.first().is_some_and(|route| route.kind == "HTTPRoute") {
+    tenant_of(class, values, vec!["tenant.example".to_owned()], entry_for(class), epoch)
+}
+
+/// A tenant gets no rules for hostnames that it lacks. This tenant lacks none.
+pub(crate) fn with_all_routes(class: &Class, values: &Value) -> Result<Rendered, RenderError> {
+    let hostnames = (0..MAX_HOSTNAMES).map(|number| format!("tenant-{number}.example")).collect();
+    tenant_of(class, values, hostnames, entry_for(class), Revision::default())
+}
+
+fn entry_for(class: &Class) -> TrafficEntry {
+    match class.routes.first().is_some_and(|route| route.kind == "HTTPRoute") {
         true => TrafficEntry::Gateway { name: "any".to_owned(), namespace: "any".to_owned() },
         false => TrafficEntry::Ingress { class: "any".to_owned(), from_namespace: "any".to_owned() },
-    };
-    tenant_of(class, values, vec!["tenant.example".to_owned()], entry, epoch)
+    }
 }
 
 pub(crate) fn tenant_of(

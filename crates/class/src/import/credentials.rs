@@ -207,6 +207,7 @@ pub(super) fn extract(secrets: &mut Secrets, draft: &mut Draft) -> Result<(), Ve
         });
     }
     note_configuration_files(draft);
+    note_compound_variables(draft);
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
@@ -247,6 +248,21 @@ fn note_configuration_files(draft: &mut Draft) {
             for (name, _) in text(content, "").lines().filter_map(credential_set_by) {
                 let text = format!("{file} seems to contain a credential in {name}, but a class is not secret: move the value to a secret");
                 draft.notes.add(Topic::First, map, text);
+            }
+        }
+    }
+}
+
+/// The same for a variable with several settings, such as a JSON object.
+fn note_compound_variables(draft: &mut Draft) {
+    for object in &draft.objects {
+        for env in object.pod().into_iter().flat_map(containers).flat_map(|(_, container)| list(container, "env")) {
+            for (name, _) in settings_in(text(env, "/value")) {
+                let variable = text(env, "/name");
+                let note = format!(
+                    "{variable} seems to contain a credential in {name}, which all tenants would share: move the value to a secret"
+                );
+                draft.notes.add(Topic::First, object, note);
             }
         }
     }

@@ -62,7 +62,7 @@ pub(super) fn finish(
     if !unlimited.is_empty() && !class.template.is_adopted {
         let limit = bytes_text(class.requests.largest_pod.memory.0);
         let note = format!(
-            "containers without a memory limit are killed above {limit}: give them limits, or raise spec.requests.largestPod.memory"
+            "containers without a memory limit are killed above {limit}: give them limits, or raise memory and largestPod.memory in spec.requests"
         );
         let was_raised = previous.is_some_and(|it| it.requests.largest_pod.memory > needed(it).largest_pod.memory);
         notes.add(if was_raised { Topic::ToDo } else { Topic::First }, unlimited.join(", "), note);

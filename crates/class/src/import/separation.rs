@@ -55,7 +55,7 @@ fn settings<'a>(secrets: &'a Secrets, draft: &'a Draft) -> impl Iterator<Item = 
 fn step(draft: &Draft) -> String {
     let (place, word) = if draft.chart.is_some() { ("your values", CHART_NAMESPACE) } else { ("the class", "{{ namespace }}") };
     format!(
-        "put {word}, which becomes the tenant's namespace, into the name of its database, bucket or prefix in {place}. Existing data does not follow to a new name"
+        "put {word}, which becomes the tenant's namespace, into the name of its database, bucket or prefix in {place}. Existing data does not follow to a new name, and a tenant that is created again gets a new namespace"
     )
 }
 

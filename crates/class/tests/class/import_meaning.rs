@@ -325,3 +325,22 @@ fn a_copy_does_not_replace_generated_variables_in_silence() {
     let class = imported_with(input, &Options { previous, ..with_values("{}") }).unwrap().document;
     assert!(class.contains("add Secret/app.CIPHER to spec.drops"), "{class}");
 }
+
+#[test]
+fn a_credential_among_the_settings_of_one_variable_is_a_task() {
+    let input = workload("Deployment", "") + r#"        env: [{name: SESSION, value: '{"secret":"Cookie123x","name":"a"}'}]"#;
+    assert!(to_do(input).contains("SESSION seems to contain a credential in secret"));
+}
+
+#[test]
+fn a_second_hostname_reaches_a_second_service_of_the_only_workload() {
+    let served = |name: &str| {
+        let spec = json!({"selector": {"app": "web"}, "ports": [{"port": 80}]});
+        let paths = json!([{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}]);
+        let rules = json!({"rules": [{"host": format!("{name}.vendor.example"), "http": {"paths": paths}}]});
+        let object = |version, kind, spec| json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec});
+        format!("\n---\n{}\n---\n{}", object("v1", "Service", spec), object("networking.k8s.io/v1", "Ingress", rules))
+    };
+    let class = imported(workload("Deployment", "") + &served("proxy") + &served("admin")).unwrap().document;
+    assert!(class.contains("hostnames[1]") && class.matches("kind: Service\n").count() == 2, "{class}");
+}
