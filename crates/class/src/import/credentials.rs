@@ -270,13 +270,18 @@ fn note_compound_variables(draft: &mut Draft) {
 
 /// The name and the value in a line such as `password: VALUE` or `"password" = "VALUE"`, if the line sets a credential.
 fn credential_set_by(line: &str) -> Option<(&str, &str)> {
+    setting_in(line).filter(|(name, value)| is_plain_credential(name, value))
+}
+
+/// The same for any setting with a literal value.
+pub(super) fn setting_in(line: &str) -> Option<(&str, &str)> {
     let is_padding = |c: char| c.is_whitespace() || "\"',;>".contains(c);
     let (name, value) = line.split_once([':', '='])?;
     let (name, value) = (name.trim_start_matches([' ', '-']).trim_matches(is_padding), value.trim_matches(is_padding));
     let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     // The application or a template replaces placeholders with the real value.
     let is_placeholder = value.starts_with(['$', '{', '%', '<', '[', '|']) || value.contains('(');
-    (is_name && !is_placeholder && is_plain_credential(name, value)).then_some((name, value))
+    (is_name && !is_placeholder).then_some((name, value))
 }
 
 /// The names and positions of the credentials that the lines of a file, or the options of a connection string, set.

@@ -27,11 +27,12 @@ pub(super) struct Home {
     pub(super) form: Option<Form>,
 }
 
-/// The secret for the texts of an input's Secret. A given secret cannot have any, so its new keys get another one.
+/// The secret for the texts of an input's Secret. A given or copied secret cannot have any, so its new keys get another one.
 pub(super) fn written_in(name: &str, previous: Option<&Previous>) -> String {
     let (own, added) = (valid_name(name), valid_name(&format!("{name}-added")));
     let earlier = |name: &str| previous?.class.template.secrets.get(name);
-    if earlier(own.as_str()).is_some_and(|it| it.given().is_some()) { added } else { own }.to_string()
+    if earlier(own.as_str()).is_some_and(|it| it.given().is_some() || matches!(it.source, SecretSource::Copy { .. })) { added } else { own }
+        .to_string()
 }
 
 /// The home of each password that a text of the class contains.

@@ -71,11 +71,6 @@ pub(super) fn convert(
     }
     let settings = expose.as_ref().map(|expose| super::routes::convert(&rules, expose, previous, draft)).unwrap_or_default();
     let open = super::services::convert(&routed, draft);
-    draft.notes.add(
-        Topic::ToDo,
-        "spec.network.egress",
-        "pods reach only their own tenant and DNS: add mail servers and other destinations",
-    );
     Ok(Network { expose, settings, open })
 }
 

@@ -25,7 +25,10 @@ const BCRYPT_CHARS: usize = 60;
 /// The work for trying passwords on bcrypt hashes, in rounds. This is 128 attempts at the usual cost.
 const MAX_BCRYPT_ROUNDS: u64 = 128 << 10;
 /// Parts of the names of credentials that another party issues. A generated value would be wrong.
-const EXTERNAL: [&str; 21] = [
+const EXTERNAL: [&str; 24] = [
+    "swift",
+    "yubico",
+    "duo",
     "consumer",
     "smtp",
     "mail",

@@ -42,7 +42,10 @@ pub(super) fn reduce(input: &mut [Object], draft: &mut Draft) {
         let (allowed, wider): (Vec<&Value>, Vec<&Value>) = list(&role.body, "rules").partition(is_allowed);
         let lost: Vec<String> = wider.iter().map(|rule| format!("{} on {}", rule["verbs"], rule["resources"])).collect();
         if !lost.is_empty() {
-            let note = format!("keeps only what tenants may do of {}: if pods need more, switch that feature off", lost.join(", "));
+            let note = format!(
+                "loses all or a part of {}: switch off what needs it, such as an init container that waits with kubectl",
+                lost.join(", ")
+            );
             draft.notes.add(if bound.contains(&role.name) { Topic::First } else { Topic::LeftOut }, &*role, note);
         }
         let rules: Vec<Value> = allowed.into_iter().cloned().chain(wider.into_iter().flat_map(allowed_parts)).collect();

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::credentials::{Secrets, is_credential, keys};
 use super::draft::{Draft, Object, Topic, free_name, valid_name};
+use super::edits::has_identity;
 use super::expressions::secret_text;
 use super::homes::{self, GIVEN, Home, SHARED};
 use super::logins;
@@ -20,6 +21,9 @@ use super::servers::of_passwords;
 use crate::fields::{list, text};
 use crate::references::of_pod;
 use crate::secrets::{BASIC_AUTH, GIVEN_TYPES};
+
+const DIFFERS: &str = "contains a hostname or namespace that differs between tenants";
+const OWN_VALUES: &str = "use `given`, a variable or the Service's short name";
 
 /// Returns the entries of `spec.secrets`, and changes the pods' references to match them. `input` has the Secrets as they were written.
 pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous: Option<&Previous>, draft: &mut Draft) -> Vec<Value> {
@@ -43,7 +47,7 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
         let (own, mut parts, mut foreign) = (valid_name(name).to_string(), BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         let written = homes::written_in(name, previous);
         for (key, value) in keys {
-            if let Some(part) = earlier.foreign(name, key) {
+            if let Some(part) = earlier.foreign(name, key).filter(|part| writer.may_stay_in(part, key, value)) {
                 writer.keep_foreign(part, key, value);
                 parts.insert(key.clone(), text(part, "/name").to_owned());
             } else if !has_fixed_keys(name) && writer.write(&written, key, value) {
@@ -72,7 +76,8 @@ pub(super) fn convert(mut all: Secrets, input: &[Object], class: &Name, previous
             (true, None, None) => drop(foreign.insert(SHARED, Vec::new())),
             (false, ..) => {}
         }
-        let is_split = writer.entries.contains_key(&own) || foreign.len() > 1;
+        let leaves_copy = foreign.contains_key(GIVEN) && earlier.entry(&own).is_some_and(|it| it["copy"].is_string());
+        let is_split = writer.entries.contains_key(&own) || foreign.len() > 1 || leaves_copy;
         for (source, keys) in foreign {
             let part = if is_split { free_name(&format!("{own}-{source}"), |it| used.contains_key(it) || it == own) } else { own.clone() };
             writer.add_foreign(name, &part, source, &keys);
@@ -211,8 +216,31 @@ impl Writer<'_> {
         }
     }
 
+    /// A copy has one value for all tenants, so a key with a tenant's namespace or hostname leaves it if it can.
+    fn may_stay_in(&mut self, earlier: &Value, key: &str, value: &str) -> bool {
+        let Some(original) = earlier["copy"].as_str().filter(|_| self.differs_by_tenant(value)) else { return true };
+        let leaves = self.passwords.is_per_tenant(value) || self.passwords.text(key, value).is_some_and(|places| places.is_empty());
+        let step = if leaves {
+            format!("if {original} has this key, move tenants' data to their own values, and remove it there")
+        } else {
+            OWN_VALUES.to_owned()
+        };
+        self.draft.notes.add(Topic::First, format!("Secret/{}", text(earlier, "/name")), format!("{key} {DIFFERS}: {step}"));
+        !leaves
+    }
+
+    fn differs_by_tenant(&self, value: &str) -> bool {
+        has_identity(&json!(secret_text(value, Vec::new(), self.draft)))
+    }
+
     fn keep_foreign(&mut self, earlier: &Value, key: &str, value: &str) {
         let name = text(earlier, "/name");
+        if earlier["copy"].is_string() && self.draft.random().any(|it| value.contains(it)) {
+            let note = format!(
+                "the chart draws {key} for each installation, but all tenants share a copy: read it from a secret with `generate` or `given`"
+            );
+            self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
+        }
         let entry = self.entries.entry(name.to_owned()).or_insert_with(|| earlier.clone());
         if let Some(given) = entry.get_mut("given").and_then(Value::as_array_mut).filter(|given| given.iter().all(|it| it != key)) {
             given.push(json!(key));
@@ -236,8 +264,9 @@ impl Writer<'_> {
             );
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
         } else if let Some(original) = earlier["copy"].as_str() {
-            let note =
-                format!("is a copy, which no import changes: if the input has changed or removed values, update {original} yourself");
+            let note = format!(
+                "is a copy, which no import changes: if the input has added, changed or removed values, update {original} yourself"
+            );
             self.draft.notes.add(Topic::First, format!("Secret/{name}"), note);
             self.draft.notes.add(Topic::ToDo, format!("Secret/{name}"), format!("check the value of {key} in its original, {original}"));
         }
@@ -272,12 +301,8 @@ impl Writer<'_> {
             if value.contains('%') && ["URL_PASSWORD", "URI_PASSWORD", "DSN_PASSWORD"].iter().any(|end| key.ends_with(end)) {
                 self.draft.notes.add(Topic::First, &subject, format!("{key} is inserted into a URL: keep its % escapes in the original"));
             }
-            let written = secret_text(value, Vec::new(), self.draft);
-            if written.contains("{{ hostnames") || written.contains("{{ namespace") {
-                let note = format!(
-                    "{key} contains a hostname or namespace that differs between tenants: use `given`, a variable or the Service's short name"
-                );
-                self.draft.notes.add(Topic::First, &subject, note);
+            if self.differs_by_tenant(value) {
+                self.draft.notes.add(Topic::First, &subject, format!("{key} {DIFFERS}: {OWN_VALUES}"));
             }
         }
         self.entries.insert(part.to_owned(), json!({"name": part, "copy": original}));

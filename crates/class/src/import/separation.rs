@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::credentials::Secrets;
+use super::credentials::{Secrets, keys, setting_in};
 use super::draft::{CHART_NAMESPACE, Draft, Notes, Object, Topic, containers_mut};
 use super::edits::{has_identity, is_per_tenant};
 use super::servers::{host_of, is_inner, locates_data, names_bucket, names_database, names_store, variables};
@@ -31,11 +31,17 @@ pub(super) fn note_shared_stores(secrets: &Secrets, draft: &mut Draft) {
             names_store(name) && host_of(value).is_some_and(|host| !is_inner(host, draft) && !draft.hostnames.contains_key(host));
         (is_outer || !value.is_empty() && names_bucket(name)) && !value.contains(CHART_NAMESPACE)
     };
-    let names: BTreeSet<String> = settings(secrets, draft).filter(is_shared).map(|(name, _)| name).collect();
+    let names: BTreeSet<String> =
+        settings(secrets, draft).chain(settings_in_files(secrets, draft)).filter(is_shared).map(|(name, _)| name).collect();
     if !names.is_empty() {
         let note = format!("all tenants get the same store: if it is outside of the tenant, and you have not done so yet, {}", step(draft));
         draft.notes.add(Topic::First, Vec::from_iter(names).join(", "), note);
     }
+    let note = format!(
+        "pods reach only their own tenant and DNS: add mail servers and other destinations. For each one that keeps data, {}",
+        step(draft)
+    );
+    draft.notes.add(Topic::ToDo, "spec.network.egress", note);
     let all = draft.objects.iter().filter_map(Object::pod).flat_map(containers).flat_map(|(_, container)| list(container, "env"));
     for (name, secret) in all.filter_map(|env| Some((text(env, "/name"), env["valueFrom"]["secretKeyRef"]["name"].as_str()?))) {
         let is_operated = || draft.objects.iter().any(|it| it.is_custom() && secret.starts_with(&it.name));
@@ -49,6 +55,15 @@ pub(super) fn note_shared_stores(secrets: &Secrets, draft: &mut Draft) {
 fn settings<'a>(secrets: &'a Secrets, draft: &'a Draft) -> impl Iterator<Item = (String, &'a str)> {
     let inputs = draft.chart.iter().flat_map(|chart| &chart.inputs).map(|(path, value)| (path.clone(), &**value));
     draft.pods().flat_map(containers).flat_map(|(_, it)| variables(it, secrets, draft)).chain(inputs)
+}
+
+/// The parts such as `bucket: files` and `'bucket' => 'files'` of configuration files and of variables with JSON.
+fn settings_in_files<'a>(secrets: &'a Secrets, draft: &'a Draft) -> impl Iterator<Item = (String, &'a str)> {
+    let maps =
+        draft.of_kind("ConfigMap").filter_map(|map| map.body["data"].as_object()).flat_map(|data| data.values().filter_map(Value::as_str));
+    let files = maps.chain(keys(secrets).map(|(.., value)| value)).chain(settings(secrets, draft).map(|(_, value)| value));
+    let parts = files.filter(|file| file.contains(['\n', '"', '\''])).flat_map(|file| file.split(['\n', ',', '[', '{']));
+    parts.filter_map(|part| setting_in(part).or_else(|| setting_in(part.rsplit_once('(')?.1))).map(|(name, value)| (name.to_owned(), value))
 }
 
 /// A word in a chart's values reaches every place, also in later versions. An edit of the class reaches only one.

@@ -67,7 +67,7 @@ pub(super) fn logins(secrets: &Secrets, draft: &Draft) -> BTreeSet<(String, Stri
         for (name, password) in &lower {
             let Some(start) = CREDENTIALS.iter().find_map(|end| name.strip_suffix(end)).filter(|start| !start.is_empty()) else { continue };
             let beside: Vec<&str> = ADDRESSES.iter().filter_map(|end| lower.get(&format!("{start}{end}")).copied()).collect();
-            let in_values = host_in_values(start, draft).filter(|_| beside.is_empty());
+            let in_values = host_in_values(start, draft).or_else(|| database_host(start, &lower)).filter(|_| beside.is_empty());
             beside.into_iter().chain(in_values).for_each(|address| add(password, address));
         }
         for url in all.values().copied().chain(list(container, "args").filter_map(Value::as_str)) {
@@ -87,6 +87,12 @@ fn host_in_values<'d>(start: &str, draft: &'d Draft) -> Option<&'d str> {
     draft.chart.as_ref()?.inputs.iter().find(|(path, _)| path.ends_with(&end)).map(|(_, host)| host.as_str())
 }
 
+/// `APP_DB_PASSWORD` may stand beside `DATABASE_HOST`.
+fn database_host<'v>(start: &str, variables: &BTreeMap<String, &'v str>) -> Option<&'v str> {
+    let is_for_database = ["_db_", "_database_"].iter().any(|end| format!("_{start}").ends_with(end));
+    ["database_host", "db_host", "database_url"].iter().find_map(|name| variables.get(*name).copied()).filter(|_| is_for_database)
+}
+
 /// Whether a setting with this name has the address of a database or another store.
 pub(super) fn names_store(setting: &str) -> bool {
     let name = setting.to_ascii_lowercase();
@@ -100,7 +106,10 @@ pub(super) fn names_database(setting: &str) -> bool {
 }
 
 pub(super) fn names_bucket(setting: &str) -> bool {
-    setting.to_ascii_lowercase().trim_end_matches("name").trim_end_matches(['_', '.']).ends_with("bucket")
+    let lower = setting.to_ascii_lowercase();
+    let name = lower.trim_end_matches("name").trim_end_matches(['_', '.']);
+    let is_of_objects = ["swift", "azure", "blob", "storage", "objectstore", "fog"].iter().any(|word| name.contains(word));
+    name.ends_with("bucket") || is_of_objects && ["container", "fog_directory"].iter().any(|end| name.ends_with(end))
 }
 
 /// Whether a setting chooses a part of a bucket, or the tables of a database.

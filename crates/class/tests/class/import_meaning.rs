@@ -344,3 +344,27 @@ fn a_second_hostname_reaches_a_second_service_of_the_only_workload() {
     let class = imported(workload("Deployment", "") + &served("proxy") + &served("admin")).unwrap().document;
     assert!(class.contains("hostnames[1]") && class.matches("kind: Service\n").count() == 2, "{class}");
 }
+
+#[test]
+fn a_bucket_is_a_task_under_other_names_and_in_files() {
+    for (name, value, subject) in [
+        ("SWIFT_CONTAINER_NAME", "files", "SWIFT_CONTAINER_NAME"),
+        ("FILE", "<?php\n$CONFIG = array('arguments' => array('bucket' => 'files'));", "bucket"),
+        ("FILE", "[s3]\nbucket = files\n", "bucket"),
+    ] {
+        let tasks = to_do(format!("{}        env: [{}]", workload("Deployment", ""), json!({"name": name, "value": value})));
+        assert!(tasks.contains(&format!("{subject}: all tenants get the same store")), "{tasks}");
+    }
+}
+
+#[test]
+fn a_new_value_of_each_tenant_stays_out_of_an_earlier_copy() {
+    let (bucket, values) = (format!("files-{CHART_NAMESPACE}"), "smtp: Hidden123456\n");
+    let mut class = of_chart(values, |_| json!({"SMTP_PASSWORD": "Hidden123456"}));
+    for _ in 0..2 {
+        class =
+            next_of_chart(Some(&class), &format!("{values}store: {bucket}"), |_| json!({"SMTP_PASSWORD": "Hidden123456", "STORE": bucket}));
+        let is_own = ["given: [STORE]", "files-{{ namespace }}"].iter().any(|it| class.document.contains(it));
+        assert!(is_own && class.document.contains("copy: "), "{}", class.document);
+    }
+}
