@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-const PUBLIC: [&str; 11] = ["types", "placement", "secret", "fleet", "migration", "plan", "agent", "join", "admin", "rollout", "spill"];
+const PUBLIC: [&str; 12] =
+    ["types", "placement", "secret", "backup", "fleet", "migration", "plan", "agent", "join", "admin", "rollout", "spill"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");

@@ -460,6 +460,7 @@ fn removal_intent(id: TenantId, home: &NamespaceSeen) -> Option<TenantIntent> {
         requests: Requests::default(),
         removal_approved: false,
         adoption: None,
+        refill: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

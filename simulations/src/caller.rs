@@ -244,6 +244,7 @@ pub fn tenant(name: &Name, owner: u64, class: &str, value: u64) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Constraints::default().into(),
         requests: Requests::default(),

@@ -123,6 +123,7 @@ fn class(class: &str, cpu: u64, volumes: &[&str]) -> ClassVersion {
         volumes: volumes.iter().map(|volume| self::volume(volume)).collect(),
         retain: Millis::from_secs(5),
         values_schema: String::new(),
+        backup: None,
         template: String::new(),
         created: Revision::default(),
     }

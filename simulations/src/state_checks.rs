@@ -147,7 +147,7 @@ fn is_followed_after_restore(state: &State, before: &Tenant, after: Option<&Tena
 fn is_accepted_loss(state: &State, envelope: &Envelope, tenant: &Tenant) -> bool {
     let Command::Plan(PlanCommand::BeginMove { name, .. } | PlanCommand::End { name }) = &envelope.command else { return false };
     let Some((stored, run)) = state.plan(name.as_str()).zip(state.plan_run(name.as_str())) else { return false };
-    let is_accepted = run.approval.as_ref().is_some_and(|approval| approval.accepts_loss && is_person(&approval.by));
+    let is_accepted = run.approval.as_ref().is_some_and(|approval| approval.lost_data.is_given_up() && is_person(&approval.by));
     is_accepted && stored.plan.purpose.is_failover() && stored.plan.subject().is_some_and(|subject| place_in(tenant, subject.id).is_some())
 }
 
@@ -200,6 +200,7 @@ fn may_take(envelope: &Envelope, before: &Tenant, is_its_cluster: impl Fn(&Name)
         | Command::QueueMoves { .. }
         | Command::Plan(_)
         | Command::Secret(_)
+        | Command::Backup(_)
         | Command::Storage(_)
         | Command::Capacity(_)
         | Command::PutPricedPool { .. }

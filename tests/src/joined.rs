@@ -30,7 +30,7 @@ pub const AGENT: &str = "roadstead-agent";
 /// # Errors
 /// If joining fails.
 pub async fn join(cluster: &WholeCluster, group: &Group, name: &str, flags: &[&str]) -> Result<String> {
-    cluster.import_program(IMAGE, &binary()?)?;
+    cluster.import_agent(IMAGE, binary()?)?;
     // No pod may start without the API server's address.
     cluster.let_pods_start(false).await?;
     let kubeconfig = cluster.plane().kubeconfig().display().to_string();

@@ -231,6 +231,9 @@ fn integration(step: &Step, built: &Built) -> Result<Outcome> {
             || [ADOPTION, SIMULATIONS].contains(&name)
     };
     let others = all.iter().filter(|binary| binary.kind == Kind::Integration && !has_own_step(&binary.name)).cloned().collect();
+    if let Err(why) = tools::restic(step)? {
+        step.part_missing(format!("tests of backups: {why}"));
+    }
     rust_tests::run(step, others, 1, with_processes)
 }
 

@@ -43,7 +43,7 @@ const DIRECTION: [(&str, &[&str]); 20] = [
     ("roadstead-gate", &["roadstead-relay"]),
     ("roadstead-class", &["roadstead-core"]),
     ("roadstead-seal", &["roadstead-core"]),
-    ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core"]),
+    ("roadstead-wire", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-seal"]),
     ("roadstead-client", &["roadstead-api", "roadstead-wire"]),
     ("roadstead-documents", &["roadstead-api", "roadstead-class", "roadstead-core", "roadstead-wire"]),
     (
@@ -77,6 +77,7 @@ const DIRECTION: [(&str, &[&str]); 20] = [
     (
         "roadstead-cli",
         &[
+            "roadstead-seal",
             "roadstead-agent",
             "roadstead-api",
             "roadstead-class",

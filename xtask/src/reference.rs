@@ -11,12 +11,13 @@ use crate::command::root;
 use crate::step::{Outcome, Step};
 
 /// The protos in reading order.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "roadstead/v1/placement.proto",
     "roadstead/v1/migration.proto",
     "roadstead/v1/plan.proto",
     "roadstead/v1/rollout.proto",
     "roadstead/v1/secret.proto",
+    "roadstead/v1/backup.proto",
     "roadstead/v1/spill.proto",
     "roadstead/v1/fleet.proto",
     "roadstead/v1/admin.proto",

@@ -7,7 +7,7 @@ mod certificates;
 mod cluster_api;
 mod database_operator;
 mod entry;
-mod helm;
+mod packaged;
 mod platforms;
 mod solver;
 mod generators;
@@ -25,8 +25,8 @@ pub(crate) use self::cluster_api::cluster_api;
 pub(crate) use self::database_operator::database_operator;
 pub(crate) use self::entry::{entry, traefik};
 pub(crate) use self::generators::go_generators;
-pub(crate) use self::helm::helm;
 pub(crate) use self::npm::{chromium, typescript, ui_packages};
+pub(crate) use self::packaged::{helm, restic};
 pub(crate) use self::platforms::platforms;
 pub(crate) use self::solver::solver;
 pub(crate) use self::wordpress::wordpress;
@@ -405,6 +405,7 @@ pub(crate) fn set_up_all() -> Result<bool> {
         ("entry", entry),
         ("cluster-api", cluster_api),
         ("helm", helm),
+        ("restic", restic),
         ("wordpress", wordpress),
         ("go-generators", go_generators),
         ("typescript", typescript),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
 use roadstead_class::Rendered;
+use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::model::migration::GateState;
 use roadstead_core::model::shared_storage::VolumeFacts;
@@ -16,6 +17,7 @@ use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, GrowthRoom, 
 use roadstead_core::reconcile::{Action, TenantSeen};
 use roadstead_seal::ClusterKey;
 
+use crate::backup::{Credentials, TenantData};
 use crate::copier::{Copier, CopyPart, Reach};
 
 /// How long a container or process without a probe may need to start. See [`TenantSeen::may_crash_at_start`].
@@ -146,6 +148,22 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Reads the variables with which restic reaches a store.
+    ///
+    /// # Errors
+    /// They cannot be read, or this cluster cannot use such a store.
+    fn store_credentials(&self, _store: &StoreSpec) -> impl Future<Output = Result<Credentials, Failed>> + Send {
+        std::future::ready(Ok(Credentials::new()))
+    }
+
+    /// Prepares a backup or a restore of a tenant.
+    ///
+    /// # Errors
+    /// This cluster cannot reach its tenants' files.
+    fn open_data(&self, _tenant: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
+        Err(Failed::Refused("this kind of cluster makes no backups".to_owned()))
+    }
+
     /// One side of a copy, see [`Copier`].
     type Copier: Copier;
 
@@ -189,7 +207,7 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// The handover cannot be recorded. The other cluster must not start the tenant.
     fn hand_over(&self, tenant: &DesiredTenant) -> impl Future<Output = Result<(), Failed>> + Send;
 
-    /// Called after every change of the intent with the tenants whose volumes are being copied, and their migrations. The interpreter may
+    /// Called with the tenants whose volumes are being copied, backed up or restored, each with a revision of that work. The interpreter may
     /// remove everything that it has created for other copies.
     fn set_copies(&self, _copies: BTreeMap<TenantId, Revision>) {}
 

@@ -3,6 +3,7 @@
 //! [`roadstead_core::reconcile`] makes every decision, and [`roadstead_class`] renders the tenants' objects. This crate observes the
 //! cluster and carries out actions. Modules in reading order:
 //! - `desired` and `failed`: a tenant's desired state, and why a request has failed;
+//! - `folders` and [`backup`]: backups and restores with restic;
 //! - [`copier`]: one side of a copy, for tenants that move to another cluster;
 //! - [`mod@interpreter`]: the trait that each kind of cluster implements;
 //! - [`mover_pod`]: the program that copies volumes in a Kubernetes cluster;
@@ -23,6 +24,8 @@
 
 mod desired;
 mod failed;
+mod folders;
+pub mod backup;
 pub mod copier;
 pub mod interpreter;
 pub mod mover_pod;

@@ -132,6 +132,7 @@ impl Class {
             requests,
             removal_approved: false,
             adoption: None,
+            refill: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

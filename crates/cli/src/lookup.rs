@@ -48,6 +48,7 @@ pub async fn object(client: &Client, kind: Kind, name: &str, stale: bool) -> Res
             );
         }
         Kind::Policy => Object::Policy(client.policy(stale).await?),
+        Kind::Store => Object::Store(client.store(name, stale).await?),
         Kind::Window => Object::Window(client.window(name, stale).await?),
         Kind::Pool => {
             let pools = client.pools(stale).await?;

@@ -90,7 +90,7 @@ fn shells_complete_kinds_and_phases() {
         let script = String::from_utf8(script).expect("UTF-8");
         // The scripts for fish complete no positional arguments.
         let kinds: &[&str] =
-            if shell == clap_complete::Shell::Fish { &[] } else { &["classes", "policy pools classes clusters windows tenants"] };
+            if shell == clap_complete::Shell::Fish { &[] } else { &["classes", "policy pools stores classes clusters windows tenants"] };
         for word in kinds.iter().chain(&["retained"]) {
             assert!(script.contains(word), "{shell} does not offer {word}");
         }

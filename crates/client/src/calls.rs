@@ -17,6 +17,18 @@ pub fn consistency(stale: bool) -> i32 {
 }
 
 impl Client {
+    /// All backup stores.
+    pub async fn stores(&self, stale: bool) -> Result<Vec<v1::BackupStore>, Error> {
+        Ok(send!(self, "list backup stores", backup, list_backup_stores, v1::ListBackupStoresRequest { consistency: consistency(stale) })?
+            .stores)
+    }
+
+    /// One backup store.
+    pub async fn store(&self, name: &str, stale: bool) -> Result<v1::BackupStore, Error> {
+        let found = self.stores(stale).await?.into_iter().find(|store| store.name == name);
+        found.ok_or_else(|| Error::NotListed { kind: "backup store", name: name.to_owned() })
+    }
+
     /// Tenants that match a filter, at most `limit`.
     pub async fn tenants(&self, filter: &str, stale: bool, limit: usize) -> Result<Vec<v1::Tenant>, Error> {
         let page_size = PAGE_SIZE.min(u32::try_from(limit).unwrap_or(u32::MAX));

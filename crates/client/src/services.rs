@@ -1,6 +1,7 @@
 //! The gRPC services of one replica.
 
 use roadstead_api::v1::admin_service_client::AdminServiceClient;
+use roadstead_api::v1::backup_service_client::BackupServiceClient;
 use roadstead_api::v1::fleet_service_client::FleetServiceClient;
 use roadstead_api::v1::join_service_client::JoinServiceClient;
 use roadstead_api::v1::migration_service_client::MigrationServiceClient;
@@ -35,6 +36,11 @@ impl Services {
     #[must_use]
     pub fn secret(&self) -> SecretServiceClient<Channel> {
         SecretServiceClient::new(self.channel.clone())
+    }
+    /// Service for the backups of tenants.
+    #[must_use]
+    pub fn backup(&self) -> BackupServiceClient<Channel> {
+        BackupServiceClient::new(self.channel.clone())
     }
     /// Service for clusters, pools, classes and the policy.
     #[must_use]

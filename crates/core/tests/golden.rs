@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use crate::common::*;
 use roadstead_core::apply::apply;
 use roadstead_core::model::approval::APPROVAL_LIFETIME;
+use roadstead_core::model::backup::BackupCommand;
 use roadstead_core::model::capacity::CapacityAsk;
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{Control, Findings, MoveOptions, MoverState, MoverSupport, ObservedMover, Outlook};
@@ -90,6 +91,7 @@ fn number(command: &Command) -> usize {
         Command::Group(_) => 47,
         Command::ReportOrphans(_) => 48,
         Command::ControlAdoption(..) => 49,
+        Command::Backup(_) => 50,
     }
 }
 
@@ -178,6 +180,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
             fleet.must(Ask::ControlAdoption(name(tenant), control));
         }
     }
+    if level >= FeatureLevel::BACKUPS {
+        back_up_and_restore(&mut fleet);
+    }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {
         report_after_restore(&mut fleet);
@@ -189,6 +194,19 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     fleet.check();
     fleet.log
+}
+
+/// Adds a backup, an aborted restore and a complete one. Requires level 19.
+fn back_up_and_restore(fleet: &mut Fleet) {
+    fleet.add_cluster(cluster("saving", 5), 1000);
+    let restore = BackupCommand::Restore(name("saved"), backups::add_tenant(fleet, "saved", "saving"));
+    for command in [BackupCommand::Request(name("saved")), restore.clone(), BackupCommand::AbortRestore(name("saved")), restore] {
+        fleet.must(backups::ask(command));
+    }
+    for error in [None, None, Some("the store is down"), None] {
+        fleet.report_facts("saved", &[("data", 1)], None);
+        backups::end_stage(fleet, "saved", error);
+    }
 }
 
 /// Adds two clusters that claim the same tenant, a cluster that is declared again, and the list of rented clusters. Requires level 11.
@@ -288,8 +306,9 @@ fn golden_logs_give_the_same_digest_also_after_a_snapshot_at_every_point() {
         let log = log_from_bytes(&std::fs::read(&path).expect("a golden log"));
         let commands: BTreeSet<usize> =
             log.iter().flat_map(|(_, batch)| &batch.commands).map(|envelope| number(&envelope.command)).collect();
-        let since =
-            [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1)].into_iter().filter(|(since, _)| level >= *since);
+        let since = [(4, 1), (5, 2), (6, 1), (7, 1), (8, 1), (9, 13), (10, 5), (12, 4), (17, 1), (19, 1)]
+            .into_iter()
+            .filter(|(since, _)| level >= *since);
         let known = COMMANDS + since.map(|(_, commands)| commands).sum::<usize>();
         assert_eq!(commands.len(), known, "level {level}: every command occurs");
         let (mut straight, mut copied) = (State::default(), State::default());

@@ -74,6 +74,7 @@ impl Change {
                 Object::Pool(v1::Pool { spec: Some(whole_pool(&name, spec, current.as_ref())), name, revision: None })
             }
             (Spec::Window(spec), _) => Object::Window(v1::MaintenanceWindow { name, spec: Some(spec.into()), ..Default::default() }),
+            (Spec::Store(spec), _) => Object::Store(v1::BackupStore { name, spec: Some(spec.into()), revision: None }),
             (Spec::Class(spec), _) => Object::Class(Box::new(spec.to_wire(&name))),
             (Spec::Cluster(spec), current) => {
                 let current = match current {
@@ -112,7 +113,7 @@ impl Change {
 fn lacks_moves(object: &Object) -> bool {
     match object {
         Object::Policy(policy) => policy.spec.as_ref().is_some_and(|spec| spec.moves.is_none()),
-        Object::Pool(_) | Object::Window(_) | Object::Class(_) | Object::Cluster(_) | Object::Tenant(_) => false,
+        Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) | Object::Cluster(_) | Object::Tenant(_) => false,
     }
 }
 
@@ -126,6 +127,7 @@ fn same(a: &Object, b: &Object) -> bool {
         (Object::Policy(a), Object::Policy(b)) => a.spec.as_ref().map(PolicySpec::from) == b.spec.as_ref().map(PolicySpec::from),
         (Object::Pool(a), Object::Pool(b)) => a.spec.as_ref().map(PoolSpec::from) == b.spec.as_ref().map(PoolSpec::from),
         (Object::Window(a), Object::Window(b)) => a.spec == b.spec,
+        (Object::Store(a), Object::Store(b)) => a.spec == b.spec,
         (Object::Class(a), Object::Class(b)) => ClassSpec::from(&**a) == ClassSpec::from(&**b),
         (Object::Cluster(a), Object::Cluster(b)) => a.spec.as_ref().map(ClusterSpec::from) == b.spec.as_ref().map(ClusterSpec::from),
         (Object::Tenant(a), Object::Tenant(b)) => a.spec.as_ref().map(TenantSpec::from) == b.spec.as_ref().map(TenantSpec::from),

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::backup::BackupPolicy;
 use crate::findings::Findings;
 use crate::is_default;
 use crate::quantity::{Bytes, Label, Span, duration_from_wire, duration_to_wire};
@@ -43,6 +44,9 @@ pub struct ClassSpec {
     /// How long volumes are kept after a tenant was deleted.
     #[serde(default)]
     pub retain: Span,
+    /// How the tenants are backed up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupPolicy>,
     /// Secrets that are copied, generated, composed of texts, given by callers, or created in the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<Value>,
@@ -243,6 +247,7 @@ impl ClassSpec {
         if requests.largest_pod.memory > requests.memory {
             findings.add("spec.requests.largestPod.memory", "must not be more than spec.requests.memory, the sum over all pods");
         }
+        self.backup.iter().for_each(|policy| policy.check(findings));
         let mut seen = BTreeMap::new();
         for (index, volume) in self.volumes.iter().enumerate() {
             if let Some(first) = seen.insert(&volume.name, index) {
@@ -297,6 +302,7 @@ impl ClassSpec {
             volumes: volumes.map(volume).collect::<Option<_>>()?,
             retain: Millis(self.retain.0),
             values_schema: self.values_schema().unwrap_or_default(),
+            backup: None,
             template: template_of(self),
             created: Revision::default(),
         })
@@ -347,6 +353,7 @@ impl ClassSpec {
             template_json: template_of(self),
             revision: None,
             tenants: 0,
+            backup: self.backup.as_ref().map(Into::into),
             digest: String::new(),
         }
     }
@@ -417,6 +424,7 @@ impl From<&v1::Class> for ClassSpec {
             manifests: template.manifests,
             cede: template.cede,
             drops: template.drops,
+            backup: wire.backup.as_ref().map(Into::into),
             ready: template.ready,
             quiesce: template.quiesce,
             local: template.local,

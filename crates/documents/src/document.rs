@@ -5,6 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::StoreSpec;
 use crate::class::ClassSpec;
 use crate::cluster::ClusterSpec;
 use crate::policy::PolicySpec;
@@ -27,6 +28,9 @@ pub enum Kind {
     Policy,
     /// A group of interchangeable clusters.
     Pool,
+    /// A bucket or folder with the backups of tenants.
+    #[serde(rename = "BackupStore")]
+    Store,
     /// A template for tenants.
     Class,
     /// A Kubernetes cluster.
@@ -40,7 +44,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order in which they are applied.
-    pub const ALL: [Self; 6] = [Self::Policy, Self::Pool, Self::Class, Self::Cluster, Self::Window, Self::Tenant];
+    pub const ALL: [Self; 7] = [Self::Policy, Self::Pool, Self::Store, Self::Class, Self::Cluster, Self::Window, Self::Tenant];
 
     /// The kind as written in documents.
     #[must_use]
@@ -48,6 +52,7 @@ impl Kind {
         match self {
             Self::Policy => "Policy",
             Self::Pool => "Pool",
+            Self::Store => "BackupStore",
             Self::Class => "Class",
             Self::Cluster => "Cluster",
             Self::Window => "MaintenanceWindow",
@@ -61,6 +66,7 @@ impl Kind {
         match self {
             Self::Policy => "policy",
             Self::Pool => "pool",
+            Self::Store => "store",
             Self::Class => "class",
             Self::Cluster => "cluster",
             Self::Window => "window",
@@ -74,6 +80,7 @@ impl Kind {
         match self {
             Self::Policy => "policy",
             Self::Pool => "pools",
+            Self::Store => "stores",
             Self::Class => "classes",
             Self::Cluster => "clusters",
             Self::Window => "windows",
@@ -136,6 +143,8 @@ pub enum Spec {
     Policy(PolicySpec),
     /// A pool.
     Pool(PoolSpec),
+    /// A backup store.
+    Store(StoreSpec),
     /// A class version.
     Class(Box<ClassSpec>),
     /// A cluster.
@@ -153,6 +162,7 @@ impl Spec {
         match self {
             Self::Policy(_) => Kind::Policy,
             Self::Pool(_) => Kind::Pool,
+            Self::Store(_) => Kind::Store,
             Self::Class(_) => Kind::Class,
             Self::Cluster(_) => Kind::Cluster,
             Self::Window(_) => Kind::Window,
@@ -177,7 +187,9 @@ impl Document {
         let kind = self.spec.kind().lower();
         match &self.spec {
             Spec::Class(class) => format!("{kind}/{}@{}", self.name, class.version),
-            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Cluster(_) | Spec::Tenant(_) => format!("{kind}/{}", self.name),
+            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Cluster(_) | Spec::Tenant(_) => {
+                format!("{kind}/{}", self.name)
+            }
         }
     }
 }

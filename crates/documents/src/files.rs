@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use roadstead_class::{Finding, Schema};
 use serde::Deserialize;
 
+use crate::backup::StoreSpec;
 use crate::class::ClassSpec;
 use crate::cluster::ClusterSpec;
 use crate::document::{API_VERSION, Document, Envelope, Kind, LIST_KIND, POLICY_NAME, Spec};
@@ -284,6 +285,7 @@ fn read_document(source: &Source, node: Node, check_join: CheckJoin) -> Result<L
     let (name, mut spec) = match kind {
         Kind::Policy => read_kind::<PolicySpec>(source, &node).map(|(name, spec)| (name, Spec::Policy(spec))),
         Kind::Pool => read_kind::<PoolSpec>(source, &node).map(|(name, spec)| (name, Spec::Pool(spec))),
+        Kind::Store => read_kind::<StoreSpec>(source, &node).map(|(name, spec)| (name, Spec::Store(spec))),
         Kind::Class => read_kind::<ClassSpec>(source, &node).map(|(name, spec)| (name, Spec::Class(Box::new(spec)))),
         Kind::Cluster => read_kind::<ClusterSpec>(source, &node).map(|(name, spec)| (name, Spec::Cluster(Box::new(spec)))),
         Kind::Window => read_kind::<WindowSpec>(source, &node).map(|(name, spec)| (name, Spec::Window(spec))),
@@ -301,6 +303,7 @@ fn read_document(source: &Source, node: Node, check_join: CheckJoin) -> Result<L
             }
         }
         Spec::Pool(pool) => pool.check(check_join, &mut findings),
+        Spec::Store(store) => store.check(&mut findings),
         Spec::Window(window) => window.check(&mut findings),
         Spec::Class(class) => {
             class.inline(&source.folder, &mut findings);
@@ -374,7 +377,7 @@ pub fn declared(loaded: &[Loaded]) -> Known {
             Spec::Cluster(_) => {
                 known.clusters.insert(name);
             }
-            Spec::Policy(_) | Spec::Window(_) | Spec::Tenant(_) => {}
+            Spec::Policy(_) | Spec::Window(_) | Spec::Store(_) | Spec::Tenant(_) => {}
         }
     }
     known
@@ -415,7 +418,7 @@ pub fn check_references(loaded: &[Loaded], known: &Known) -> Result<(), BadInput
                     problems.push(missing("spec.constraints.cluster", format!("unknown cluster `{name}`")));
                 }
             }
-            Spec::Cluster(_) | Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) => {}
+            Spec::Cluster(_) | Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Class(_) => {}
         }
     }
     if problems.is_empty() { Ok(()) } else { Err(BadInput(problems)) }

@@ -9,6 +9,7 @@ use crate::document::{Kind, POLICY_NAME};
 pub enum Object {
     Policy(v1::Policy),
     Pool(v1::Pool),
+    Store(v1::BackupStore),
     /// A class version.
     Class(Box<v1::Class>),
     Cluster(Box<v1::Cluster>),
@@ -24,6 +25,7 @@ impl Object {
             Self::Policy(_) => Kind::Policy,
             Self::Pool(_) => Kind::Pool,
             Self::Window(_) => Kind::Window,
+            Self::Store(_) => Kind::Store,
             Self::Class(_) => Kind::Class,
             Self::Cluster(_) => Kind::Cluster,
             Self::Tenant(_) => Kind::Tenant,
@@ -38,6 +40,7 @@ impl Object {
             Self::Policy(_) => format!("{kind}/{POLICY_NAME}"),
             Self::Pool(pool) => format!("{kind}/{}", pool.name),
             Self::Window(window) => format!("{kind}/{}", window.name),
+            Self::Store(store) => format!("{kind}/{}", store.name),
             Self::Class(class) => format!("{kind}/{}@{}", class.name, class.version),
             Self::Cluster(cluster) => format!("{kind}/{}", cluster.name),
             Self::Tenant(tenant) => format!("{kind}/{}", tenant.name),

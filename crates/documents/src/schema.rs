@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::backup::StoreSpec;
 use crate::class::ClassSpec;
 use crate::cluster::ClusterSpec;
 use crate::document::{API_VERSION, Envelope, Kind};
@@ -16,6 +17,7 @@ pub fn of(kind: Kind) -> Value {
     let schema = match kind {
         Kind::Policy => schemars::schema_for!(Envelope<PolicySpec>),
         Kind::Pool => schemars::schema_for!(Envelope<PoolSpec>),
+        Kind::Store => schemars::schema_for!(Envelope<StoreSpec>),
         Kind::Class => schemars::schema_for!(Envelope<ClassSpec>),
         Kind::Cluster => schemars::schema_for!(Envelope<ClusterSpec>),
         Kind::Window => schemars::schema_for!(Envelope<WindowSpec>),

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::backup::BackupPolicy;
 use crate::constraint::Constraints;
 use crate::findings::Findings;
 use crate::is_default;
@@ -50,6 +51,9 @@ pub struct TenantSpec {
     /// Time until which the tenant waits for room (RFC 3339); unlimited if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
+    /// Replaces the `backup` of the class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupPolicy>,
     /// Rules for the placement.
     #[serde(default, skip_serializing_if = "is_default")]
     pub constraints: Constraints,
@@ -108,6 +112,7 @@ impl TenantSpec {
         if values > MAX_VALUES_BYTES {
             findings.add("spec.values", format!("has {values} bytes as JSON; at most {MAX_VALUES_BYTES} are allowed"));
         }
+        self.backup.iter().for_each(|policy| policy.check(findings));
         self.constraints.check("spec.constraints", findings);
     }
 
@@ -170,6 +175,7 @@ impl From<&TenantSpec> for v1::TenantSpec {
             volumes: volumes.collect(),
             desired: desired.into(),
             priority: doc.priority,
+            backup: doc.backup.as_ref().map(Into::into),
             deletion_protection: doc.deletion_protection,
             deadline: doc.deadline.as_deref().and_then(|text| timestamp_to_wire(text).ok()),
             constraints: Some((&doc.constraints).into()),
@@ -193,6 +199,7 @@ impl From<&v1::TenantSpec> for TenantSpec {
             hostnames: wire.hostnames.clone(),
             volumes: wire.volumes.iter().map(|volume| (volume.name.clone(), Bytes(volume.size_bytes))).collect(),
             priority: wire.priority,
+            backup: wire.backup.as_ref().map(Into::into),
             deletion_protection: wire.deletion_protection,
             deadline: wire.deadline.as_ref().map(timestamp_from_wire),
             constraints: wire.constraints.as_ref().map(Into::into).unwrap_or_default(),

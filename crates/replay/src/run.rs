@@ -243,6 +243,7 @@ fn spec(index: usize, life: &Life) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: life.constraints.clone(),
         requests: Requests::default(),

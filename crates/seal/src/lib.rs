@@ -6,6 +6,7 @@
 //! format must never change.
 
 mod link;
+pub mod repository;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -73,6 +74,13 @@ impl ClusterKey {
     #[must_use]
     pub fn public(&self) -> PublicKey {
         self.public
+    }
+
+    fn shared_with(&self, peer: PublicKey) -> Option<[u8; KEY_BYTES]> {
+        let mut private = [0; KEY_BYTES];
+        self.private.write_exact(&mut private);
+        // Everybody knows the result for a point of small order, which is zero (RFC 7748, 6.1).
+        Some(x25519_dalek::x25519(private, peer.0)).filter(|shared| *shared != [0; KEY_BYTES])
     }
 
     /// Opens a secret that [`seal`] has encrypted for this key.

@@ -1,7 +1,6 @@
 //! Derives the key with which the gates of a tenant in two clusters authenticate each other. The key is never sent, and the placement
 //! service cannot compute it. Agents of different releases must derive the same key.
 
-use hpke::Serializable;
 use roadstead_core::model::TenantId;
 use roadstead_core::model::secret::PublicKey;
 
@@ -12,10 +11,7 @@ impl ClusterKey {
     /// peer's key is invalid.
     #[must_use]
     pub fn link_key(&self, peer: PublicKey, tenant: TenantId, is_sender: bool) -> Option<[u8; KEY_BYTES]> {
-        let mut private = [0; KEY_BYTES];
-        self.private.write_exact(&mut private);
-        // Everybody knows the result for a point of small order, which is zero (RFC 7748, 6.1).
-        let shared = Some(x25519_dalek::x25519(private, peer.0)).filter(|shared| *shared != [0; KEY_BYTES])?;
+        let shared = self.shared_with(peer)?;
         let (sender, receiver) = if is_sender { (self.public, peer) } else { (peer, self.public) };
         Some(blake3::derive_key("roadstead gate link 1", &[&shared[..], &sender.0, &receiver.0, &tenant.0.to_be_bytes()].concat()))
     }

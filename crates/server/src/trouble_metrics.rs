@@ -1,4 +1,4 @@
-//! The Prometheus metrics of tenants and migrations that are in trouble.
+//! The Prometheus metrics of tenants, migrations and backups that are in trouble.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use roadstead_core::decide::QueueReport;
 use roadstead_core::model::TroubleKind;
+use roadstead_core::rules::backup;
 use roadstead_core::rules::migration::{is_migration_in_trouble, shown_trouble};
 use roadstead_core::rules::plan::conflicting_planned_moves;
 use roadstead_core::state::State;
@@ -26,6 +27,8 @@ const KINDS: [(&str, &[TroubleKind]); 6] = [
 pub(crate) struct TroubleMetrics {
     tenants: Family<[(&'static str, &'static str); 1], Gauge>,
     migrations: Gauge,
+    backups: Gauge,
+    backup_age: Gauge,
 }
 
 impl TroubleMetrics {
@@ -33,10 +36,31 @@ impl TroubleMetrics {
         let metrics = Self::default();
         registry.register("tenants_in_trouble", "Tenants that have a trouble, by its kind", metrics.tenants.clone());
         registry.register("migrations_in_trouble", "Migrations that have a trouble or need an operator", metrics.migrations.clone());
+        registry.register(
+            "backups_in_trouble",
+            "Tenants whose backup is late or has failed, or whose restore fails",
+            metrics.backups.clone(),
+        );
+        registry.register(
+            "backup_age_max_seconds",
+            "The longest time for which a tenant's writes are in no backup",
+            metrics.backup_age.clone(),
+        );
         metrics
     }
 
+    fn scrape_backups(&self, state: &State) {
+        let (now, mut troubled, mut oldest) = (roadstead_wire::backup::wall_time(), 0, 0);
+        for tenant in state.backed_up().filter_map(|id| state.tenant_by_id(id)) {
+            troubled += i64::from(backup::trouble(state, &tenant, now).is_some_and(|trouble| trouble.kind != TroubleKind::Waits));
+            oldest = oldest.max(backup::age(state, &tenant, now).unwrap_or_default().0 / 1000);
+        }
+        self.backups.set(troubled);
+        self.backup_age.set(i64::try_from(oldest).unwrap_or(i64::MAX));
+    }
+
     pub(crate) fn scrape(&self, state: &State) {
+        self.scrape_backups(state);
         let untroubled = state.migrations().filter(|(id, _)| state.trouble_of(*id).is_none());
         let held_up = untroubled.filter_map(|(id, _)| shown_trouble(state, &state.tenant_by_id(id)?)).map(|trouble| trouble.kind);
         let found: Vec<TroubleKind> = state.troubled_tenants().map(|(_, kind)| kind).chain(held_up).collect();

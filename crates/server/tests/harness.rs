@@ -394,6 +394,7 @@ fn put_class() -> Ask {
         volumes: vec![],
         retain: Millis::from_secs(60),
         values_schema: String::new(),
+        backup: None,
         template: String::new(),
         created: Revision::default(),
     };
@@ -413,6 +414,7 @@ pub(crate) fn place(name: &str) -> Ask {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Arc::default(),
         requests: requests(),

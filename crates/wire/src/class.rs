@@ -38,6 +38,7 @@ pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion
     let retain = check.optional_duration(at.field("retain"), wire.retain.as_ref(), MAX_RETAIN);
     let values_schema = values_schema(check, at.field("values_schema_json"), &wire.values_schema_json);
     let template = template(check, at.field("template_json"), &wire.template_json);
+    let backup = check.optional(at.field("backup"), wire.backup.as_ref(), crate::backup::policy);
     Some(ClassVersion {
         name: name?,
         version: version?,
@@ -46,6 +47,7 @@ pub fn class(check: &mut Check, wire: Option<&v1::Class>) -> Option<ClassVersion
         retain: retain?.unwrap_or_default(),
         values_schema: values_schema?,
         template: template?,
+        backup: backup?,
         created: Revision::default(),
     })
 }
@@ -68,6 +70,7 @@ pub fn class_unchecked(wire: &v1::Class) -> Result<ClassVersion, Unknown> {
         retain: Millis(retain),
         values_schema: wire.values_schema_json.clone(),
         template: wire.template_json.clone(),
+        backup: wire.backup.as_ref().and_then(|it| crate::backup::policy(&mut Check::default(), At::Top("backup"), it)),
         created: wire.revision.as_ref().and_then(revision).unwrap_or_default(),
     })
 }
@@ -129,5 +132,6 @@ pub fn wire_without_template(class: &ClassVersion, tenants: u32) -> v1::Class {
         revision: Some(wire_revision(class.created)),
         tenants,
         digest: class_digest(class),
+        backup: class.backup.as_ref().map(crate::backup::wire_policy),
     }
 }

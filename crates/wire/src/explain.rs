@@ -176,6 +176,9 @@ pub fn wire_event(event: &TenantEvent, name: &dyn Fn(ClusterId) -> String) -> v1
         EventKind::Notice(notice) => crate::notices::event(notice),
         EventKind::SecretSet(secret) => ("secret-set", format!("the secret {secret} was set")),
         EventKind::SecretDeleted(secret) => ("secret-deleted", format!("the secret {secret} was deleted")),
+        EventKind::RestoreBegan(time) => ("restore-began", format!("gets the backup of {}", wire_timestamp(*time))),
+        EventKind::RestoreEnded(Ok(())) => ("restore-ended", "has the data of its backup".to_owned()),
+        EventKind::RestoreEnded(Err(why)) => ("restore-aborted", why.clone()),
         EventKind::Undeleted => ("undeleted", "restored".to_owned()),
         EventKind::Adopted { cluster, shard } => {
             ("adopted", format!("recorded in {} shard {}, where the tenant ran already", name(*cluster), shard.0))

@@ -6,7 +6,7 @@
 use roadstead_api::v1;
 use roadstead_api::v1::copy_intent::Side as WireSide;
 use roadstead_api::v1::tenant_intent::Role as WireRole;
-use roadstead_core::model::intent::{CopyIntent, Link, Links, RestoreGuard, TenantIntent, VolumeIntent};
+use roadstead_core::model::intent::{CopyIntent, Link, Links, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::model::secret::{PublicKey, SecretIntent, SecretsIntent};
@@ -37,6 +37,7 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         requests: requests_unchecked(wire.requests.as_ref()),
         removal_approved: wire.removal_agreed,
         adoption: wire.adoption.as_ref().map(adoption).transpose()?,
+        refill: wire.refill.map(|is_saved| if is_saved { Refill::Saved } else { Refill::New }),
         restore: RestoreGuard {
             awaits_reports: wire.awaits_reports,
             class_set_at: wire.class_set_at.as_ref().and_then(revision).unwrap_or_default(),
@@ -74,6 +75,8 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         hostnames: intent.hostnames.clone(),
         volumes: intent.volumes.iter().map(volume).collect(),
         requests: Some(wire_requests(&intent.requests)),
+        backup: None,
+        refill: intent.refill.map(|refill| refill == Refill::Saved),
         removal_agreed: intent.removal_approved,
         awaits_reports: intent.restore.awaits_reports,
         class_set_at: Some(intent.restore.class_set_at).filter(|revision| *revision != Default::default()).map(wire_revision),

@@ -6,9 +6,9 @@
 //!
 //! In reading order; a module imports only earlier ones:
 //! - calls: [`identity`] (of callers), [`errors`], [`check`] (of fields), [`values`] (revisions, times, amounts), [`json`];
-//! - the fleet: [`constraints`], [`window`], [`maintenance`], [`class`], [`inventory`], [`details`], [`shared_storage`], [`cluster`],
+//! - the fleet: [`constraints`], [`window`], [`maintenance`], [`backup`], [`class`], [`inventory`], [`details`], [`shared_storage`], [`cluster`],
 //!   [`cloud`], [`pool`], [`capacity`] (rented and forecast);
-//! - agents: [`intent`], [`report`], [`observation`], [`notices`], [`secret`], [`movers`];
+//! - agents: [`intent`], [`report`], [`observation`], [`notices`], [`secret`], [`movers`], [`backup_agents`];
 //! - tenants and their moves: [`old_copy`], [`move_troubles`], [`migration`], [`tenant`], [`explain`];
 //! - operations: [`rollout`], [`plan_policy`], [`plan`], [`policy`], [`request_id`], [`fleet_requests`].
 
@@ -21,6 +21,7 @@ pub mod json;
 pub mod constraints;
 pub mod window;
 pub mod maintenance;
+pub mod backup;
 pub mod class;
 pub mod inventory;
 pub mod details;
@@ -37,6 +38,7 @@ pub mod observation;
 pub mod notices;
 pub mod secret;
 pub mod movers;
+pub mod backup_agents;
 
 pub mod old_copy;
 pub mod move_troubles;

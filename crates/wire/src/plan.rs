@@ -74,6 +74,8 @@ pub fn control(check: &mut Check, wire: &v1::ControlPlanRequest) -> Option<PlanC
     }
     Some(match action {
         Action::Unspecified => return check.refuse(At::Top("action"), "must be APPLY, PAUSE, RESUME or ABORT"),
+        _ if wire.restore && !wire.confirm_stopped => return check.refuse(At::Top("restore"), "needs confirm_stopped"),
+        Action::Apply if wire.restore => PlanControl::Restore { accepts_loss: wire.accept_loss },
         Action::Apply if wire.confirm_stopped => PlanControl::FailOver { accepts_loss: wire.accept_loss },
         _ if wire.confirm_stopped => return check.refuse(At::Top("confirm_stopped"), "is only for APPLY"),
         Action::Apply => PlanControl::Apply,

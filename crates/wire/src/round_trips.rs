@@ -69,7 +69,9 @@ fn an_intent_stays_the_same() {
         reattach: Some(v1::ReattachIntent { peer: "eu-2".into(), volumes: vec!["data".into()] }),
     };
     let wire = v1::TenantIntent {
+        backup: None,
         adoption: None,
+        refill: None,
         uid: TENANT_UID.into(),
         epoch: revision(2),
         shard: 7,
@@ -115,6 +117,7 @@ fn a_class_stays_the_same_for_the_service_and_for_agents() {
 #[test]
 fn a_tenants_spec_stays_the_same() {
     let wire = v1::TenantSpec {
+        backup: None,
         owner: "acme-gmbh".into(),
         class: "shop".into(),
         version: "1.2".into(),

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_core::model::{
-    Adoption, Binding, Bytes, ClusterId, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Name, Phase, Requests, Tenant, TenantFacts, TenantSpec,
-    Trouble, TroubleKind, VolumeUid,
+    Adoption, Binding, Bytes, ClusterId, Desired, MAX_HOSTNAMES, MAX_VALUES_BYTES, Name, Phase, Requests, Tenant, TenantFacts, TenantId,
+    TenantSpec, Trouble, TroubleKind, VolumeUid,
 };
+use roadstead_core::rules::backup::locked_out;
 use roadstead_core::rules::hostnames::duplicates;
 use roadstead_core::schedule;
 use roadstead_core::state::State;
@@ -16,7 +17,7 @@ use crate::check::{At, Check, excerpt};
 use crate::class::MAX_VOLUMES;
 use crate::observation::wire_volume;
 use crate::values::{cluster_names, wire_requests, wire_revision, wire_timestamp};
-use crate::{constraints, migration, observation};
+use crate::{backup, constraints, migration, observation};
 
 /// The longest hostname (RFC 1035).
 const MAX_HOSTNAME_LEN: usize = 253;
@@ -41,6 +42,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
     let deadline = check.optional(at.field("deadline"), wire.deadline.as_ref(), Check::timestamp);
     let constraints = constraints::constraints(check, at.field("constraints"), wire.constraints.as_ref());
     let namespace = if wire.namespace.is_empty() { None } else { Some(check.name(at.field("namespace"), &wire.namespace)?) };
+    let backup = check.optional(at.field("backup"), wire.backup.as_ref(), backup::policy);
     Some(TenantSpec {
         name: name?,
         owner: owner?,
@@ -55,6 +57,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
         deadline: deadline?,
         constraints: Arc::new(constraints?),
         requests: Requests::default(),
+        backup: backup?.map(Box::new),
         adoption: namespace.map(|namespace| Box::new(Adoption { namespace, is_confined: false })),
     })
 }
@@ -134,6 +137,7 @@ pub fn wire(tenant: &Tenant, facts: Option<&TenantFacts>, cluster_name: &dyn Fn(
                 .collect(),
             cluster_silent: false,
             restoring: false,
+            backup: None,
             requests: Some(wire_requests(&tenant.spec.requests)),
             retained_until: match tenant.phase {
                 Phase::Retained { until, .. } => Some(wire_timestamp(until)),
@@ -178,7 +182,24 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
         let lost = roadstead_core::rules::migration::detached_loss(state, tenant).map(warning);
         status.trouble = stopped.or(lost).or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
     }
+    status.backup = state.backups_of(tenant.id).map(|record| backup::wire_status(record, &locked_out(state, tenant)));
+    if should_run && status.trouble.is_none() {
+        status.trouble = backup_trouble(state, tenant).as_ref().map(wire_trouble);
+    }
     wire
+}
+
+/// What a restore waits for, or that a backup has failed or is late.
+#[must_use]
+pub fn backup_trouble(state: &State, tenant: &Tenant) -> Option<Trouble> {
+    roadstead_core::rules::backup::trouble(state, tenant, backup::wall_time())
+}
+
+/// What a cluster's agent does about a tenant's backups.
+#[must_use]
+pub fn wire_backup_intent(state: &State, id: TenantId, cluster: ClusterId) -> Option<v1::BackupIntent> {
+    let tenant = state.backups_of(id).and_then(|_| state.tenant_by_id(id))?;
+    Some(crate::backup_agents::wire_intent(&roadstead_core::rules::backup::intent(state, &tenant, cluster)?, wire_spec(&tenant.spec)))
 }
 
 /// The warning for a tenant that shares a hostname with another owner. It does not name the other tenant, which the caller may not see.
@@ -211,6 +232,7 @@ pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
         priority: spec.priority,
         deletion_protection: spec.deletion_protection,
         deadline: spec.deadline.map(wire_timestamp),
+        backup: spec.backup.as_deref().map(backup::wire_policy),
         constraints: constraints::wire(&spec.constraints),
         namespace: spec.adoption.as_ref().map(|it| it.namespace.to_string()).unwrap_or_default(),
     }
@@ -269,6 +291,7 @@ fn merge_field(into: &mut v1::TenantSpec, from: &v1::TenantSpec, path: &str) -> 
         "desired" => into.desired = from.desired,
         "priority" => into.priority = from.priority,
         "deletion_protection" => into.deletion_protection = from.deletion_protection,
+        "backup" => into.backup.clone_from(&from.backup),
         "deadline" => into.deadline = from.deadline,
         "constraints" => into.constraints.clone_from(&from.constraints),
         _ => {

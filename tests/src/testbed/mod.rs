@@ -30,6 +30,6 @@ pub use csi::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver};
 pub use dns::serve_dns;
 pub use entry::{Entry, EntryKind};
 pub use outside::{LoadBalancer, start_registry};
-pub use parts::programs;
+pub use parts::{programs, search_path};
 pub use simulated_nodes::{NodeShape, SimulatedNodes};
 pub use whole::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster};

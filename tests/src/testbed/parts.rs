@@ -22,6 +22,12 @@ pub fn programs() -> PathBuf {
     std::env::var_os("KUBEBUILDER_ASSETS").map_or_else(built, PathBuf::from)
 }
 
+/// A value for `PATH` that finds the [`programs`] first.
+#[must_use]
+pub fn search_path() -> String {
+    format!("{}:{}", programs().display(), std::env::var("PATH").unwrap_or_default())
+}
+
 /// The path of one of the [`programs`].
 ///
 /// # Errors

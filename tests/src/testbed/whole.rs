@@ -211,6 +211,13 @@ impl WholeCluster {
         self.import_files(image, &[(format!("/usr/local/bin/{name}"), program.to_owned())], Path::new("/usr/local/bin"))
     }
 
+    /// Like [`Self::import_program`], for an agent. Adds restic if it is installed.
+    pub(crate) fn import_agent(&self, image: &str, program: PathBuf) -> Result<()> {
+        let restic = part("restic").map(|file| ("/usr/local/bin/restic".to_owned(), file));
+        let files: Vec<_> = [("/usr/local/bin/roadstead".to_owned(), program)].into_iter().chain(restic).collect();
+        self.import_files(image, &files, Path::new("/usr/local/bin"))
+    }
+
     /// Creates an image from files of this machine, each with its path in the image, and imports the image into the node. Adds the libraries
     /// of programs. `programs` is the first folder in which the image looks for programs.
     ///

@@ -59,6 +59,7 @@ impl Shop {
             volumes: self.volumes.iter().map(volume).collect(),
             retain: Millis(0),
             values_schema: String::new(),
+            backup: None,
             template: template.to_string(),
             created: Revision::default(),
         }
@@ -98,6 +99,7 @@ impl Shop {
             requests: class.requests,
             removal_approved: false,
             adoption: None,
+            refill: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

@@ -361,6 +361,7 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         requests: Requests::default(),
         removal_approved: false,
         adoption: None,
+        refill: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

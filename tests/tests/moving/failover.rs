@@ -11,8 +11,8 @@ use roadstead_tests::process::until;
 
 use crate::moving::world::World;
 
-const LOST: &str = "own-fra-1";
-const SURVIVOR: &str = "own-fra-2";
+pub(super) const LOST: &str = "own-fra-1";
+pub(super) const SURVIVOR: &str = "own-fra-2";
 /// The file in which `web` records its starts.
 const STARTS: &str = "starts";
 
@@ -31,7 +31,7 @@ async fn until_silence_is(world: &World, cluster: &str, is_silent: bool) -> Resu
 
 /// Restarts `dev` without the lost cluster, and waits until only that cluster is silent. Lowers `silentAfter` only for this wait, because
 /// on a busy machine the survivor would often count as silent, too.
-async fn lose_cluster(world: &mut World) -> Result<()> {
+pub(super) async fn lose_cluster(world: &mut World) -> Result<()> {
     world.stop().await?;
     world.resume(&["--down", LOST])?;
     set_silent_after(world, "2s")?;
@@ -41,7 +41,7 @@ async fn lose_cluster(world: &mut World) -> Result<()> {
 }
 
 /// Makes a failover that starts `tenant` in the survivor. Returns the plan's name.
-async fn make_failover(world: &World, tenant: &str) -> Result<String> {
+pub(super) async fn make_failover(world: &World, tenant: &str) -> Result<String> {
     until(&format!("a failover has a place for {tenant}"), async || {
         let name = world.run(&["plan", "failover", LOST, "-o", "name"])?.trim().to_owned();
         let plan: serde_json::Value = serde_json::from_str(&world.run(&["plan", "show", &name, "-o", "json"])?)?;

@@ -25,6 +25,7 @@ impl Drop for World {
 fn start_dev(folder: &Path, flags: &[&str]) -> Result<Process> {
     let mut command = Command::new(binary()?);
     command.args(["dev", "--clusters", "2", "--replicas", "1", "--data"]).arg(folder.join("fleet")).args(flags);
+    command.env("PATH", roadstead_tests::testbed::search_path());
     Process::start("dev", &mut command, &folder.join("dev.log"))
 }
 

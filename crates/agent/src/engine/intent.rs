@@ -3,17 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use k8s_openapi::ByteString;
+use prost::Message;
 use roadstead_api::v1;
 use roadstead_class::{Class, Rendered, Site, render};
+use roadstead_core::model::backup::BackupIntent;
 use roadstead_core::model::intent::{ClusterIntent, TenantIntent};
 use roadstead_core::model::{ClassVersion, EntrySupport, Millis, Name, Revision, TenantId};
 use roadstead_core::reconcile::Part;
 use roadstead_seal::ClusterKey;
 use roadstead_wire::class::class_unchecked;
-use roadstead_wire::{intent, values};
+use roadstead_wire::{backup_agents, intent, values};
 use tracing::{info, warn};
 
 use super::{secret_key, served};
+use crate::backup::Declared;
 use crate::interpreter::DesiredTenant;
 
 /// Name and version of a class.
@@ -29,6 +33,10 @@ pub(super) struct ReceivedIntent {
     tenants: BTreeMap<TenantId, DesiredTenant>,
     /// Each received class version, or why the class cannot be rendered.
     classes: BTreeMap<ClassKey, Result<Arc<Class>, String>>,
+    /// The encoded messages of these classes, for backups.
+    encoded_classes: BTreeMap<ClassKey, Vec<u8>>,
+    /// For the tenants that have or should have backups.
+    backups: BTreeMap<TenantId, (BackupIntent, v1::TenantSpec)>,
     /// Opens the secrets that callers give to tenants; `None` until the key is loaded.
     key: Option<ClusterKey>,
     /// What the agent reports about these secrets; `None` until the key is loaded.
@@ -46,6 +54,7 @@ pub(super) struct ReceivedIntent {
 #[derive(Default)]
 struct Partial {
     tenants: BTreeMap<TenantId, TenantIntent>,
+    backups: BTreeMap<TenantId, v1::BackupIntent>,
     gone: BTreeSet<TenantId>,
     classes: BTreeSet<ClassKey>,
 }
@@ -88,6 +97,33 @@ impl ReceivedIntent {
         self.tenants.get(&id)?.rendered.as_deref().ok()
     }
 
+    pub(super) fn key(&self) -> Option<&ClusterKey> {
+        self.key.as_ref()
+    }
+
+    /// A tenant that has or should have backups, with its priority.
+    pub(super) fn backup_of(&self, id: TenantId) -> Option<(&DesiredTenant, &BackupIntent, i32)> {
+        let (backup, spec) = self.backups.get(&id)?;
+        Some((self.tenants.get(&id)?, backup, spec.priority))
+    }
+
+    /// What a backup keeps of the intent.
+    pub(super) fn declared(&self, intent: &TenantIntent) -> Declared {
+        let spec = self.backups.get(&intent.id).map(|(_, spec)| spec.clone());
+        let given = intent.secrets.given.iter().filter_map(|secret| {
+            let values =
+                secret_key::open(self.key()?, intent, secret)?.expose().clone().into_iter().map(|(key, value)| (key, ByteString(value)));
+            Some((secret.name.to_string(), (secret.version, values.collect())))
+        });
+        Declared {
+            tenant: ByteString(
+                v1::Tenant { name: intent.name.to_string(), uid: intent.id.to_string(), spec, ..Default::default() }.encode_to_vec(),
+            ),
+            class: ByteString(self.encoded_classes.get(&(intent.class.clone(), intent.version.clone())).cloned().unwrap_or_default()),
+            given: given.collect(),
+        }
+    }
+
     pub(super) fn entry_support(&self) -> Option<&EntrySupport> {
         self.support.as_ref()
     }
@@ -121,7 +157,10 @@ impl ReceivedIntent {
         }
         for tenant in &message.tenants {
             match intent::intent(tenant) {
-                Ok(intent) => drop(self.partial.tenants.insert(intent.id, intent)),
+                Ok(intent) => {
+                    self.partial.backups.extend(tenant.backup.clone().map(|backup| (intent.id, backup)));
+                    self.partial.tenants.insert(intent.id, intent);
+                }
                 Err(unknown) => {
                     warn!(tenant = tenant.name, uid = tenant.uid, %unknown, "the tenant's intent cannot be read; the tenant stays as it is");
                 }
@@ -134,10 +173,12 @@ impl ReceivedIntent {
 
     /// Creates the new complete intent from the received messages. Returns the tenants whose desired state has changed.
     fn complete(&mut self, generation: Revision) -> BTreeSet<TenantId> {
-        let Partial { tenants, mut gone, classes } = std::mem::take(&mut self.partial);
+        let Partial { tenants, backups, mut gone, classes } = std::mem::take(&mut self.partial);
         if std::mem::take(&mut self.is_first) {
             gone.extend(self.tenants.keys().filter(|id| !tenants.contains_key(id)));
         }
+        self.backups.retain(|id, _| !gone.contains(id) && !tenants.contains_key(id));
+        self.backups.extend(backups.into_iter().filter_map(|(id, wire)| Some((id, (backup_agents::intent(&wire)?, wire.spec?)))));
         let mut changed = gone;
         changed.retain(|id| self.tenants.remove(id).is_some());
         // Each stream sends the classes again. A tenant has changed only if its rendered objects differ.
@@ -195,6 +236,7 @@ impl ReceivedIntent {
         let key = (version.name, version.version);
         info!(class = %key.0, version = key.1, valid = parsed.is_ok(), "class received");
         self.partial.classes.insert(key.clone());
+        self.encoded_classes.insert(key.clone(), class.encode_to_vec());
         self.classes.insert(key, parsed);
     }
 

@@ -14,6 +14,7 @@
 //! - [`removals`]: recent removals, which all agents of the cluster share;
 //! - [`slots`] and [`workers`]: the tasks that carry out actions, and limits for their number;
 //! - [`move_check`] and [`movers`]: checks and copies of volumes for tenants that move to another cluster;
+//! - [`backups`]: backups and restores;
 //! - [`status`] and [`report`]: reports to the placement service;
 //! - [`questions`]: answers to `roadstead diff` and `roadstead move --dry-run`;
 //! - this module: the main loop.
@@ -31,6 +32,7 @@ mod slots;
 mod workers;
 mod move_check;
 mod movers;
+mod backups;
 mod status;
 mod report;
 mod questions;
@@ -50,6 +52,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::interpreter::{Changes, Failed, Interpreter};
+use backups::Backups;
 use clock::{Clock, WakeUp};
 use fence::Fence;
 use intent::ReceivedIntent;
@@ -129,6 +132,7 @@ pub struct Engine<I: Interpreter> {
     removals: StoredRemovals,
     workers: Workers,
     movers: Movers,
+    backups: Backups,
     reporter: Reporter,
     questions: Questions,
     wake_up: WakeUp,
@@ -168,6 +172,7 @@ impl<I: Interpreter> Engine<I> {
             orphans: Orphans::default(),
             workers: Workers::new(slots),
             movers: Movers::new(),
+            backups: Backups::new(),
             reporter: Reporter::new(),
             questions: Questions::default(),
             wake_up: WakeUp::default(),
@@ -193,6 +198,7 @@ impl<I: Interpreter> Engine<I> {
                 changes = interpreter.next_changes() => self.cluster_changed(changes),
                 Some(finished) = self.workers.next_finished() => self.worker_finished(finished),
                 () = self.movers.changed() => {}
+                () = self.backups.changed() => {}
                 _ = check.tick() => self.check(),
                 () = self.wake_up.wait() => {}
             }
@@ -203,11 +209,13 @@ impl<I: Interpreter> Engine<I> {
             if self.is_round_due() {
                 self.run_round().await;
             }
+            self.begin_backups();
             if self.report(&reports).is_err() {
                 break;
             }
             self.reporter.follow_trials(&mut self.wake_up);
         }
+        self.backups = Backups::new();
         self.workers.finish().await;
     }
 
@@ -220,6 +228,11 @@ impl<I: Interpreter> Engine<I> {
             ServiceEvent::Intent(message) => self.receive_intent(&message),
             ServiceEvent::ReportAccepted(answer) => self.reporter.accepted(&answer),
             ServiceEvent::ReportFailed => self.reporter.failed(),
+            ServiceEvent::DiffRequested(question, answers) if question.list_backups => {
+                let listed =
+                    backups::list(self.interpreter.clone(), self.intent.key().cloned(), question.tenant.clone().unwrap_or_default());
+                self.questions.spawn(&self.interpreter, question.id, listed, answers);
+            }
             ServiceEvent::DiffRequested(question, answers) => {
                 let tenant = self.intent.render_question(&question);
                 self.questions.answer(&self.interpreter, *question, tenant, answers);
@@ -236,8 +249,26 @@ impl<I: Interpreter> Engine<I> {
         if changed.is_empty() && self.intent.generation() != before || was_restoring && !awaits_reports(&self.intent) {
             self.reporter.repeat();
         }
+        self.backups.follow(&self.intent);
         self.movers.follow(&self.interpreter, self.intent.tenants());
+        self.set_copies();
         self.tenants_changed(changed);
+    }
+
+    fn set_copies(&self) {
+        self.interpreter.set_copies(self.backups.active().chain(self.movers.active()).collect());
+    }
+
+    fn begin_backups(&mut self) {
+        let generation = self.intent.generation();
+        if self.fence.covers(generation) && self.planner.has_decided(generation) && self.backups.take_turn() {
+            let settled = self.planner.steps().iter().filter(|(id, _)| self.observations.is_known(*id) && !self.workers.has(*id));
+            let tenants = settled.filter_map(|(id, step)| Some((*id, self.observations.tenant(*id)?, step)));
+            self.backups.begin(&self.interpreter, &self.intent, tenants);
+        }
+        if self.backups.take_changed() {
+            self.set_copies();
+        }
     }
 
     /// Handles changes of the desired state of these tenants.
@@ -273,6 +304,7 @@ impl<I: Interpreter> Engine<I> {
         for id in self.workers.take_settled() {
             self.observations.mark_outdated(id);
         }
+        self.backups.give_turn();
         self.observations.retry_unknown();
         self.planner.set_delayed(self.interpreter.delayed_updates(), self.clock.now());
     }
@@ -326,6 +358,7 @@ impl<I: Interpreter> Engine<I> {
         if !self.planner.decide(intent, self.observations.cluster(self.fence.generation()), self.clock.now()) {
             return;
         }
+        self.backups.give_turn();
         self.interpreter.follow_intents(tenants);
         self.interpreter.set_oversized_volumes(&oversized_volumes(&intent.tenants, &self.observations));
         self.orphans.update(&self.interpreter, self.planner.orphans(), &detached_volumes(&intent.tenants, &self.observations));
@@ -363,6 +396,7 @@ impl<I: Interpreter> Engine<I> {
             orphans: &self.orphans,
             workers: &self.workers,
             movers: &self.movers,
+            backups: &self.backups,
             mover_support: move_check::support(&self.interpreter),
             shared_drivers: self.interpreter.shared_drivers(),
             time: self.clock.now(),

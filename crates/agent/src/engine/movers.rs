@@ -91,7 +91,11 @@ impl Movers {
             let handle = tokio::spawn(mover.run());
             self.tasks.insert(*id, Task { migration, side, tenant: orders, handle, status: Status::default() });
         }
-        interpreter.set_copies(self.tasks.iter().map(|(id, task)| (*id, task.migration)).collect());
+    }
+
+    /// The tenants that have a task, with their migrations.
+    pub(super) fn active(&self) -> impl Iterator<Item = (TenantId, Revision)> {
+        self.tasks.iter().map(|(id, task)| (*id, task.migration))
     }
 
     /// Waits for a new state of any mover.

@@ -31,34 +31,43 @@ impl Questions {
         tenant: Result<DesiredTenant, String>,
         answers: mpsc::Sender<v1::AnswerDiffRequest>,
     ) {
-        while self.0.try_join_next().is_some() {}
-        let tenant = if self.0.len() < MAX_QUESTIONS {
-            tenant
-        } else {
-            Err(format!("the agent is answering {MAX_QUESTIONS} questions already: ask again in a few seconds"))
+        let cluster = interpreter.clone();
+        let found = async move {
+            let tenant = tenant.map_err(Failed::Refused)?;
+            if question.check_move {
+                let check = move_check::check(&cluster, &tenant).await?;
+                let volumes = move_check::volumes(&cluster, &tenant, &check).await?;
+                return Ok(v1::AnswerDiffRequest {
+                    move_check: Some(wire_move_check(&check, volumes.as_deref())),
+                    ..v1::AnswerDiffRequest::default()
+                });
+            }
+            let notes = cluster.diff_notes(&tenant).await;
+            cluster.diff(&tenant).await.map(|objects| v1::AnswerDiffRequest { notes, ..diff::answer(objects) })
         };
-        let interpreter = interpreter.clone();
+        self.spawn(interpreter, question.id, found, answers);
+    }
+
+    /// Sends the result of `found` as the answer to the question with this id.
+    pub(super) fn spawn(
+        &mut self,
+        interpreter: &impl Interpreter,
+        id: String,
+        found: impl Future<Output = Result<v1::AnswerDiffRequest, Failed>> + Send + 'static,
+        answers: mpsc::Sender<v1::AnswerDiffRequest>,
+    ) {
+        while self.0.try_join_next().is_some() {}
+        let has_room = self.0.len() < MAX_QUESTIONS;
         let uid = interpreter.facts().map(|facts| facts.uid).unwrap_or_default();
         self.0.spawn(async move {
-            let found = async {
-                let tenant = tenant.map_err(Failed::Refused)?;
-                if question.check_move {
-                    let check = move_check::check(&interpreter, &tenant).await?;
-                    let volumes = move_check::volumes(&interpreter, &tenant, &check).await?;
-                    return Ok(v1::AnswerDiffRequest {
-                        move_check: Some(wire_move_check(&check, volumes.as_deref())),
-                        ..v1::AnswerDiffRequest::default()
-                    });
-                }
-                let notes = interpreter.diff_notes(&tenant).await;
-                interpreter.diff(&tenant).await.map(|objects| v1::AnswerDiffRequest { notes, ..diff::answer(objects) })
-            };
+            let busy = || Failed::Refused(format!("the agent is answering {MAX_QUESTIONS} questions already: ask again in a few seconds"));
+            let found = async { if has_room { found.await } else { Err(busy()) } };
             let late = |_| Err(Failed::Transient { why: "the cluster did not answer in time".to_owned(), retry_after: None });
             let found = tokio::time::timeout(ANSWER_TIMEOUT, found).await.unwrap_or_else(late);
             let answer =
                 found.unwrap_or_else(|failed| v1::AnswerDiffRequest { error: failed.to_string(), ..v1::AnswerDiffRequest::default() });
             // `send` fails if the connection to the placement service was lost. In that case, the answer is not needed.
-            let _ = answers.send(v1::AnswerDiffRequest { uid, id: question.id, ..answer }).await;
+            let _ = answers.send(v1::AnswerDiffRequest { uid, id, ..answer }).await;
         });
     }
 }

@@ -72,7 +72,7 @@ pub(super) fn report(key: &ClusterKey, tenants: &BTreeMap<TenantId, DesiredTenan
     v1::SecretsReport { key: key.public().0.to_vec().into(), resealed: resealed.take(MAX_RESEALED).collect() }
 }
 
-fn open(key: &ClusterKey, intent: &TenantIntent, secret: &SecretIntent) -> Option<SecretValues> {
+pub(super) fn open(key: &ClusterKey, intent: &TenantIntent, secret: &SecretIntent) -> Option<SecretValues> {
     key.open(intent.id, &secret.name, secret.sealed.as_ref()?).ok()
 }
 

@@ -10,6 +10,7 @@ use roadstead_core::model::static_volumes::StaticVolumes;
 use roadstead_core::model::{Capacity, ClusterDetails, ClusterEntry, ClusterInfo, GrowthRoom, Revision, Role, TenantId, Timestamp};
 use roadstead_core::reconcile::{Condition, Step, TenantSeen};
 
+use super::backups::Backups;
 use super::intent::ReceivedIntent;
 use super::movers::{MoverReport, Movers};
 use super::observations::Observations;
@@ -64,6 +65,8 @@ pub(super) struct ClusterStatus<'a> {
     pub(super) shared_drivers: &'a [String],
     /// The key for given secrets, and copies for other clusters; `None` until the key is loaded.
     pub(super) secrets: Option<&'a v1::SecretsReport>,
+    /// What the intent does not show yet about backups.
+    pub(super) backups: Vec<v1::BackupNews>,
     /// The movers of tenants that move.
     pub(super) movers: Vec<MoverReport>,
     /// The progress of the copies that this cluster sends.
@@ -81,6 +84,7 @@ pub(super) struct Sources<'a> {
     pub(super) orphans: &'a Orphans,
     pub(super) workers: &'a Workers,
     pub(super) movers: &'a Movers,
+    pub(super) backups: &'a Backups,
     /// Whether tenants can move from and to this cluster, and the address of the cluster's relay.
     pub(super) mover_support: MoverSupport,
     /// The CSI drivers whose disks the agent may reattach.
@@ -90,7 +94,8 @@ pub(super) struct Sources<'a> {
 
 impl<'a> Sources<'a> {
     pub(super) fn collect(&self, facts: &'a ClusterFacts, gate: impl Fn(&DesiredTenant) -> GateState) -> ClusterStatus<'a> {
-        let Self { generation, intent, observations, planner, orphans, workers, movers, ref mover_support, shared_drivers, time } = *self;
+        let Self { generation, intent, observations, planner, orphans, workers, movers, backups, ref mover_support, shared_drivers, time } =
+            *self;
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let orphans_seen: Vec<_> = orphans.tenants().iter().filter_map(|id| Some((*id, self.seen(*id)?))).collect();
         let is_decided = planner.has_decided(intent.generation());
@@ -116,6 +121,7 @@ impl<'a> Sources<'a> {
             details: &facts.details,
             entry: intent.entry_support().map(|support| ClusterEntry { support: Some(support.clone()), ..facts.entry.clone() }),
             secrets: intent.secrets_report(),
+            backups: backups.report(),
             static_volumes: &facts.static_volumes,
             mover_support: mover_support.clone(),
             shared_drivers,

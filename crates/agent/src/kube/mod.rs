@@ -50,6 +50,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ::kube::Api;
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
+use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::intent::VolumeIntent;
 use roadstead_core::model::migration::GateState;
 use roadstead_core::model::shared_storage::VolumeFacts;
@@ -60,6 +61,7 @@ use roadstead_seal::ClusterKey;
 use self::actions::{TenantWork, is_stop_over};
 use self::copies::{ActiveCopies, PodCopier};
 use self::observe::kinds;
+use crate::backup::{Credentials, TenantData};
 use crate::copier::{CopyPart, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals, Uncounted};
 
@@ -76,6 +78,14 @@ pub use self::secret_key::KEY_SECRET;
 
 impl Interpreter for KubeInterpreter {
     type Copier = PodCopier;
+
+    async fn store_credentials(&self, store: &StoreSpec) -> Result<Credentials, Failed> {
+        self.read_credentials(store).await
+    }
+
+    fn open_data(&self, desired: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
+        self.claims_of(desired)
+    }
 
     fn move_problem(&self) -> String {
         self.move_settings().err().map_or_else(String::new, |refusal| refusal.to_string())

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::drains::Drains;
-use super::folders::remove_folder;
 use super::gates::Gates;
 use super::process::READY_AFTER;
 use super::record::{self, write_whole};
 use super::tenant::{Findings, Tenant};
+use crate::folders::remove_folder;
 use crate::interpreter::{DesiredTenant, Failed, RecentRemovals};
 use crate::notices::Notices;
 

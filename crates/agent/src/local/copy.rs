@@ -84,7 +84,7 @@ fn link_into(volumes: &Path) -> Option<String> {
 
 impl LocalInterpreter {
     /// Reads a tenant without blocking the thread: a stop keeps the tenant locked for the grace periods of its processes.
-    async fn read_tenant<T>(&self, desired: &DesiredTenant, read: impl Fn(&Tenant) -> T) -> T {
+    pub(super) async fn read_tenant<T>(&self, desired: &DesiredTenant, read: impl Fn(&Tenant) -> T) -> T {
         let tenant = self.tenant(desired);
         loop {
             match tenant.try_lock() {

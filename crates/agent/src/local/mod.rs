@@ -2,10 +2,9 @@
 //! folder contains a folder for each volume. A workload is a process that runs a `local` command of the class.
 //!
 //! Processes are not limited: there are no quotas, network policies or memory limits. Bounds and routes are recorded and have no effect.
-//! Modules in reading order: [`folders`], [`mark`], [`ports`], [`process`], [`record`] (the file that describes a tenant), [`secrets`],
-//! [`gates`], [`drains`], [`tenant`] (one tenant's folder), [`cluster`], [`copy`] (moves), this module (the [`Interpreter`]).
+//! Modules in reading order: [`mark`], [`ports`], [`process`], [`record`] (the file that describes a tenant), [`secrets`],
+//! [`gates`], [`drains`], [`tenant`] (one tenant's folder), [`cluster`], [`copy`] (moves), [`backup`], this module (the [`Interpreter`]).
 
-mod folders;
 mod mark;
 mod ports;
 mod process;
@@ -16,6 +15,7 @@ mod drains;
 mod tenant;
 mod cluster;
 mod copy;
+mod backup;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roadstead_api::v1::{ObjectDiff, TenantNotice};
+use roadstead_core::model::backup::StoreSpec;
 use roadstead_core::model::migration::{GateState, Side};
 use roadstead_core::model::{ClusterEntry, Incarnation, Revision, TenantId};
 use roadstead_core::reconcile::{Action, TenantSeen};
@@ -32,14 +33,15 @@ use roadstead_mover::{Link, Source, Target};
 use roadstead_seal::ClusterKey;
 use tracing::warn;
 
+use crate::backup::{Credentials, TenantData};
 use crate::copier::{CopyPart, LocalCopier, Reach};
 use crate::interpreter::{Changes, ClusterFacts, DesiredTenant, Failed, Interpreter, RecentRemovals};
 use cluster::lock;
 use secrets::KEY_FILE;
 
+pub use crate::folders::remove_folder;
 pub use cluster::LocalInterpreter;
 pub use copy::FolderCopier;
-pub use folders::remove_folder;
 pub use gates::Gates;
 
 /// How often folders and processes are checked for changes.
@@ -154,6 +156,14 @@ impl Interpreter for LocalInterpreter {
 
     fn take_notices(&self) -> Vec<TenantNotice> {
         self.notices.take()
+    }
+
+    async fn store_credentials(&self, store: &StoreSpec) -> Result<Credentials, Failed> {
+        self.read_credentials(store)
+    }
+
+    fn open_data(&self, desired: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
+        Ok(Box::new(backup::Folders { cluster: self.clone(), desired: desired.clone() }))
     }
 
     type Copier = FolderCopier;

@@ -21,7 +21,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::warn;
 
+use crate::backup;
 use crate::copier::{Copier, CopyError, LocalCopier, Monitor};
+use crate::failed::Failed;
 use protocol::{Event, MountedVolume, Order, PORT, SecretData, Start};
 
 /// How often the progress of a round is reported. Load balancers in front of API servers close connections that are silent for a minute.
@@ -46,7 +48,7 @@ pub struct Folders {
 /// The port is in use.
 pub async fn serve(folders: Folders) -> Result<(), tonic::transport::Error> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT));
-    let service = MoverServiceServer::new(Mover { folders: Arc::new(folders) });
+    let service = MoverServiceServer::new(Mover { folders: Arc::new(folders) }).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
     tonic::transport::Server::builder().add_service(service).serve(address).await
 }
 
@@ -91,6 +93,7 @@ impl Call {
                         Event::Started
                     })
                 }
+                (Order::Restic(call, volume), _) => self.restic(&call, volume).await?.map(Event::Answer).map_err(CopyError::from),
                 // Ignore a limit that arrives just after the round has ended.
                 (Order::Limit(_), _) => continue,
                 (Order::Round { .. }, None) => {
@@ -149,6 +152,22 @@ impl Call {
         })
     }
 
+    async fn restic(&mut self, call: &backup::Call, volume: Option<MountedVolume>) -> Result<Result<serde_json::Value, Failed>, Ended> {
+        let folders = self.folders.clone();
+        let mut running = std::pin::pin!(async {
+            let folder = volume.map(|it| volumes::mount_point(&folders.volumes.join(it.pod), &it.persistent_volume));
+            call.run(folder.transpose().map_err(Failed::Refused)?.as_deref(), Some(&folders.scratch)).await
+        });
+        let mut working = tokio::time::interval(WORKING_INTERVAL);
+        loop {
+            tokio::select! {
+                result = &mut running => return Ok(result),
+                _ = working.tick() => self.send(&Event::Working(roadstead_mover::Progress::default())).await?,
+                _ = self.next_order() => return Err(Ended),
+            }
+        }
+    }
+
     /// Runs a round, and reports every [`WORKING_INTERVAL`] that the round is running.
     async fn round(
         &mut self,
@@ -177,7 +196,7 @@ impl Call {
                 order = self.next_order() => match order? {
                     Order::Limit(rate) => limit(rate),
                     // The agent sends these orders only between rounds.
-                    Order::Start(_) | Order::Round { .. } => return Err(Ended),
+                    Order::Start(_) | Order::Round { .. } | Order::Restic(..) => return Err(Ended),
                 },
             }
         };

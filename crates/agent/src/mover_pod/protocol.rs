@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use roadstead_mover::{Accepted, CopyKey, Fingerprint, Limits, Progress, Round, RoundReport};
 use serde::{Deserialize, Serialize};
 
+use crate::backup::Call;
 use crate::copier::CopyError;
 
 /// The port on which a mover listens, on the loopback address of its pod. Only the API server's port forwarding reaches this port.
 pub const PORT: u16 = 7441;
+/// The largest order or event. The manifest of a backup contains a class and secrets.
+pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
 
 /// Maps the name of each Secret to its keys and values. The values are base64, as in the API server.
 pub type SecretData = BTreeMap<String, BTreeMap<String, String>>;
@@ -28,6 +31,8 @@ pub enum Order {
     },
     /// Changes `max_rate` of the running round. The mover does not answer.
     Limit(Option<u64>),
+    /// Runs a step of a backup or a restore. It needs no `Start`.
+    Restic(Box<Call>, Option<MountedVolume>),
 }
 
 /// Everything that a mover needs for one side of a copy.
@@ -77,6 +82,8 @@ pub enum Event {
         /// The generated secrets that this side has now.
         secrets: SecretData,
     },
-    /// The start or a round failed.
+    /// The result of [`Order::Restic`].
+    Answer(serde_json::Value),
+    /// An order has failed.
     Failed(CopyError),
 }

@@ -123,7 +123,7 @@ fn with_room_of(Requests { mut total, mut largest_pod }: Requests, previous: &Cl
 /// The class as the placement service would store it, without requests.
 fn version(name: &Name, spec: &Value, files: &[(String, String)]) -> ClassVersion {
     let (mut template, mut volumes) = (spec.clone(), Vec::new());
-    ["/version", "/values", "/retain", "/volumes"].into_iter().for_each(|field| drop(remove(&mut template, field)));
+    ["/version", "/values", "/retain", "/volumes", "/backup"].into_iter().for_each(|field| drop(remove(&mut template, field)));
     template["manifests"] = files.iter().map(|(file, content)| json!({"file": file, "content": content})).collect();
     for entry in list(spec, "volumes") {
         let (own, replicas) = (text(entry, "/name"), &entry["perReplica"]);
@@ -143,6 +143,7 @@ fn version(name: &Name, spec: &Value, files: &[(String, String)]) -> ClassVersio
         volumes,
         retain: Millis(0),
         values_schema: spec.get("values").map(ToString::to_string).unwrap_or_default(),
+        backup: None,
         template: template.to_string(),
         created: Revision::default(),
     }

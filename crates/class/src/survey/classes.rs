@@ -128,6 +128,7 @@ fn class(name: &str, version: &str, group: &[Instance], objects: &[Value], schem
         volumes,
         retain: Millis(0),
         values_schema: schema.to_string(),
+        backup: None,
         template: template.to_string(),
         created: Revision::default(),
     })?;

@@ -18,7 +18,7 @@ use crate::output::status;
 pub async fn compare(client: &Client, document: &Document) -> Result<Change, Failure> {
     let name = match &document.spec {
         Spec::Class(class) => ClassRef { name: document.name.clone(), version: class.version.clone() }.to_string(),
-        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Cluster(_) | Spec::Tenant(_) => document.name.clone(),
+        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Cluster(_) | Spec::Tenant(_) => document.name.clone(),
     };
     let current = match lookup::object(client, document.spec.kind(), &name, false).await {
         Ok(object) => Some(object),

@@ -33,7 +33,7 @@ pub(crate) async fn check(client: &Client, loaded: &[Loaded], known: &Known) -> 
             Spec::Class(spec) => {
                 classes.insert(ClassRef { name: item.document.name.clone(), version: spec.version.clone() }, spec);
             }
-            Spec::Tenant(_) | Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Cluster(_) => {}
+            Spec::Tenant(_) | Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Cluster(_) => {}
         }
     }
     let mut problems = Vec::new();

@@ -167,7 +167,7 @@ fn refers_to(document: &Document, missing: &Known) -> bool {
     match &document.spec {
         Spec::Cluster(cluster) => missing.pools.contains(&cluster.pool.0),
         Spec::Tenant(tenant) => tenant.class.parse().is_ok_and(|class| missing.classes.contains_key(&class)),
-        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) => false,
+        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Class(_) => false,
     }
 }
 

@@ -61,7 +61,7 @@ fn safeguards(object: &Object) -> Vec<(&'static str, &'static str)> {
     let (cluster, tenant) = match object {
         Object::Cluster(cluster) => (cluster.spec.as_ref(), None),
         Object::Tenant(tenant) => (None, tenant.spec.as_ref()),
-        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Class(_) => (None, None),
+        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) => (None, None),
     };
     let all = [
         cluster.is_some_and(|spec| spec.cordoned).then_some(("lift the cordon", "`cordoned: true`")),

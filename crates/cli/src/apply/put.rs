@@ -27,6 +27,7 @@ pub async fn put(client: &Client, change: &Change, mode: ApplyOptions) -> Result
             Ok(String::new())
         }
         Request::PutMaintenanceWindow(request) => Ok(send!(client, &what, fleet, put_maintenance_window, request).map(|_| String::new())?),
+        Request::PutBackupStore(request) => Ok(send!(client, &what, backup, put_backup_store, request).map(|_| String::new())?),
         Request::PutClass(request) => Ok(send!(client, &what, fleet, put_class, request).map(|_| String::new())?),
         Request::PutCluster(request) => {
             let answer = send!(client, &what, fleet, put_cluster, request)?;
@@ -60,6 +61,9 @@ pub(super) fn request(change: &Change, mode: ApplyOptions) -> Result<Request, Fa
         }
         Object::Policy(policy) => Request::PutPolicy(v1::PutPolicyRequest { request_id, policy: Some(policy), expected_revision, dry_run }),
         Object::Pool(pool) => Request::PutPool(v1::PutPoolRequest { request_id, pool: Some(pool), expected_revision, dry_run }),
+        Object::Store(store) => {
+            Request::PutBackupStore(v1::PutBackupStoreRequest { request_id, store: Some(store), expected_revision, dry_run })
+        }
         Object::Window(window) => {
             Request::PutMaintenanceWindow(v1::PutMaintenanceWindowRequest { request_id, window: Some(window), expected_revision, dry_run })
         }
@@ -108,6 +112,7 @@ pub(super) fn revision(change: &Change) -> Option<v1::Revision> {
     match change.current.as_ref()? {
         Object::Policy(policy) => policy.revision.filter(|revision| revision.index > 0),
         Object::Pool(pool) => pool.revision,
+        Object::Store(store) => store.revision,
         Object::Window(window) => window.revision,
         Object::Class(class) => class.revision,
         Object::Cluster(cluster) => cluster.revision,

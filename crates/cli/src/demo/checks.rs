@@ -147,7 +147,7 @@ fn no_limit_crossed(evidence: &Evidence<'_>) -> Check {
         .iter()
         .filter_map(|item| match &item.document.spec {
             Spec::Class(class) => Some((format!("{}@{}", item.document.name, class.version), &**class)),
-            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Cluster(_) | Spec::Tenant(_) => None,
+            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Cluster(_) | Spec::Tenant(_) => None,
         })
         .collect();
     let sent: BTreeMap<&str, &TenantSpec> = evidence.wanted.iter().map(|wanted| (wanted.name.as_str(), &wanted.spec)).collect();

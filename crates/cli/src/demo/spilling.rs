@@ -78,7 +78,7 @@ fn hurry(loaded: &mut Loaded) {
                 cloud.template = serde_json::json!({"model": {"clusterLeadTime": "1s", "nodeLeadTime": "0s"}});
             }
         }
-        Spec::Class(_) | Spec::Cluster(_) | Spec::Window(_) | Spec::Tenant(_) => {}
+        Spec::Class(_) | Spec::Cluster(_) | Spec::Window(_) | Spec::Store(_) | Spec::Tenant(_) => {}
     }
 }
 

@@ -10,6 +10,7 @@ pub mod objects;
 pub mod details;
 pub mod status;
 pub mod old_copies;
+pub mod backups;
 pub mod bars;
 pub mod diff;
 pub mod explanation;

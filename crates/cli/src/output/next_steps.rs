@@ -10,7 +10,7 @@ pub fn after(object: &Object) -> String {
     match object {
         Object::Tenant(tenant) => for_tenant(tenant),
         Object::Cluster(cluster) => for_removals(cluster) + &for_network_policies(cluster),
-        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Class(_) => String::new(),
+        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) => String::new(),
     }
 }
 

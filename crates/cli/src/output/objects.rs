@@ -1,6 +1,7 @@
 //! Converts the server's objects to documents and to table rows.
 
 use roadstead_api::v1;
+use roadstead_documents::backup::StoreSpec;
 use roadstead_documents::class::ClassSpec;
 use roadstead_documents::cluster::ClusterSpec;
 use roadstead_documents::document::{Envelope, Kind, Metadata, POLICY_NAME};
@@ -24,6 +25,7 @@ use crate::output::{Format, dash_or, json, yaml};
 pub enum AnyDocument {
     Policy(Envelope<PolicySpec>),
     Pool(Envelope<PoolSpec>),
+    Store(Envelope<StoreSpec>),
     /// A class version.
     Class(Box<Envelope<ClassSpec>>),
     Cluster(Box<Envelope<ClusterSpec>>),
@@ -48,6 +50,10 @@ pub fn document(object: &Object, with_status: bool) -> AnyDocument {
         Object::Pool(pool) => {
             let spec = pool.spec.clone().unwrap_or_default();
             AnyDocument::Pool(Envelope::new(object.kind(), metadata(&pool.name, pool.revision.as_ref()), (&spec).into(), None))
+        }
+        Object::Store(store) => {
+            let spec = store.spec.clone().unwrap_or_default().into();
+            AnyDocument::Store(Envelope::new(object.kind(), metadata(&store.name, store.revision.as_ref()), spec, None))
         }
         Object::Window(window) => {
             let spec = window.spec.as_ref().map(Into::into).unwrap_or_default();
@@ -82,6 +88,10 @@ pub fn cells(object: &Object, wide: bool) -> Cells {
     match object {
         Object::Policy(policy) => policy_cells(policy),
         Object::Pool(pool) => pool_cells(pool),
+        Object::Store(store) => {
+            let spec = store.spec.clone().unwrap_or_default();
+            [&store.name, &spec.location, &spec.credentials, &spec.residency].map(|it| dash_or(it).to_owned()).into()
+        }
         Object::Window(window) => window_cells(window),
         Object::Class(class) => class_cells(class, wide),
         Object::Cluster(cluster) => cluster_cells(cluster, wide),
@@ -95,6 +105,7 @@ pub fn headings(kind: Kind, wide: bool) -> Vec<&'static str> {
     let (narrow, more): (&[&str], &[&str]) = match kind {
         Kind::Policy => (&["NAME", "QUOTAS", "MAX PENDING", "SILENT AFTER"], &[]),
         Kind::Pool => (&["NAME", "KIND", "ORDER", "PRICE", "POLICY"], &[]),
+        Kind::Store => (&["NAME", "LOCATION", "CREDENTIALS", "RESIDENCY"], &[]),
         Kind::Window => (&["NAME", "OPENS", "CLUSTERS", "CLASSES", "TENANTS", "TIMES"], &[]),
         Kind::Class => (&["NAME", "VERSION", "CPU", "MEMORY", "PODS", "VOLUMES", "TENANTS"], &["LARGEST POD", "RETAIN"]),
         Kind::Cluster => (
@@ -103,7 +114,7 @@ pub fn headings(kind: Kind, wide: bool) -> Vec<&'static str> {
         ),
         Kind::Tenant => (
             &["NAME", "PHASE", "OWNER", "CLASS", "CLUSTER", "SHARD"],
-            &["CPU", "MEMORY", "EPOCH", "UID", "NAMESPACE", "REVISION", "REASON"],
+            &["CPU", "MEMORY", "EPOCH", "UID", "NAMESPACE", "REVISION", "BACKUP", "REASON"],
         ),
     };
     narrow.iter().chain(more.iter().filter(|_| wide)).copied().collect()
@@ -211,6 +222,7 @@ fn tenant_cells(tenant: &v1::Tenant, wide: bool) -> Cells {
         cells.push(tenant.uid.clone());
         cells.push(status::namespace(tenant).unwrap_or_else(|| "-".to_owned()));
         cells.push(status::revision(tenant.revision.as_ref()));
+        cells.push(status.backup.as_ref().and_then(|it| it.newest.as_ref()).map_or_else(|| "-".to_owned(), super::backups::age));
         // If the tenant has a trouble, show the trouble instead of the reason for the placement.
         cells.push(dash_or(status.trouble.as_ref().map_or(&status.reason, |trouble| &trouble.why)).to_owned());
     }

@@ -183,6 +183,8 @@ struct TenantStatus {
     old_copies: Vec<super::old_copies::OldCopy>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deferred: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<serde_json::Value>,
 }
 
 /// What keeps a tenant from its desired state.
@@ -213,6 +215,7 @@ pub fn tenant(tenant: &v1::Tenant) -> Option<serde_json::Value> {
         misplaced: status.misplaced,
         purge: status.purge,
         deferred: status.deferred.clone(),
+        backup: status.backup.as_ref().map(super::backups::status),
         cluster_silent: status.cluster_silent,
         requests: status.requests.as_ref().map(Into::into),
         retained_until: status.retained_until.as_ref().map(timestamp_from_wire),

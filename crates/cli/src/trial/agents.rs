@@ -41,7 +41,7 @@ pub type Capacities = BTreeMap<String, v1::Capacity>;
 pub fn capacities(loaded: &[Loaded]) -> Capacities {
     let capacity = |item: &Loaded| match &item.document.spec {
         Spec::Cluster(cluster) => Some((item.document.name.clone(), cluster.capacity.as_ref()?.into())),
-        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) | Spec::Tenant(_) => None,
+        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Class(_) | Spec::Tenant(_) => None,
     };
     loaded.iter().filter_map(capacity).collect()
 }

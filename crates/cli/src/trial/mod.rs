@@ -192,7 +192,7 @@ impl Trial {
                 left = left.saturating_sub(1);
                 wanted
             }
-            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) => true,
+            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Class(_) => true,
         });
         Ok(loaded)
     }

@@ -101,7 +101,7 @@ fn unknown(bad: BadInput, loaded: &[Loaded], known: &Known) -> Failure {
     }
     let class = |item: &Loaded| match &item.document.spec {
         Spec::Tenant(tenant) => tenant.class.parse::<ClassRef>().ok(),
-        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Class(_) | Spec::Cluster(_) => None,
+        Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Class(_) | Spec::Cluster(_) => None,
     };
     let missing: BTreeSet<String> =
         loaded.iter().filter_map(class).filter(|class| !known.classes.contains_key(class)).map(|class| class.name).collect();
@@ -345,9 +345,13 @@ impl Diff {
                     }
                     None => false,
                 },
-                Object::Tenant(_) | Object::Class(_) | Object::Cluster(_) | Object::Pool(_) | Object::Window(_) | Object::Policy(_) => {
-                    false
-                }
+                Object::Tenant(_)
+                | Object::Class(_)
+                | Object::Cluster(_)
+                | Object::Pool(_)
+                | Object::Window(_)
+                | Object::Store(_)
+                | Object::Policy(_) => false,
             };
             differing += usize::from(differs || in_cluster);
         }

@@ -152,6 +152,9 @@ impl Delete {
             Kind::Policy => {
                 return Err(Failure::usage("the policy cannot be deleted").hint("to reset it, apply a policy with an empty spec"));
             }
+            Kind::Store => {
+                send!(client, &what, backup, delete_backup_store, v1::DeleteBackupStoreRequest { request_id, name: owned, dry_run })?;
+            }
             Kind::Window => {
                 let request = v1::DeleteMaintenanceWindowRequest { request_id, name: owned, dry_run };
                 send!(client, &what, fleet, delete_maintenance_window, request)?;
@@ -287,7 +290,7 @@ fn dependents(kind: Kind, name: &str) -> Option<String> {
             "`roadstead get tenants --cluster {name}` lists the tenants, and `roadstead get migrations` those with old or new volumes there; \
              `roadstead drain {name}` moves the tenants away"
         )),
-        Kind::Policy | Kind::Window | Kind::Tenant => None,
+        Kind::Policy | Kind::Window | Kind::Store | Kind::Tenant => None,
     }
 }
 

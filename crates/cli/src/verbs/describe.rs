@@ -64,7 +64,9 @@ impl Describe {
             Readable::Plan => plans::show(&client.plan(target.required_name()?).await?),
             Readable::Rollout => rollout::read::described(client, target.required_name()?).await?,
             Readable::Order | Readable::Route | Readable::Candidate => return get(Format::Yaml).await,
-            Readable::Secret | Readable::Headroom | Readable::Forecast | Readable::Spend => return get(Format::Wide).await,
+            Readable::Backup | Readable::Secret | Readable::Headroom | Readable::Forecast | Readable::Spend => {
+                return get(Format::Wide).await;
+            }
         });
         Ok(())
     }
@@ -78,7 +80,7 @@ async fn describe_document(client: &Client, kind: Kind, name: &str) -> Result<()
     let (what, more) = match &object {
         Object::Tenant(tenant) => ("history", events::table(client, &tenant.name).await),
         Object::Cluster(cluster) => ("tenants by class", tenants_of(client, &cluster.name).await),
-        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Class(_) => return Ok(()),
+        Object::Policy(_) | Object::Pool(_) | Object::Window(_) | Object::Store(_) | Object::Class(_) => return Ok(()),
     };
     match more {
         Ok(text) => out(&text),

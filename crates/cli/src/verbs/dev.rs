@@ -6,8 +6,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
+use roadstead_api::v1;
+use roadstead_client::{Client, send};
 use roadstead_documents::document::Kind;
 
+use super::backup::keys::public_key;
 use crate::failure::Failure;
 use crate::output::journal::{Journal, Line};
 use crate::output::out;
@@ -92,6 +95,7 @@ impl Dev {
         fleet.follow(&mut trial, &client, &facts).await?;
         let (cloud, mut journal) = (LocalCloud::open(&trial, client.clone())?, Journal::default());
         until_reported(&client).await?;
+        let mut has_store = declare_store(&trial, &client).await.is_ok();
         let config = trial.write_config()?;
         // Both outlive the loop below, so that a signal during a round is not lost.
         let (mut interrupt, mut termination) = (pin!(tokio::signal::ctrl_c()), pin!(terminated()));
@@ -112,6 +116,7 @@ impl Dev {
                     }
                     journal.news(&cloud.round(&mut trial, &mut fleet).await).into_iter().for_each(print_model_line);
                     out(&entry.news());
+                    has_store = has_store || declare_store(&trial, &client).await.is_ok();
                 }
             }
         }
@@ -156,6 +161,17 @@ Ctrl-C stops everything. The same command continues with the same data.
             servers.join(", ")
         )
     }
+}
+
+/// Declares the backup store `local` unless the fleet has a store. Fails until the replicas have raised their feature level.
+async fn declare_store(trial: &Trial, client: &Client) -> Result<(), Failure> {
+    if client.stores(false).await?.is_empty() {
+        let location = std::path::absolute(trial.folder.join("backups")).unwrap_or_default().display().to_string();
+        let spec = v1::BackupStoreSpec { location, recovery_key: public_key(&trial.folder.join("recovery.key"))?, ..Default::default() };
+        let store = Some(v1::BackupStore { name: "local".to_owned(), spec: Some(spec), revision: None });
+        send!(client, "declare store/local", backup, put_backup_store, v1::PutBackupStoreRequest { store, ..Default::default() })?;
+    }
+    Ok(())
 }
 
 /// Gives the replicas consecutive client ports. A replica keeps the address of its first start, so its port is checked before that start.

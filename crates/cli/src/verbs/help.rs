@@ -7,7 +7,10 @@ pub const GROUPS: [(&str, &[&str]); 8] = [
     ("Try it", &["dev", "demo"]),
     ("Read", &["status", "get", "describe", "explain", "events", "logs", "top", "watch", "wait", "ui"]),
     ("Work with documents", &["apply", "diff", "simulate", "render", "class", "schema"]),
-    ("Change tenants", &["place", "delete", "undelete", "hibernate", "wake", "secret", "rollout", "adopt", "confine", "release"]),
+    (
+        "Change tenants",
+        &["place", "delete", "undelete", "hibernate", "wake", "secret", "backup", "restore", "rollout", "adopt", "confine", "release"],
+    ),
     ("Move tenants", &["move", "migration", "drain", "rebalance", "plan"]),
     ("Manage clusters", &["join", "check", "cordon", "uncordon", "allow-removals", "forget"]),
     ("Operate", &["server", "admin", "agent", "relay", "spill", "export", "pki"]),

@@ -24,6 +24,7 @@ pub enum Readable {
     Order,
     Route,
     Secret,
+    Backup,
     Candidate,
     Headroom,
     Forecast,
@@ -31,9 +32,10 @@ pub enum Readable {
 }
 
 /// Every kind with its words: plural, singular, and further spellings.
-const KINDS: [(Readable, &str, &str, &[&str]); 17] = [
+const KINDS: [(Readable, &str, &str, &[&str]); 19] = [
     (Readable::Document(Kind::Policy), "policy", "policy", &["policies"]),
     (Readable::Document(Kind::Pool), "pools", "pool", &[]),
+    (Readable::Document(Kind::Store), "stores", "store", &["backupstore", "backupstores"]),
     (Readable::Document(Kind::Class), "classes", "class", &[]),
     (Readable::Document(Kind::Cluster), "clusters", "cluster", &["cl"]),
     (Readable::Document(Kind::Window), "windows", "window", &["maintenancewindow", "maintenancewindows"]),
@@ -45,6 +47,7 @@ const KINDS: [(Readable, &str, &str, &[&str]); 17] = [
     (Readable::Order, "orders", "order", &[]),
     (Readable::Route, "routes", "route", &[]),
     (Readable::Secret, "secrets", "secret", &[]),
+    (Readable::Backup, "backups", "backup", &[]),
     (Readable::Candidate, "candidates", "candidate", &[]),
     (Readable::Headroom, "headroom", "headroom", &[]),
     (Readable::Forecast, "forecast", "forecast", &["forecasts"]),

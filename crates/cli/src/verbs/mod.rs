@@ -23,6 +23,7 @@ pub mod delete;
 pub mod clusters;
 pub mod hibernate;
 pub mod secret;
+pub mod backup;
 pub mod moves;
 pub mod plans;
 pub mod place;
@@ -113,6 +114,10 @@ enum Verb {
         after_help = "Examples:\n  roadstead secret set acme smtp --from-env-file smtp.env\n  roadstead secret list acme"
     )]
     Secret(secret::SecretVerb),
+    /// Back a tenant up now, or manage the keys of backups.
+    Backup(Box<backup::Backup>),
+    /// Give a tenant the data of a backup.
+    Restore(backup::Restore),
     /// Move tenants to other clusters, with their volumes.
     Move(moves::Move),
     /// Show and control tenants that move.
@@ -254,6 +259,8 @@ impl Verb {
             Self::Undelete(verb) => verb.run().await,
             Self::Hibernate(verb) => verb.run().await,
             Self::Wake(verb) => verb.run().await,
+            Self::Backup(verb) => verb.run().await,
+            Self::Restore(verb) => verb.run().await,
             Self::Secret(verb) => verb.run().await,
             Self::Move(verb) => verb.run().await,
             Self::Migration(verb) => verb.run().await,

@@ -142,7 +142,7 @@ impl Render {
         }
         let class = |item: &Loaded| match &item.document.spec {
             Spec::Class(class) => Some(format!("{} has {}@{}", item.file, item.document.name, class.version)),
-            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Cluster(_) | Spec::Tenant(_) => None,
+            Spec::Policy(_) | Spec::Pool(_) | Spec::Window(_) | Spec::Store(_) | Spec::Cluster(_) | Spec::Tenant(_) => None,
         };
         let has: Vec<String> = loaded.iter().filter_map(class).take(MAX_NAMED).collect();
         let message = format!("no file has {wanted} ({}), and reading it from the service failed: {}", has.join(", "), failure.message);

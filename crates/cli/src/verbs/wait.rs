@@ -75,6 +75,7 @@ fn conditions(kind: Readable) -> &'static [Condition] {
         Readable::Migration => &[Condition::Done, Condition::Ready],
         Readable::Drain | Readable::Plan | Readable::Rollout => &[Condition::Done],
         Readable::Document(_)
+        | Readable::Backup
         | Readable::Route
         | Readable::Secret
         | Readable::Candidate

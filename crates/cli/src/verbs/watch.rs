@@ -133,7 +133,7 @@ pub(super) fn streamed(kind: Kind) -> Option<v1::WatchKind> {
         Kind::Class => Some(v1::WatchKind::Class),
         Kind::Cluster => Some(v1::WatchKind::Cluster),
         Kind::Tenant => Some(v1::WatchKind::Tenant),
-        Kind::Window => None,
+        Kind::Window | Kind::Store => None,
     }
 }
 

@@ -39,6 +39,7 @@ pub fn fleet(clusters: u32, cap: u32) -> Vec<Request> {
         volumes: Vec::new(),
         retain: Millis(0),
         values_schema: String::new(),
+        backup: None,
         template: String::new(),
         created: Revision::default(),
     };
@@ -98,6 +99,7 @@ pub fn place(number: u64, wait: bool) -> Request {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Default::default(),
         requests: Requests::default(),

@@ -123,6 +123,7 @@ impl Run {
             requests,
             removal_approved: false,
             adoption: None,
+            refill: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

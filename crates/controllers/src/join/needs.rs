@@ -99,6 +99,7 @@ pub fn parsed(class: &v1::Class) -> Result<Class, Error> {
         volumes: class.volumes.iter().map(volume).collect::<Result<_, _>>()?,
         retain: Millis::default(),
         values_schema: class.values_schema_json.clone(),
+        backup: None,
         template: class.template_json.clone(),
         created: Revision::default(),
     };

@@ -33,6 +33,7 @@ impl Applier<'_> {
             return Err(Rejection::Broken { what });
         }
         self.state.revision.incarnation = incarnation;
+        self.abort_unwritten_restores();
         // A token may be used only once, and any of these tokens may have been used since the backup.
         self.state.records.join_tokens = Default::default();
         // Operators gave these approvals before the restore. The tenants may be in another state now.

@@ -123,7 +123,7 @@ impl Applier<'_> {
             check_no_orphans(self.state, &cluster)?;
         }
         for id in tenants {
-            self.forget_tenant(cluster.id, id);
+            self.lose_place(cluster.id, id, false);
         }
         self.state.remove_cluster(cluster.id);
         self.changes.push(Change::Cluster { before: Some(cluster), after: None });

@@ -116,6 +116,7 @@ impl<'a> Applier<'a> {
             Command::WaiveFence { cluster } => self.waive_fence(cluster.as_ref()),
             Command::PutToken { cluster, token } => self.put_token(cluster, token),
             Command::ExchangeToken(exchange) => self.exchange_token(exchange),
+            Command::Backup(command) => self.backup(command),
             Command::Secret(command) => self.secret(command),
             Command::AllowRemovals { cluster, tenants } => self.allow_removals(cluster, tenants),
             Command::ReportDetails(found) => self.report_details(found),
@@ -159,6 +160,7 @@ fn needs_reports_of_all_clusters(command: &Command) -> bool {
         | Command::UpdateTenant { .. }
         | Command::ReleaseTenant { .. }
         | Command::UndeleteTenant { .. }
+        | Command::Backup(_)
         | Command::ControlAdoption(..)
         | Command::DeleteCluster { .. }
         | Command::DeletePool { .. }

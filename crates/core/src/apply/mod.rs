@@ -48,6 +48,8 @@ mod plan_cordon;
 mod precedence;
 mod join;
 mod secret;
+mod backup;
+mod from_backup;
 mod cluster;
 mod fleet;
 mod capacity;

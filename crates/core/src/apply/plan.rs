@@ -6,8 +6,8 @@ use super::applier::{Applier, CommandResult};
 use super::precedence::is_turned_off;
 use crate::model::migration::{AbortCause, Stage};
 use crate::model::plan::{
-    Approval, Halt, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState, Skip,
-    StoredPlan,
+    Approval, Halt, LostData, MAX_MOVES, MAX_PLANS, MAX_STAYING, MoveState, Plan, PlanCommand, PlanControl, PlanRequest, Run, RunState,
+    Skip, StoredPlan,
 };
 use crate::model::{
     EventKind, FeatureLevel, Kind, Name, Phase, Principal, PutPolicy, Rejection, Tenant, TenantId, in_use, invalid, leader_principal,
@@ -78,7 +78,7 @@ impl Applier<'_> {
         let (stored, mut run) = self.find_plan(name).ok_or_else(|| not_found(Kind::Plan, name.as_str()))?;
         let plan = &stored.plan;
         match (control, run.state) {
-            (PlanControl::Apply | PlanControl::FailOver { .. }, RunState::Proposed) => {
+            (PlanControl::Apply | PlanControl::FailOver { .. } | PlanControl::Restore { .. }, RunState::Proposed) => {
                 if run.expires(&stored).is_some_and(|end| end <= self.time()) {
                     return Err(refused(plan, "it has expired; make a new plan"));
                 }
@@ -109,6 +109,11 @@ impl Applier<'_> {
             (PlanControl::Apply | PlanControl::Resume, RunState::Queued | RunState::Running)
             | (PlanControl::Pause, RunState::Paused)
             | (PlanControl::Abort, RunState::Aborted) => return Ok(self.done()),
+            (PlanControl::Restore { accepts_loss }, RunState::Queued | RunState::Running | RunState::Done)
+                if run.restores() && run.accepts_loss() == accepts_loss =>
+            {
+                return Ok(self.done());
+            }
             (_, state) => return Err(refused(plan, format!("it is {}", state.name()))),
         }
         self.keep_run(plan, run);
@@ -117,7 +122,13 @@ impl Applier<'_> {
 
     /// Checks that a plan may be carried out as `control` says, and queues it.
     fn approve(&self, plan: &Plan, run: &mut Run, control: PlanControl) -> Result<(), Rejection> {
-        let accepts_loss = control == PlanControl::FailOver { accepts_loss: true };
+        let lost_data = match control {
+            PlanControl::Restore { accepts_loss } => LostData::Restore { accepts_loss },
+            PlanControl::FailOver { accepts_loss: true } => LostData::GiveUp,
+            PlanControl::FailOver { .. } | PlanControl::Apply | PlanControl::Pause | PlanControl::Resume | PlanControl::Abort => {
+                LostData::Keep
+            }
+        };
         match (plan.purpose.is_failover(), control == PlanControl::Apply) {
             (false, true) => {}
             (false, false) => return Err(refused(plan, "only a failover needs a confirmation")),
@@ -126,14 +137,14 @@ impl Applier<'_> {
                                for good, and confirm with --confirm-stopped";
                 return Err(refused(plan, problem));
             }
-            (true, false) => check_failover(self.state, plan, accepts_loss)?,
+            (true, false) => check_failover(self.state, plan, lost_data.is_given_up())?,
         }
         // The leader computes its plans outside of the replica's thread, so the policy may have changed meanwhile.
         if self.caller() == leader_principal() && is_turned_off(self.state, &plan.purpose) {
             return Err(refused(plan, "the policy no longer allows the leader to apply such plans"));
         }
         run.state = RunState::Queued;
-        run.approval = Some(Approval { by: self.caller(), revision: self.revision(), accepts_loss });
+        run.approval = Some(Approval { by: self.caller(), revision: self.revision(), lost_data });
         Ok(())
     }
 
@@ -169,6 +180,9 @@ impl Applier<'_> {
         match run.ending(self.state, plan).ok_or(Rejection::Stale)? {
             Ending::Aborted(halt) => self.abort_plan(plan, run, halt),
             Ending::Done => {
+                if let Some(subject) = plan.subject().filter(|_| run.restores()) {
+                    self.recover_the_rest(subject.id);
+                }
                 if let Some(subject) = plan.subject().filter(|_| run.accepts_loss()) {
                     self.delete_cluster(&subject.name, true)?;
                 }

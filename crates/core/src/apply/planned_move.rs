@@ -18,11 +18,12 @@ impl Applier<'_> {
             plan.moves.get(position).filter(|planned| (planned.id, planned.target) == (id, placement.cluster)).ok_or(Rejection::Stale)?;
         let tenant = due_tenant(self.state, &run, position, planned)?;
         if plan.purpose.is_failover() {
-            let may_lose_data = || run.accepts_loss() && plan.staying.iter().any(|listed| listed.id == tenant.id);
+            let has_backup = run.restores() && self.state.recovery_point(id).is_some();
+            let may_lose_data = || has_backup || run.accepts_loss() && plan.staying.iter().any(|listed| listed.id == tenant.id);
             if has_data(self.state, &tenant, planned.source) && !may_lose_data() && !sabotage::has(Fault::LoseDataUnasked) {
                 return Err(Rejection::Stale);
             }
-            self.restart_elsewhere(&tenant, planned, placement)?;
+            self.restart_elsewhere(&tenant, planned, placement, has_backup)?;
             run.set_move(position, MoveState::Done, self.time());
         } else {
             if self.state.level() >= FeatureLevel::SPENDING_CHECKS {
@@ -65,8 +66,8 @@ impl Applier<'_> {
         run.set_move(index as usize, MoveState::Moving, self.time());
     }
 
-    /// Binds a tenant of a lost cluster to another cluster, where the tenant starts with empty volumes.
-    fn restart_elsewhere(&mut self, tenant: &Tenant, planned: &Move, placement: &Placement) -> Result<(), Rejection> {
+    /// Binds a tenant of a lost cluster to another cluster, where the tenant starts with empty volumes or its backup.
+    fn restart_elsewhere(&mut self, tenant: &Tenant, planned: &Move, placement: &Placement, restores: bool) -> Result<(), Rejection> {
         if !self.state.cluster_by_id(planned.source).is_some_and(|cluster| is_unreachable(cluster)) {
             return Err(Rejection::Stale);
         }
@@ -84,13 +85,14 @@ impl Applier<'_> {
             self.keep_tenant(Tenant { old_copies, ..tenant.clone() }, None);
         }
         // The tenant waits for a moment, as after `forget`. This removes everything that was recorded about its old place.
-        self.forget_tenant(planned.source, tenant.id);
+        self.lose_place(planned.source, tenant.id, restores);
         let Some(mut waiting) = self.state.tenant_by_id(tenant.id) else { return Ok(()) };
         waiting.old_copies.extend(forwarders);
         waiting.old_copies.retain(|copy| copy.binding.cluster != placement.cluster);
         let (binding, reason) = (self.bind(placement), placement.reason.clone());
         let event = EventKind::Placed { cluster: binding.cluster, shard: binding.shard };
         self.keep_tenant(Tenant { phase: Phase::Bound { binding, running: false }, reason, ..waiting }, Some(event));
+        self.return_to_version(tenant.id);
         Ok(())
     }
 

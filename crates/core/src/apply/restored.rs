@@ -219,6 +219,8 @@ impl Applier<'_> {
     /// Forgets the migration and the volumes that the backup has recorded for a tenant. The tenant may have moved since the backup and got
     /// other volumes. If the old volumes stayed recorded, the agent would regard them as lost and stop the tenant.
     pub(super) fn forget_old_places(&mut self, id: TenantId, new_place: ClusterId) {
+        // The data that the cluster reports is newer than any restore that the state remembers.
+        self.change_backups(id, |backups| backups.restore = None);
         if self.state.level() >= FeatureLevel::MIGRATION {
             self.state.records.migrations.remove(&id);
             self.state.set_facts(id, self.claimed_facts(id, new_place));

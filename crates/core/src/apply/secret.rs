@@ -42,7 +42,7 @@ impl Applier<'_> {
     }
 
     /// Changes the secrets of a tenant, and with them the intents of its clusters.
-    fn change_secrets(&mut self, tenant: TenantId, change: impl FnOnce(&mut TenantSecrets)) {
+    pub(super) fn change_secrets(&mut self, tenant: TenantId, change: impl FnOnce(&mut TenantSecrets)) {
         let mut secrets = self.state.secrets_of(tenant).cloned().unwrap_or_default();
         change(&mut secrets);
         self.state.records.tenant_secrets.insert(tenant, secrets);

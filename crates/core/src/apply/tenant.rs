@@ -41,7 +41,9 @@ impl Applier<'_> {
         self.open_shard(placement.cluster, placement.shard)?;
         let binding = self.bind(placement);
         let after = Tenant { phase: Phase::Bound { binding, running: false }, reason: bounded(&placement.reason), ..tenant };
-        Ok(self.keep_and_answer(after, EventKind::Placed { cluster: binding.cluster, shard: binding.shard }))
+        let done = self.keep_and_answer(after, EventKind::Placed { cluster: binding.cluster, shard: binding.shard });
+        self.return_to_version(id);
+        Ok(done)
     }
 
     pub(super) fn update_pending_reason(&mut self, id: TenantId, reason: &[u8]) -> CommandResult {
@@ -88,6 +90,9 @@ impl Applier<'_> {
         }
         if tenant.spec.deletion_protection {
             return Err(in_use(Kind::Tenant, name.as_str(), "deletion protection is on; switch it off first"));
+        }
+        if !purge {
+            crate::rules::check_not_restoring(self.state, &tenant)?;
         }
         let (now, event) = (self.time(), Some(EventKind::Released { purge }));
         let releasing = |binding, since| Tenant { phase: Phase::Releasing { binding, since, purge }, ..tenant.clone() };

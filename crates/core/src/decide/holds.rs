@@ -104,6 +104,7 @@ impl WorkingCopy {
                 | Command::PutToken { .. }
                 | Command::ExchangeToken(_)
                 | Command::Secret(_)
+                | Command::Backup(_)
                 | Command::AllowRemovals { .. }
                 | Command::ReportDetails(_)
                 | Command::ReportGrowth(_)

@@ -272,6 +272,9 @@ impl<'a> Progress<'a> {
             Phase::Pending { .. } => return never("the tenant has lost its cluster, and waits for a place"),
             Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => return never("the tenant was deleted"),
         }
+        if self.state.restore_of(tenant.id).is_some() && !self.plan.purpose.is_failover() {
+            return never("the tenant is being restored from a backup");
+        }
         if self.state.queued_move(tenant.id).is_some() && !self.plan.purpose.is_failover() {
             return never("another move of the tenant waits in the queue");
         }
@@ -314,6 +317,8 @@ impl<'a> Progress<'a> {
             Ok(tenant)
         } else if fallback(self.state, &tenant, planned.source).is_some() {
             never("the tenant has an older copy, with which it starts when the cluster is forgotten")
+        } else if self.run.restores() && self.state.recovery_point(tenant.id).is_some() {
+            Ok(tenant)
         } else if !self.run.accepts_loss() && !sabotage::has(Fault::LoseDataUnasked) {
             never("the tenant has data only in the lost cluster, and the loss was not accepted")
         } else if self.plan.staying.iter().any(|listed| listed.id == tenant.id) {

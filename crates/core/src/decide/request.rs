@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::working_copy::{Counted, Decided};
 use super::{Decision, WorkingCopy, admission, capacity, reports};
+use crate::model::backup::BackupCommand;
 use crate::model::join::{Digest, JoinToken, MAX_TOKEN_LIFE, TokenExchange};
 use crate::model::migration::{Control, Stage};
 use crate::model::plan::{PlanCommand, PlanControl, PlanRequest};
@@ -86,6 +87,7 @@ impl WorkingCopy {
             Ask::DeletePool { name } => Command::DeletePool { name: name.clone() },
             Ask::PutClass { class } => {
                 rules::check_class_version(class)?;
+                rules::check_backup_policy(state, class.backup.as_ref(), None)?;
                 Command::PutClass { class: class.clone() }
             }
             Ask::DeleteClass { name, version } => Command::DeleteClass { name: name.clone(), version: version.clone() },
@@ -97,6 +99,7 @@ impl WorkingCopy {
             Ask::WaiveFenceIn { cluster, incarnation } => waive_fence_in(state, cluster.clone(), *incarnation)?,
             Ask::PutToken { cluster, digest, uid, life } => return put_token(state, cluster, *digest, uid, *life, now),
             Ask::ExchangeToken(exchange) => return exchange_token(state, exchange, now),
+            Ask::Backup(command) => return backup(state, command),
             Ask::Secret(command) => return secret(state, command),
             Ask::AllowRemovals { cluster, count } => allow_removals(state, cluster, *count)?,
             Ask::Report(report) => return reports::report(state, report),
@@ -126,6 +129,9 @@ impl WorkingCopy {
             Ask::QueueMoves { moves } => return self.queue_plan(state, moves),
             Ask::Plan(request) => {
                 check_plans_supported(state)?;
+                if let PlanRequest::Control { control: PlanControl::Restore { .. }, .. } = request {
+                    rules::check_backups_supported(state)?;
+                }
                 if let PlanRequest::Control { name, control: PlanControl::Apply } = request {
                     check_applicable(state, name, now)?;
                 }
@@ -312,6 +318,7 @@ fn needs_reports_of_all_clusters(ask: &Ask) -> bool {
         | Ask::UpdateTenant { .. }
         | Ask::ReleaseTenant { .. }
         | Ask::UndeleteTenant { .. }
+        | Ask::Backup(_)
         | Ask::ControlAdoption(..)
         | Ask::DeleteCluster { .. }
         | Ask::DeletePool { .. }
@@ -379,6 +386,17 @@ fn secret(state: &State, command: &SecretCommand) -> Decided {
         return Ok(Decision::unchanged(state.revision()));
     }
     Ok(Decision::Propose(Command::Secret(command.clone())))
+}
+
+fn backup(state: &State, command: &BackupCommand) -> Decided {
+    rules::backup::check_backup(state, command)?;
+    if let BackupCommand::Report(report) = command {
+        let cluster = find_cluster(state, &report.cluster)?;
+        if !report.news.iter().any(|news| rules::backup::is_news(state, cluster, news)) {
+            return Ok(Decision::unchanged(state.revision()));
+        }
+    }
+    Ok(Decision::Propose(Command::Backup(Box::new(command.clone()))))
 }
 
 fn check_join_tokens_supported(state: &State) -> Result<(), Rejection> {

@@ -1,7 +1,11 @@
 //! Classes: named templates for tenants, with immutable versions.
 
-use serde::{Deserialize, Serialize};
+use std::fmt;
 
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::backup::BackupPolicy;
 use super::{Bytes, Millis, Name, Requests, Revision};
 
 /// The maximum length of a version, in bytes.
@@ -23,7 +27,7 @@ pub struct VolumeSpec {
 }
 
 /// One immutable version of a class.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassVersion {
     pub name: Name,
     /// Version, for example `3.2.0`.
@@ -40,6 +44,46 @@ pub struct ClassVersion {
     pub template: String,
     /// The log entry that created the version.
     pub created: Revision,
+    /// How the tenants are backed up, unless they have a policy of their own.
+    pub backup: Option<BackupPolicy>,
+}
+
+/// A class with a policy begins with an empty text, which is no name, and the policy. Other classes have the bytes of earlier formats.
+impl Serialize for ClassVersion {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { name, version, requests, volumes, retain, values_schema, template, created, backup } = self;
+        let rest = (version, requests, volumes, retain, values_schema, template, created);
+        match backup {
+            None => (name, rest).serialize(serializer),
+            Some(_) => ("", (backup, name), rest).serialize(serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for ClassVersion {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(3, StoredClass)
+    }
+}
+
+struct StoredClass;
+
+impl<'de> Visitor<'de> for StoredClass {
+    type Value = ClassVersion;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a class version")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClassVersion, A::Error> {
+        let short = || A::Error::custom("a class version ends early");
+        let (backup, name) = match parts.next_element::<&str>()?.ok_or_else(short)? {
+            "" => parts.next_element()?.ok_or_else(short)?,
+            name => (None, Name::new(name).map_err(A::Error::custom)?),
+        };
+        let (version, requests, volumes, retain, values_schema, template, created) = parts.next_element()?.ok_or_else(short)?;
+        Ok(ClassVersion { name, version, requests, volumes, retain, values_schema, template, created, backup })
+    }
 }
 
 /// The word that stands for the tenant's name in a class. Unlike an expression, it is valid in every name.

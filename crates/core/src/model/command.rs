@@ -268,6 +268,8 @@ pub enum Command {
     ReportOrphans(Box<OrphansReport>),
     /// Confine an adopted tenant, or give it back. Requires [`super::FeatureLevel::ADOPTION`].
     ControlAdoption(Name, super::AdoptionControl),
+    /// Requires [`super::FeatureLevel::BACKUPS`].
+    Backup(Box<super::backup::BackupCommand>),
 }
 
 impl Command {

@@ -158,6 +158,10 @@ pub enum EventKind {
         /// What was predicted when the stop began.
         predicted: super::migration::Prediction,
     },
+    /// The tenant gets the backup of this time. This variant and the next require [`super::FeatureLevel::BACKUPS`].
+    RestoreBegan(Timestamp),
+    /// The error says why the restore was aborted.
+    RestoreEnded(Result<(), String>),
 }
 
 impl EventKind {

@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 
 /// Takes the place of one `Option<Old>` in the stored shape of a struct, and carries the struct's `New` fields. The first two variants have
 /// the bytes of the option. So a value whose new fields have their defaults keeps its bytes and its digest, and older releases read it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Grown<Old, New> {
+    #[default]
     None,
     Some(Old),
     /// Must be written only from the feature level of the new fields on.
@@ -24,6 +25,13 @@ impl<Old, New: Default + PartialEq> Grown<Old, New> {
             Self::V2(old, new) => (old, new),
         }
     }
+}
+
+/// The first field of a stored struct. It gives the struct the bytes of an enum's first variant, so a later shape can be the second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Shape {
+    #[default]
+    V1,
 }
 
 #[cfg(test)]

@@ -58,6 +58,17 @@ pub struct TenantIntent {
     /// What keeps an agent from acting on an intent that a restore has made outdated.
     pub restore: RestoreGuard,
     pub adoption: Option<Box<Adoption>>,
+    /// Set while the volumes receive the data of a backup.
+    pub refill: Option<Refill>,
+}
+
+/// Which volumes a restore may write to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refill {
+    /// Only those that it creates.
+    New,
+    /// Also the existing ones, whose data it has saved.
+    Saved,
 }
 
 /// See [`TenantIntent::links`].

@@ -174,9 +174,12 @@ impl FeatureLevel {
     /// A tenant has data to lose if its class requests storage, as for the claims of an operator. An adopted tenant whose deletion is stuck
     /// can be given back.
     pub const OPERATED_DATA: Self = Self(18);
+
+    /// Tenants have backups, and can be restored from them.
+    pub const BACKUPS: Self = Self(19);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(18);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(19);

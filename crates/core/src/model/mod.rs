@@ -52,6 +52,7 @@ pub mod routes;
 pub mod join;
 pub mod approval;
 pub mod secret;
+pub mod backup;
 
 pub use adoption::{Adoption, AdoptionControl};
 pub use class::{ClassVersion, MAX_TEMPLATE_BYTES, MAX_VERSION_LEN, TENANT_NAME, VolumeSpec};
@@ -66,7 +67,7 @@ pub use constraint::{
 };
 pub use entry::{ClusterEntry, EntrySupport, MAX_SERVED_CLASSES, Served};
 pub use event::{EventKind, MAX_EVENTS_PER_TENANT, MAX_RECURRING_EVENTS, TenantEvent};
-pub(crate) use grown::Grown;
+pub use grown::Shape;
 pub use id::{
     ClusterId, Epoch, Incarnation, MAX_NAME_LEN, MAX_OWNER_LEN, Name, NameError, NotAUid, Owner, Principal, RequestId, Revision, ShardId,
     TenantId, VolumeUid, leader_principal,
@@ -96,3 +97,4 @@ pub(crate) use outcome::{check_bytes, expect, in_use, invalid, not_found};
 pub(crate) use resources::amount;
 pub(crate) use restore::{AwaitedOrders, ClaimedVolumes, DataClaim, Sighting};
 pub(crate) use tenant::{Extras, places_in_phase, with_old_copies};
+pub(crate) use tenant_spec::GrownDeadline;

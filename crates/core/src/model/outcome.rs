@@ -191,6 +191,7 @@ pub enum Kind {
     Plan,
     /// A maintenance window.
     Window,
+    BackupStore,
 }
 
 impl fmt::Display for Kind {
@@ -202,6 +203,7 @@ impl fmt::Display for Kind {
             Self::Class => "class",
             Self::Secret => "secret",
             Self::Policy => "policy",
+            Self::BackupStore => "backup store",
             Self::Plan => "plan",
             Self::Window => "maintenance window",
         })

@@ -241,6 +241,8 @@ pub enum Ask {
     ReportOrphans(Box<OrphansReport>),
     /// Confine an adopted tenant, or give it back. Requires [`super::FeatureLevel::ADOPTION`].
     ControlAdoption(Name, super::AdoptionControl),
+    /// Requires [`super::FeatureLevel::BACKUPS`].
+    Backup(Box<super::backup::BackupCommand>),
 }
 
 /// A request about a roll-out.

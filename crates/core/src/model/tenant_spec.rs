@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::backup::BackupPolicy;
 use super::grown::Grown;
 use super::{Adoption, AffinityTarget, Bytes, Constraints, Name, Owner, Requests, Timestamp, VolumeSpec};
 
@@ -62,19 +63,23 @@ pub struct TenantSpec {
     pub requests: Requests,
     /// Set when the tenant is adopted. Updates do not change it.
     pub adoption: Option<Box<Adoption>>,
+    /// Replaces the policy of the class.
+    pub backup: Option<Box<BackupPolicy>>,
 }
 
+/// The deadline, and the fields that were added later.
+pub(crate) type GrownDeadline = Grown<Timestamp, Grown<Box<Adoption>, Option<Box<BackupPolicy>>>>;
+
 /// The fields of a [`TenantSpec`] in the order of their encoding.
-type StoredSpec = (
-    (Name, Owner, Name, String, String, Vec<String>, Vec<(Name, Bytes)>),
-    (Desired, i32, bool, Grown<Timestamp, Option<Box<Adoption>>>, Arc<Constraints>, Requests),
-);
+type StoredSpec =
+    ((Name, Owner, Name, String, String, Vec<String>, Vec<(Name, Bytes)>), (Desired, i32, bool, GrownDeadline, Arc<Constraints>, Requests));
 
 impl From<StoredSpec> for TenantSpec {
     fn from(stored: StoredSpec) -> Self {
         let ((name, owner, class, version, values, hostnames, volumes), rest) = stored;
         let (desired, priority, deletion_protection, grown, constraints, requests) = rest;
-        let (deadline, adoption) = grown.split();
+        let (deadline, later) = grown.split();
+        let (adoption, backup) = later.split();
         Self {
             name,
             owner,
@@ -90,6 +95,7 @@ impl From<StoredSpec> for TenantSpec {
             constraints,
             requests,
             adoption,
+            backup,
         }
     }
 }
@@ -97,7 +103,7 @@ impl From<StoredSpec> for TenantSpec {
 impl Serialize for TenantSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let first = (&self.name, &self.owner, &self.class, &self.version, &self.values, &self.hostnames, &self.volumes);
-        let grown = Grown::of(self.deadline, self.adoption.as_ref());
+        let grown = Grown::of(self.deadline, Grown::of(self.adoption.as_ref(), self.backup.as_ref()));
         (first, (self.desired, self.priority, self.deletion_protection, grown, &self.constraints, self.requests)).serialize(serializer)
     }
 }

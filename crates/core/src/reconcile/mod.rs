@@ -20,6 +20,7 @@ mod seen;
 mod restore_guard;
 mod action;
 mod step;
+pub mod backup;
 mod requests;
 mod phase;
 mod limits;

@@ -1,7 +1,8 @@
 //! Decides what to do next for one tenant. Other tenants and limits are considered elsewhere in [`reconcile`](super).
 
 use super::{Action, ClassMark, Condition, NamespaceSeen, Part, PartSeen, Step, TenantSeen, VolumeSeen, restore_guard};
-use crate::model::intent::{TenantIntent, VolumeIntent};
+use crate::model::backup::FINDS_OWN_VOLUMES;
+use crate::model::intent::{Refill, TenantIntent, VolumeIntent};
 use crate::model::migration::{Side, Stage};
 use crate::model::{Epoch, Name, Role, STILL_FORWARDS, UNFINISHED_COPY};
 
@@ -40,7 +41,10 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
         NamespaceSeen::Ours(_) if finds_unfinished_copy(wanted, seen) => idle(Condition::Blocked(UNFINISHED_COPY.to_owned())),
         // The aborted migration has created nothing here.
         NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) && wanted.role == Role::Absent => idle(Condition::Absent),
-        NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) => idle(Condition::Blocked(ORPHAN_IN_TARGET.to_owned())),
+        NamespaceSeen::Ours(_) if finds_orphan(wanted, seen) => {
+            let is_whole = wanted.volumes.iter().all(|it| matches!(seen.volumes.get(&it.name), Some(VolumeSeen::Present { .. })));
+            idle(Condition::Blocked(if wanted.refill.is_some() && is_whole { FINDS_OWN_VOLUMES } else { ORPHAN_IN_TARGET }.to_owned()))
+        }
         NamespaceSeen::None | NamespaceSeen::Ours(_) => step_for_role(wanted, seen),
     }
 }
@@ -50,8 +54,8 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
 /// them, as it names the volumes of an old copy. Also true for the unfinished copy that a forgotten source has left.
 #[must_use]
 pub fn finds_orphan(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
-    let is_target =
-        wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Reserve | Stage::RollBack));
+    let is_target = wanted.refill == Some(Refill::New)
+        || wanted.copy.as_ref().is_some_and(|copy| copy.side == Side::Target && matches!(copy.stage, Stage::Reserve | Stage::RollBack));
     let is_unclaimed = matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch) && !seen.receiving;
     let exists = |volume: &VolumeIntent| matches!(seen.volumes.get(&volume.name), Some(VolumeSeen::Present { .. }));
     // An orphan that only forwards has no volumes, but an abort would delete its gate.
@@ -68,7 +72,9 @@ fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
     // A move or a drain of this tenant must not start it either.
     let is_at_home = wanted.copy.as_ref().is_none_or(|copy| copy.side == Side::Source && !copy.stage.is_switched());
     let is_new = is_at_home && wanted.volumes.iter().all(|volume| volume.uid.is_none()) && !wanted.restore.awaits_reports;
-    let has_volume = seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
+    // A restore may have brought only detached volumes, which no intent names.
+    let is_restored = wanted.volumes.is_empty() && seen.namespace == NamespaceSeen::Ours(wanted.epoch);
+    let has_volume = !is_restored && seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
     // No intent names an operator's claims, so only the epoch shows that the tenant was not switched to them.
     let has_claims = seen.has_operator_claims && matches!(seen.namespace, NamespaceSeen::Ours(epoch) if epoch < wanted.epoch);
     matches!(wanted.role, Role::Run | Role::Stopped) && is_new && (has_volume || has_claims) && seen.receiving && seen.handed_over.is_none()
@@ -76,7 +82,7 @@ fn finds_unfinished_copy(wanted: &TenantIntent, seen: &TenantSeen) -> bool {
 
 fn step_for_role(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
     let lost = wanted.volumes.iter().find(|volume| is_lost(volume, seen));
-    if let Some(lost) = lost.filter(|_| wanted.role != Role::Absent) {
+    if let Some(lost) = lost.filter(|_| wanted.role != Role::Absent && wanted.refill.is_none()) {
         // Create nothing: the tenant would mistake a new, empty volume for its data. Do not stop running pods while another volume is being
         // deleted: that volume exists only as long as the pods use it.
         let keeps_running = wanted.role == Role::Run && volume_being_deleted(wanted, seen).is_some();
@@ -195,7 +201,7 @@ fn run(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> St
 }
 
 /// Stops the tenant and keeps its volumes. Creates missing volumes, except under [`Role::Hold`] and in a cluster that the tenant
-/// has left: an empty volume there would pass for a copy of the tenant's data.
+/// has left: an empty volume there would pass for a copy of the tenant's data. A restore creates its volumes itself.
 fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Action>) -> Step {
     let stopped = seen.stopped || seen.namespace == NamespaceSeen::None;
     let (routes, keeps_routes) = (part_seen(seen, Part::Routes), wanted.forward_to().is_some());
@@ -217,7 +223,7 @@ fn stop_and_keep(wanted: &TenantIntent, seen: &TenantSeen, mut actions: Vec<Acti
             return Step { actions, condition };
         }
     }
-    if wanted.role != Role::Hold && !has_left(wanted) {
+    if wanted.role != Role::Hold && !has_left(wanted) && wanted.refill.is_none() {
         // Volumes grow only when the tenant runs: a volume that cannot grow must not keep the tenant from being stopped.
         actions.extend(new_volumes(wanted, seen));
     }

@@ -16,6 +16,7 @@ pub(crate) fn check_namespace(spec: &TenantSpec, stored: Option<&TenantSpec>) ->
 /// Returns the tenant if the command is allowed.
 pub(crate) fn check_control(state: &State, name: &Name, control: AdoptionControl) -> Result<Tenant, Rejection> {
     let tenant = find_tenant(state, name)?;
+    super::check_not_restoring(state, &tenant)?;
     // The agent cannot delete a namespace that has lost its label, as after the restore of a backup from before its release.
     let is_stuck = state.level() >= FeatureLevel::OPERATED_DATA
         && tenant.old_copies.is_empty()

@@ -3,7 +3,8 @@
 use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
 use super::{routes, secret};
-use crate::model::intent::{ClusterIntent, CopyIntent, RestoreGuard, TenantIntent, VolumeIntent};
+use crate::model::backup::RestoreStage;
+use crate::model::intent::{ClusterIntent, CopyIntent, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use crate::model::migration::{OldCopy, Side, Stage};
 use crate::model::secret::SecretsIntent;
 use crate::model::shared_storage::ReattachIntent;
@@ -15,7 +16,15 @@ use crate::state::State;
 pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<TenantIntent> {
     let place = place_in(tenant, cluster)?;
     let old_copy = tenant.old_copy_in(cluster);
+    let restore = state.restore_of(tenant.id).filter(|_| tenant.is_served_by(cluster) && place.role != Role::Absent);
+    let refill = restore
+        .filter(|it| it.stage == RestoreStage::Write)
+        .map(|it| if it.saved_in == Some(cluster) { Refill::Saved } else { Refill::New });
     let role = match place.role {
+        // The service may have been restored to a state in which this restore had not ended.
+        _ if refill.is_some() && state.fenced_count() > 0 => return None,
+        _ if refill.is_some() => Role::Receive,
+        _ if restore.is_some_and(|it| it.stage == RestoreStage::Save) => Role::Stopped,
         // Until all clusters have reported after a restore, changes since the backup are unknown, so nothing is removed.
         Role::Absent if state.fenced_count() > 0 => Role::Stopped,
         // A shared disk may be deleted only after the other cluster has given it up, which ends the migration.
@@ -57,6 +66,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         volumes: volumes.iter().map(volume).collect(),
         requests: spec.requests,
         adoption: spec.adoption.clone(),
+        refill,
         // Objects and volumes that a migration leaves behind are removed without an operator's approval.
         removal_approved: role == Role::Absent && (is_left_behind || state.removal_approval(tenant.id, &place).is_some()),
         vacated: vacated_of(state, tenant.id),

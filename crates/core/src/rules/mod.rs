@@ -32,6 +32,10 @@ pub mod headroom;
 pub mod hostnames;
 pub mod routes;
 pub mod secret;
+pub mod backup;
+mod backup_policy;
+
+pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_not_restoring};
 pub mod intent;
 mod orphans;
 mod static_volumes;

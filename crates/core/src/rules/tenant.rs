@@ -41,6 +41,11 @@ pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec
         return Err(invalid("spec.owner", format!("is {:?} and cannot be changed", tenant.spec.owner.as_str())));
     }
     find_class(state, &spec.class, &spec.version)?;
+    let class = (&spec.class, &spec.version);
+    let is_of_backup = state.restore_of(tenant.id).is_some_and(|restore| (&restore.point.class.0, &restore.point.class.1) == class);
+    if class != (&tenant.spec.class, &tenant.spec.version) && !is_of_backup {
+        super::check_not_restoring(state, tenant)?;
+    }
     match tenant.phase {
         Phase::Pending { .. } => Ok(()),
         Phase::Bound { binding, .. } => check_update_in(state, ledger, tenant, spec, binding),
@@ -57,6 +62,22 @@ pub(crate) fn check_update(state: &State, ledger: &Ledger, tenant: &Tenant, spec
 
 /// Checks a new spec against the tenant's volumes, its owner's quota, and the limits of the place in which it runs.
 fn check_update_in(state: &State, ledger: &Ledger, tenant: &Tenant, spec: &TenantSpec, binding: Binding) -> Result<(), Rejection> {
+    let class = |spec: &TenantSpec| state.class(spec.class.as_str(), &spec.version);
+    let change = class(&tenant.spec).zip(class(spec)).filter(|(old, new)| old != new);
+    if let Some(problem) = change.and_then(|(_, new)| mounts_lost_volume(state, tenant, new)) {
+        return Err(in_use(Kind::Tenant, spec.name.as_str(), problem));
+    }
+    check_sizes_in(state, ledger, tenant, spec, binding)
+}
+
+/// Like [`check_update_in`], but accepts lost volumes, which a restore brings back.
+pub(super) fn check_sizes_in(
+    state: &State,
+    ledger: &Ledger,
+    tenant: &Tenant,
+    spec: &TenantSpec,
+    binding: Binding,
+) -> Result<(), Rejection> {
     check_volumes(state, tenant, spec)?;
     if !tenant.spec.requests.grow_to(&spec.requests) {
         return Ok(());
@@ -106,9 +127,6 @@ fn check_volumes(state: &State, tenant: &Tenant, after: &TenantSpec) -> Result<(
     let (before, short) = (&tenant.spec, short_volumes(state, tenant.id));
     let class = |spec: &TenantSpec| state.class(spec.class.as_str(), &spec.version).cloned();
     let (Some(old), Some(new)) = (class(before), class(after)) else { return Ok(()) };
-    if let Some(problem) = mounts_lost_volume(state, tenant, &new).filter(|_| old != new) {
-        return Err(in_use(Kind::Tenant, after.name.as_str(), problem));
-    }
     for volume in &new.volumes {
         let own = volume.name_for(&after.name);
         let Some(known) = old.volumes.iter().find(|known| known.name_for(&after.name) == own) else { continue };

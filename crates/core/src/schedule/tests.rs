@@ -91,6 +91,7 @@ fn spec(number: usize, owner_number: u8, cpu: u64, constraints: Constraints) -> 
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Arc::new(constraints),
         requests: Requests {

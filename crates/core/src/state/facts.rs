@@ -9,7 +9,7 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::model::{
-    Adoption, AffinityTerm, Bytes, Desired, Extras, Grown, Name, Owner, OwnerLimit, Phase, Preference, Requests, Requirement, Revision,
+    AffinityTerm, Bytes, Desired, Extras, GrownDeadline, Name, Owner, OwnerLimit, Phase, Preference, Requests, Requirement, Revision,
     TenantId, Timestamp, Toleration,
 };
 
@@ -43,7 +43,7 @@ pub(super) struct SpecFacts<'a> {
     pub(super) desired: Desired,
     priority: i32,
     deletion_protection: bool,
-    pub(super) deadline: Grown<Timestamp, Option<Adoption>>,
+    pub(super) deadline: GrownDeadline,
     #[serde(borrow)]
     pub(super) constraints: ConstraintFacts<'a>,
     pub(super) requests: Requests,
@@ -144,6 +144,7 @@ mod tests {
                 priority: -5,
                 deletion_protection: true,
                 adoption: None,
+                backup: None,
                 deadline: Some(Timestamp(99)),
                 constraints: Arc::new(constraints),
                 requests: Requests { total, largest_pod: PodSize { cpu: Millicores(6), memory: Bytes(7) } },

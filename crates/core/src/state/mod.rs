@@ -27,6 +27,7 @@ mod rollouts;
 mod plans;
 mod groups;
 mod secrets;
+mod backups;
 mod capacity;
 mod snapshot;
 mod build;

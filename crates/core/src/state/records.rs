@@ -8,6 +8,7 @@ use super::digest_map::Digested;
 use super::record_map::{AnyMap, Record, RecordMap};
 use crate::codec::{self, CodecError};
 use crate::model::approval::RemovalApproval;
+use crate::model::backup::{Backups, Store};
 use crate::model::capacity::{
     Account, BilledCurrency, Cloud, DemandHour, FillHistory, Forecast, Hour, Order, OrderNumber, RoomAtHome, Segment,
 };
@@ -226,6 +227,10 @@ records! {
     tenant_stops: TenantId => Stops, tag 140, section 140, of [Tenant];
     /// The measured stops of recent moves, by the names of their classes.
     class_stops: Name => Stops, tag 141, section 141, of [];
+    /// Backup stores, by their names.
+    backup_stores: Name => Store, tag 150, section 150, of [];
+    /// The backups of each tenant that has or had a policy.
+    backups: TenantId => Backups, tag 151, section 151, of [Tenant];
 }
 
 impl Records {

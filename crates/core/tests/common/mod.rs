@@ -2,6 +2,7 @@
 #![allow(dead_code, unused_imports, unreachable_pub)] // each test binary uses only a part of this file
 
 mod agents;
+pub mod backups;
 
 use std::collections::BTreeMap;
 
@@ -46,6 +47,7 @@ pub fn class(version: &str, cpu: u64) -> ClassVersion {
         volumes: vec![VolumeSpec { name: name("data"), size: Bytes(10), storage: "fast".to_owned(), grow: true }],
         retain: Millis(1000),
         values_schema: String::new(),
+        backup: None,
         template: String::new(),
         created: Revision::default(),
     }
@@ -99,6 +101,7 @@ pub fn spec(text: &str) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Default::default(),
         requests: Requests::default(),

@@ -1,5 +1,6 @@
 //! Tests of the rules for requests and commands, with one test per rule.
 
+mod backing_up;
 mod capacity;
 mod classes;
 mod clusters;

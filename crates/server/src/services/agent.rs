@@ -6,6 +6,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use roadstead_api::v1;
 use roadstead_api::v1::agent_service_server::AgentService;
+use roadstead_core::model::backup::{BackupCommand, BackupReport};
 use roadstead_core::model::migration::FindingsReport;
 use roadstead_core::model::orphans::{MAX_ORPHANS, OrphansReport};
 use roadstead_core::model::secret::SecretCommand;
@@ -18,7 +19,7 @@ use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check, excerpt};
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::observation::observation;
-use roadstead_wire::{details, inventory, movers, notices, secret, shared_storage};
+use roadstead_wire::{backup_agents, details, inventory, movers, notices, secret, shared_storage};
 use tonic::{Code, Request, Response, Status};
 
 use super::cluster_facts;
@@ -141,6 +142,12 @@ impl AgentService for Agents {
         let cluster_facts::Accepted { revision, report_within, complete_wanted } = accepted;
         if let Some(room) = after {
             self.context.submit(by, None, note(room)).await?;
+        }
+        // Submit the backups after the volumes, which the end of a restore needs, and before the movers, so that a target gets its password first.
+        if !message.backups.is_empty() && state.level() >= FeatureLevel::BACKUPS && state.fenced_count() == 0 {
+            let news = Check::all(|check| check.list(At::Top("backups"), &message.backups, backup_agents::MAX_NEWS, backup_agents::news))?;
+            let report = BackupCommand::Report(BackupReport { cluster: name.clone(), uid: uid.clone(), news });
+            self.context.submit(by, None, Ask::Backup(Box::new(report))).await?;
         }
         if let Some(details) = details {
             let ask = Ask::ReportDetails(Box::new(DetailsReport { cluster: name.clone(), uid: uid.clone(), details }));

@@ -86,5 +86,5 @@ fn question(state: &State, name: &str) -> Result<(ClusterId, v1::DiffQuestion), 
     let wanted = intent::of_tenant(state, &tenant, cluster).ok_or_else(not_placed)?;
     let class = state.class(wanted.class.as_str(), &wanted.version).map(|found| class::wire(found, 0));
     let tenant = Some(wire_intent(&wanted));
-    Ok((cluster, v1::DiffQuestion { id: Uuid::new_v4().to_string(), class, tenant, check_move: false }))
+    Ok((cluster, v1::DiffQuestion { id: Uuid::new_v4().to_string(), class, tenant, check_move: false, list_backups: false }))
 }

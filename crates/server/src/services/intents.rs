@@ -18,6 +18,7 @@ use roadstead_core::state::State;
 use roadstead_wire::class;
 use roadstead_wire::errors::{ApiError, RETRY_SOON};
 use roadstead_wire::intent::wire_intent;
+use roadstead_wire::tenant::wire_backup_intent;
 use roadstead_wire::values::wire_revision;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -164,7 +165,7 @@ impl Intents {
 
     /// Adds the intent of a tenant, unless an equal intent was sent last. Also adds the tenant's class version if it was not sent yet.
     fn add(&mut self, parts: &mut Parts, state: &State, wanted: &TenantIntent) {
-        let wire = wire_intent(wanted);
+        let wire = v1::TenantIntent { backup: wire_backup_intent(state, wanted.id, self.cluster), ..wire_intent(wanted) };
         let hash = hash_of(&wire.encode_to_vec());
         if self.sent.insert(wanted.id, hash) == Some(hash) {
             return;

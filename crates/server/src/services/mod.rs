@@ -6,6 +6,7 @@
 //!   change something), [`dry_run`], [`listing`] (pages), `schema_cache` and `class_checks`,
 //! - `PlacementService`: [`placement`], `owners`, `tenant_changes`, `place_request` and [`place_stream`], `tenant_reads`, `diff`, `watch_route`,
 //! - `SecretService`: [`secret`],
+//! - `BackupService`: [`backup`],
 //! - `FleetService`: [`fleet`], `cluster_facts`, `try_changes`,
 //! - `AgentService`: `reported_versions`, [`agent`], `intents`,
 //! - `MigrationService`: [`migration`], `move_warnings`, `move_checks` (obstacles before a move),
@@ -32,6 +33,7 @@ mod diff;
 mod watch_route;
 
 pub mod secret;
+pub mod backup;
 
 pub mod fleet;
 mod cluster_facts;
@@ -61,6 +63,7 @@ use axum::middleware;
 use roadstead_api::v1;
 use roadstead_api::v1::admin_service_server::AdminServiceServer;
 use roadstead_api::v1::agent_service_server::AgentServiceServer;
+use roadstead_api::v1::backup_service_server::BackupServiceServer;
 use roadstead_api::v1::fleet_service_server::FleetServiceServer;
 use roadstead_api::v1::join_service_server::JoinServiceServer;
 use roadstead_api::v1::migration_service_server::MigrationServiceServer;
@@ -80,6 +83,7 @@ use crate::watch;
 use crate::watch::history::History;
 use admin::Admin;
 use agent::Agents;
+use backup::Backups;
 use context::Context;
 use fleet::Fleet;
 use gate::Gate;
@@ -134,6 +138,7 @@ pub fn router(handle: &Handle, certificates: &Certificates) -> Services {
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_ANSWER_BYTES),
         )
+        .add_service(BackupServiceServer::new(Backups { context: Arc::clone(&context) }))
         .add_service(SecretServiceServer::new(Secrets { context: Arc::clone(&context) }).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(
             FleetServiceServer::new(Fleet { context: Arc::clone(&context) })
@@ -173,6 +178,7 @@ async fn follow_readiness(handle: Handle, reporter: HealthReporter) {
             "",
             "roadstead.v1.PlacementService",
             "roadstead.v1.SecretService",
+            "roadstead.v1.BackupService",
             "roadstead.v1.FleetService",
             "roadstead.v1.AgentService",
             "roadstead.v1.MigrationService",

@@ -145,7 +145,12 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
     let matches = |tenant: &Tenant| {
         filter.matches(tenant, filter.cluster.as_deref().and_then(|name| state.cluster(name)).map(|cluster| cluster.id))
             && access.sees_tenant(state, tenant)
-            && (filter.troubles.is_none() || filter.matches_trouble(shown_trouble(state, tenant).map(|trouble| trouble.kind)))
+            && (filter.troubles.is_none()
+                || filter.matches_trouble(
+                    shown_trouble(state, tenant)
+                        .or_else(|| roadstead_wire::tenant::backup_trouble(state, tenant))
+                        .map(|trouble| trouble.kind),
+                ))
     };
     let later = |tenant: &Tenant| after.is_none_or(|after| tenant.spec.name.as_str() > after);
     let indexed: Vec<Tenant> = match (&owners, cluster_name) {
@@ -153,7 +158,8 @@ fn page(state: &State, access: &Access, filter: &Filter, after: Option<&str>, si
         (None, Some(_)) => cluster.into_iter().flat_map(|cluster| state.tenants_of_cluster(cluster)).collect(),
         (None, None) if !filter.matches_trouble(None) => {
             let troubled = state.troubled_tenants().filter(|(_, kind)| filter.matches_trouble(Some(*kind)));
-            let ids: BTreeSet<_> = troubled.map(|(id, _)| id).chain(state.migrations().map(|(id, _)| id)).collect();
+            let ids: BTreeSet<_> =
+                troubled.map(|(id, _)| id).chain(state.migrations().map(|(id, _)| id)).chain(state.backed_up()).collect();
             ids.into_iter().filter_map(|id| state.tenant_by_id(id)).collect()
         }
         (None, None) => {

@@ -86,6 +86,7 @@ impl DryRun {
                 self.change_tenant(spec, |spec| Ask::PlaceTenant { spec, wait: message.wait.unwrap_or(true) })
             }
             Proposed::UpdateTenant(message) => self.update_tenant(message, level),
+            Proposed::PutBackupStore(message) => self.submit(Check::all(|check| roadstead_wire::backup::put_store(check, message))?),
             Proposed::PutMaintenanceWindow(message) => self.submit(Check::all(|check| fleet_requests::put_window(check, message))?.1),
         }
     }

@@ -48,6 +48,7 @@ pub(super) fn tenant(number: u64) -> Arc<Tenant> {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Arc::default(),
         requests: Requests::default(),

@@ -34,6 +34,8 @@ pub(super) struct ReportBuilder {
     complete_at: Option<Revision>,
     /// What the last report said about secrets. Every report repeats it, because an older feature level drops it.
     secrets: Option<v1::SecretsReport>,
+    /// The same for backups.
+    backups: Vec<v1::BackupNews>,
     /// The last report; `None` after the report was answered or lost.
     sent: Option<Sent>,
 }
@@ -97,7 +99,7 @@ impl ReportBuilder {
 
     /// Handles the loss of the last report or of its answer.
     pub(super) fn failed(&mut self) {
-        self.secrets = None;
+        (self.secrets, self.backups) = (None, Vec::new());
         self.notices.extend(self.sent.take().into_iter().flat_map(|sent| sent.notices));
     }
 
@@ -152,14 +154,21 @@ impl ReportBuilder {
         };
         let notices = self.notices.take();
         let has_secrets = self.secrets.as_ref() != status.secrets;
-        if contents.is_empty() && notices.is_empty() && !has_secrets && complete_at.is_none() && !is_required {
+        if contents.is_empty()
+            && notices.is_empty()
+            && !has_secrets
+            && self.backups == status.backups
+            && complete_at.is_none()
+            && !is_required
+        {
             return None;
         }
-        self.secrets = status.secrets.cloned();
+        (self.secrets, self.backups) = (status.secrets.cloned(), status.backups.clone());
         let report = v1::ObserveRequest {
             uid: status.uid.to_owned(),
             notices: notices.clone(),
             secrets: self.secrets.clone(),
+            backups: self.backups.clone(),
             capacity: contents.capacity.as_ref().map(inventory::wire_capacity),
             info: contents.info.as_ref().map(inventory::wire_info),
             tenants: contents.tenants.values().map(TenantReport::to_wire).collect(),

@@ -261,8 +261,8 @@ fn has_lost_namespace(TenantStatus { intent, seen, .. }: &TenantStatus<'_>) -> b
 
 fn volume_lost(name: &Name) -> String {
     format!(
-        "volume {name} is gone: the tenant stays stopped, and gets no empty volume; before you purge it, restore the data from the \
-         PersistentVolume or a backup into a new tenant"
+        "volume {name} is gone: the tenant stays stopped, and gets no empty volume; run `roadstead restore`, or before you purge it, \
+         copy its PersistentVolume into a new tenant"
     )
 }
 

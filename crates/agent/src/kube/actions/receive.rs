@@ -37,6 +37,18 @@ impl TenantWork<'_> {
         Ok(())
     }
 
+    /// Removes the volumes without a claim from the record, so that a restore can create them again.
+    pub(crate) async fn forget_lost(&self, volumes: &[MovingVolume]) -> Result<(), Failed> {
+        let known = self.read_record().await?;
+        let mut record = known.clone();
+        for MovingVolume { name, .. } in volumes {
+            if self.get(&core_object(CLAIM, name)).await?.is_none() {
+                record.volumes.remove(name);
+            }
+        }
+        if record == known { Ok(()) } else { self.write_record(&record).await }
+    }
+
     /// Creates the missing claims. `storage` maps kinds of storage to StorageClasses.
     pub(crate) async fn receive_volumes(&self, volumes: &[MovingVolume], storage: &BTreeMap<String, String>) -> Result<(), Failed> {
         self.clear_way_for_operators(volumes).await?;

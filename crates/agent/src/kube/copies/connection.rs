@@ -20,7 +20,7 @@ use super::totals::Share;
 use crate::copier::CopyError;
 use crate::interpreter::Failed;
 use crate::kube::errors::{self, REQUEST_TIMEOUT};
-use crate::mover_pod::protocol::{Event, Order, PORT};
+use crate::mover_pod::protocol::{Event, MAX_MESSAGE_BYTES, Order, PORT};
 
 /// A mover reports every few seconds during a round. After this time without an event, its node is probably gone.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,7 +46,8 @@ impl MoverCall {
             let channel = Endpoint::from_static("http://mover").connect_with_connector(connector).await;
             let channel = channel.map_err(|error| errors::retry(format!("{what} cannot be reached: {error}")))?;
             let (orders, receiver) = mpsc::channel(1);
-            let events = MoverServiceClient::new(channel).copy(ReceiverStream::new(receiver)).await;
+            let events =
+                MoverServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).copy(ReceiverStream::new(receiver)).await;
             let events = events.map_err(|status| errors::retry(format!("{what} does not answer: {}", status.message())))?.into_inner();
             Ok(Self { orders, events })
         };
@@ -71,7 +72,7 @@ impl MoverCall {
             match serde_json::from_slice(&message.event).map_err(|error| lost(&error.to_string()))? {
                 Event::Working(now) => share.report(now),
                 Event::Failed(error) => return Err(error),
-                event @ (Event::Started | Event::Finished { .. }) => return Ok(event),
+                event @ (Event::Started | Event::Answer(_) | Event::Finished { .. }) => return Ok(event),
             }
         }
     }

@@ -127,7 +127,7 @@ impl KubeInterpreter {
     }
 
     /// The tenant's record, and all claims in its namespace.
-    async fn record_and_claims(&self, desired: &DesiredTenant) -> Result<(Record, Vec<PersistentVolumeClaim>), Failed> {
+    pub(super) async fn record_and_claims(&self, desired: &DesiredTenant) -> Result<(Record, Vec<PersistentVolumeClaim>), Failed> {
         let namespace = namespace_of(desired);
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.writer.client.clone(), &namespace);
         let claims = call("the tenant's claims", claims.list(&ListParams::default())).await?.items;

@@ -6,7 +6,8 @@
 //! - Pods: `pods` (starts and ends them), `images` (pulls those of the tenant), `mounter` (keeps the right pods running), `keeper` (removes the
 //!   pods of ended copies).
 //! - Copying: `totals` (one result for all volumes), `connection` (orders for a mover), `stream` (one volume), `exchange` (the list of volumes),
-//!   `listing` and `left_behind` (objects that do not move), `rounds` (one side of a copy).
+//!   `listing` and `left_behind` (objects that do not move), `preparation`, `rounds` (one side of a copy).
+//! - `backup`: the same pods for backups and restores.
 
 pub(crate) mod volumes;
 mod layout;
@@ -25,7 +26,9 @@ mod totals;
 mod connection;
 mod stream;
 mod exchange;
+mod preparation;
 mod rounds;
+mod backup;
 #[cfg(test)]
 mod tests;
 

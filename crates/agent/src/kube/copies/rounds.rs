@@ -13,15 +13,12 @@ use roadstead_class::{Manifest, uses_claim};
 use roadstead_core::model::migration::{Side, Stage};
 use roadstead_core::reconcile::{Action, Part};
 use roadstead_mover::{Accepted, Limits, Round, RoundReport};
-use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::layout::{self, Group};
-use super::manifests::{hidden_attributes, holder_requests};
+use super::manifests::hidden_attributes;
 use super::mounter::Mounter;
 use super::pods::{CopyPods, POLL_INTERVAL};
-use super::room::{ROOM_ANNOTATION, Room};
 use super::stream::{Outcome, Shared, Stream};
 use super::totals::{Meter, combine};
 use super::volumes::{self, MovingVolume, SECRETS};
@@ -267,19 +264,7 @@ impl PodCopier {
             return Ok(());
         }
         let Shared { pods, settings, start: Start { is_source, .. }, .. } = &*self.shared;
-        let rendered = desired.rendered.as_ref().map_err(|why| Failed::Refused(why.clone()))?;
-        let copied = volumes::copied(&volumes);
-        let workloads = rendered.parts.get(&Part::Workloads).map_or(&[][..], Vec::as_slice);
-        let groups =
-            if *is_source { layout::split_exclusive(layout::groups(workloads, &copied)) } else { layout::groups(workloads, &volumes) };
-
-        let (work, put_quota) = (TenantWork::new(&pods.writer, desired), Action::Put(Part::Bounds));
-        self.interpreter.shared.fence.allows(&put_quota).await?;
-        pods.annotate(ROOM_ANNOTATION, Some(json!(room(desired, &groups, &volumes, *is_source)).to_string())).await?;
-        work.act(&put_quota).await?;
-        if !is_source {
-            self.interpreter.receive_volumes(desired, &volumes).await?;
-        }
+        let (groups, copied) = (self.interpreter.prepare_mounts(pods, desired, &volumes, *is_source).await?, volumes::copied(&volumes));
 
         // If only sizes have changed, the running streams continue.
         let has_same_names = |known: &Vec<MovingVolume>| known.iter().map(|one| &one.name).eq(volumes.iter().map(|one| &one.name));
@@ -312,22 +297,4 @@ impl Copier for PodCopier {
         // Every error is retryable, because a failed stream reconnects by itself.
         result.map_err(|error| CopyError { is_retryable: true, ..error })
     }
-}
-
-/// What a side needs beyond the tenant's own quota.
-fn room(desired: &DesiredTenant, groups: &[Group], volumes: &[MovingVolume], is_source: bool) -> Room {
-    let mut room = Room::default();
-    for group in groups {
-        let (millicores, memory_bytes) = holder_requests(group, is_source);
-        room.pods += 1;
-        room.millicores += millicores;
-        room.memory_bytes += memory_bytes;
-    }
-    for volume in volumes.iter().filter(|_| !is_source) {
-        let of_class = desired.intent.volumes.iter().find(|of_class| of_class.name.as_str() == volume.name);
-        let more_bytes = volume.bytes.saturating_sub(of_class.map_or(0, |of_class| of_class.size.0));
-        room.claims += u64::from(of_class.is_none());
-        room.storage_bytes = room.storage_bytes.saturating_add(more_bytes);
-    }
-    room
 }

@@ -65,7 +65,9 @@ impl Stream {
         }
         match event? {
             Event::Finished { report, secrets } => Ok((report, secrets)),
-            Event::Started | Event::Working(_) | Event::Failed(_) => Err(errors::retry("the mover has sent an unexpected event").into()),
+            Event::Started | Event::Answer(_) | Event::Working(_) | Event::Failed(_) => {
+                Err(errors::retry("the mover has sent an unexpected event").into())
+            }
         }
     }
 

@@ -157,6 +157,7 @@ mod tests {
             volumes: Vec::new(),
             retain: Millis(0),
             values_schema: String::new(),
+            backup: None,
             template: template.to_string(),
             created: Revision::default(),
         };

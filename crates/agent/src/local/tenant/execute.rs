@@ -1,7 +1,7 @@
 //! Carries out actions in a tenant's folder. The agent may end at any point: the next agent continues from the files that exist.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -14,18 +14,17 @@ use roadstead_mover::VolumePath;
 
 use super::observe::digest;
 use super::{IDENTITIES, Tenant, VOLUME_FILE, VOLUME_PREFIX, folder_identity, log, routes};
+use crate::folders::{make_writable, mount_inside, remove};
 use crate::given_secrets;
 use crate::interpreter::{DesiredTenant, Failed};
-use crate::local::folders::{make_writable, mount_inside};
 use crate::local::process::{Process, Program};
 use crate::local::record::{self, Record, Started, Volume, write_whole};
-use crate::local::remove_folder;
 use crate::local::secrets::{self, has_keys};
 
 /// The default of Kubernetes for the time between SIGTERM and SIGKILL.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-fn io_failed(what: &str, error: &io::Error) -> Failed {
+pub(super) fn io_failed(what: &str, error: &io::Error) -> Failed {
     let why = format!("{what}: {error}");
     // These errors need an operator, so a move must not keep its tenant stopped while it waits for them to pass.
     let lasts = record::is_full(error) || error.kind() == io::ErrorKind::ReadOnlyFilesystem;
@@ -34,7 +33,7 @@ fn io_failed(what: &str, error: &io::Error) -> Failed {
 
 impl Tenant {
     /// Writes the record. Does nothing if the tenant's folder no longer exists.
-    fn save(&self) -> Result<(), Failed> {
+    pub(super) fn save(&self) -> Result<(), Failed> {
         if !self.folder.exists() {
             return Ok(());
         }
@@ -42,7 +41,7 @@ impl Tenant {
     }
 
     /// Refuses an action if the folder belongs to another tenant, or the tenant was acted on in a newer epoch.
-    fn check_owner(&self, intent: &TenantIntent) -> Result<(), Failed> {
+    pub(super) fn check_owner(&self, intent: &TenantIntent) -> Result<(), Failed> {
         if self.record.id() == Some(intent.id) && self.record.epoch() <= intent.epoch {
             return Ok(());
         }
@@ -352,16 +351,6 @@ impl Tenant {
         paths.push(file);
         Ok(paths)
     }
-}
-
-/// Removes a file, or a folder with everything in it, if it exists.
-fn remove(path: &Path) -> io::Result<()> {
-    let removed = match fs::symlink_metadata(path) {
-        Ok(metadata) if metadata.is_dir() => remove_folder(path),
-        Ok(_) => fs::remove_file(path),
-        Err(error) => Err(error),
-    };
-    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// The size of a volume in the intent, in bytes.

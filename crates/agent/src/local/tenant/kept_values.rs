@@ -24,11 +24,11 @@ type GeneratedKeys = BTreeMap<String, BTreeSet<String>>;
 const FILE: &str = ".generated";
 
 impl Tenant {
-    fn generated_file(&self) -> PathBuf {
+    pub(super) fn generated_file(&self) -> PathBuf {
         self.secret(FILE)
     }
 
-    fn generated_keys(&self) -> GeneratedKeys {
+    pub(super) fn generated_keys(&self) -> GeneratedKeys {
         fs::read(self.generated_file()).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 

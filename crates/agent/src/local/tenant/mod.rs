@@ -1,11 +1,12 @@
 //! One tenant's folder and its processes. Modules in reading order: this module (what exists), `kept_values` (generated and given secrets), `observe` (compares the existing files and
-//! processes with the intent), `execute` (actions), `diff` (what would change), `requests` (what the gate should do).
+//! processes with the intent), `execute` (actions), `diff` (what would change), `requests` (what the gate should do), `backup`.
 
 mod kept_values;
 mod observe;
 mod execute;
 mod diff;
 mod requests;
+mod backup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,9 +21,8 @@ use roadstead_core::model::intent::TenantIntent;
 use super::process::{Health, Process, Program};
 use super::record::{self, Record, Volume};
 use super::secrets;
+use crate::folders::VOLUME_FILE;
 
-/// A file in each volume's folder that contains the volume's uid.
-const VOLUME_FILE: &str = ".roadstead-volume";
 /// A folder with the [`folder_identity`] of each volume, for tenants that delete their [`VOLUME_FILE`], or restore an older one.
 const IDENTITIES: &str = "identities";
 /// In a copy, the name of a volume's folder is this text and the volume's name.
@@ -113,7 +113,7 @@ impl Tenant {
         Findings { exists, volumes, secrets, originals, health }
     }
 
-    fn volume(&self, name: &str) -> PathBuf {
+    pub(super) fn volume(&self, name: &str) -> PathBuf {
         self.folder.join("volumes").join(name)
     }
 

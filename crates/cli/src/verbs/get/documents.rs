@@ -40,6 +40,7 @@ impl Query {
     async fn all(&self, client: &Client, kind: Kind) -> Result<Vec<Object>, Failure> {
         Ok(match kind {
             Kind::Policy => vec![Object::Policy(client.policy(self.stale).await?)],
+            Kind::Store => client.stores(self.stale).await?.into_iter().map(Object::Store).collect(),
             Kind::Window => client.windows(self.stale).await?.into_iter().map(Object::Window).collect(),
             Kind::Pool => client.pools(self.stale).await?.into_iter().map(Object::Pool).collect(),
             Kind::Class => self.classes(client, None).await?,

@@ -13,7 +13,7 @@ use roadstead_client::Client;
 
 use self::filters::Filters;
 use super::kinds::{Readable, Target, Word, targets};
-use super::{capacity, moves, plans, rollout, routes, secret};
+use super::{backup, capacity, moves, plans, rollout, routes, secret};
 use crate::connection::{Connection, Management};
 use crate::failure::{BatchResult, Failure};
 use crate::output::flags::Output;
@@ -49,7 +49,7 @@ Candidates are clusters that have not joined and that other cluster managers lis
 ClusterProfiles (multicluster.x-k8s.io).")]
 pub struct Get {
     /// Kind and names, or KIND/NAME. Kinds: tenants, clusters, pools, classes, windows, policy, migrations, drains, plans, rollouts, orders,
-    /// routes, secrets (of one tenant), candidates, headroom, forecast, spend.
+    /// routes, stores, secrets and backups (of one tenant), candidates, headroom, forecast, spend.
     #[arg(required = true, value_name = "KIND [NAME]", value_parser = Word::Readable, hide_possible_values = true)]
     what: Vec<String>,
     #[command(flatten)]
@@ -151,6 +151,7 @@ impl Query {
             Readable::Order => capacity::orders::list(client, &names, stale, style).await,
             Readable::Route => routes::list(client, &names, &self.filters.expression(), stale, style).await,
             Readable::Secret => secret::list(client, &names, stale, style).await,
+            Readable::Backup => backup::list(client, &names, style).await,
             Readable::Candidate => self.candidates(client, &names).await,
             Readable::Headroom => plans::headroom::list(client, &names, stale, style).await,
             kind @ (Readable::Forecast | Readable::Spend) if !names.is_empty() => {

@@ -12,6 +12,8 @@ use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::flags::Output;
 use crate::output::out;
+use crate::verbs::backup::failover::Recovery;
+use crate::verbs::backup::keys::KeyFiles;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags};
 
 /// Arguments of the commands that concern one stored plan.
@@ -83,6 +85,8 @@ impl Followed {
   roadstead plan apply drain-3f9a1c --watch --require-empty && ./upgrade.sh
   roadstead plan apply failover-3f9a1c --confirm-stopped
   roadstead plan apply failover-3f9a1c --confirm-stopped --accept-loss
+  roadstead plan apply failover-3f9a1c --confirm-stopped --watch \\
+      --restore --recovery-key recovery.key
 
 If you interrupt --watch, the plan goes on; run the command again to go on watching. --watch fails if the plan is
 aborted, if a move is skipped or fails, or if tenants stay that the plan did not foresee. Tenants that it
@@ -99,19 +103,26 @@ pub struct Apply {
     /// For a failover: give up the data that the plan lists. These tenants start with empty volumes, and the cluster is forgotten.
     #[arg(long, requires = "confirm_stopped")]
     accept_loss: bool,
+    /// For a failover: give tenants their newest backups. Needs --recovery-key, and --watch or --wait.
+    #[arg(long, requires_all = ["confirm_stopped", "recovery_key", WAIT_FLAGS])]
+    restore: bool,
+    #[command(flatten)]
+    keys: KeyFiles,
     #[command(flatten)]
     control: Control,
 }
 
 impl Apply {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { control, waiting, require_empty, confirm_stopped, accept_loss } = self;
+        let Self { control, waiting, require_empty, confirm_stopped, accept_loss, restore, keys } = self;
         let (client, name) = (control.connection.connect()?, control.plan.clone());
         let waiting = waiting.begin(&control.connection);
         if require_empty && !confirm_stopped && !text::empties(&client.plan(&name).await?) {
             return Err(Failure::usage(format!("plan/{name} empties no cluster or shard")).hint("leave out --require-empty"));
         }
-        let request = v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, ..Default::default() };
+        let recovery = if restore { Some(Recovery::prepare(&client, &name, &keys).await?) } else { None };
+        let request =
+            v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, restore, ..Default::default() };
         match client.send_plan_control(request).await.map_err(Failure::from) {
             Ok(applied) if waiting.is_none() => return control.report(&applied),
             Ok(_) => {}
@@ -121,6 +132,9 @@ impl Apply {
             {
                 // A failover that has accepted the loss has forgotten its cluster.
                 let cluster = done.spec.unwrap_or_default().cluster;
+                if restore {
+                    return Err(refusal.hint(format!("it ran with other flags; make a new plan: roadstead plan failover {cluster}")));
+                }
                 if accept_loss && client.cluster(&cluster, false).await.is_ok() {
                     return Err(refusal.hint(format!("it ran without --accept-loss; make a new plan: roadstead plan failover {cluster}")));
                 }
@@ -132,6 +146,9 @@ impl Apply {
             Err(failure) => return Err(failure),
         }
         let Some(waiting) = waiting else { return Ok(()) };
+        if let Some(recovery) = recovery {
+            recovery.follow(&client, waiting).await?;
+        }
         until_done(&client, &control.plan, control.output.format, waiting, require_empty).await
     }
 }

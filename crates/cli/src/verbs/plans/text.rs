@@ -137,8 +137,9 @@ fn summary(plan: &v1::Plan) -> String {
     }
     lines.push(("Budget", budget(spec.budget.unwrap_or_default().into())));
     if spec.kind() == v1::PlanKind::Failover && plan.staying.iter().any(|stays| stays.why != RUNS_ELSEWHERE) {
-        let note = "moves of the tenants below `Staying` happen only with --accept-loss; the clusters are shown after all moves";
-        lines.push(("Note", note.to_owned()));
+        let flag = if has_backups(plan) { "--restore or --accept-loss" } else { "--accept-loss" };
+        let note = format!("moves of the tenants below `Staying` happen only with {flag}; the clusters are shown after all moves");
+        lines.push(("Note", note));
     }
     lines.extend(plan.notes.iter().map(|note| ("Note", note.clone())));
     let lines = lines.into_iter().filter(|(_, value)| !value.is_empty()).map(|(heading, value)| format!("{heading:<12}{value}\n"));
@@ -210,6 +211,10 @@ fn route(plan: &v1::Plan, moves: &[&v1::PlanMove], max_rows: usize) -> String {
     section(plan, &title, &table, moves.len() - shown.len())
 }
 
+fn has_backups(plan: &v1::Plan) -> bool {
+    plan.notes.iter().any(|note| note.starts_with(roadstead_wire::backup::HAVE_BACKUPS))
+}
+
 fn staying(plan: &v1::Plan, max_rows: usize) -> String {
     let list = |title: &str, listed: &[&v1::StayingTenant], count: usize| {
         let mut table = Table::new(&["TENANT", "DATA", "WHY"]);
@@ -242,6 +247,11 @@ fn next_step(plan: &v1::Plan) -> String {
         v1::PlanState::Unspecified | v1::PlanState::Proposed if plan.moves.is_empty() && !cordons => {
             return "No tenant would move, so there is nothing to apply.\n".to_owned();
         }
+        v1::PlanState::Proposed if has_backups(plan) => format!(
+            "make sure that {} is stopped for good, then run:\n  \
+             roadstead plan apply {name} --confirm-stopped --restore --recovery-key FILE --watch",
+            spec.cluster
+        ),
         v1::PlanState::Proposed if spec.kind() == v1::PlanKind::Failover => format!(
             "make sure that {} is stopped for good, then run one of these:\n  \
              roadstead plan apply {name} --confirm-stopped                 # the listed tenants stay\n  \

@@ -39,7 +39,7 @@ pub(super) fn prepare(loaded: &mut Vec<Loaded>) -> Vec<String> {
                 let was_idle = pool.cloud.as_mut().is_some_and(|cloud| std::mem::take(&mut cloud.forecast_only));
                 (true, was_idle.then(|| format!("{name} buys in the replay, although it has `forecastOnly`")))
             }
-            Spec::Policy(_) | Spec::Class(_) | Spec::Window(_) => (true, None),
+            Spec::Policy(_) | Spec::Class(_) | Spec::Window(_) | Spec::Store(_) => (true, None),
         };
         notes.extend(note);
         is_kept
@@ -68,6 +68,7 @@ fn put(item: &Loaded, service: &mut Service) -> Result<(), ApiError> {
         Object::Cluster(it) => Some(
             fleet_requests::put_cluster(check, &v1::PutClusterRequest { cluster: Some(*it), ..Default::default() }, SUPPORTED_LEVEL)?.1,
         ),
+        Object::Store(it) => roadstead_wire::backup::put_store(check, &v1::PutBackupStoreRequest { store: Some(it), ..Default::default() }),
         Object::Window(it) => {
             Some(fleet_requests::put_window(check, &v1::PutMaintenanceWindowRequest { window: Some(it), ..Default::default() })?.1)
         }

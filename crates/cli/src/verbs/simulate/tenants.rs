@@ -25,7 +25,7 @@ pub(super) fn lives(entries: &[Entry], documents: &[Vec<Loaded>], default_class:
             ),
             Spec::Cluster(cluster) => add_region(&cluster.region),
             Spec::Pool(pool) => pool.cloud.iter().for_each(|cloud| add_region(&cloud.cluster.region)),
-            Spec::Policy(_) | Spec::Window(_) | Spec::Tenant(_) => {}
+            Spec::Policy(_) | Spec::Window(_) | Spec::Store(_) | Spec::Tenant(_) => {}
         }
     }
     let life = |entry: &Entry| {

@@ -207,6 +207,7 @@ fn stand_in(requests: Requests, region: &str) -> TenantSpec {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),
         requests,

@@ -246,7 +246,12 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
         let (casualty, has_data) = (by_id.get(&tenant.id), has_data(state, &tenant, lost));
         let starts_empty = casualty.filter(|casualty| !matches!(casualty.data, Data::OlderCopy(_)));
         let target = starts_empty.and_then(|casualty| casualty.restart_in).filter(|_| matches!(tenant.phase, Phase::Bound { .. }));
-        let why = if has_data { "starts with empty volumes, if its loss is accepted" } else { "has no volumes to lose" };
+        let has_backup = state.recovery_point(tenant.id).is_some();
+        let why = match (has_backup, has_data) {
+            (true, _) => "gets its backup with --restore",
+            (false, true) => "starts with empty volumes, if its loss is accepted",
+            (false, false) => "has no volumes to lose",
+        };
         plan.moves.extend(target.and_then(|target| plain_move(&tenant, target, why)));
         let why = match (tenant.phase, casualty.map(|casualty| casualty.data)) {
             (Phase::Moving(moving), _) if moving.serving().cluster != lost && is_damaged(state, &tenant) => {
@@ -282,9 +287,16 @@ fn add_casualties(state: &State, plan: &mut Plan, lost: ClusterId, casualties: &
                     "its data is only there, but for an unfinished copy in {other}; if it is placed there, it stays stopped until you delete that"
                 )
             }
+            _ if has_backup && target.is_some() => "its writes since its backup are only there".to_owned(),
             _ if casualty.is_some_and(|casualty| casualty.restart_in.is_some()) => "its data is only there".to_owned(),
             _ => {
-                let data = if has_data { "its data is only there, and " } else { "" };
+                let data = if has_backup {
+                    "with --restore, it waits while "
+                } else if has_data {
+                    "its data is only there, and "
+                } else {
+                    ""
+                };
                 format!("{data}no cluster takes it: {}", casualty.map_or("it moves", |casualty| &casualty.why_not))
             }
         };

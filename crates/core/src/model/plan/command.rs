@@ -22,6 +22,8 @@ pub enum PlanControl {
         /// Whether tenants with data in the cluster start elsewhere with empty volumes. The cluster is then forgotten.
         accepts_loss: bool,
     },
+    /// Like `FailOver`, but tenants with a backup get its data. Requires [`crate::model::FeatureLevel::BACKUPS`].
+    Restore { accepts_loss: bool },
 }
 
 /// A request. It leaves nothing for the leader to decide, so it is written to the log as it is.

@@ -11,4 +11,4 @@ mod command;
 pub use command::{PlanCommand, PlanControl, PlanRequest};
 pub use policy::{PlanPolicy, Rebalancer, RebalancerMode};
 pub use record::{Limits, MAX_MOVES, MAX_PLANS, MAX_STAYING, MAX_TEXT_BYTES, Move, Outlook, Plan, Purpose, Staying, StoredPlan};
-pub use run::{Approval, Halt, MoveState, PlannedMove, Run, RunState, Setback, Skip};
+pub use run::{Approval, Halt, LostData, MoveState, PlannedMove, Run, RunState, Setback, Skip};

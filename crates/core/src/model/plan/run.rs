@@ -124,8 +124,25 @@ pub struct Approval {
     pub by: Principal,
     /// The log entry that applied the plan. Plans that use the same cluster start in this order.
     pub revision: Revision,
-    /// Whether the caller gives up the data that a failover lists.
-    pub accepts_loss: bool,
+    pub lost_data: LostData,
+}
+
+/// What a failover does with tenants whose data is in the lost cluster. The first two variants have the bytes of a `bool`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LostData {
+    /// They stay.
+    Keep,
+    /// They start with empty volumes.
+    GiveUp,
+    /// They get their backups. The value decides for tenants without a backup.
+    Restore { accepts_loss: bool },
+}
+
+impl LostData {
+    #[must_use]
+    pub fn is_given_up(self) -> bool {
+        matches!(self, Self::GiveUp | Self::Restore { accepts_loss: true })
+    }
 }
 
 /// Why a plan was paused or aborted. The texts are messages for people.
@@ -231,7 +248,13 @@ impl Run {
     /// Whether an operator gives up the data that the plan lists.
     #[must_use]
     pub fn accepts_loss(&self) -> bool {
-        self.approval.as_ref().is_some_and(|approval| approval.accepts_loss)
+        self.approval.as_ref().is_some_and(|approval| approval.lost_data.is_given_up())
+    }
+
+    /// Whether a failover gives tenants their backups.
+    #[must_use]
+    pub fn restores(&self) -> bool {
+        self.approval.as_ref().is_some_and(|approval| matches!(approval.lost_data, LostData::Restore { .. }))
     }
 
     /// When the plan is deleted; `None` while it is active.

@@ -41,6 +41,7 @@ fn wanted(id: u64, index: u64, role: Role) -> TenantIntent {
         requests: Requests::default(),
         removal_approved: false,
         adoption: None,
+        refill: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -80,6 +80,7 @@ fn version() -> Result<ClassVersion> {
         volumes: vec![VolumeSpec { name: name(VOLUME)?, size: Bytes(GIB), storage: STORAGE.to_owned(), grow: true }],
         retain: Millis::from_secs(3600),
         values_schema: r#"{"properties": {"theme": {"type": "string", "default": "plain"}}}"#.to_owned(),
+        backup: None,
         template: template.to_string(),
         created: Revision::default(),
     })
@@ -185,6 +186,7 @@ impl Renderer {
             requests: requests(),
             removal_approved: false,
             adoption: None,
+            refill: None,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

@@ -119,6 +119,7 @@ fn put_class(class: usize) -> Result<Command> {
         volumes: vec![VolumeSpec { name: Name::new("data")?, size: Bytes(GIB), storage: "fast".to_owned(), grow: true }],
         retain: Millis(0),
         values_schema: String::new(),
+        backup: None,
         template: String::new(),
         created: Revision::default(),
     };
@@ -176,6 +177,7 @@ fn tenant(name: String, shape: Shape, region: usize) -> Result<TenantSpec> {
         priority: 0,
         deletion_protection: false,
         adoption: None,
+        backup: None,
         deadline: None,
         constraints: Arc::new(Constraints { regions, ..Constraints::default() }),
         requests: Requests::default(),

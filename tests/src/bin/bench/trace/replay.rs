@@ -96,6 +96,7 @@ impl Fleet {
             priority: 0,
             deletion_protection: false,
             adoption: None,
+            backup: None,
             deadline: None,
             constraints: Arc::new(Constraints::default()),
             requests: Requests::default(),
@@ -129,6 +130,7 @@ impl Fleet {
             volumes: Vec::new(),
             retain: Millis(0),
             values_schema: String::new(),
+            backup: None,
             template: String::new(),
             created: Revision::default(),
         };

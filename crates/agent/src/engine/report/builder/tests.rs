@@ -30,6 +30,7 @@ fn tenant(id: u64) -> TenantIntent {
         requests: Requests::default(),
         removal_approved: false,
         adoption: None,
+        refill: None,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),
@@ -59,6 +60,7 @@ fn cluster<'a>(facts: &'a ClusterFacts, intent: &'a [TenantIntent], tenants: Vec
         details: &facts.details,
         entry: Some(facts.entry.clone()),
         secrets: None,
+        backups: Vec::new(),
         static_volumes: &facts.static_volumes,
         mover_support: MoverSupport::default(),
         shared_drivers: &[],
@@ -170,7 +172,7 @@ fn the_trouble_of_a_deleted_volume_names_the_next_step() {
     let (_, _, stop_loses_volume, why) = report(&Condition::VolumeLost(name("logs")));
     assert_eq!((stop_loses_volume, why.as_str()), (true, going), "the volume that can still be saved comes first");
     let gone = "volume data is gone: the tenant stays stopped, and gets no empty volume; \
-                before you purge it, restore the data from the PersistentVolume or a backup into a new tenant";
+                run `roadstead restore`, or before you purge it, copy its PersistentVolume into a new tenant";
     let (_, kind, stop_loses_volume, why) = report(&Condition::VolumeLost(data));
     assert_eq!((kind, stop_loses_volume, why.as_str()), (Kind::VolumeLost, false, gone));
 }

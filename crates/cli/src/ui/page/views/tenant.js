@@ -116,6 +116,7 @@ function details({ spec, status, createTime }) {
     ["Protected", spec?.deletionProtection && "cannot be deleted"],
     ["Values", !!spec?.valuesJson && spec.valuesJson !== "{}" && h("code", spec.valuesJson)],
     ["Created", time(createTime)],
+    ["Newest backup", !!status?.backup && time(status.backup.newest?.time)],
     ["Old copies", !!status?.oldCopies.length && status.oldCopies.map(oldCopy)],
     ["Volumes deleted", !!status?.retainedUntil && time(status.retainedUntil)],
   ]);

@@ -166,6 +166,7 @@ impl Tenants {
             priority: 0,
             deletion_protection: false,
             adoption: None,
+            backup: None,
             deadline: None,
             constraints,
             requests: *self.chance.pick(&self.shapes),

@@ -7,6 +7,8 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
+/// A file in the folder of each local volume that contains the volume's uid.
+pub(crate) const VOLUME_FILE: &str = ".roadstead-volume";
 /// Read, write and search permission for the owner.
 const OWNER_ALL: u32 = 0o700;
 
@@ -22,8 +24,18 @@ pub fn remove_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
+/// Removes a file, or a folder with everything in it, if it exists.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    let removed = match fs::symlink_metadata(path) {
+        Ok(metadata) if metadata.is_dir() => remove_folder(path),
+        Ok(_) => fs::remove_file(path),
+        Err(error) => Err(error),
+    };
+    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
 /// A mount point below a folder, as the kernel writes it. A deletion would descend into it.
-pub(super) fn mount_inside(folder: &Path) -> Option<String> {
+pub(crate) fn mount_inside(folder: &Path) -> Option<String> {
     let start = format!("{}/", folder.canonicalize().ok()?.display()).replace('\\', "\\134").replace(' ', "\\040");
     let mounts = fs::read("/proc/self/mountinfo").ok()?;
     String::from_utf8_lossy(&mounts)
@@ -41,7 +53,7 @@ fn clear_flags(path: &Path) -> io::Result<()> {
 }
 
 /// Gives the owner all permissions for a folder and the folders in it, and clears the flags that prevent a deletion.
-pub(super) fn make_writable(top: &Path) -> io::Result<()> {
+pub(crate) fn make_writable(top: &Path) -> io::Result<()> {
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
         let metadata = fs::symlink_metadata(&folder)?;

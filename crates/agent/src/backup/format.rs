@@ -1,0 +1,122 @@
+//! What a repository contains beside the tenant's files. Every later release must read this, so new fields need defaults.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use roadstead_core::model::backup::{Cause, Consistency, Point};
+use roadstead_core::model::{Incarnation, Name, Revision, Shape, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The file with the manifest, and restic's host for its snapshot. The host of a volume's snapshot is the volume's name.
+pub(super) const MANIFEST: &str = "tenant.json";
+
+/// What an interpreter needs to create a tenant's volumes and secrets again.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Contents {
+    /// The interpreter's description of each volume, by name.
+    pub volumes: BTreeMap<String, Value>,
+    /// The generated secrets, and what else moves with a tenant.
+    pub secrets: Value,
+    /// The claims that the backup lacks, because the class does not declare them.
+    pub left_out: Vec<String>,
+    /// Whether a volume or a secret was lost. Only replaced data is saved in this state.
+    pub is_damaged: bool,
+}
+
+/// What the placement service knew of the tenant.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Declared {
+    /// The API's messages `Tenant` and `Class`, encoded.
+    pub(crate) tenant: ByteString,
+    pub(crate) class: ByteString,
+    /// The version and the values of each given secret.
+    pub(crate) given: BTreeMap<String, (Revision, BTreeMap<String, ByteString>)>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) declared: Declared,
+    pub(super) contents: Contents,
+    pub(super) files: BTreeMap<String, Files>,
+}
+
+/// The files of one volume.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Files {
+    /// `None` for an empty volume, of which restic makes no snapshot.
+    pub(super) snapshot: Option<String>,
+    pub(super) bytes: u64,
+    /// Owner, group and mode of the top folder, which is no part of the snapshot.
+    pub(super) top: [u32; 3],
+}
+
+/// An entry of `restic snapshots`.
+#[derive(Debug, Deserialize)]
+pub(super) struct Snapshot {
+    pub(super) id: String,
+    #[serde(default)]
+    tags: Vec<String>,
+}
+
+/// The tag that all snapshots of a backup have.
+pub(super) fn backup_tag(point: &Point) -> String {
+    format!("backup={}.{}.{}", point.revision.incarnation.0, point.revision.index, point.time.0)
+}
+
+/// The tags of a manifest's snapshot. With them, one command lists all backups.
+pub(super) fn manifest_tags(point: &Point) -> String {
+    let Point { bytes, consistency, cause, class: (class, version), .. } = point;
+    format!("{},bytes={bytes},consistency={consistency:?},cause={cause:?},class={class}@{version}", backup_tag(point))
+}
+
+impl Snapshot {
+    fn tag(&self, name: &str) -> Option<&str> {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// The revision and the time of its backup; `None` if Roadstead has not made this snapshot.
+    pub(super) fn backup(&self) -> Option<(Revision, Timestamp)> {
+        let [incarnation, index, time] = self.tag("backup")?.split('.').collect::<Vec<_>>()[..] else { return None };
+        Some((Revision { incarnation: Incarnation(incarnation.parse().ok()?), index: index.parse().ok()? }, Timestamp(time.parse().ok()?)))
+    }
+
+    /// `None` unless this is a manifest. Words of a later release get the most careful meaning.
+    pub(super) fn point(&self) -> Option<Point> {
+        let ((revision, time), (class, version)) = (self.backup()?, self.tag("class")?.split_once('@')?);
+        Some(Point {
+            shape: Shape::V1,
+            revision,
+            time,
+            bytes: self.tag("bytes")?.parse().ok()?,
+            consistency: serde_json::from_value(self.tag("consistency").into()).unwrap_or(Consistency::Live),
+            cause: serde_json::from_value(self.tag("cause").into()).unwrap_or(Cause::Requested),
+            class: (Name::new(class).ok()?, version.to_owned()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    fn read(tags: &str) -> Option<Point> {
+        Snapshot { id: String::new(), tags: tags.split(',').map(str::to_owned).collect() }.point()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn stored_tags_are_read_and_written_unchanged(
+            tags in r"backup=[0-9](\.[1-9][0-9]{0,18}){2},bytes=[1-9],consistency=(Live|Stopped),cause=(Scheduled|Requested|Replaced),class=shop@[0-9.+_-]{1,9}",
+        ) {
+            let point = read(&tags).unwrap();
+            prop_assert_eq!(manifest_tags(&point), tags);
+            prop_assert_eq!(read(&backup_tag(&point)), None);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The steps of backups and restores that run beside the volumes: in a mover's pod, or in the agent of a local cluster.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::format::{Files, MANIFEST};
+use super::restic::{Error, LOCKED, NO_REPOSITORY, Repository, Restic};
+use crate::failed::Failed;
+use crate::folders::{VOLUME_FILE, make_writable, mount_inside, remove};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Job {
+    /// Returns all snapshots.
+    List {
+        may_create: bool,
+    },
+    /// Backs the volume up, and returns the description of its files.
+    Save {
+        volume: String,
+        tag: String,
+    },
+    Commit {
+        manifest: Value,
+        tags: String,
+    },
+    /// Returns the manifest with this tag.
+    Manifest(String),
+    /// Reads all data of this snapshot. restic checks the hash of each block.
+    Read(String),
+    /// Replaces everything in the volume.
+    Fill(Files),
+    /// Deletes these snapshots, and the data that only they use.
+    Forget(Vec<String>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Call {
+    pub repository: Repository,
+    pub job: Job,
+}
+
+impl Call {
+    /// Dropping the future ends restic.
+    ///
+    /// # Errors
+    /// restic fails, or the volume cannot be read or written.
+    pub async fn run(&self, volume: Option<&Path>, scratch: Option<&Path>) -> Result<Value, Failed> {
+        if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_)) {
+            return Err(Failed::Refused("the job names no volume".to_owned()));
+        }
+        Ok(self.job.run(&Restic { repository: &self.repository, folder: volume.unwrap_or(Path::new("/")), scratch }).await?)
+    }
+}
+
+impl Job {
+    /// Jobs that only read take no lock, so they work with a full store too.
+    async fn run(&self, restic: &Restic<'_>) -> Result<Value, Error> {
+        match self {
+            Self::List { may_create } => {
+                return match restic.run(&["snapshots", "--no-lock"], &[]).await {
+                    Err(error) if error.code == Some(NO_REPOSITORY) && *may_create => restic.run(&["init"], &[]).await.map(|_| json!([])),
+                    Err(error) if error.code == Some(NO_REPOSITORY) => {
+                        Err(Error::of("its repository is gone: put it back, or give the tenant another store"))
+                    }
+                    listed => Ok(serde_json::from_slice(&listed?)?),
+                };
+            }
+            Self::Save { volume, tag } => return Ok(json!(save(restic, volume, tag).await?)),
+            Self::Manifest(tag) => {
+                let found = restic.run(&["dump", "--no-lock", "--host", MANIFEST, "--tag", tag, "latest", MANIFEST], &[]).await?;
+                return Ok(serde_json::from_slice(&found)?);
+            }
+            Self::Commit { manifest, tags } => {
+                let arguments = ["backup", "--stdin", "--stdin-filename", MANIFEST, "--host", MANIFEST, "--tag", tags];
+                restic.run_locking(&arguments, manifest.to_string().as_bytes()).await?;
+            }
+            // The cache would hide damage in the store.
+            Self::Read(snapshot) => {
+                drop(restic.run(&["dump", "--no-lock", "--no-cache", "--target=/dev/null", "--", snapshot, "/"], &[]).await?)
+            }
+            Self::Fill(files) => fill(restic, files).await?,
+            Self::Forget(ids) => {
+                let arguments: Vec<&str> = ["forget", "--prune", "--"].into_iter().chain(ids.iter().map(String::as_str)).collect();
+                // The next backup tries again.
+                restic
+                    .run_locking(&arguments, &[])
+                    .await
+                    .map(drop)
+                    .or_else(|error| if error.code == Some(LOCKED) { Ok(()) } else { Err(error) })?;
+            }
+        }
+        Ok(Value::Null)
+    }
+}
+
+async fn save(restic: &Restic<'_>, volume: &str, tag: &str) -> Result<Files, Error> {
+    #[derive(Deserialize)]
+    struct Summary {
+        snapshot_id: String,
+        total_bytes_processed: u64,
+    }
+    let top = fs::metadata(restic.folder).map(|top| [top.uid(), top.gid(), top.mode()])?;
+    if fs::read_dir(restic.folder)?.next().is_none() {
+        return Ok(Files { snapshot: None, bytes: 0, top });
+    }
+    // The volume's path changes with each pod, so the host alone finds the previous snapshot.
+    let output = restic.run_locking(&["backup", "--host", volume, "--group-by=host", "--tag", tag, "."], &[]).await?;
+    let summary: Summary = serde_json::from_slice(&output)?;
+    Ok(Files { snapshot: Some(summary.snapshot_id), bytes: summary.total_bytes_processed, top })
+}
+
+async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
+    let (folder, [owner, group, mode]) = (restic.folder.to_owned(), files.top);
+    let folder = tokio::task::spawn_blocking(move || empty(&folder).map(|()| folder)).await??;
+    if let Some(snapshot) = &files.snapshot {
+        let own = format!("--exclude=/{VOLUME_FILE}");
+        restic
+            .run(&["restore", "--no-lock", "--sparse", "--exclude-xattr=security.selinux", &own, "--target=.", "--", snapshot], &[])
+            .await?;
+    }
+    let finish = move || -> io::Result<()> {
+        let (opened, top) = (File::open(&folder)?, fs::metadata(&folder)?);
+        if (top.uid(), top.gid()) != (owner, group) {
+            chown(&folder, Some(owner), Some(group))?;
+        }
+        fs::set_permissions(&folder, Permissions::from_mode(mode))?;
+        Ok(rustix::fs::syncfs(opened)?)
+    };
+    Ok(tokio::task::spawn_blocking(finish).await??)
+}
+
+/// The volume may have no room for the old and the new files together.
+fn empty(volume: &Path) -> io::Result<()> {
+    if let Some(mount) = mount_inside(volume) {
+        return Err(io::Error::other(format!("another file system is mounted at {mount}, and would be emptied; unmount it")));
+    }
+    make_writable(volume)?;
+    fs::read_dir(volume)?.try_for_each(|entry| entry.and_then(|it| if it.file_name() == VOLUME_FILE { Ok(()) } else { remove(&it.path()) }))
+}

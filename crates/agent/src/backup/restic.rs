@@ -1,0 +1,173 @@
+//! Runs `restic` on one repository.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
+use tokio::process::{Child, Command};
+
+use crate::failed::Failed;
+
+/// restic's exit codes from version 0.17 on.
+pub(super) const NO_REPOSITORY: i32 = 10;
+pub(super) const LOCKED: i32 = 11;
+/// The starts of the variables that credentials may set. Others could make restic run a program.
+const ALLOWED: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "RESTIC_CACERT"];
+/// Variables that name a file. The credentials have its content.
+const FILES: [&str; 2] = ["GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT"];
+/// The only variables of this process that restic gets.
+const INHERITED: [&str; 4] = ["PATH", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"];
+/// The limit for commands that move no data. restic itself retries an unreachable store for a quarter of an hour.
+const QUICK: Duration = Duration::from_secs(120);
+/// How much of restic's output and of its errors is kept.
+const MAX_OUTPUT_BYTES: (usize, usize) = (64 << 20, 2048);
+
+/// The values of restic's variables, by their names.
+pub type Credentials = BTreeMap<String, String>;
+
+/// Everything that opens a repository. `Debug` shows only the location.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Repository {
+    pub location: String,
+    pub password: String,
+    pub credentials: Credentials,
+}
+
+impl std::fmt::Debug for Repository {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(&self.location)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Error {
+    pub(super) code: Option<i32>,
+    why: String,
+}
+
+impl<E: std::error::Error> From<E> for Error {
+    fn from(error: E) -> Self {
+        Self::of(error.to_string())
+    }
+}
+
+impl Error {
+    pub(super) fn of(why: impl Into<String>) -> Self {
+        Self { code: None, why: why.into() }
+    }
+}
+
+impl From<Error> for Failed {
+    fn from(error: Error) -> Self {
+        Self::Refused(error.why)
+    }
+}
+
+pub(super) struct Restic<'a> {
+    pub(super) repository: &'a Repository,
+    /// The working folder.
+    pub(super) folder: &'a Path,
+    /// For temporary files and the cache. Without it, restic keeps no cache.
+    pub(super) scratch: Option<&'a Path>,
+}
+
+/// Sends a signal to a process that has not ended when this value is dropped.
+struct Running(Child, Signal);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            let _ended_already = kill_process(pid, self.1);
+        }
+    }
+}
+
+impl Restic<'_> {
+    /// Returns the output without the lines about progress.
+    pub(super) async fn run(&self, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, Error> {
+        let (verb, (mut command, _files)) = (arguments[0], self.command()?);
+        let child = command.args(arguments).spawn().map_err(|error| {
+            Error::of(format!("restic cannot be started: {error}; install version 0.18 or newer, from https://restic.net or conda-forge"))
+        })?;
+        // After SIGINT, restic removes its lock. A restore has none, and must not write on.
+        let mut running = Running(child, if verb == "restore" { Signal::KILL } else { Signal::INT });
+        let (child, mut output, mut errors) = (&mut running.0, Vec::new(), Vec::new());
+        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let write = async move { stdin?.write_all(input).await.ok() };
+        let all = async {
+            tokio::join!(
+                child.wait(),
+                write,
+                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0),
+                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1)
+            )
+            .0
+        };
+        let limit = if ["snapshots", "init", "unlock"].contains(&verb) { QUICK } else { Duration::MAX };
+        match tokio::time::timeout(limit, all).await.ok().transpose()? {
+            Some(status) if status.success() => Ok(output),
+            Some(status) => Err(Error { code: status.code(), why: format!("restic {verb} ({status}): {}", messages(&errors)) }),
+            None => Err(Error::of(format!("the store has not answered within {} s: {}", QUICK.as_secs(), messages(&errors)))),
+        }
+    }
+
+    /// Like [`Self::run`], for a command that takes a lock. `unlock` removes only locks that their processes have stopped renewing.
+    pub(super) async fn run_locking(&self, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, Error> {
+        match self.run(arguments, input).await {
+            Err(error) if error.code == Some(LOCKED) => self.run(&["unlock"], &[]).await?,
+            result => return result,
+        };
+        self.run(arguments, input).await
+    }
+
+    /// The files must stay open while the command runs.
+    fn command(&self) -> io::Result<(Command, Vec<File>)> {
+        let (mut command, mut files) = (Command::new("restic"), Vec::new());
+        command.env_clear().envs(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        for (name, value) in self.repository.credentials.iter().filter(|(name, _)| ALLOWED.iter().any(|start| name.starts_with(start))) {
+            command.env(name, value.trim());
+            if FILES.contains(&name.as_str()) {
+                let mut file = File::from(memfd_create("credentials", MemfdFlags::CLOEXEC)?);
+                file.write_all(value.as_bytes())?;
+                command.env(name, format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
+                files.push(file);
+            }
+        }
+        command.env("RESTIC_REPOSITORY", &self.repository.location).env("RESTIC_PASSWORD", &self.repository.password);
+        // If the agent is killed, the next line about progress ends restic. The other two values fit it into a mover's memory.
+        command.envs([("RESTIC_PROGRESS_FPS", "1"), ("GOMEMLIMIT", "300MiB"), ("GOMAXPROCS", "4")]);
+        match self.scratch {
+            Some(scratch) => command.env("TMPDIR", scratch).env("RESTIC_CACHE_DIR", scratch.join("restic")),
+            None => command.arg("--no-cache"),
+        };
+        command.arg("--json").current_dir(self.folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Ok((command, files))
+    }
+}
+
+async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_bytes: usize) -> Option<()> {
+    let mut lines = BufReader::new(pipe?).split(b'\n');
+    loop {
+        let line = lines.next_segment().await.ok()??;
+        if into.len() < max_bytes && !line.starts_with(br#"{"message_type":"status""#) {
+            into.extend(line.iter().chain(b"\n"));
+        }
+    }
+}
+
+/// restic prints some errors as JSON, and others as text.
+fn messages(errors: &[u8]) -> String {
+    let message = |line: &str| {
+        let json: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+        json["message"].as_str().or(json["error"]["message"].as_str()).unwrap_or(line).to_owned()
+    };
+    String::from_utf8_lossy(errors).lines().map(message).collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,253 @@
+//! Gives tenants their turns for backups and restores, and keeps the results until the intent shows them.
+//!
+//! The schedule needs no placement service. Only deleting old backups does.
+
+mod task;
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::mem::{discriminant, take};
+use std::time::Duration;
+
+use prost::Message;
+use roadstead_api::v1;
+use roadstead_core::model::backup::{BackupIntent, Cause, News, Point, Repository};
+use roadstead_core::model::intent::TenantIntent;
+use roadstead_core::model::{Epoch, Revision, TenantId};
+use roadstead_core::reconcile::backup::{Work, next};
+use roadstead_core::reconcile::{Step, TenantSeen};
+use roadstead_seal::ClusterKey;
+use roadstead_seal::repository::{create, seal_password};
+use roadstead_wire::backup::wall_time;
+use roadstead_wire::backup_agents::{MAX_NEWS, wire_news};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+pub(super) use self::task::list;
+use self::task::{Task, password};
+use super::intent::ReceivedIntent;
+use crate::interpreter::Interpreter;
+
+/// How many backups run at a time in a cluster, and how many restores. Customers wait for restores.
+const AT_ONCE: [usize; 2] = [4, 8];
+/// The pause after a failure, for backups and for restores. A new request ends it.
+const RETRY_AFTER: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(10)];
+/// A report takes no further news above this size, because the end of a restore carries secrets.
+const MAX_REPORT_BYTES: usize = 256 << 10;
+
+/// A tenant, the task that reports, and its news. `None` ends the task.
+type Update = (TenantId, tokio::task::Id, Option<News>);
+
+pub(super) struct Backups {
+    tenants: BTreeMap<TenantId, Known>,
+    updates: (mpsc::UnboundedSender<Update>, mpsc::UnboundedReceiver<Update>),
+    has_turn: bool,
+    /// Whether [`Self::active`] has changed.
+    has_changed: bool,
+}
+
+/// What the agent remembers of a tenant within one epoch.
+#[derive(Default)]
+struct Known {
+    epoch: Epoch,
+    running: Option<Running>,
+    /// The repository in another store. It is reported with its first backup, so a wrong store leaves the old backups in use.
+    successor: Option<Repository>,
+    /// At most one piece of each kind.
+    unconfirmed: Vec<News>,
+    /// The work that has failed last, its revision, and when it failed.
+    failed: Option<(Work, Revision, Instant)>,
+}
+
+/// Dropping this value ends the work.
+struct Running {
+    work: Work,
+    revision: Revision,
+    intent: watch::Sender<BackupIntent>,
+    handle: JoinHandle<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.handle.abort();
+    }
+}
+
+/// The index into [`AT_ONCE`] and [`RETRY_AFTER`].
+fn lane(work: Work) -> usize {
+    usize::from(matches!(work, Work::Restore(..)))
+}
+
+impl Backups {
+    pub(super) fn new() -> Self {
+        Self { tenants: BTreeMap::new(), updates: mpsc::unbounded_channel(), has_turn: false, has_changed: false }
+    }
+
+    /// Ends the work that a new intent does not want. Must be called before any action for that intent.
+    pub(super) fn follow(&mut self, intent: &ReceivedIntent) {
+        self.has_turn = true;
+        self.tenants.retain(|id, known| {
+            let Some((tenant, backup, _)) = intent.backup_of(*id).filter(|it| it.0.intent.epoch == known.epoch) else { return false };
+            known
+                .running
+                .take_if(|running| !running.work.is_wanted(&tenant.intent, backup) || running.intent.borrow().store != backup.store);
+            known.successor.take_if(|new| new.store != backup.store.name || !backup.record.lacks(&News::Repository(new.clone())));
+            known.running.iter().for_each(|running| drop(running.intent.send_replace(backup.clone())));
+            known.unconfirmed.retain(|news| match news {
+                News::Repository(new) if new.store != backup.store.name => false,
+                News::Key(_, copy) if !backup.locked_out.contains(&copy.key) => false,
+                News::Made(name, _) if known.successor.as_ref().is_some_and(|new| new.name == *name) => true,
+                news => backup.record.lacks(news),
+            });
+            true
+        });
+    }
+
+    pub(super) fn give_turn(&mut self) {
+        self.has_turn = true;
+    }
+
+    /// Whether [`Self::begin`] may find something new.
+    pub(super) fn take_turn(&mut self) -> bool {
+        take(&mut self.has_turn)
+    }
+
+    pub(super) fn take_changed(&mut self) -> bool {
+        take(&mut self.has_changed)
+    }
+
+    /// Begins the work that is due for tenants whose state is known.
+    pub(super) fn begin<'a>(
+        &mut self,
+        interpreter: &impl Interpreter,
+        intent: &ReceivedIntent,
+        tenants: impl Iterator<Item = (TenantId, &'a TenantSeen, &'a Step)>,
+    ) {
+        let (Some(key), now, mut due) = (intent.key(), wall_time(), Vec::new()) else { return };
+        for (id, seen, step) in tenants {
+            let Some((tenant, backup, priority)) = intent.backup_of(id) else { continue };
+            let known = self.tenants.entry(id).or_insert_with(|| Known { epoch: tenant.intent.epoch, ..Known::default() });
+            known.share_password(key, &tenant.intent, backup);
+            let backup = known.with_successor(backup);
+            let newest = known.newest().or(backup.record.newest.as_ref());
+            let Some(work) = next(&tenant.intent, &backup, newest, (seen, step), now).filter(|work| known.may_begin(*work, key, &backup))
+            else {
+                continue;
+            };
+            // Failed work goes last, so that a broken store does not take every turn.
+            let (is_scheduled, priority) = (matches!(work, Work::BackUp(Cause::Scheduled, _)), if lane(work) == 0 { 0 } else { priority });
+            due.push((
+                (known.failed.map(|it| it.2), is_scheduled, Reverse(priority), newest.map(|it| it.time)),
+                work,
+                tenant,
+                backup.into_owned(),
+                seen,
+            ));
+        }
+        due.sort_by_key(|it| it.0);
+        let mut free = AT_ONCE;
+        self.tenants.values().flat_map(|known| &known.running).for_each(|running| free[lane(running.work)] -= 1);
+        for (_, work, tenant, backup, seen) in due {
+            let Some(left) = free[lane(work)].checked_sub(1) else { continue };
+            let ((sender, receiver), declared) = (watch::channel(backup.clone()), intent.declared(&tenant.intent));
+            let task = Task {
+                tenant: tenant.clone(),
+                seen: seen.clone(),
+                backup: backup.clone(),
+                later: receiver,
+                declared,
+                key: key.clone(),
+                updates: self.updates.0.clone(),
+            };
+            let running =
+                Running { work, revision: backup.revision, intent: sender, handle: tokio::spawn(task.run(interpreter.clone(), work)) };
+            self.tenants.entry(tenant.intent.id).or_default().running = Some(running);
+            (free[lane(work)], self.has_changed) = (left, true);
+        }
+    }
+
+    /// Waits until a task reports.
+    pub(super) async fn changed(&mut self) {
+        let Some((id, task, news)) = self.updates.1.recv().await else { return };
+        let Some(known) = self.tenants.get_mut(&id) else { return };
+        let Some(running) = known.running.as_ref().filter(|running| running.handle.id() == task) else { return };
+        let Some(news) = news else {
+            (known.running, self.has_turn, self.has_changed) = (None, true, true);
+            return;
+        };
+        let has_failed = matches!(news, News::Failed(..) | News::Stage(.., Err(_)));
+        known.failed = has_failed.then(|| (running.work, running.revision, Instant::now()));
+        known.unconfirmed.retain(|old| discriminant(old) != discriminant(&news) && !matches!(old, News::Failed(..)));
+        if matches!(news, News::Made(..)) && !known.unconfirmed.iter().any(|old| matches!(old, News::Repository(_))) {
+            known.unconfirmed.extend(known.successor.clone().map(News::Repository));
+        }
+        known.unconfirmed.push(news);
+    }
+
+    /// The tenants whose volumes are in use.
+    pub(super) fn active(&self) -> impl Iterator<Item = (TenantId, Revision)> {
+        self.tenants.iter().filter_map(|(id, known)| Some((*id, known.running.as_ref()?.revision)))
+    }
+
+    pub(super) fn report(&self) -> Vec<v1::BackupNews> {
+        let all =
+            self.tenants.iter().flat_map(|(id, known)| known.unconfirmed.iter().map(|news| wire_news(*id, known.epoch, news.clone())));
+        let mut bytes = 0;
+        let fits = |news: &v1::BackupNews| {
+            let before = bytes;
+            bytes += news.encoded_len();
+            before < MAX_REPORT_BYTES
+        };
+        all.take(MAX_NEWS).take_while(fits).collect()
+    }
+}
+
+impl Known {
+    fn newest(&self) -> Option<&Point> {
+        self.unconfirmed.iter().find_map(|news| if let News::Made(_, point) = news { Some(point) } else { None })
+    }
+
+    fn may_begin(&self, work: Work, key: &ClusterKey, backup: &BackupIntent) -> bool {
+        let has_password =
+            backup.record.repository.as_ref().is_some_and(|it| it.store == backup.store.name && it.copy_for(key.public()).is_some());
+        let rests =
+            self.failed.is_some_and(|(what, at, when)| (what, at) == (work, backup.revision) && when.elapsed() < RETRY_AFTER[lane(work)]);
+        has_password && !rests && self.running.is_none() && !self.unconfirmed.iter().any(|news| matches!(news, News::Stage(..)))
+    }
+
+    fn with_successor<'a>(&self, backup: &'a BackupIntent) -> Cow<'a, BackupIntent> {
+        let mut backup = Cow::Borrowed(backup);
+        if let Some(new) = &self.successor {
+            let record = &mut backup.to_mut().record;
+            (record.repository, record.newest) = (Some(new.clone()), None);
+        }
+        backup
+    }
+
+    /// Encrypts the password for a cluster to which the tenant moves, or proposes a repository if the tenant needs one.
+    fn share_password(&mut self, key: &ClusterKey, tenant: &TenantIntent, backup: &BackupIntent) -> Option<()> {
+        if self.unconfirmed.iter().any(|news| matches!(news, News::Repository(_) | News::Key(..))) {
+            return None;
+        }
+        let present = backup.record.repository.as_ref();
+        if let Some((present, other)) = present.zip(backup.locked_out.first())
+            && let Some(password) = password(key, tenant.id, present)
+        {
+            self.unconfirmed.push(News::Key(present.name.clone(), seal_password(*other, tenant.id, &password).ok()?));
+        } else if self.successor.is_none() && present.is_none_or(|it| it.store != backup.store.name) {
+            let (name, password) = create(&tenant.name, backup.store.recovery_key)?;
+            let new = Repository {
+                store: backup.store.name.clone(),
+                name,
+                copies: vec![seal_password(key.public(), tenant.id, &password).ok()?],
+            };
+            match backup.record.newest {
+                Some(_) => self.successor = Some(new),
+                None => self.unconfirmed.push(News::Repository(new)),
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,152 @@
+//! Carries out one backup, or one stage of a restore.
+
+use std::time::Duration;
+
+use roadstead_api::v1;
+use roadstead_core::model::backup::{self as model, BackupIntent, Cause, Consistency, News, Point, RestoreStage};
+use roadstead_core::model::secret::{Resealed, SecretValues};
+use roadstead_core::model::{MAX_TROUBLE_BYTES, Shape, TenantId, one_line};
+use roadstead_core::reconcile::backup::Work;
+use roadstead_core::reconcile::{NamespaceSeen, TenantSeen};
+use roadstead_seal::repository::open_password;
+use roadstead_seal::{ClusterKey, seal};
+use roadstead_wire::backup::{wall_time, wire_point};
+use tokio::sync::{mpsc, watch};
+use tracing::{info, warn};
+
+use super::Update;
+use crate::backup::{self, Declared, Repository, Session};
+use crate::interpreter::{DesiredTenant, Failed, Interpreter};
+
+/// How long a backup waits for the placement service to record it. Without that, the tenant may run elsewhere, so nothing is deleted.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
+
+pub(super) struct Task {
+    pub(super) tenant: DesiredTenant,
+    pub(super) seen: TenantSeen,
+    /// The intent at the start, and the latest one.
+    pub(super) backup: BackupIntent,
+    pub(super) later: watch::Receiver<BackupIntent>,
+    pub(super) declared: Declared,
+    pub(super) key: ClusterKey,
+    pub(super) updates: mpsc::UnboundedSender<Update>,
+}
+
+pub(super) fn password(key: &ClusterKey, id: TenantId, repository: &model::Repository) -> Option<String> {
+    open_password(key, id, repository.copy_for(key.public())?)
+}
+
+async fn open(interpreter: &impl Interpreter, key: &ClusterKey, id: TenantId, backup: &BackupIntent) -> Result<Repository, Failed> {
+    if let Some(old) = backup.record.repository.as_ref().filter(|it| it.store != backup.store.name) {
+        return Err(Failed::Refused(format!(
+            "store {} has none yet; to list the earlier ones, change back to {}",
+            backup.store.name, old.store
+        )));
+    }
+    let found = backup.record.repository.as_ref().and_then(|it| Some((backup.store.location_of(&it.name), password(key, id, it)?)));
+    let (location, password) =
+        found.ok_or_else(|| Failed::Refused("its cluster lacks the password: run `roadstead backup unlock`".to_owned()))?;
+    Ok(Repository { location, password, credentials: interpreter.store_credentials(&backup.store).await? })
+}
+
+/// Answers the question for a tenant's backups.
+pub(in crate::engine) async fn list(
+    interpreter: impl Interpreter,
+    key: Option<ClusterKey>,
+    tenant: v1::TenantIntent,
+) -> Result<v1::AnswerDiffRequest, Failed> {
+    let asked = roadstead_wire::values::tenant_id(&tenant.uid).zip(tenant.backup.as_ref().and_then(roadstead_wire::backup_agents::intent));
+    let (key, (id, intent)) =
+        key.zip(asked).ok_or_else(|| Failed::Refused("its agent does not know the repository at present".to_owned()))?;
+    let backups = backup::list(open(&interpreter, &key, id, &intent).await?).await?.iter().map(wire_point).collect();
+    Ok(v1::AnswerDiffRequest { backups: Some(v1::ListBackupsResponse { backups }), ..Default::default() })
+}
+
+impl Task {
+    pub(super) async fn run(mut self, interpreter: impl Interpreter, work: Work) {
+        let (result, tenant) = (self.carry_out(&interpreter, work).await, &self.tenant.intent.name);
+        match &result {
+            Ok(_) => info!(%tenant, ?work, "work on backups has ended"),
+            Err(error) => warn!(%tenant, ?work, %error, "work on backups has failed"),
+        }
+        match (work, result.map_err(|error| one_line(&error.to_string(), MAX_TROUBLE_BYTES))) {
+            (Work::BackUp(..), Ok(_)) => {}
+            (Work::BackUp(..), Err(why)) => self.send(Some(News::Failed(self.backup.revision, why))),
+            (Work::Restore(id, stage), result) => self.send(Some(News::Stage(id, stage, result))),
+        }
+        self.send(None);
+    }
+
+    fn send(&self, news: Option<News>) {
+        let _agent_has_ended = self.updates.send((self.tenant.intent.id, tokio::task::id(), news));
+    }
+
+    fn announce(&self, point: &Point) {
+        self.backup.record.repository.iter().for_each(|repository| self.send(Some(News::Made(repository.name.clone(), point.clone()))));
+    }
+
+    async fn carry_out(&mut self, interpreter: &impl Interpreter, work: Work) -> Result<Vec<Resealed>, Failed> {
+        let repository = open(interpreter, &self.key, self.tenant.intent.id, &self.backup).await?;
+        let mut session = Session::new(interpreter.open_data(&self.tenant)?, repository);
+        let has_data = self.seen.namespace != NamespaceSeen::None;
+        match (work, self.backup.record.restoring().map(|restore| restore.point.clone())) {
+            (Work::BackUp(..), _) if !has_data => return Err(Failed::Refused("it has no data in its cluster".to_owned())),
+            (Work::BackUp(cause, consistency), _) => self.back_up(&mut session, self.point(cause, consistency)).await?,
+            (Work::Restore(_, RestoreStage::Check), Some(point)) => session.check(&point).await?,
+            (Work::Restore(_, RestoreStage::Save), _) if has_data => {
+                let mut replaced = self.point(Cause::Replaced, Consistency::Stopped);
+                session.back_up(&mut replaced, self.declared.clone(), &self.backup.record).await?;
+            }
+            // If the tenant has run in this epoch, a restored service has only forgotten the end of this stage.
+            (Work::Restore(_, RestoreStage::Write), Some(point)) if self.seen.receiving => return self.write(&mut session, &point).await,
+            (Work::Restore(..), _) => {}
+        }
+        Ok(Vec::new())
+    }
+
+    fn point(&self, cause: Cause, consistency: Consistency) -> Point {
+        let class = (self.tenant.intent.class.clone(), self.tenant.intent.version.clone());
+        Point { shape: Shape::V1, revision: self.backup.revision, time: wall_time(), bytes: 0, consistency, cause, class }
+    }
+
+    async fn back_up(&mut self, session: &mut Session, mut point: Point) -> Result<(), Failed> {
+        let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
+        self.announce(&point);
+        let recorded = self.later.wait_for(|later| later.record.newest.as_ref() == Some(&point));
+        let confirmed = tokio::time::timeout(CONFIRMED_WITHIN, recorded).await.ok().and_then(|later| Some(later.ok()?.clone()));
+        if let Some(BackupIntent { policy: Some(policy), record, .. }) = confirmed {
+            session.prune(&point, policy.keep, record.pinned_below).await?;
+        }
+        left_out
+            .first()
+            .map_or(Ok(()), |claim| Err(Failed::Refused(format!("it leaves claim {claim} out, which the class does not declare"))))
+    }
+
+    /// Returns the given secrets that this cluster cannot open yet.
+    async fn write(&mut self, session: &mut Session, point: &Point) -> Result<Vec<Resealed>, Failed> {
+        if let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
+            self.announce(&unknown);
+            // If the service prefers this backup, its answer ends the task.
+            let is_known = self.later.wait_for(|later| later.record.newest.as_ref() >= Some(&unknown)).await.is_ok();
+            if !is_known {
+                return Err(Failed::Refused("another backup is restored".to_owned()));
+            }
+        }
+        let (intent, (class, version)) = (&self.tenant.intent, &point.class);
+        if (&intent.class, &intent.version) != (class, version) {
+            return Err(Failed::Refused(format!("the backup was made with {class}@{version}: give the tenant that class")));
+        }
+        let mut given = session.write(point).await?.given;
+        let resealed = intent.secrets.given.iter().filter(|secret| secret.sealed.is_none()).filter_map(|secret| {
+            let (version, values) = given.remove(secret.name.as_str())?;
+            let values = SecretValues::new(values.into_iter().map(|(key, value)| (key, value.0)).collect()).ok()?;
+            Some(Resealed {
+                tenant: intent.id,
+                name: secret.name.clone(),
+                version,
+                copy: seal(self.key.public(), intent.id, &secret.name, &values).ok()?,
+            })
+        });
+        Ok(resealed.collect())
+    }
+}

@@ -1,0 +1,57 @@
+//! Prepares the quota and the claims with which holders can mount a list of volumes.
+
+use roadstead_core::reconcile::{Action, Part};
+use serde_json::json;
+
+use super::layout::{self, Group};
+use super::manifests::holder_requests;
+use super::pods::CopyPods;
+use super::room::{ROOM_ANNOTATION, Room};
+use super::volumes::{self, MovingVolume};
+use crate::interpreter::{DesiredTenant, Failed};
+use crate::kube::actions::TenantWork;
+use crate::kube::cluster::KubeInterpreter;
+
+impl KubeInterpreter {
+    /// Returns the volumes of each holder.
+    pub(super) async fn prepare_mounts(
+        &self,
+        pods: &CopyPods,
+        desired: &DesiredTenant,
+        volumes: &[MovingVolume],
+        is_source: bool,
+    ) -> Result<Vec<Group>, Failed> {
+        let rendered = desired.rendered.as_ref().map_err(|why| Failed::Refused(why.clone()))?;
+        let copied = volumes::copied(volumes);
+        let workloads = rendered.parts.get(&Part::Workloads).map_or(&[][..], Vec::as_slice);
+        let groups =
+            if is_source { layout::split_exclusive(layout::groups(workloads, &copied)) } else { layout::groups(workloads, volumes) };
+
+        let (work, put_quota) = (TenantWork::new(&pods.writer, desired), Action::Put(Part::Bounds));
+        self.shared.fence.allows(&put_quota).await?;
+        pods.annotate(ROOM_ANNOTATION, Some(json!(room(desired, &groups, volumes, is_source)).to_string())).await?;
+        work.act(&put_quota).await?;
+        if !is_source {
+            self.receive_volumes(desired, volumes).await?;
+        }
+        Ok(groups)
+    }
+}
+
+/// What a side needs beyond the tenant's own quota.
+fn room(desired: &DesiredTenant, groups: &[Group], volumes: &[MovingVolume], is_source: bool) -> Room {
+    let mut room = Room::default();
+    for group in groups {
+        let (millicores, memory_bytes) = holder_requests(group, is_source);
+        room.pods += 1;
+        room.millicores += millicores;
+        room.memory_bytes += memory_bytes;
+    }
+    for volume in volumes.iter().filter(|_| !is_source) {
+        let of_class = desired.intent.volumes.iter().find(|of_class| of_class.name.as_str() == volume.name);
+        let more_bytes = volume.bytes.saturating_sub(of_class.map_or(0, |of_class| of_class.size.0));
+        room.claims += u64::from(of_class.is_none());
+        room.storage_bytes = room.storage_bytes.saturating_add(more_bytes);
+    }
+    room
+}

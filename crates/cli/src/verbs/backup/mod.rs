@@ -1,0 +1,101 @@
+//! `backup` and `get backups`. Further modules: `keys` (the recovery key), `restore`, `failover` (`plan apply --restore`).
+
+pub(crate) mod keys;
+mod restore;
+pub(super) mod failover;
+
+use std::time::Duration;
+
+use clap::Args;
+use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_wire::values::revision;
+
+pub use self::restore::Restore;
+use super::waiting::{WAIT_FLAGS, WaitFlags};
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::backups::{document, phrase};
+use crate::output::flags::Report;
+use crate::output::listing::{Found, Listing, Style};
+
+/// How often a command that waits reads its tenants.
+const READ_EVERY: Duration = Duration::from_millis(500);
+
+/// Arguments of `roadstead backup`.
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "Examples:
+  roadstead backup acme --wait
+  roadstead get backups acme
+  roadstead backup key recovery.key
+
+The tenant or its class needs the field `backup`. `roadstead admin backup` saves the placement service instead."
+)]
+pub struct Backup {
+    #[command(subcommand)]
+    keys: Option<keys::KeyVerb>,
+    /// Tenant: NAME or tenant/NAME.
+    #[arg(required = true, value_parser = tenant_name)]
+    tenant: Option<String>,
+    /// Check the request, but change nothing.
+    #[arg(long, conflicts_with = WAIT_FLAGS)]
+    dry_run: bool,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
+    report: Report,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+fn tenant_name(text: &str) -> Result<String, String> {
+    Ok(roadstead_documents::tenant::checked_name(text.strip_prefix("tenant/").unwrap_or(text))?.0)
+}
+
+impl Backup {
+    /// # Errors
+    /// The tenant cannot be backed up at present, its backup fails, or a call fails.
+    pub async fn run(self) -> Result<(), Failure> {
+        if let Some(verb) = self.keys {
+            return verb.run().await;
+        }
+        let (client, name) = (self.connection.connect()?, self.tenant.unwrap_or_default());
+        let request = v1::CreateBackupRequest { request_id: request_id(), tenant: name.clone(), dry_run: self.dry_run };
+        let requested = send!(client, &format!("back up tenant/{name}"), backup, create_backup, request)?.revision;
+        self.report.text(&format!("tenant/{name}: backup requested{}\n", if self.dry_run { " (dry run)" } else { "" }));
+        let Some(waiting) = self.waiting.begin(&self.connection) else { return self.report.document(&serde_json::json!({"tenant": name})) };
+        let answers = |at: Option<v1::Revision>| at.as_ref().and_then(revision) >= requested.as_ref().and_then(revision);
+        loop {
+            let status = status_of(&client.tenant(&name, false).await?);
+            if answers(status.error_revision) {
+                return Err(Failure::failed(format!("the backup of tenant/{name} has failed: {}", status.error)));
+            }
+            if let Some(made) = status.newest.filter(|newest| answers(newest.revision)) {
+                self.report.text(&format!("tenant/{name} has {}\n", phrase(&made)));
+                return self.report.document(&document(&made));
+            }
+            waiting.check("the backup is not complete", &format!("the request stays; see `roadstead describe tenant {name}`"))?;
+            tokio::time::sleep(READ_EVERY).await;
+        }
+    }
+}
+
+fn status_of(tenant: &v1::Tenant) -> v1::BackupStatus {
+    tenant.status.as_ref().and_then(|status| status.backup.clone()).unwrap_or_default()
+}
+
+/// Newest last.
+async fn backups_of(client: &Client, name: &str) -> Result<Vec<v1::Backup>, Failure> {
+    Ok(send!(client, "list backups", backup, list_backups, v1::ListBackupsRequest { tenant: name.to_owned() })?.backups)
+}
+
+pub(super) async fn list(client: &Client, names: &[String], style: Style) -> Result<Listing, Failure> {
+    let [name] = names else {
+        return Err(Failure::usage("name one tenant, as in `roadstead get backups acme`")
+            .hint("`roadstead get tenants -o wide` has the newest of each"));
+    };
+    Found::all(backups_of(client, name).await?).listing(style, |all| style.documents(all, document, false))
+}

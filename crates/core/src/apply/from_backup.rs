@@ -1,0 +1,143 @@
+//! The stages of a tenant's restore. Only a tenant without volumes skips `Save`, so a restore never overwrites the only copy of any data.
+
+use super::applier::Applier;
+use crate::model::backup::{Point, Restore, RestoreStage};
+use crate::model::secret::Resealed;
+use crate::model::{Binding, ClusterId, EventKind, Phase, Revision, Tenant, TenantFacts, TenantId};
+use crate::rules::backup::with_version_of;
+
+impl Applier<'_> {
+    pub(super) fn request_restore(&mut self, tenant: &Tenant, point: &Point) {
+        let id = tenant.id;
+        match self.state.restore_of(id) {
+            Some(open) if open.point == *point => {}
+            // The volumes have only a part of the other backup.
+            Some(open) if open.stage == RestoreStage::Write => self.write_instead(id, point),
+            Some(_) | None if tenant.phase.binding().is_none() => self.begin_restore(id, point.clone(), RestoreStage::Write),
+            Some(_) | None => self.begin_restore(id, point.clone(), RestoreStage::Check),
+        }
+    }
+
+    pub(super) fn write_instead(&mut self, id: TenantId, point: &Point) {
+        let revision = self.revision();
+        self.add_event(id, EventKind::RestoreBegan(point.time));
+        self.change_restore(id, |open| {
+            (open.id, open.point, open.wants_newest, open.error) = (revision, point.clone(), false, String::new())
+        });
+        self.return_to_version(id);
+    }
+
+    fn begin_restore(&mut self, id: TenantId, point: Point, stage: RestoreStage) {
+        self.add_event(id, EventKind::RestoreBegan(point.time));
+        let restore =
+            Restore { id: self.revision(), began: self.time(), point, wants_newest: false, stage, saved_in: None, error: String::new() };
+        self.change_backups(id, |backups| backups.restore = Some(restore));
+        self.touch_places(id);
+    }
+
+    fn change_restore(&mut self, id: TenantId, change: impl FnOnce(&mut Restore)) {
+        self.change_backups(id, |backups| backups.restore.as_mut().map_or((), change));
+        self.touch_places(id);
+    }
+
+    pub(super) fn abort_restore(&mut self, id: TenantId, why: &str) {
+        if let Some(restore) = self.state.restore_of(id) {
+            if restore.stage == RestoreStage::Write {
+                self.pin_backups(id);
+            }
+            self.change_restore(id, |restore| (restore.stage, restore.error) = (RestoreStage::Aborted, why.to_owned()));
+            self.add_event(id, EventKind::RestoreEnded(Err(why.to_owned())));
+        }
+    }
+
+    /// After a restore of the service, these restores have probably ended long ago.
+    pub(super) fn abort_unwritten_restores(&mut self) {
+        let is_unwritten = |id: &TenantId| self.state.restore_of(*id).is_some_and(|restore| restore.stage != RestoreStage::Write);
+        let unwritten: Vec<_> = self.state.backed_up().filter(is_unwritten).collect();
+        unwritten.into_iter().for_each(|id| self.abort_restore(id, "the placement service was restored"));
+    }
+
+    pub(super) fn end_stage(&mut self, cluster: ClusterId, id: TenantId, stage: RestoreStage, result: Result<Vec<Resealed>, String>) {
+        match (stage, result) {
+            (RestoreStage::Check, Ok(_)) => self.change_restore(id, |restore| restore.stage = RestoreStage::Save),
+            (RestoreStage::Save, Ok(_)) => self.begin_to_write(id),
+            (RestoreStage::Write, Ok(secrets)) => self.finish_restore(cluster, id, secrets),
+            (RestoreStage::Check | RestoreStage::Save, Err(why)) => {
+                let what = if stage == RestoreStage::Check { "the chosen backup" } else { "the backup of its present data" };
+                self.abort_restore(id, &format!("{what}: {why}"));
+                self.change_backups(id, |backups| backups.failure = Some((Revision::default(), why)));
+            }
+            (RestoreStage::Write, Err(why)) => self.change_restore(id, |restore| restore.error = why),
+            (RestoreStage::Done | RestoreStage::Aborted, _) => {}
+        }
+    }
+
+    /// Agents write to no volumes with which a tenant has run in the same epoch, so the tenant gets a new one.
+    fn begin_to_write(&mut self, id: TenantId) {
+        let Some(tenant @ Tenant { phase: Phase::Bound { binding, .. }, .. }) = self.state.tenant_by_id(id) else { return };
+        if let Some(Err(refusal)) = self.state.restore_of(id).map(|restore| with_version_of(self.state, &tenant, &restore.point)) {
+            return self.abort_restore(id, &refusal.problem());
+        }
+        self.state.set_facts(id, TenantFacts::default());
+        self.change_restore(id, |restore| (restore.stage, restore.saved_in) = (RestoreStage::Write, Some(binding.cluster)));
+        let phase = Phase::Bound { binding: Binding { epoch: self.revision(), ..binding }, running: false };
+        self.keep_tenant(Tenant { phase, ..tenant }, None);
+        self.return_to_version(id);
+    }
+
+    /// Gives a tenant the class version of the backup that it gets. If that is refused, its agent writes nothing, and reports the version.
+    pub(super) fn return_to_version(&mut self, id: TenantId) {
+        if let Some(restore) = self.state.restore_of(id)
+            && let Some(tenant) = self.state.tenant_by_id(id)
+            && let Ok(spec) = with_version_of(self.state, &tenant, &restore.point)
+        {
+            let _reported_by_agent = self.update_tenant(&spec, None);
+        }
+    }
+
+    fn finish_restore(&mut self, cluster: ClusterId, id: TenantId, secrets: Vec<Resealed>) {
+        let key = self.state.secret_key(cluster);
+        for Resealed { name, version, copy, .. } in secrets.into_iter().filter(|it| Some(it.copy.key) == key) {
+            self.change_secrets(id, |secrets| {
+                if let Some(secret) = secrets.given.get_mut(&name).filter(|it| it.version == version && it.copy_for(key).is_none()) {
+                    secret.copies = vec![copy];
+                }
+            });
+        }
+        self.change_backups(id, |backups| (backups.newest, backups.failure) = (backups.restoring().map(|it| it.point.clone()), None));
+        self.change_restore(id, |restore| (restore.stage, restore.error) = (RestoreStage::Done, String::new()));
+        self.add_event(id, EventKind::RestoreEnded(Ok(())));
+    }
+
+    /// Takes a tenant out of a lost cluster. If it `restores`, it gets its backup, unless it has a newer copy elsewhere.
+    pub(super) fn lose_place(&mut self, lost: ClusterId, id: TenantId, restores: bool) {
+        let place = |this: &Self| this.state.tenant_by_id(id)?.phase.binding();
+        let (before, was_restoring) = (place(self).filter(|binding| binding.cluster == lost), self.state.restore_of(id).is_some());
+        self.forget_tenant(lost, id);
+        let Some(before) = before else { return };
+        let (point, has_copy) = (self.state.recovery_point(id).filter(|_| restores || was_restoring).cloned(), place(self).is_some());
+        if has_copy || point.is_none() {
+            self.pin_backups(id);
+        }
+        if let Some(point) = point.filter(|point| !has_copy || was_restoring || point.revision >= before.epoch) {
+            // The backups after a chosen one have data that was given up.
+            let last = self.state.backups_of(id).and_then(|backups| backups.restore.as_ref());
+            let wants_newest = last.is_none_or(|it| it.wants_newest || it.point != point || it.stage == RestoreStage::Aborted);
+            self.begin_restore(id, point, if has_copy { RestoreStage::Save } else { RestoreStage::Write });
+            self.change_restore(id, |restore| restore.wants_newest = wants_newest);
+        }
+    }
+
+    fn pin_backups(&mut self, id: TenantId) {
+        let revision = self.revision();
+        self.change_backups(id, |backups| backups.pinned_below = revision);
+    }
+
+    /// The tenants with a backup for which a failover had no move. Those without room wait like new tenants, so spillover rents for them.
+    pub(super) fn recover_the_rest(&mut self, lost: ClusterId) {
+        let is_left = |it: &Tenant| it.is_served_by(lost) && !it.phase.is_deleted() && self.state.recovery_point(it.id).is_some();
+        for tenant in self.state.tenants_of_cluster(lost).filter(is_left).collect::<Vec<_>>() {
+            self.lose_place(lost, tenant.id, true);
+        }
+    }
+}

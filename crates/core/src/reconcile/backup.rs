@@ -1,0 +1,89 @@
+//! Decides when an agent backs a tenant up or restores it, and which backups expire.
+
+use std::collections::BTreeSet;
+
+use super::{Condition, NamespaceSeen, Step, TenantSeen, undone_class_change};
+use crate::model::backup::{BackupIntent, Cause, Consistency, Keep, Point, RestoreStage};
+use crate::model::intent::TenantIntent;
+use crate::model::{Millis, Revision, Role, Timestamp};
+
+const HOUR: Millis = Millis::from_secs(3600);
+const DAY: Millis = Millis(24 * HOUR.0);
+/// Also how long requested backups and replaced data stay.
+const WEEK: Millis = Millis(7 * DAY.0);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    BackUp(Cause, Consistency),
+    /// A stage of the restore with this id.
+    Restore(Revision, RestoreStage),
+}
+
+impl Work {
+    /// Whether work that has begun in the tenant's present epoch may go on.
+    #[must_use]
+    pub fn is_wanted(self, tenant: &TenantIntent, backup: &BackupIntent) -> bool {
+        match self {
+            Self::BackUp(_, consistency) => backup.policy.is_some() && (consistency == Consistency::Live || tenant.role == Role::Stopped),
+            Self::Restore(id, stage) => backup.record.restoring().is_some_and(|it| (it.id, it.stage) == (id, stage)),
+        }
+    }
+}
+
+/// What may begin now. `newest` may be a backup that the placement service has not recorded yet.
+#[must_use]
+pub fn next(
+    tenant: &TenantIntent,
+    backup: &BackupIntent,
+    newest: Option<&Point>,
+    (seen, step): (&TenantSeen, &Step),
+    now: Timestamp,
+) -> Option<Work> {
+    let is_claimed = seen.namespace == NamespaceSeen::Ours(tenant.epoch);
+    if let Some(restore) = backup.record.restoring() {
+        let may_begin = match restore.stage {
+            RestoreStage::Check => true,
+            RestoreStage::Save => seen.stopped,
+            RestoreStage::Write => is_claimed && (!seen.receiving || seen.stopped && step.actions.is_empty()),
+            RestoreStage::Done | RestoreStage::Aborted => false,
+        };
+        return may_begin.then_some(Work::Restore(restore.id, restore.stage));
+    }
+    let policy = backup.policy.as_ref()?;
+    let is_stopped = tenant.role == Role::Stopped;
+    let consistency = if is_stopped && seen.stopped { Consistency::Stopped } else { Consistency::Live };
+    let is_settled = matches!(step.condition, Condition::Running | Condition::Stopped);
+    let is_intact = is_claimed && !seen.receiving && undone_class_change(tenant, seen).is_none();
+    if backup.record.requested > newest.map(|point| point.revision).unwrap_or_default() {
+        // A tenant without data fails, which answers the request.
+        return (is_intact || seen.namespace == NamespaceSeen::None && step.actions.is_empty())
+            .then_some(Work::BackUp(Cause::Requested, consistency));
+    }
+    let is_due = match newest {
+        None => is_settled,
+        Some(point) if is_stopped => is_settled && (point.consistency == Consistency::Live || point.revision < backup.revision),
+        // The difference also covers a clock that was set back.
+        Some(point) => now.0.abs_diff(point.time.0) >= policy.every.0 || is_settled && is_outdated(point, tenant),
+    };
+    (is_intact && is_due).then_some(Work::BackUp(Cause::Scheduled, consistency))
+}
+
+/// Whether a failover to this backup would undo a roll-out or a restore, or lack a secret.
+fn is_outdated(point: &Point, tenant: &TenantIntent) -> bool {
+    let secrets = tenant.secrets.given.iter().map(|secret| secret.version);
+    secrets.chain([tenant.epoch, tenant.restore.class_set_at]).any(|change| change > point.revision)
+}
+
+/// The backups that may be deleted after `newest` was made.
+#[must_use]
+pub fn expired<'a>(all: &'a [Point], newest: &Point, keep: Keep, pinned_below: Revision) -> Vec<&'a Point> {
+    let regular: BTreeSet<&Point> = all.iter().filter(|point| point.cause != Cause::Replaced).collect();
+    // A live backup may be unusable, so the last consistent one stays.
+    let mut kept = BTreeSet::from_iter(regular.iter().copied().rfind(|point| point.consistency != Consistency::Live));
+    for (period, count) in [(HOUR, keep.hourly), (DAY, keep.daily), (WEEK, keep.weekly)] {
+        let mut periods = BTreeSet::new();
+        kept.extend(regular.iter().rev().filter(|point| periods.insert(point.time.0 / period.0)).take(count as usize));
+    }
+    let is_old = |point: &Point| newest.time.since(point.time) > if point.cause == Cause::Scheduled { HOUR } else { WEEK };
+    all.iter().filter(|point| *point < newest && point.revision >= pinned_below && is_old(point) && !kept.contains(point)).collect()
+}

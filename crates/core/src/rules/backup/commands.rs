@@ -1,0 +1,136 @@
+//! Checks the commands about backups.
+
+use super::status::{LOCKED, is_locked, locked_out, why_paused};
+use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
+use crate::model::{
+    ClusterId, Epoch, Kind, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec, expect, in_use, invalid, not_found,
+    place_in,
+};
+use crate::rules::backup_policy::check_residency;
+use crate::rules::migration::check_stop;
+use crate::rules::tenant::check_sizes_in;
+use crate::rules::{check_backups_supported, find_tenant, reporting_cluster, resolve};
+use crate::state::State;
+
+pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(), Rejection> {
+    check_backups_supported(state)?;
+    match command {
+        BackupCommand::PutStore { spec, expected } => check_store(state, spec, *expected),
+        BackupCommand::DeleteStore(name) => {
+            state.backup_store(name).ok_or_else(|| not_found(Kind::BackupStore, name.as_str()))?;
+            let class = state.classes().find(|class| class.backup.as_ref().is_some_and(|policy| policy.store == *name));
+            let user = class.map(|class| format!("class {}@{}", class.name, class.version));
+            let user = user.or_else(|| users(state, name).next().map(|tenant| format!("tenant {}", tenant.spec.name)));
+            user.map_or(Ok(()), |user| Err(in_use(Kind::BackupStore, name.as_str(), format!("{user} uses it"))))
+        }
+        BackupCommand::Request(name) => {
+            let tenant = find_tenant(state, name)?;
+            refuse(name, why_paused(state, &tenant).or(is_locked(state, &tenant).then_some(LOCKED)))
+        }
+        BackupCommand::Restore(name, point) => check_restore(state, &find_tenant(state, name)?, point),
+        BackupCommand::AbortRestore(name) => {
+            let id = find_tenant(state, name)?.id;
+            let restore = state.backups_of(id).and_then(|backups| backups.restore.as_ref());
+            let problem = match restore.map(|restore| restore.stage) {
+                Some(RestoreStage::Check | RestoreStage::Save | RestoreStage::Aborted) => None,
+                Some(RestoreStage::Write) if state.trouble_of(id).is_some_and(|trouble| trouble.why == FINDS_OWN_VOLUMES) => None,
+                Some(RestoreStage::Write) => {
+                    Some("it has no complete data until the backup is written; let that end, or restore another backup")
+                }
+                Some(RestoreStage::Done) | None => Some("it is not being restored"),
+            };
+            refuse(name, problem)
+        }
+        BackupCommand::Unlock(name, copy) => {
+            let is_needed = locked_out(state, &find_tenant(state, name)?).contains(&copy.key);
+            refuse(name, (!is_needed).then_some("none of its clusters waits for a password with this key"))
+        }
+        BackupCommand::Report(report) => reporting_cluster(state, &report.cluster, &report.uid).map(drop),
+    }
+}
+
+fn refuse(tenant: &Name, problem: Option<&str>) -> Result<(), Rejection> {
+    problem.map_or(Ok(()), |problem| Err(in_use(Kind::Tenant, tenant.as_str(), problem)))
+}
+
+fn users(state: &State, store: &Name) -> impl Iterator<Item = Tenant> {
+    state.backed_up().filter_map(|id| state.tenant_by_id(id)).filter(move |tenant| {
+        let repository = state.backups_of(tenant.id).and_then(|backups| backups.repository.as_ref());
+        repository.is_some_and(|it| it.store == *store) || state.backup_policy(&tenant.spec).is_some_and(|it| it.store == *store)
+    })
+}
+
+fn check_store(state: &State, spec: &StoreSpec, expected: Option<Revision>) -> Result<(), Rejection> {
+    let known = state.backup_store(&spec.name);
+    expect(expected, known.map(|known| known.changed).unwrap_or_default(), Kind::BackupStore, spec.name.as_str())?;
+    users(state, &spec.name).try_for_each(|tenant| {
+        if known.is_some_and(|known| known.spec.recovery_key != spec.recovery_key) {
+            return Err(invalid(
+                "spec.recovery_key",
+                "cannot change, because only this key opens the existing backups: declare another store",
+            ));
+        }
+        check_residency(spec, &tenant.spec)
+    })
+}
+
+fn check_restore(state: &State, tenant: &Tenant, point: &Point) -> Result<(), Rejection> {
+    if state.restore_of(tenant.id).is_some_and(|restore| restore.point == *point) {
+        return Ok(());
+    }
+    let problem = match tenant.phase {
+        _ if state.backups_of(tenant.id).is_none_or(|backups| backups.repository.is_none()) => Some("it has no backups"),
+        phase if phase.is_deleted() => Some("it has been deleted; undelete it first"),
+        Phase::Pending { .. } => None,
+        Phase::Bound { binding, .. } if state.cluster_by_id(binding.cluster).is_some_and(|cluster| cluster.silent) => {
+            Some("its cluster is silent; if that cluster is lost, use `roadstead plan failover`")
+        }
+        Phase::Bound { .. } if state.queued_move(tenant.id).is_none() && tenant.old_copies.iter().all(|copy| copy.only_forwards()) => None,
+        Phase::Bound { .. } | Phase::Moving(_) | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => {
+            Some("it has a move that has not ended; end that with `roadstead migration finish` or `roadstead migration abort`")
+        }
+    };
+    refuse(&tenant.spec.name, problem)?;
+    refuse(
+        &tenant.spec.name,
+        check_stop(state, tenant).is_err().then_some("a stop would lose a volume that is being deleted; hibernate it first"),
+    )?;
+    with_version_of(state, tenant, point).map(drop)
+}
+
+/// The tenant's spec with the class version that wrote a backup. Volumes keep their sizes, because they cannot shrink.
+pub(crate) fn with_version_of(state: &State, tenant: &Tenant, point: &Point) -> Result<TenantSpec, Rejection> {
+    let (now, (class, version)) = (&tenant.spec, point.class.clone());
+    let mut spec = TenantSpec { class, version, ..now.clone() };
+    if spec == *now {
+        return Ok(spec);
+    }
+    let volumes = |spec: &TenantSpec| state.class(spec.class.as_str(), &spec.version).map_or(&[][..], |class| &class.volumes);
+    let grown = |old: &VolumeSpec| {
+        let size = now.size_of(volumes(now).iter().find(|new| new.name == old.name)?);
+        (size > old.size).then(|| (old.name_for(&now.name), size))
+    };
+    spec.volumes = volumes(&spec).iter().filter_map(grown).collect();
+    resolve(state, &mut spec)?;
+    tenant.phase.binding().map_or(Ok(()), |binding| check_sizes_in(state, state.ledger(), tenant, &spec, binding))?;
+    Ok(spec)
+}
+
+/// Whether a piece of a cluster's report counts, and changes the state.
+pub(crate) fn is_news(state: &State, cluster: ClusterId, (id, epoch, news): &(TenantId, Epoch, News)) -> bool {
+    let Some(tenant) = state.tenant_by_id(*id).filter(|_| state.backups_of(*id).is_some_and(|backups| backups.lacks(news))) else {
+        return false;
+    };
+    let serves = tenant.phase.binding().is_some_and(|binding| (binding.cluster, binding.epoch) == (cluster, *epoch));
+    match news {
+        News::Key(_, copy) => place_in(&tenant, cluster).is_some() && locked_out(state, &tenant).contains(&copy.key),
+        News::Repository(new) => serves && state.backup_policy(&tenant.spec).is_some_and(|policy| policy.store == new.store),
+        // An agent takes received volumes that its intent does not name for an unfinished copy.
+        News::Stage(_, RestoreStage::Write, Ok(_)) => {
+            let (spec, known) = (&tenant.spec, state.volumes_in(&tenant, cluster));
+            let mut volumes = state.class(spec.class.as_str(), &spec.version).into_iter().flat_map(|class| &class.volumes);
+            serves && volumes.all(|volume| known.iter().any(|(name, _)| *name == volume.name_for(&spec.name)))
+        }
+        News::Made(..) | News::Failed(..) | News::Stage(..) => serves,
+    }
+}

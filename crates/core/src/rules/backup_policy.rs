@@ -1,0 +1,27 @@
+//! What backups ask of requests about tenants and classes.
+
+use crate::model::backup::{BackupPolicy, StoreSpec};
+use crate::model::{FeatureLevel, Kind, Rejection, Tenant, TenantSpec, in_use, invalid, not_found};
+use crate::state::State;
+
+pub(crate) fn check_backups_supported(state: &State) -> Result<(), Rejection> {
+    if state.level() >= FeatureLevel::BACKUPS { Ok(()) } else { Err(invalid("backup", "needs newer replicas: upgrade all of them first")) }
+}
+
+/// Checks the policy of a class, or the one that holds for a `tenant`.
+pub(crate) fn check_backup_policy(state: &State, policy: Option<&BackupPolicy>, tenant: Option<&TenantSpec>) -> Result<(), Rejection> {
+    let Some(BackupPolicy { store, .. }) = policy else { return Ok(()) };
+    check_backups_supported(state)?;
+    let store = state.backup_store(store).ok_or_else(|| not_found(Kind::BackupStore, store.as_str()))?;
+    tenant.map_or(Ok(()), |tenant| check_residency(&store.spec, tenant))
+}
+
+pub(super) fn check_residency(store: &StoreSpec, tenant: &TenantSpec) -> Result<(), Rejection> {
+    let Some(needed) = tenant.constraints.residency.as_ref().filter(|needed| **needed != store.residency) else { return Ok(()) };
+    Err(invalid("spec.backup.store", format!("tenant {} needs the residency {needed:?}, which store {} lacks", tenant.name, store.name)))
+}
+
+pub(crate) fn check_not_restoring(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
+    let refusal = |_| in_use(Kind::Tenant, tenant.spec.name.as_str(), "it is being restored from a backup; wait until that has ended");
+    state.restore_of(tenant.id).map(refusal).map_or(Ok(()), Err)
+}

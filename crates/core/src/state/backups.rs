@@ -1,0 +1,44 @@
+//! Queries about backups.
+
+use super::State;
+use crate::model::backup::{BackupPolicy, Backups, Point, Restore, Store};
+use crate::model::{Name, TenantId, TenantSpec};
+
+impl State {
+    #[must_use]
+    pub fn backup_store(&self, name: &Name) -> Option<&Store> {
+        self.records.backup_stores.get(name)
+    }
+
+    pub fn backup_stores(&self) -> impl Iterator<Item = &Store> {
+        self.records.backup_stores.values()
+    }
+
+    /// The tenant's own policy, or else that of its class.
+    #[must_use]
+    pub fn backup_policy<'a>(&'a self, spec: &'a TenantSpec) -> Option<&'a BackupPolicy> {
+        spec.backup.as_deref().or_else(|| self.class(spec.class.as_str(), &spec.version)?.backup.as_ref())
+    }
+
+    #[must_use]
+    pub fn backups_of(&self, id: TenantId) -> Option<&Backups> {
+        self.records.backups.get(&id)
+    }
+
+    /// The tenants that have or had a policy.
+    pub fn backed_up(&self) -> impl Iterator<Item = TenantId> {
+        self.records.backups.iter().map(|(id, _)| *id)
+    }
+
+    /// A tenant's restore that has not ended.
+    #[must_use]
+    pub fn restore_of(&self, id: TenantId) -> Option<&Restore> {
+        self.backups_of(id)?.restoring()
+    }
+
+    /// The backup that a tenant gets if its cluster is lost.
+    #[must_use]
+    pub fn recovery_point(&self, id: TenantId) -> Option<&Point> {
+        self.restore_of(id).map(|restore| &restore.point).or_else(|| self.backups_of(id)?.newest.as_ref())
+    }
+}

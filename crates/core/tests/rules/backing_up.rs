@@ -1,0 +1,136 @@
+//! Backups of tenants, restores, and failovers that restore.
+
+use super::plan_fleet::*;
+use crate::common::backups::*;
+use crate::common::*;
+use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
+use roadstead_core::model::backup::{BackupCommand, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point};
+use roadstead_core::model::migration::MoveOptions;
+use roadstead_core::model::plan::{PlanControl, Purpose};
+use roadstead_core::model::{Ask, Command, Constraints, Millis, Revision, TenantSpec, Timestamp, TroubleKind};
+use roadstead_core::reconcile::backup::expired;
+use roadstead_core::rules::backup::trouble;
+
+/// In `c0`, the tenant `a` has a backup, and `bare` has none.
+fn saved() -> (Fleet, Point) {
+    let mut fleet = fleet_with(&[("bare", "c0")]);
+    let point = add_tenant(&mut fleet, "a", "c0");
+    (fleet, point)
+}
+
+fn fail_over(fleet: &mut Fleet) {
+    fleet.command(Command::MarkSilent { cluster: id_of(fleet, "c0") });
+    fleet.must(store(made(fleet, Purpose::Failover { cluster: name("c0") })));
+    fleet.must(control("p", PlanControl::Restore { accepts_loss: false }));
+    act(fleet);
+}
+
+fn restore(point: &Point) -> Ask {
+    ask(BackupCommand::Restore(name("a"), point.clone()))
+}
+
+#[test]
+fn a_restore_that_fails_before_it_writes_leaves_the_tenant_as_it_was() {
+    for passed in 0..2 {
+        let (mut fleet, point) = saved();
+        let before = fleet.tenant("a").phase.binding();
+        fleet.must(restore(&point));
+        (0..passed).for_each(|_| assert_eq!(end_stage(&mut fleet, "a", None), Save));
+        assert_eq!(end_stage(&mut fleet, "a", Some("damaged")), Aborted);
+        assert_eq!(fleet.tenant("a").phase.binding(), before);
+        assert!(fleet.state.backups_of(fleet.tenant("a").id).unwrap().may_be_damaged());
+    }
+}
+
+#[test]
+fn a_restore_returns_to_the_version_of_its_backup_and_nothing_interrupts_its_writing() {
+    let (mut fleet, point) = saved();
+    let update = || Ask::UpdateTenant { spec: Box::new(spec("a")), expected: None };
+    fleet.must(update());
+    let late = news(&fleet, "a", News::Made("a".to_owned(), Point { time: Timestamp(u64::MAX), ..point.clone() }));
+    for next in [Save, Write] {
+        fleet.must(restore(&point));
+        assert_eq!(end_stage(&mut fleet, "a", None), next, "a repeated request does not begin again");
+    }
+    assert_eq!(fleet.tenant("a").spec.version, "saved");
+    fleet.refused(update());
+    fleet.refused(ask(BackupCommand::AbortRestore(name("a"))));
+    fleet.refused(Ask::MoveTenant { name: name("a"), to: Some(name("c1")), options: MoveOptions::default() });
+    fleet.refused(Ask::ReleaseTenant { name: name("a"), purge: false, expected: None });
+    assert_eq!(end_stage(&mut fleet, "a", Some("the store is down")), Write);
+    assert_eq!(end_stage(&mut fleet, "a", None), Write, "the volumes are not recorded yet");
+    fleet.report_facts("a", &[("data", 2)], None);
+    assert_eq!(end_stage(&mut fleet, "a", None), Done);
+    fleet.must(late);
+    assert_eq!(fleet.state.backups_of(fleet.tenant("a").id).unwrap().newest, Some(point), "an earlier epoch has no say");
+}
+
+#[test]
+fn a_failover_restores_tenants_with_a_backup_even_if_they_must_wait_for_room() {
+    for is_full in [false, true] {
+        let (mut fleet, point) = saved();
+        for other in ["c1", "c2", "c3"] {
+            fleet.must(Ask::CordonCluster { name: name(other), cordoned: is_full });
+        }
+        fail_over(&mut fleet);
+        assert_eq!(fleet.tenant("a").phase.binding().is_none(), is_full);
+        fleet.must(Ask::CordonCluster { name: name("c1"), cordoned: false });
+        act(&mut fleet);
+        let restore = restore_of(&fleet, "a");
+        assert_eq!((restore.point, restore.stage, restore.saved_in), (point, Write, None));
+        assert_eq!(["a", "bare"].map(|tenant| home_of(&fleet, tenant) == "c0"), [false, true]);
+    }
+}
+
+#[test]
+fn a_failover_prefers_a_newer_backup_from_the_repository_unless_one_was_chosen() {
+    for is_chosen in [false, true] {
+        let (mut fleet, point) = saved();
+        if is_chosen {
+            fleet.must(restore(&point));
+        }
+        fail_over(&mut fleet);
+        let newer = Point { time: fleet.time, ..point.clone() };
+        fleet.must(news(&fleet, "a", News::Made("a".to_owned(), newer.clone())));
+        assert_eq!(restore_of(&fleet, "a").point, if is_chosen { point } else { newer });
+    }
+}
+
+#[test]
+fn a_tenant_that_finds_its_own_volumes_after_a_failover_can_keep_them() {
+    let (mut fleet, _) = saved();
+    fail_over(&mut fleet);
+    fleet.refused(ask(BackupCommand::AbortRestore(name("a"))));
+    fleet.report_facts("a", &[], Some((TroubleKind::Blocked, FINDS_OWN_VOLUMES)));
+    fleet.must(ask(BackupCommand::AbortRestore(name("a"))));
+    assert_eq!(restore_of(&fleet, "a").stage, Aborted);
+}
+
+#[test]
+fn a_store_in_use_keeps_its_key_and_takes_no_data_of_another_jurisdiction() {
+    let (mut fleet, _) = saved();
+    assert!(fleet.refused(put_store(2)).to_string().contains("only this key opens"));
+    assert!(fleet.refused(ask(BackupCommand::DeleteStore(name("vault")))).to_string().contains("uses it"));
+    let constraints = Constraints { residency: Some("ch".to_owned()), ..Constraints::default() }.into();
+    let refusal = fleet.refused(place(TenantSpec { version: "saved".to_owned(), constraints, ..spec("swiss") })).to_string();
+    assert!(refusal.contains("vault"), "{refusal}");
+}
+
+#[test]
+fn a_backup_is_late_after_two_intervals_and_ten_minutes() {
+    let (fleet, point) = saved();
+    let is_late = |seconds| trouble(&fleet.state, &fleet.tenant("a"), point.time.after(Millis::from_secs(seconds))).is_some();
+    assert_eq!([720, 721].map(is_late), [false, true]);
+}
+
+#[test]
+fn old_backups_expire_unless_a_rule_keeps_them() {
+    let (first, next) = (Revision::default(), Revision { index: 1, ..Revision::default() });
+    let mut all = [0, 1, 2, 24, 25, 26, 200, 201, 202, 203].map(|hour| point(first, Timestamp(hour * 3_600_000))).to_vec();
+    (all[0].consistency, all[1].cause, all[6].cause) = (Consistency::Stopped, Cause::Replaced, Cause::Requested);
+    let hours =
+        |newest: usize, pinned| expired(&all, &all[newest], KEEP, pinned).iter().map(|it| it.time.0 / 3_600_000).collect::<Vec<_>>();
+    assert_eq!(hours(9, first), [1, 2, 24, 25, 201]);
+    assert_eq!(hours(3, first), [2], "later backups stay");
+    assert_eq!(hours(9, next), [0; 0]);
+}

@@ -1,0 +1,108 @@
+//! Documents of backup stores, the field `backup` of classes and tenants, and their conversion to and from the API's messages.
+
+use roadstead_api::v1;
+use roadstead_wire::check::{At, Check};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::findings::Findings;
+use crate::is_default;
+use crate::quantity::{Label, Span, duration_from_wire, duration_to_wire};
+
+/// A bucket or folder with the backups of tenants.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct StoreSpec {
+    /// `s3:HOST/BUCKET`, `gs:BUCKET:/` or `azure:CONTAINER:/`, each with an optional path. For local clusters, also a folder.
+    pub location: String,
+    /// The Secret with restic's variables, in the namespace of each agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials: Option<Label>,
+    /// The jurisdiction of the data. A tenant with the constraint `residency` needs the same value.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub residency: String,
+    /// The public key that `roadstead backup key` prints.
+    pub recovery_key: String,
+}
+
+impl StoreSpec {
+    pub fn check(&self, findings: &mut Findings) {
+        if let Some((field, problem)) = roadstead_wire::backup::store_problem(&self.into()) {
+            findings.add(format!("spec.{}", field.replace("_key", "Key")), problem);
+        }
+    }
+}
+
+impl From<&StoreSpec> for v1::BackupStoreSpec {
+    fn from(doc: &StoreSpec) -> Self {
+        let StoreSpec { location, credentials, residency, recovery_key } = doc.clone();
+        Self { location, credentials: credentials.unwrap_or_default().0, residency, recovery_key: recovery_key.trim().to_ascii_lowercase() }
+    }
+}
+
+impl From<v1::BackupStoreSpec> for StoreSpec {
+    fn from(v1::BackupStoreSpec { location, credentials, residency, recovery_key }: v1::BackupStoreSpec) -> Self {
+        Self { location, credentials: (!credentials.is_empty()).then_some(Label(credentials)), residency, recovery_key }
+    }
+}
+
+/// How tenants are backed up.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BackupPolicy {
+    /// Name of the backup store.
+    pub store: Label,
+    /// The time between two backups.
+    pub every: Span,
+    /// How many hours, days and weeks keep their last backup; 24 hours and 14 days if omitted.
+    #[serde(default = "Keep::usual")]
+    pub keep: Keep,
+}
+
+/// How many hours, days and weeks keep their last backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Keep {
+    /// Hours.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hourly: u32,
+    /// Days.
+    #[serde(skip_serializing_if = "is_default")]
+    pub daily: u32,
+    /// Weeks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub weekly: u32,
+}
+
+impl Keep {
+    fn usual() -> Self {
+        Self { hourly: 24, daily: 14, weekly: 0 }
+    }
+}
+
+impl BackupPolicy {
+    pub(crate) fn check(&self, findings: &mut Findings) {
+        if let Err(error) = Check::all(|check| roadstead_wire::backup::policy(check, At::Top("backup"), &self.into())) {
+            findings.add("spec.backup", error.message());
+        }
+    }
+}
+
+impl From<&BackupPolicy> for v1::BackupPolicy {
+    fn from(BackupPolicy { store, every, keep }: &BackupPolicy) -> Self {
+        Self {
+            store: store.0.clone(),
+            every: Some(duration_to_wire(*every)),
+            keep_hourly: keep.hourly,
+            keep_daily: keep.daily,
+            keep_weekly: keep.weekly,
+        }
+    }
+}
+
+impl From<&v1::BackupPolicy> for BackupPolicy {
+    fn from(wire: &v1::BackupPolicy) -> Self {
+        let keep = Keep { hourly: wire.keep_hourly, daily: wire.keep_daily, weekly: wire.keep_weekly };
+        Self { store: Label(wire.store.clone()), every: duration_from_wire(&wire.every.unwrap_or_default()), keep }
+    }
+}

@@ -1,0 +1,113 @@
+//! `BackupService`: backup stores, backups of tenants, and restores.
+
+use std::sync::Arc;
+
+use roadstead_api::v1;
+use roadstead_api::v1::backup_service_server::BackupService;
+use roadstead_core::model::backup::BackupCommand;
+use roadstead_core::model::{Ask, Retry};
+use roadstead_wire::backup::{password, point, put_store, wire_store};
+use roadstead_wire::check::{At, Check};
+use roadstead_wire::errors::ApiError;
+use roadstead_wire::tenant::wire_backup_intent;
+use roadstead_wire::values::wire_revision;
+use tonic::{Code, Request, Response, Status};
+use uuid::Uuid;
+
+use super::change::ChangeCall;
+use super::context::Context;
+use super::dry_run::commit_or_try;
+use crate::auth::Access;
+
+const TENANT: At<'_> = At::Top("tenant");
+
+/// `BackupService` on one replica.
+#[derive(Debug)]
+pub struct Backups {
+    pub(super) context: Arc<Context>,
+}
+
+impl Backups {
+    async fn change(&self, access: &Access, (retry, ask): (Retry, Ask), dry_run: bool) -> Result<Option<v1::Revision>, ApiError> {
+        Ok(Some(wire_revision(commit_or_try(&self.context, access, retry, ask, dry_run).await?)))
+    }
+}
+
+fn ask(command: BackupCommand) -> Ask {
+    Ask::Backup(Box::new(command))
+}
+
+#[tonic::async_trait]
+impl BackupService for Backups {
+    async fn put_backup_store(&self, request: Request<v1::PutBackupStoreRequest>) -> Result<Response<v1::PutBackupStoreResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(put_store)?;
+        Ok(Response::new(v1::PutBackupStoreResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn list_backup_stores(
+        &self,
+        request: Request<v1::ListBackupStoresRequest>,
+    ) -> Result<Response<v1::ListBackupStoresResponse>, Status> {
+        let state = self.context.read(request.into_inner().consistency).await?;
+        let stores = state.backup_stores().map(|it| v1::BackupStore { revision: Some(wire_revision(it.changed)), ..wire_store(&it.spec) });
+        Ok(Response::new(v1::ListBackupStoresResponse { stores: stores.collect() }))
+    }
+
+    async fn delete_backup_store(
+        &self,
+        request: Request<v1::DeleteBackupStoreRequest>,
+    ) -> Result<Response<v1::DeleteBackupStoreResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| Some(ask(BackupCommand::DeleteStore(check.name(At::Top("name"), &it.name)?))))?;
+        Ok(Response::new(v1::DeleteBackupStoreResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn create_backup(&self, request: Request<v1::CreateBackupRequest>) -> Result<Response<v1::CreateBackupResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| Some(ask(BackupCommand::Request(check.name(TENANT, &it.tenant)?))))?;
+        Ok(Response::new(v1::CreateBackupResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn list_backups(&self, request: Request<v1::ListBackupsRequest>) -> Result<Response<v1::ListBackupsResponse>, Status> {
+        let name = Check::all(|check| check.name(TENANT, &request.get_ref().tenant))?;
+        let state = self.context.state(true).await?;
+        let tenant = Access::of_request(&request)?.find_tenant(&state, &name)?;
+        if state.recovery_point(tenant.id).is_none() {
+            return Ok(Response::new(v1::ListBackupsResponse::default()));
+        }
+        let failed = |reason, why: &str| {
+            ApiError::new(Code::FailedPrecondition, reason, format!("the backups of tenant {name} cannot be listed: {why}"))
+        };
+        let cluster = tenant.phase.binding().ok_or_else(|| failed("NOT_PLACED", "it is in no cluster"))?.cluster;
+        let intent =
+            v1::TenantIntent { uid: tenant.id.to_string(), backup: wire_backup_intent(&state, tenant.id, cluster), ..Default::default() };
+        let question = v1::DiffQuestion { id: Uuid::new_v4().to_string(), tenant: Some(intent), list_backups: true, ..Default::default() };
+        let answer = self.context.handle.ask_agent(cluster, question).await.map_err(|why| failed("AGENT_SILENT", &why.to_string()))?;
+        Ok(Response::new(answer.backups.ok_or_else(|| failed("AGENT_REFUSES", &answer.error))?))
+    }
+
+    async fn restore_tenant(&self, request: Request<v1::RestoreTenantRequest>) -> Result<Response<v1::RestoreTenantResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| {
+            let backup = check.required(At::Top("backup"), it.backup.as_ref())?;
+            Some(ask(BackupCommand::Restore(check.name(TENANT, &it.tenant)?, point(check, At::Top("backup"), backup)?)))
+        })?;
+        Ok(Response::new(v1::RestoreTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn abort_restore(&self, request: Request<v1::AbortRestoreRequest>) -> Result<Response<v1::AbortRestoreResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| Some(ask(BackupCommand::AbortRestore(check.name(TENANT, &it.tenant)?))))?;
+        Ok(Response::new(v1::AbortRestoreResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn unlock_backups(&self, request: Request<v1::UnlockBackupsRequest>) -> Result<Response<v1::UnlockBackupsResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| {
+            let copy = check.required(At::Top("password"), it.password.as_ref())?;
+            Some(ask(BackupCommand::Unlock(check.name(TENANT, &it.tenant)?, password(check, At::Top("password"), copy)?)))
+        })?;
+        Ok(Response::new(v1::UnlockBackupsResponse { revision: self.change(&call.access, checked, false).await? }))
+    }
+}

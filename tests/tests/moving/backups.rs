@@ -1,0 +1,121 @@
+//! A tenant of `roadstead dev` is backed up with restic, and gets its data back after a mistake and after the loss of its cluster.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use roadstead_tests::process::until;
+use roadstead_tests::testbed::programs;
+use serde_json::json;
+
+use crate::moving::commands::{files_with, says};
+use crate::moving::failover::{LOST, SURVIVOR, lose_cluster, make_failover};
+use crate::moving::world::World;
+
+const RESTORE: [&str; 4] = ["restore", "anvils", "--accept-loss", "--watch"];
+const SAVED: &str = "the orders at the time of the backup";
+const LATER: &str = "the orders after a mistake";
+
+fn orders(world: &World) -> Result<PathBuf> {
+    Ok(world.volume("anvils")?.context("no volume")?.join("orders"))
+}
+
+fn secrets(world: &World) -> Result<[Vec<u8>; 2]> {
+    let folder = world.volume("anvils")?.context("no volume")?.join("../../secrets");
+    Ok([fs::read(folder.join("key/value"))?, fs::read(folder.join("smtp/password"))?])
+}
+
+fn refusal(world: &World, arguments: &[&str]) -> Result<String> {
+    Ok(world.watch(arguments).err().with_context(|| format!("{arguments:?} has succeeded"))?.to_string())
+}
+
+/// Flips a bit in each file with data. A second call repairs them.
+fn flip_bits(repository: &Path) -> Result<()> {
+    for folder in fs::read_dir(repository.join("data"))? {
+        for file in fs::read_dir(folder?.path())?.collect::<Result<Vec<_>, _>>()? {
+            let mut bytes = fs::read(file.path())?;
+            bytes[20] ^= 1;
+            fs::remove_file(file.path())?;
+            fs::write(file.path(), bytes)?;
+        }
+    }
+    Ok(())
+}
+
+/// The last saved orders, as plain restic reads them.
+fn read_with_restic(world: &World, repository: &Path, key: &str) -> Result<String> {
+    let password = world.run(&["backup", "password", &repository.display().to_string(), "--recovery-key", key])?;
+    let mut restic = Command::new(programs().join("restic"));
+    restic.env("RESTIC_REPOSITORY", repository).env("RESTIC_PASSWORD", password.trim());
+    let output = restic.args(["dump", "--no-cache", "--no-lock", "--host", "data", "latest", "orders"]).output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+#[tokio::test]
+async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_loss_of_the_cluster() -> Result<()> {
+    ensure!(programs().join("restic").is_file(), "restic is missing: `cargo xtask setup` installs it");
+    let mut world = World::start().await?;
+    let [key, other_key] = ["fleet/recovery.key", "other.key"].map(|file| world.path(file).display().to_string());
+    until("the store exists", async || world.apply(include_str!("backups.yaml"))).await?;
+    world.run(&["cordon", SURVIVOR])?;
+    world.run(&["place", "anvils", "--owner", "acme", "--class", "saved@1.0.0"])?;
+    let set = ["secret", "set", "anvils", "smtp", "--from-file", "password=-"];
+    until("the agent has reported its key", async || world.run_with_input(&set, "given")).await?;
+    let first_secrets = until("the secrets exist", async || secrets(&world)).await?;
+    world.run(&["uncordon", SURVIVOR])?;
+    until("the schedule has begun", async || says(&world.run(&["get", "backups", "anvils"])?, &["Live", "Scheduled"])).await?;
+    fs::write(orders(&world)?, SAVED)?;
+    world.watch(&["backup", "anvils", "--watch"])?;
+    fs::write(orders(&world)?, LATER)?;
+    fs::write(orders(&world)?.with_extension("new"), "")?;
+    let repository = fs::read_dir(world.path("fleet/backups"))?.next().context("no repository")??.path();
+    assert!(files_with(&repository, SAVED.as_bytes()).is_empty());
+
+    says(&refusal(&world, &RESTORE[..2])?, &["nothing was changed", "--accept-loss"])?;
+    flip_bits(&repository)?;
+    says(&refusal(&world, &RESTORE)?, &["its data is unchanged"])?;
+    assert_eq!(fs::read_to_string(orders(&world)?)?, LATER);
+    flip_bits(&repository)?;
+    assert_eq!(read_with_restic(&world, &repository, &key)?, SAVED);
+
+    world.watch(&RESTORE)?;
+    assert_eq!(fs::read_to_string(orders(&world)?)?, SAVED);
+    assert!(!orders(&world)?.with_extension("new").exists());
+    says(&world.run(&["get", "backups", "anvils"])?, &["Stopped", "Replaced"])?;
+
+    says(&world.run(&["events", "anvils"])?, &["restore-aborted", "restore-ended"])?;
+
+    lose_cluster(&mut world).await?;
+    fs::remove_dir_all(world.path("fleet/clusters").join(LOST))?;
+    let plan = make_failover(&world, "anvils").await?;
+    let apply = |key| ["plan", "apply", &plan, "--confirm-stopped", "--restore", "--recovery-key", key, "--watch"];
+    world.run(&["backup", "key", &other_key])?;
+    says(&refusal(&world, &apply(&other_key))?, &["needs the recovery key of store/local"])?;
+    assert_eq!(world.get("tenant", "anvils")?["status"]["cluster"], LOST);
+    world.watch(&apply(&key))?;
+    assert_eq!(fs::read_to_string(orders(&world)?)?, SAVED);
+    assert_eq!(until("the secrets are back", async || secrets(&world)).await?, first_secrets);
+
+    world.watch(&["backup", "anvils", "--watch"])?;
+    fs::rename(&repository, world.path("elsewhere"))?;
+    says(&refusal(&world, &["backup", "anvils", "--watch"])?, &["its repository is gone"])?;
+    fs::rename(world.path("elsewhere"), &repository)?;
+    change_the_store(&world)
+}
+
+/// The old backups stay in use until the new store has one.
+fn change_the_store(world: &World) -> Result<()> {
+    let (mut store, mut tenant) = (world.get("store", "local")?, world.get("tenant", "anvils")?);
+    (store["metadata"], store["spec"]["location"]) = (json!({"name": "next"}), json!(world.path("next")));
+    tenant["spec"]["backup"] = json!({"store": "next", "every": "24h"});
+    for (credentials, in_use) in [(json!("missing"), "local"), (json!(null), "next")] {
+        store["spec"]["credentials"] = credentials;
+        world.apply(&format!("---\n{store}\n---\n{tenant}"))?;
+        let result = world.watch(&["backup", "anvils", "--watch"]);
+        assert_eq!(result.is_ok(), in_use == "next", "{result:?}");
+        assert_eq!(world.get("tenant", "anvils")?["status"]["backup"]["store"], in_use);
+    }
+    Ok(())
+}

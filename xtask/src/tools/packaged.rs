@@ -1,0 +1,40 @@
+//! Installs programs from conda-forge if micromamba is installed, and otherwise builds them from their Go modules.
+
+use anyhow::{Context, Result};
+
+use super::{Tool, folder, go_command};
+use crate::command::{answers, command};
+use crate::step::Step;
+
+/// Helm, with which tests install the charts.
+pub(crate) fn helm(step: &Step) -> Result<Tool> {
+    install(step, "helm", "4.2.0", "kubernetes-helm", "helm.sh/helm/v4")
+}
+
+/// restic, with which agents back tenants up.
+pub(crate) fn restic(step: &Step) -> Result<Tool> {
+    install(step, "restic", "0.18.1", "restic", "github.com/restic/restic")
+}
+
+fn install(step: &Step, name: &str, version: &str, package: &str, module: &str) -> Result<Tool> {
+    let (bin, stamp) = (folder().join("bin"), folder().join(format!("{name}.installed")));
+    let program = bin.join(name);
+    if std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == version) && program.is_file() {
+        return Ok(Ok(program));
+    }
+    std::fs::create_dir_all(&bin).with_context(|| format!("failed to create {}", bin.display()))?;
+    let prefix = folder().join(name);
+    let mut install = command("micromamba");
+    install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]).arg(&prefix);
+    if answers("micromamba", "--version") && step.run(install.arg(format!("{package}={version}")))? {
+        std::fs::copy(prefix.join("bin").join(name), &program).with_context(|| format!("failed to write {}", program.display()))?;
+    } else if answers("go", "version") {
+        if !step.run(go_command("install").arg(format!("{module}/cmd/{name}@v{version}")).env("GOBIN", &bin))? {
+            return Ok(Err(format!("{name} {version} could not be built with Go")));
+        }
+    } else {
+        return Ok(Err(format!("Go is not installed (https://go.dev/dl/), which builds {name}")));
+    }
+    std::fs::write(&stamp, version).with_context(|| format!("failed to write {}", stamp.display()))?;
+    Ok(Ok(program))
+}
