@@ -141,6 +141,7 @@ impl Dev {
         std::fs::write(&path, identity.to_string()).context("failed to write the identity")?;
         let mut command = Command::new(binary()?);
         command.arg("dev").arg("--data").arg(&folder).args(["--replicas", "1", "--clusters", "2"]);
+        command.env("PATH", roadstead_tests::testbed::search_path());
         let process = Process::start("dev", &mut command, &folder.with_extension("log"))?;
         Ok(Self { folder, address, process })
     }
@@ -153,6 +154,19 @@ impl Dev {
         let finished = cli::offline(&[arguments, &connection].concat())?;
         ensure!(finished.code == 0, "`roadstead {}` ended with {}:\n{}", arguments.join(" "), finished.code, finished.text);
         Ok(finished.text)
+    }
+
+    /// Replaces the files of the hibernated tenant with those of its backup, if the release made backups.
+    fn restore(&self) -> Result<()> {
+        let (backups, file) = (self.folder.join("backups"), self.folder.join("store.json"));
+        if backups.exists() {
+            let mut store = json(&self.run(&["get", "store", "local", "-o", "json"])?)?;
+            store["spec"]["location"] = backups.display().to_string().into();
+            std::fs::write(&file, store.to_string())?;
+            self.run(&["apply", "-f", &file.display().to_string()])?;
+            self.run(&["restore", "hibernated", "--accept-loss", "--wait", "--timeout", "10m"])?;
+        }
+        Ok(())
     }
 
     /// A file in the volume of a tenant.
@@ -180,6 +194,7 @@ async fn dev_folders_continue_with_all_tenants_and_volumes() -> Result<()> {
         let before: Vec<String> = tenants.iter().map(|tenant| dev.read(tenant, "log")).collect::<Result<_>>()?;
         until("all documents are there", || async { check_documents(|arguments| dev.run(arguments), &expected) }).await?;
 
+        dev.restore()?;
         dev.run(&["undelete", "deleted", "--wait"])?;
         dev.run(&["wake", "hibernated", "--wait"])?;
         dev.run(&["place", "new", "--owner", "acme", "--class", "shop-small@1.0.0", "--wait"])?;
