@@ -135,6 +135,13 @@ groups:
         annotations:
           summary: "{{ $value }} migrations cannot continue."
           description: A lasting trouble, such as a full volume, aborts a migration after 15 minutes. `roadstead get migrations` shows the causes.
+      - alert: RoadsteadBackupsInTrouble
+        expr: max(roadstead_backups_in_trouble) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} tenants have a late or failed backup, or a failing restore."
+          description: The loss of a cluster would lose more of their data than planned. `roadstead get tenants --in-trouble` shows the causes.
       - alert: RoadsteadOverloaded
         expr: max(roadstead_waiting_requests) > 15000
         for: 2m
