@@ -91,6 +91,7 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
     fs::remove_dir_all(world.path("fleet/clusters").join(LOST))?;
     let plan = make_failover(&world, "anvils").await?;
     let apply = |key| ["plan", "apply", &plan, "--confirm-stopped", "--restore", "--recovery-key", key, "--watch"];
+    says(&refusal(&world, &apply(&key).map(|word| if word == "--restore" { "--accept-loss" } else { word }))?, &["--restore"])?;
     world.run(&["backup", "key", &other_key])?;
     says(&refusal(&world, &apply(&other_key))?, &["needs the recovery key of store/local"])?;
     assert_eq!(world.get("tenant", "anvils")?["status"]["cluster"], LOST);

@@ -80,6 +80,7 @@ impl Followed {
 
 /// Arguments of `roadstead plan apply`.
 #[derive(Debug, Args)]
+#[command(mut_arg("recovery_key", |key| key.requires("restore")))]
 #[command(after_help = "Examples:
   roadstead plan apply drain-3f9a1c --watch
   roadstead plan apply drain-3f9a1c --watch --require-empty && ./upgrade.sh
