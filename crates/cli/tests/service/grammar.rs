@@ -13,7 +13,7 @@ use super::*;
 pub(super) async fn every_kind_is_a_document_in_json_and_yaml(service: &Service) {
     // Candidates come from a management cluster.
     let each = Readable::plurals().filter(|kind| *kind != "candidates").map(async |kind| {
-        let what = if kind == "secrets" { "secrets acme" } else { kind };
+        let what = if ["secrets", "backups"].contains(&kind) { format!("{kind} acme") } else { kind.to_owned() };
         assert!(!service.json(&format!("get {what}")).await.is_null(), "{kind}");
         service.line(&format!("get {what} -o yaml")).await.exits(0);
     });

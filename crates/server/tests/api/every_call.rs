@@ -142,6 +142,7 @@ impl Filler<'_> {
             "uid" => format!("uid-{}", victim.cluster),
             "owner" | "principal" => "acme".to_owned(),
             "class" => "shop".to_owned(),
+            "repository" => format!("{}.{}", victim.name, "0".repeat(64)),
             "version" => "1.0.0".to_owned(),
             "values_json" | "template_json" | "values_schema_json" => "{}".to_owned(),
             // With the digest of another class, the observation would be ignored.
