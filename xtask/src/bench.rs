@@ -47,6 +47,9 @@ pub(crate) fn run(name: &str, arguments: &[String]) -> Result<bool> {
     if WITH_SOLVER.contains(&name) {
         bench.env("ROADSTEAD_SOLVER", tools::solver(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?);
     }
+    if ["backup", "recover"].contains(&name) {
+        tools::restic(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
+    }
     if name == "gate" {
         tools::web_programs(&Step::open("bench-setup", false)?)?.map_err(anyhow::Error::msg)?;
     }

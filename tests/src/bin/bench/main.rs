@@ -32,7 +32,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Every benchmark and what it measures.
-const BENCHES: [(&str, &str); 25] = [
+const BENCHES: [(&str, &str); 27] = [
     ("core-place", "placements per second of the scheduler alone, 1,000 clusters, one core"),
     ("durable-place", "durable placements per second, one per request, against etcd"),
     ("durable-stream", "durable placements per second, streamed, against etcd"),
@@ -55,6 +55,8 @@ const BENCHES: [(&str, &str); 25] = [
     ("bring-up", "writes per second of 1,000 new tenants on a real API server, against a bare client"),
     ("freeze", "how long a tenant is stopped that moves while its database writes 2 MB/s"),
     ("fleet-move", "time in which 500 tenants leave a cluster, against one copy of the same files"),
+    ("backup", "time of the first and the second backup of 2 GiB while a database writes, against plain restic"),
+    ("recover", "time until 200 tenants of a lost cluster run from their backups, against plain restic"),
     ("move-live", "failed requests and the longest wait while a web program with PostgreSQL moves, against a restart in place"),
     ("adopt", "time to survey and to take over 1,000 running namespaces, against their creation by kubectl"),
     ("gate", "requests per second through a gate, against nginx, and the memory of 10,000 held requests"),
@@ -106,6 +108,8 @@ fn run(name: &str, arguments: &[String]) -> anyhow::Result<Option<report::Report
         "bring-up" => runtime.block_on(agent::bring_up(arguments)).map(Some),
         "freeze" => runtime.block_on(moving::freeze::run(arguments)).map(Some),
         "fleet-move" => runtime.block_on(moving::fleet_move::run(arguments)).map(Some),
+        "backup" => runtime.block_on(moving::backup::run(arguments)).map(Some),
+        "recover" => runtime.block_on(moving::recover::run(arguments)).map(Some),
         "move-live" => runtime.block_on(move_live::run(arguments)).map(Some),
         "adopt" => runtime.block_on(adopt::run(arguments)).map(Some),
         "gate" => runtime.block_on(gate::run(arguments)).map(Some),

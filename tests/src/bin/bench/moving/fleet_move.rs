@@ -15,7 +15,7 @@ use crate::report::{Check, Report};
 /// Files in each volume.
 const FILES: usize = 40;
 /// Number of documents in one `apply`.
-const BATCH: usize = 100;
+pub(super) const BATCH: usize = 100;
 /// Pause between two checks of the fleet.
 const POLL: Duration = Duration::from_millis(200);
 
@@ -77,7 +77,7 @@ pub(crate) async fn run(arguments: &[String]) -> Result<Report> {
     })
 }
 
-fn clusters(fleet: &LocalFleet) -> Result<Vec<String>> {
+pub(super) fn clusters(fleet: &LocalFleet) -> Result<Vec<String>> {
     let clusters: serde_json::Value = serde_json::from_str(&fleet.run(&["get", "clusters", "-o", "json"])?)?;
     let items = clusters["items"].as_array().or_else(|| clusters.as_array()).context("no list of clusters")?;
     let names: Vec<String> = items.iter().filter_map(|cluster| cluster["metadata"]["name"].as_str()).map(str::to_owned).collect();
@@ -105,7 +105,7 @@ async fn until_moved(fleet: &LocalFleet, tenants: usize) -> Result<Instant> {
 }
 
 /// Fills a volume with files that cannot be compressed.
-fn fill(volume: &Path, bytes: usize, seed: &mut u64) -> Result<()> {
+pub(super) fn fill(volume: &Path, bytes: usize, seed: &mut u64) -> Result<()> {
     let mut content = vec![0; bytes / FILES];
     for number in 0..FILES {
         for chunk in content.chunks_exact_mut(8) {

@@ -111,7 +111,7 @@ async fn move_once(fleet: &LocalFleet, client: &mut MigrationServiceClient<Chann
 }
 
 /// Waits for a new commit in a cluster. Returns the times of all commits.
-async fn until_commit(fleet: &LocalFleet, cluster: &str) -> Result<Vec<u64>> {
+pub(super) async fn until_commit(fleet: &LocalFleet, cluster: &str) -> Result<Vec<u64>> {
     let volume = fleet.volumes(cluster)?.pop().context("the tenant has no volume")?;
     let before = commits(&volume).map_or(0, |commits| commits.len());
     until("the tenant writes", async || Some(commits(&volume)?).filter(|commits| commits.len() > before).context("no new commit")).await

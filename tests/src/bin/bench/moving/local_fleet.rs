@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use roadstead_api::v1;
 use roadstead_api::v1::migration_service_client::MigrationServiceClient;
+use roadstead_api::v1::placement_service_client::PlacementServiceClient;
 use roadstead_tests::client::Credentials;
 use roadstead_tests::group::{SERVER_NAME, binary};
 use roadstead_tests::process::{Process, until};
@@ -38,14 +39,17 @@ pub(super) struct LocalFleet {
     folder: tempfile::TempDir,
 }
 
+fn start_dev(folder: &Path, flags: &[&str]) -> Result<Process> {
+    let mut dev = Command::new(binary()?);
+    dev.args(["dev", "--clusters", "2", "--replicas", "1", "--data"]).arg(folder.join("fleet")).args(flags);
+    Process::start("dev", dev.env("PATH", roadstead_tests::testbed::search_path()), &folder.join("dev.log"))
+}
+
 impl LocalFleet {
     /// Starts the fleet, and declares a class `cell` whose only process runs `command`. `{{ volumes.data }}` stands for the tenant's volume.
     pub(super) async fn start(command: &[&str], volume_gib: u32) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("roadstead-moving-").tempdir_in(PARENT)?;
-        let mut dev = Command::new(binary()?);
-        dev.args(["dev", "--clusters", "2", "--replicas", "1", "--data"]).arg(folder.path().join("fleet"));
-        let dev = Process::start("dev", &mut dev, &folder.path().join("dev.log"))?;
-        let fleet = Self { dev, folder };
+        let fleet = Self { dev: start_dev(folder.path(), &[])?, folder };
         until("two clusters are active", async || {
             let clusters = fleet.run(&["get", "clusters"])?;
             ensure!(clusters.matches("Active").count() == 2, "{clusters}");
@@ -65,18 +69,39 @@ impl LocalFleet {
         Ok(fleet)
     }
 
+    /// Deletes the files of a cluster's tenants, and restarts the fleet without that cluster.
+    pub(super) fn lose(&mut self, cluster: &str) -> Result<()> {
+        self.dev.terminate()?;
+        std::fs::remove_dir_all(self.path("fleet/clusters").join(cluster).join("tenants"))?;
+        self.dev = start_dev(self.folder.path(), &["--down", cluster])?;
+        Ok(())
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
     /// Applies documents, and waits until their tenants run.
     pub(super) fn apply(&self, documents: &[serde_json::Value]) -> Result<()> {
+        self.apply_with(documents, &["--wait"])
+    }
+
+    pub(super) fn apply_with(&self, documents: &[serde_json::Value], flags: &[&str]) -> Result<()> {
         let file = self.folder.path().join("documents.yaml");
         let texts: Vec<String> = documents.iter().map(ToString::to_string).collect();
         std::fs::write(&file, texts.join("\n---\n"))?;
-        self.run(&["apply", "--wait", "--timeout", TIMEOUT, "-f", &file.display().to_string()]).map(drop)
+        self.run(&[&["apply", "--timeout", TIMEOUT, "-f", &file.display().to_string()], flags].concat()).map(drop)
+    }
+
+    pub(super) fn command(&self, arguments: &[&str]) -> Result<Command> {
+        let mut command = Command::new(binary()?);
+        command.args(arguments).env("NO_COLOR", "1").env("ROADSTEAD_CONFIG", self.folder.path().join("fleet/config.yaml"));
+        Ok(command)
     }
 
     /// Runs a command of `roadstead`. Returns what it prints.
     pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
-        let mut command = Command::new(binary()?);
-        command.args(arguments).env("NO_COLOR", "1").env("ROADSTEAD_CONFIG", self.folder.path().join("fleet/config.yaml"));
+        let mut command = self.command(arguments)?;
         let output = command.output().with_context(|| format!("failed to start {command:?}"))?;
         let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         ensure!(output.status.success(), "`roadstead {}` ended with {}:\n{text}", arguments.join(" "), output.status);
@@ -84,6 +109,10 @@ impl LocalFleet {
     }
 
     pub(super) fn migrations(&self) -> Result<MigrationServiceClient<Channel>> {
+        self.channel().map(MigrationServiceClient::new)
+    }
+
+    pub(super) fn channel(&self) -> Result<Channel> {
         let config = std::fs::read_to_string(self.folder.path().join("fleet/config.yaml"))?;
         let config: Config = serde_saphyr::from_str(&config).context("the config file cannot be read")?;
         let access = config.contexts.into_values().next().context("the config file has no context")?;
@@ -91,7 +120,7 @@ impl LocalFleet {
         let fleet = self.folder.path().join("fleet");
         let file = |path: &Path| fleet.join(path);
         let credentials = Credentials::read(&file(&access.cert), &file(&access.key), &file(&access.ca), SERVER_NAME)?;
-        Ok(MigrationServiceClient::new(credentials.channel(server.parse()?)?))
+        credentials.channel(server.parse()?)
     }
 
     /// The folders with the volumes of all tenants of a cluster.
@@ -122,6 +151,25 @@ pub(super) fn tenant(name: &str) -> serde_json::Value {
         "apiVersion": "roadstead.dev/v1", "kind": "Tenant", "metadata": {"name": name},
         "spec": {"owner": "bench", "class": "cell@1.0.0"},
     })
+}
+
+/// Like [`tenant`], with a schedule of backups.
+pub(super) fn saved_tenant(name: &str, every: &str) -> serde_json::Value {
+    let mut document = tenant(name);
+    document["spec"]["backup"] = serde_json::json!({"store": "local", "every": every});
+    document
+}
+
+/// The status of each tenant. Fails if a backup has failed, or if the tenants need more than one page.
+pub(super) async fn statuses(channel: &Channel) -> Result<Vec<v1::TenantStatus>> {
+    let request = v1::ListTenantsRequest { page_size: 1_000, ..v1::ListTenantsRequest::default() };
+    let page = PlacementServiceClient::new(channel.clone()).list_tenants(request).await?.into_inner();
+    ensure!(page.next_page_token.is_empty(), "there are too many tenants");
+    let all: Vec<_> = page.tenants.into_iter().filter_map(|tenant| tenant.status).collect();
+    for backup in all.iter().flat_map(|status| &status.backup) {
+        ensure!(backup.error.is_empty(), "a backup has failed: {}", backup.error);
+    }
+    Ok(all)
 }
 
 /// The migration of a tenant; `None` if the migration has ended.
