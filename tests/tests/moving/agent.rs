@@ -47,6 +47,8 @@ impl Agent {
     pub(crate) fn start(&self) -> Result<Process> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--exact", "moving::agent::a_tenant_moves_between_agents_in_processes_of_their_own", "--nocapture"]);
+        // A test can put wrappers of programs into the fleet's folder.
+        command.env("PATH", format!("{}:{}", self.folder.display(), roadstead_tests::testbed::search_path()));
         Process::start(&self.cluster, command.env(AGENT, serde_json::to_string(self)?), &self.folder.join(format!("{}.log", self.cluster)))
     }
 

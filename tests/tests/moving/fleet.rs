@@ -58,7 +58,7 @@ impl Fleet {
         cli::run(&self.group, self.replica, arguments)
     }
 
-    fn apply(&self, documents: &str) -> Result<()> {
+    pub(crate) fn apply(&self, documents: &str) -> Result<()> {
         fs::write(self.path("documents.yaml"), documents)?;
         self.run(&["apply", "-f", &self.path("documents.yaml").display().to_string()]).map(drop)
     }

@@ -12,3 +12,4 @@ mod fleet;
 mod kills;
 mod losses;
 mod waits;
+mod backup_faults;

@@ -1,0 +1,199 @@
+//! Backups and restores with real restic lose no data when the agent is killed, the store fails, or the tenant moves.
+//!
+//! Agents call restic through `restic.sh`, which holds or slows a call down until the test has caused its fault.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use roadstead_api::v1::MigrationStage;
+use roadstead_tests::disk::{SmallDisk, not_run};
+use roadstead_tests::process::until;
+use roadstead_tests::testbed::programs;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::moving::commands::says;
+use crate::moving::fleet::{Fleet, SOURCE, TARGET};
+
+/// A slow call cannot upload this much before the test counts as hung.
+const NOISE_BYTES: usize = 1 << 20;
+const BACK_UP: [&str; 3] = ["backup", "acme", "--wait"];
+
+fn tenant(fleet: &Fleet) -> Result<Value> {
+    Ok(serde_json::from_str(&fleet.run(&["get", "tenant", "acme", "-o", "json"])?)?)
+}
+
+/// Waits until a field below `status.backup` has a value.
+async fn until_status(fleet: &Fleet, pointer: &str, value: &str) -> Result<()> {
+    until(&format!("{pointer} is {value}"), async || {
+        let status = tenant(fleet)?["status"].take();
+        ensure!(status["backup"].pointer(pointer).is_some_and(|found| found == value), "{status}");
+        Ok(())
+    })
+    .await
+}
+
+/// Makes the first backup in the folder `store`, and returns the saved noise.
+async fn begin_backups(fleet: &Fleet) -> Result<Vec<u8>> {
+    ensure!(programs().join("restic").is_file(), "restic is missing: `cargo xtask setup` installs it");
+    symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/moving/restic.sh"), fleet.path("restic"))?;
+    let key = fleet.run(&["backup", "key", &fleet.path("recovery.key").display().to_string()])?;
+    let store = json!({
+        "apiVersion": "roadstead.dev/v1", "kind": "BackupStore", "metadata": {"name": "vault"},
+        "spec": {"location": fleet.path("store"), "recoveryKey": key.lines().next()},
+    });
+    let (noise, mut tenant) = (fleet.write_noise(NOISE_BYTES)?, tenant(fleet)?);
+    tenant["spec"]["backup"] = json!({"store": "vault", "every": "24h"});
+    fleet.apply(&format!("---\n{store}\n---\n{tenant}"))?;
+    until_status(fleet, "/newest/cause", "Scheduled").await?;
+    Ok(noise)
+}
+
+/// Waits for the call of restic that is held or slowed down.
+async fn until_called(fleet: &Fleet, verb: &str) -> Result<Pid> {
+    let file = fleet.path(&format!("pid-{verb}"));
+    until(&format!("restic {verb} is called"), async || Pid::from_raw(fs::read_to_string(&file)?.trim().parse()?).context("no id")).await
+}
+
+fn repository(fleet: &Fleet) -> Result<PathBuf> {
+    Ok(fs::read_dir(fleet.path("store"))?.next().context("no repository")??.path())
+}
+
+/// A file in the last snapshot, as plain restic reads it.
+fn last_saved(fleet: &Fleet, file: &str) -> Result<Vec<u8>> {
+    let [repository, key] = [repository(fleet)?, fleet.path("recovery.key")].map(|path| path.display().to_string());
+    let password = fleet.run(&["backup", "password", &repository, "--recovery-key", &key])?;
+    let mut restic = Command::new(programs().join("restic"));
+    restic.env("RESTIC_REPOSITORY", repository).env("RESTIC_PASSWORD", password.trim());
+    let output = restic.args(["dump", "--no-cache", "--no-lock", "--host", "data", "latest", file]).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(output.stdout)
+}
+
+fn has_noise(fleet: &Fleet, cluster: &str, noise: &[u8]) -> Result<()> {
+    ensure!(fs::read(fleet.volume(cluster)?.join("noise"))? == noise, "the noise in {cluster} differs");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_backup_survives_a_kill_of_the_agent() -> Result<()> {
+    let mut fleet = Fleet::start(1).await?;
+    begin_backups(&fleet).await?;
+    let later = fleet.write_noise(NOISE_BYTES)?;
+    fs::write(fleet.path("slow-backup"), "")?;
+    fleet.run(&["backup", "acme"])?;
+    let restic = until_called(&fleet, "backup").await?;
+    until("restic has written part of a file", async || {
+        let mut files =
+            fs::read_dir(repository(&fleet)?.join("data"))?.flatten().flat_map(|folder| fs::read_dir(folder.path())).flatten().flatten();
+        files.find(|file| file.file_name().to_string_lossy().contains("-tmp-")).context("no temporary file")
+    })
+    .await?;
+    fleet.restart(SOURCE)?;
+    until("the killed agent's restic has ended", async || {
+        ensure!(fs::read_link(format!("/proc/{}/exe", restic.as_raw_nonzero())).is_err());
+        Ok(())
+    })
+    .await?;
+    until_status(&fleet, "/newest/cause", "Requested").await?;
+    ensure!(last_saved(&fleet, "noise")? == later, "the backup lacks the later data");
+    fleet.is_intact_in(SOURCE).await
+}
+
+#[tokio::test]
+async fn a_restore_survives_a_kill_of_the_agent_and_restic_in_every_stage() -> Result<()> {
+    let mut fleet = Fleet::start(1).await?;
+    let saved = begin_backups(&fleet).await?;
+    let (later, mut writes) = (fleet.write_noise(NOISE_BYTES)?, Vec::new());
+    let stages = [("Check", "dump"), ("Save", "backup"), ("Write", "restore")];
+    stages.iter().try_for_each(|(_, verb)| fs::write(fleet.path(&format!("hold-{verb}")), ""))?;
+    fleet.run(&["restore", "acme", "--accept-loss"])?;
+    for (stage, verb) in stages {
+        let restic = until_called(&fleet, verb).await?;
+        assert_eq!(tenant(&fleet)?["status"]["backup"]["restore"]["stage"], stage);
+        writes = fleet.acknowledged();
+        fleet.take(SOURCE)?.kill()?;
+        // The call may have ended together with its agent.
+        let _ended_already = kill_process(restic, Signal::KILL);
+        fleet.restart(SOURCE)?;
+    }
+    until_status(&fleet, "/restore/stage", "Done").await?;
+    fleet.runs_in(SOURCE).await?;
+    has_noise(&fleet, SOURCE, &saved)?;
+    fleet.has_writes(SOURCE, &fleet.acknowledged()[writes.len()..])?;
+
+    let backups = fleet.run(&["get", "backups", "acme"])?;
+    let replaced = backups.lines().rfind(|line| line.contains("Replaced")).and_then(|line| line.split_whitespace().next());
+    fleet.run(&["restore", "acme", "--accept-loss", "--at", replaced.context("no Replaced backup")?])?;
+    until_status(&fleet, "/restore/stage", "Done").await?;
+    has_noise(&fleet, SOURCE, &later)?;
+    fleet.has_writes(SOURCE, &writes)
+}
+
+/// Checks that a backup fails with a trouble, and that the old backup and the tenant's data are intact after the repair.
+async fn fails_until_repaired(fleet: &Fleet, saved: &[u8], cause: &str, repair: impl FnOnce() -> Result<()>) -> Result<()> {
+    let (later, before) = (fleet.write_noise(NOISE_BYTES)?, tenant(fleet)?);
+    says(&fleet.run(&BACK_UP).err().context("the backup has succeeded")?.to_string(), &[cause])?;
+    until("the tenant is in trouble", async || says(&fleet.run(&["get", "tenants", "--in-trouble"])?, &["acme"])).await?;
+    assert_eq!(tenant(fleet)?["status"]["backup"]["newest"], before["status"]["backup"]["newest"]);
+    repair()?;
+    ensure!(last_saved(fleet, "noise")? == saved, "the old backup differs");
+    fleet.run(&BACK_UP)?;
+    ensure!(last_saved(fleet, "noise")? == later, "the new backup lacks the later data");
+    until("the trouble has ended", async || {
+        let listed = fleet.run(&["get", "tenants", "--in-trouble"])?;
+        ensure!(!listed.contains("acme"), "{listed}");
+        Ok(())
+    })
+    .await?;
+    fleet.is_intact_in(SOURCE).await
+}
+
+#[tokio::test]
+async fn a_full_store_fails_backups_until_it_has_room() -> Result<()> {
+    if let Err(why) = SmallDisk::possible()? {
+        return not_run("a backup into a full store", &why);
+    }
+    let fleet = Fleet::start(1).await?;
+    let disk = SmallDisk::mount(&fleet.path("store"), 8)?;
+    let saved = begin_backups(&fleet).await?;
+    // Leave room for restic's lock, so that the backup fails while it writes data.
+    fs::write(fleet.path("store/room"), vec![1; NOISE_BYTES / 4])?;
+    disk.fill()?;
+    fs::remove_file(fleet.path("store/room"))?;
+    fails_until_repaired(&fleet, &saved, "no space left", || disk.free()).await
+}
+
+#[tokio::test]
+async fn an_unreachable_folder_fails_backups_until_it_is_back() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let saved = begin_backups(&fleet).await?;
+    let (store, away) = (fleet.path("store"), fleet.path("away"));
+    fs::rename(&store, &away)?;
+    fails_until_repaired(&fleet, &saved, "its repository is gone", || Ok(fs::rename(&away, &store)?)).await
+}
+
+#[tokio::test]
+async fn a_move_during_a_backup_loses_nothing_and_backups_go_on_in_the_target() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    begin_backups(&fleet).await?;
+    let later = fleet.write_noise(NOISE_BYTES)?;
+    fs::write(fleet.path("hold-backup"), "")?;
+    fleet.run(&["backup", "acme"])?;
+    until_called(&fleet, "backup").await?;
+    fleet.move_until(MigrationStage::PreCopy, "1ms").await?;
+    fs::remove_file(fleet.path("held-backup"))?;
+    fleet.release()?;
+    fleet.ends_in(TARGET, SOURCE).await?;
+    has_noise(&fleet, TARGET, &later)?;
+    until("the request is answered", async || says(&fleet.run(&["get", "backups", "acme"])?, &["Scheduled", "Requested"])).await?;
+    ensure!(last_saved(&fleet, "noise")? == later, "the backup lacks the later data");
+
+    fs::write(fleet.volume(TARGET)?.join("new"), TARGET)?;
+    fleet.run(&BACK_UP)?;
+    assert_eq!(last_saved(&fleet, "new")?, TARGET.as_bytes());
+    Ok(())
+}
