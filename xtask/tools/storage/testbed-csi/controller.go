@@ -22,6 +22,7 @@ func (controller) ControllerGetCapabilities(context.Context, *csi.ControllerGetC
 	response := &csi.ControllerGetCapabilitiesResponse{}
 	for _, kind := range []csi.ControllerServiceCapability_RPC_Type{
 		csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME,
+		csi.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT,
 		csi.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME,
 		csi.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER,
 	} {
@@ -48,11 +49,16 @@ func (c controller) CreateVolume(_ context.Context, request *csi.CreateVolumeReq
 		}
 		isShared = isShared || capability.AccessMode.GetMode() == csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER
 	}
-	response := &csi.CreateVolumeResponse{Volume: &csi.Volume{VolumeId: request.Name, CapacityBytes: bytes}}
+	response := &csi.CreateVolumeResponse{Volume: &csi.Volume{VolumeId: request.Name, CapacityBytes: bytes, ContentSource: request.VolumeContentSource}}
 	if exists(volume.attachments()) {
 		return response, nil
 	}
-	if isShared {
+	if snapshot := request.VolumeContentSource.GetSnapshot(); snapshot != nil {
+		if isShared {
+			return nil, status.Error(codes.InvalidArgument, "a volume from a snapshot is for one node")
+		}
+		err = c.storage.restore(snapshot.SnapshotId, volume, bytes)
+	} else if isShared {
 		err = os.MkdirAll(volume.share(), 0o755)
 	} else {
 		size, lazy := fmt.Sprintf("%dk", bytes>>10), "lazy_itable_init,lazy_journal_init"

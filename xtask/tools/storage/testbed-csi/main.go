@@ -3,7 +3,8 @@
 //	testbed-csi STORAGE NODE SOCKET
 //
 // All state is in the folder STORAGE. Therefore the drivers of several nodes and clusters can serve one storage, if their nodes have different
-// names. In reading order: storage.go (the folder), controller.go (creates and attaches), node.go (mounts).
+// names. In reading order: storage.go (the folder), controller.go (creates and attaches), node.go (mounts), moment.go (copies disks),
+// snapshots.go (the calls for snapshots).
 package main
 
 import (
@@ -39,6 +40,7 @@ func run(arguments []string) error {
 	server := grpc.NewServer(grpc.UnaryInterceptor(storage(folder).serveLocked))
 	csi.RegisterIdentityServer(server, identity{})
 	csi.RegisterControllerServer(server, controller{storage: storage(folder)})
+	csi.RegisterGroupControllerServer(server, groupController{storage: storage(folder)})
 	csi.RegisterNodeServer(server, node{storage: storage(folder), name: name})
 	return server.Serve(listener)
 }
@@ -52,9 +54,15 @@ func (identity) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.
 }
 
 func (identity) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
-	service := &csi.PluginCapability_Service{Type: csi.PluginCapability_Service_CONTROLLER_SERVICE}
-	capability := &csi.PluginCapability{Type: &csi.PluginCapability_Service_{Service: service}}
-	return &csi.GetPluginCapabilitiesResponse{Capabilities: []*csi.PluginCapability{capability}}, nil
+	response := &csi.GetPluginCapabilitiesResponse{}
+	for _, kind := range []csi.PluginCapability_Service_Type{
+		csi.PluginCapability_Service_CONTROLLER_SERVICE,
+		csi.PluginCapability_Service_GROUP_CONTROLLER_SERVICE,
+	} {
+		service := &csi.PluginCapability_Service_{Service: &csi.PluginCapability_Service{Type: kind}}
+		response.Capabilities = append(response.Capabilities, &csi.PluginCapability{Type: service})
+	}
+	return response, nil
 }
 
 func (identity) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, error) {

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A folder with one folder for each volume.
+// A folder with one folder for each volume, and for each moment that snapshots show.
 type storage string
 
 // The folder of a volume.
@@ -37,11 +37,16 @@ func (s storage) serveLocked(ctx context.Context, request any, info *grpc.UnaryS
 	return response, err
 }
 
-func (s storage) volume(id string) (volume, error) {
+func (s storage) entry(id string) (string, error) {
 	if !filepath.IsLocal(id) || filepath.Base(id) != id || id == "." {
-		return "", status.Errorf(codes.InvalidArgument, "%q is not the name of a volume", id)
+		return "", status.Errorf(codes.InvalidArgument, "%q is not the name of a volume or snapshot", id)
 	}
-	return volume(filepath.Join(string(s), id)), nil
+	return filepath.Join(string(s), id), nil
+}
+
+func (s storage) volume(id string) (volume, error) {
+	folder, err := s.entry(id)
+	return volume(folder), err
 }
 
 // The image with the file system of a volume for one node.
