@@ -3,6 +3,7 @@
 mod agent_certificates;
 mod agent_pods;
 mod backup_restore;
+mod backups;
 mod adoption;
 mod check;
 mod cluster_profiles;

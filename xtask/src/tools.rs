@@ -9,6 +9,7 @@ mod database_operator;
 mod entry;
 mod packaged;
 mod platforms;
+mod snapshots;
 mod solver;
 mod generators;
 mod wordpress;
@@ -26,8 +27,9 @@ pub(crate) use self::database_operator::database_operator;
 pub(crate) use self::entry::{entry, traefik};
 pub(crate) use self::generators::go_generators;
 pub(crate) use self::npm::{chromium, typescript, ui_packages};
-pub(crate) use self::packaged::{helm, restic};
+pub(crate) use self::packaged::{RESTIC, RESTIC_MODULE, helm, restic, s3_server};
 pub(crate) use self::platforms::platforms;
+pub(crate) use self::snapshots::snapshots;
 pub(crate) use self::solver::solver;
 pub(crate) use self::wordpress::wordpress;
 use crate::command::{answers, cargo, command, output, root};
@@ -76,6 +78,15 @@ const KUBERNETES: [GoProgram; 6] = [
 ];
 /// Packages whose variables hold the version of Kubernetes.
 const STAMPED: [&str; 2] = ["k8s.io/component-base/version", "k8s.io/client-go/pkg/version"];
+
+const STORAGE_MODULE: &str = "xtask/tools/storage";
+/// The programs of [`STORAGE_MODULE`], without those for snapshots.
+const STORAGE_PROGRAMS: [&str; 4] = [
+    "./testbed-csi",
+    "github.com/kubernetes-csi/external-attacher/v4/cmd/csi-attacher",
+    "github.com/kubernetes-csi/external-provisioner/v6/cmd/csi-provisioner",
+    "github.com/kubernetes-csi/node-driver-registrar/cmd/csi-node-driver-registrar",
+];
 
 /// A tool's path, or why it cannot be installed.
 pub(crate) type Tool = Result<PathBuf, String>;
@@ -287,9 +298,9 @@ pub(crate) fn storage(step: &Step) -> Result<Tool> {
     }
     // Go does nothing if the sources have not changed.
     let mut build = go_command("build");
-    build.arg("-o").arg(folder().join("bin/")).args(["tool", "./testbed-csi"]);
-    let done = step.run(build.current_dir(root().join("xtask/tools/storage")))?;
-    Ok(if done { Ok(folder().join("bin/testbed-csi")) } else { Err("xtask/tools/storage could not be built with Go".to_owned()) })
+    build.arg("-o").arg(folder().join("bin/")).args(STORAGE_PROGRAMS);
+    let done = step.run(build.current_dir(root().join(STORAGE_MODULE)))?;
+    Ok(if done { Ok(folder().join("bin/testbed-csi")) } else { Err(format!("{STORAGE_MODULE} could not be built with Go")) })
 }
 
 /// Builds the programs that are missing or have another version. Returns the path of the first program.

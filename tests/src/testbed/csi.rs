@@ -40,7 +40,7 @@ impl CsiDriver {
     /// If a program is missing, or the driver is not registered.
     pub async fn start(cluster: &WholeCluster, storage: &Path, minimum_bytes: u64) -> Result<Self> {
         let (client, folder, params) = (cluster.plane().client().await?, cluster.folder(), PostParams::default());
-        let socket = cluster.kubelet_folder().join("plugins/csi.sock");
+        let socket = socket(cluster);
         let mut processes = Vec::new();
         for (node, containerd) in cluster.runtimes() {
             let mut command = bound_beside(containerd, &part("testbed-csi")?);
@@ -108,6 +108,11 @@ impl CsiDriver {
         ensure!(output.status.success(), "failed to read {file} of {volume}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
     }
+}
+
+/// The driver's socket, which has the same path on each node.
+pub(super) fn socket(cluster: &WholeCluster) -> PathBuf {
+    cluster.kubelet_folder().join("plugins/csi.sock")
 }
 
 /// The DaemonSet that registers the driver with each kubelet.

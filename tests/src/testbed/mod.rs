@@ -4,7 +4,7 @@
 //! In reading order: [`parts`] (the programs, which end together with the test), [`identity`] (certificates and kubeconfig files), [`control_plane`]
 //! (etcd, an API server, the controllers, a scheduler), [`simulated_nodes`] (nodes and pods without processes), [`machine`] (folders, networks and control groups of a
 //! cluster), [`dns`] (names of Services), [`whole`] (a cluster with a node and real pods), [`kubectl`], [`csi`] (volumes that attach as in a cloud),
-//! [`entry`] (an Ingress controller or Gateway), [`acme`] (a public authority for certificates), [`cert_manager`].
+//! [`snapshots`], [`s3`] (a bucket), [`entry`] (an Ingress controller or Gateway), [`acme`] (a public authority for certificates), [`cert_manager`].
 
 mod parts;
 mod identity;
@@ -15,6 +15,8 @@ mod dns;
 mod whole;
 mod kubectl;
 mod csi;
+mod snapshots;
+mod s3;
 mod postgres;
 mod database_operator;
 mod wordpress;
@@ -31,5 +33,8 @@ pub use dns::serve_dns;
 pub use entry::{Entry, EntryKind};
 pub use outside::{LoadBalancer, start_registry};
 pub use parts::{programs, search_path};
+pub use postgres::postgres_program;
+pub use s3::S3Server;
 pub use simulated_nodes::{NodeShape, SimulatedNodes};
+pub use snapshots::Snapshotter;
 pub use whole::{GUEST_IMAGE, STORAGE_CLASS, WholeCluster};

@@ -11,7 +11,8 @@ const IMAGE: &str = "registry.example/postgres:1";
 /// The folder in which Debian installs each version.
 const VERSIONS: &str = "/usr/lib/postgresql";
 /// Programs of PostgreSQL that the pods need.
-const PROGRAMS: [&str; 8] = ["postgres", "initdb", "pg_isready", "psql", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind"];
+const PROGRAMS: [&str; 10] =
+    ["postgres", "initdb", "pg_isready", "psql", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind", "pgbench", "pg_amcheck"];
 /// Debian's Python, and its client for PostgreSQL.
 const PYTHON: &str = "/usr/bin/python3";
 const PSYCOPG: &str = "/usr/lib/python3/dist-packages/psycopg2";
@@ -61,6 +62,14 @@ impl WholeCluster {
         files.extend(others.map(|path| (path.display().to_string(), path)));
         self.import_files(image, &files, &version.join("bin"))
     }
+}
+
+/// The path of a program of PostgreSQL on this machine, in the version that the images have.
+///
+/// # Errors
+/// If PostgreSQL is not installed.
+pub fn postgres_program(name: &str) -> Result<PathBuf> {
+    Ok(newest_version()?.join("bin").join(name))
 }
 
 /// The folder of the newest installed version, whose name is its number.

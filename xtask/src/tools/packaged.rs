@@ -2,21 +2,29 @@
 
 use anyhow::{Context, Result};
 
-use super::{Tool, folder, go_command};
+use super::{Tool, debian, folder, go_command};
 use crate::command::{answers, command};
 use crate::step::Step;
 
+pub(crate) const RESTIC: &str = "0.18.1";
+pub(crate) const RESTIC_MODULE: &str = "github.com/restic/restic";
+
 /// Helm, with which tests install the charts.
 pub(crate) fn helm(step: &Step) -> Result<Tool> {
-    install(step, "helm", "4.2.0", "kubernetes-helm", "helm.sh/helm/v4")
+    install(step, "helm", "4.2.0", "kubernetes-helm", Some("helm.sh/helm/v4"))
 }
 
 /// restic, with which agents back tenants up.
 pub(crate) fn restic(step: &Step) -> Result<Tool> {
-    install(step, "restic", "0.18.1", "restic", "github.com/restic/restic")
+    install(step, "restic", RESTIC, "restic", Some(RESTIC_MODULE))
 }
 
-fn install(step: &Step, name: &str, version: &str, package: &str, module: &str) -> Result<Tool> {
+/// SeaweedFS, the S3 server of the step `backups`, and curl, which creates the bucket. The releases of SeaweedFS are no versions of a Go module.
+pub(crate) fn s3_server(step: &Step) -> Result<Tool> {
+    Ok(debian(step, || answers("curl", "--version"), "curl")?.and(install(step, "weed", "4.18", "seaweedfs", None)?))
+}
+
+fn install(step: &Step, name: &str, version: &str, package: &str, module: Option<&str>) -> Result<Tool> {
     let (bin, stamp) = (folder().join("bin"), folder().join(format!("{name}.installed")));
     let program = bin.join(name);
     if std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == version) && program.is_file() {
@@ -28,12 +36,14 @@ fn install(step: &Step, name: &str, version: &str, package: &str, module: &str) 
     install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]).arg(&prefix);
     if answers("micromamba", "--version") && step.run(install.arg(format!("{package}={version}")))? {
         std::fs::copy(prefix.join("bin").join(name), &program).with_context(|| format!("failed to write {}", program.display()))?;
-    } else if answers("go", "version") {
+    } else {
+        let Some(module) = module else { return Ok(Err(format!("micromamba is missing, or could not install {package} {version}"))) };
+        if !answers("go", "version") {
+            return Ok(Err(format!("Go is not installed (https://go.dev/dl/), which builds {name}")));
+        }
         if !step.run(go_command("install").arg(format!("{module}/cmd/{name}@v{version}")).env("GOBIN", &bin))? {
             return Ok(Err(format!("{name} {version} could not be built with Go")));
         }
-    } else {
-        return Ok(Err(format!("Go is not installed (https://go.dev/dl/), which builds {name}")));
     }
     std::fs::write(&stamp, version).with_context(|| format!("failed to write {}", stamp.display()))?;
     Ok(Ok(program))

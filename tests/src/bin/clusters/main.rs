@@ -16,7 +16,9 @@ use roadstead_tests::cli;
 use roadstead_tests::group::{Group, Options, binary};
 use roadstead_tests::joined;
 use roadstead_tests::process::{Process, free_address, until};
-use roadstead_tests::testbed::{CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, Entry, EntryKind, STORAGE_CLASS, WholeCluster, programs};
+use roadstead_tests::testbed::{
+    CSI_DRIVER, CSI_STORAGE_CLASS, CsiDriver, Entry, EntryKind, S3Server, STORAGE_CLASS, Snapshotter, WholeCluster, programs,
+};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -37,12 +39,15 @@ struct Arguments {
     count: u8,
     /// Also give each cluster an entry, a CSI driver whose disks all clusters share, and an image with Python and PostgreSQL.
     /// CloudNativePG runs too, once `cargo xtask test adoption` has built it.
+    /// So do CSI snapshots and an S3 server, once `cargo xtask test backups` has installed them.
     #[arg(long)]
     full: bool,
 }
 
 /// A placement service, the clusters that have joined it, and their relay. Dropping this value removes all of them.
 struct Fleet {
+    s3: Option<S3Server>,
+    _snapshotters: Vec<Snapshotter>,
     add_ons: Vec<(Entry, CsiDriver)>,
     clusters: Vec<WholeCluster>,
     _relay: Process,
@@ -127,6 +132,8 @@ async fn start(Arguments { count, full }: Arguments) -> Result<Fleet> {
         add_ons.push(start_add_ons(cluster, index, &group).await?);
         progress.print(&format!("cluster {}: its entry and its CSI driver are ready", cluster.name()));
     }
+    let snapshotters = clusters.iter().filter(|_| full && Snapshotter::is_installed()).map(Snapshotter::start).collect::<Result<_>>()?;
+    let s3 = if full && S3Server::is_installed() { Some(S3Server::start().await?) } else { None };
     let (replicas, entries) = (&group, &add_ons);
     try_join_all(clusters.iter().zip(&names).enumerate().map(|(index, (cluster, name))| async move {
         let kubelet = cluster.kubelet_folder().display().to_string();
@@ -150,7 +157,7 @@ async fn start(Arguments { count, full }: Arguments) -> Result<Fleet> {
         anyhow::Ok(())
     }))
     .await?;
-    Ok(Fleet { add_ons, clusters, _relay: relay, group })
+    Ok(Fleet { s3, _snapshotters: snapshotters, add_ons, clusters, _relay: relay, group })
 }
 
 /// Every second cluster gets a Gateway, and the others an Ingress controller.
@@ -200,13 +207,15 @@ impl Fleet {
         let entries = self.clusters.iter().zip(&self.add_ons).map(|(cluster, (entry, _))| (cluster.name(), entry.address()));
         let entries: String =
             entries.map(|(name, at)| format!("{name} has the entry http://{at}, and the image {PYTHON_IMAGE}.\n")).collect();
+        let keys = S3Server::CREDENTIALS.map(|(name, value)| format!("{name}={value}")).join(" ");
+        let bucket = self.s3.as_ref().map(|s3| format!("The bucket {} has the keys {keys}\n", s3.location())).unwrap_or_default();
         Ok(format!(
             "\nReady. In another terminal:\n\n{exports}\nThen try:\n\n\
              roadstead get clusters\n\
              roadstead place acme --owner me --class shop-small@1.0.0 --wait --timeout 5m\n\
              roadstead describe tenant acme\n\
              kubectl --context {first} get pods --all-namespaces    # contexts: {}\n\n\
-             {entries}Ctrl-C here removes everything.",
+             {entries}{bucket}Ctrl-C here removes everything.",
             all.collect::<Vec<_>>().join(", ")
         ))
     }

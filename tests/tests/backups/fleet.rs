@@ -1,0 +1,90 @@
+//! Two whole clusters with snapshots and with agents in pods, their placement service, and a backup store in an S3 server.
+
+use std::net::SocketAddr;
+use std::process::Command;
+
+use anyhow::Result;
+use roadstead_tests::group::{Group, Options, binary};
+use roadstead_tests::process::{Process, free_address, until};
+use roadstead_tests::testbed::{CSI_STORAGE_CLASS, CsiDriver, S3Server, Snapshotter, WholeCluster};
+use roadstead_tests::{cli, joined};
+use serde_json::{Value, json};
+
+use super::output;
+use crate::real_clusters::until_reported;
+
+/// Dropping this value kills the cluster, and removes its disks.
+pub(super) struct Site {
+    _storage: (Snapshotter, CsiDriver),
+    pub(super) cluster: WholeCluster,
+}
+
+impl Site {
+    async fn join(cluster: WholeCluster, group: &Group, relay: &str) -> Result<Self> {
+        let driver = CsiDriver::start(&cluster, &cluster.folder().join("disks"), 0).await?;
+        let snapshotter = Snapshotter::start(&cluster)?;
+        cluster.import_postgres()?;
+        let kubelet = cluster.kubelet_folder().display().to_string();
+        let flags = ["--kubelet-folder", &kubelet, "--copy-relay", relay, "--other-storage", CSI_STORAGE_CLASS];
+        joined::join(&cluster, group, cluster.name(), &flags).await?;
+        cluster.create_objects(&[json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "backups", "namespace": joined::SYSTEM},
+            "stringData": Value::from_iter(S3Server::CREDENTIALS),
+        })])?;
+        until_reported(group, cluster.name()).await?;
+        Ok(Self { _storage: (snapshotter, driver), cluster })
+    }
+
+    /// Splits `line` at spaces.
+    pub(super) fn kubectl(&self, line: &str) -> Result<String> {
+        self.cluster.kubectl(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// What explains a failed test.
+    pub(super) fn state(&self) -> String {
+        let logs = format!("-n {} logs --tail 40 -l app.kubernetes.io/name={}", joined::SYSTEM, joined::AGENT);
+        ["get -A pods,pvc,volumesnapshots,volumegroupsnapshots", &logs].map(|line| self.kubectl(line).unwrap_or_default()).concat()
+    }
+}
+
+/// Everything outside of the clusters. The store's key is the file `recovery.key` in the folder in which commands run.
+pub(super) struct Fleet {
+    _relay: Process,
+    pub(super) s3: S3Server,
+    pub(super) group: Group,
+}
+
+impl Fleet {
+    /// Also returns the clusters `source` and `target`.
+    pub(super) async fn start() -> Result<(Self, [Site; 2])> {
+        let (source, target, s3) = tokio::try_join!(WholeCluster::start("source"), WholeCluster::start("target"), S3Server::start())?;
+        // The source's address disappears with the source.
+        let address = target.plane().address().ip();
+        let group = Group::issuing_with(1, Options { address: Some(address), ..Options::default() }).await?;
+        let relay = SocketAddr::new(address, free_address()?.port()).to_string();
+        let process =
+            Process::start("relay", Command::new(binary()?).args(["relay", "--listen", &relay]), &group.folder().join("relay.log"))?;
+        let fleet = Self { _relay: process, s3, group };
+        let store =
+            json!({"location": fleet.s3.location(), "credentials": "backups", "recoveryKey": fleet.run("backup key recovery.key")?});
+        until("the service accepts stores", || async { fleet.apply("BackupStore", "vault", &store) }).await?;
+        cli::run(&fleet.group, 1, &["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/backups/fleet.yaml")])?;
+        let sites = tokio::try_join!(Site::join(source, &fleet.group, &relay), Site::join(target, &fleet.group, &relay))?;
+        Ok((fleet, sites.into()))
+    }
+
+    /// Runs `roadstead`, and returns its standard output. Splits `line` at spaces.
+    pub(super) fn run(&self, line: &str) -> Result<String> {
+        output(cli::command(&self.group, 1, &line.split(' ').collect::<Vec<_>>())?.current_dir(self.group.folder()))
+    }
+
+    pub(super) fn json(&self, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.run(&format!("{line} -o json"))?)?)
+    }
+
+    pub(super) fn apply(&self, kind: &str, name: &str, spec: &Value) -> Result<()> {
+        let document = json!({"apiVersion": "roadstead.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+        std::fs::write(self.group.folder().join("document.json"), document.to_string())?;
+        self.run("apply -f document.json").map(drop)
+    }
+}

@@ -1,0 +1,15 @@
+{apiVersion: roadstead.dev/v1, kind: Pool, metadata: {name: home}, spec: {kind: home}}
+---
+{apiVersion: roadstead.dev/v1, kind: Cluster, metadata: {name: source}, spec: {pool: home, provider: own, region: eu-1}}
+---
+{apiVersion: roadstead.dev/v1, kind: Cluster, metadata: {name: target}, spec: {pool: home, provider: own, region: eu-1}}
+---
+apiVersion: roadstead.dev/v1
+kind: Class
+metadata: {name: bank}
+spec:
+  version: 1.0.0
+  requests: {cpu: 100m, memory: 256Mi, pods: 1, largestPod: {cpu: 100m, memory: 256Mi}}
+  volumes: [{name: data, size: 512Mi}, {name: wal, size: 512Mi}]
+  manifests: [postgres.yaml]
+  backup: {store: vault, every: 24h}

@@ -1,0 +1,100 @@
+//! PostgreSQL, with its data and its WAL on two volumes, is backed up from snapshots while pgbench writes. Then its cluster is lost.
+//!
+//! In reading order: [`fleet`] (clusters and store), [`bank`] (load and checks), [`repository`] (plain restic).
+
+mod fleet;
+mod bank;
+mod repository;
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use roadstead_tests::cli::Finished;
+use roadstead_tests::process::until;
+use serde_json::json;
+
+use self::bank::{Bank, Writes};
+use self::fleet::{Fleet, Site};
+use self::repository::Repository;
+
+const BACKUPS: usize = 20;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the_cluster() -> Result<()> {
+    let (fleet, [source, target]) = Fleet::start().await?;
+    let repository = place(&fleet).await.with_context(|| source.state())?;
+    let acknowledged = back_up_under_load(&fleet, &source).with_context(|| source.state())?;
+
+    let tags = repository.requested()?;
+    ensure!(tags.len() == BACKUPS, "the repository has the requested backups {tags:?}");
+    for (tag, writes) in tags.iter().zip(&acknowledged) {
+        bank::check_files(repository.fetch(tag)?.path(), writes).await.with_context(|| format!("in {tag}"))?;
+    }
+    until("only the tenant's own claims remain", || async {
+        let left = source.kubectl("get -A pvc,volumesnapshots,volumegroupsnapshots -o name")?;
+        ensure!(left.lines().eq(["persistentvolumeclaim/data", "persistentvolumeclaim/wal"]), "{left}");
+        Ok(())
+    })
+    .await?;
+
+    drop(source);
+    fail_over(&fleet).await.with_context(|| target.state())?;
+    bank_in(&target)?.check(&acknowledged[BACKUPS - 1]).context("after the failover")
+}
+
+/// Places the tenant in the source, and waits for its scheduled backup.
+async fn place(fleet: &Fleet) -> Result<Repository> {
+    fleet.run("cordon target")?;
+    fleet.run("place acme --owner acme --class bank@1.0.0 --wait")?;
+    fleet.run("uncordon target")?;
+    let name = until("the tenant has its first backup", || async {
+        let status = fleet.json("get tenant acme")?["status"]["backup"].take();
+        ensure!(status["newest"].is_object(), "{status}");
+        status["repository"].as_str().map(str::to_owned).context("the tenant has no repository")
+    })
+    .await?;
+    let password = fleet.run(&format!("backup password {name} --recovery-key recovery.key"))?;
+    Ok(Repository { location: format!("{}/{name}", fleet.s3.location()), password })
+}
+
+/// Returns the writes that were acknowledged before each backup.
+fn back_up_under_load(fleet: &Fleet, source: &Site) -> Result<Vec<Writes>> {
+    let bank = bank_in(source)?;
+    bank.create_tables()?;
+    let (load, mut acknowledged) = (bank.start_load()?, Vec::new());
+    for number in 1..=BACKUPS {
+        let writes = bank.writes()?;
+        ensure!(acknowledged.last() != Some(&writes), "pgbench wrote nothing during a backup");
+        let backup = fleet.json("backup acme --watch")?;
+        println!("backup {number}, after {} writes: {backup}", writes.len());
+        ensure!(backup["consistency"] == "Snapshot", "backup {number} is not from a snapshot: {backup}");
+        acknowledged.push(writes);
+    }
+    println!("the longest transaction of pgbench took {:?}", load.finish()?);
+    Ok(acknowledged)
+}
+
+async fn fail_over(fleet: &Fleet) -> Result<()> {
+    fleet.apply("Policy", "default", &json!({"silentAfter": "30s"}))?;
+    let plan = until("a failover has a place for the tenant", || async {
+        let name = fleet.run("plan failover source -o name")?;
+        let plan = fleet.json(&format!("plan show {name}"))?;
+        ensure!(plan["moves"][0]["target"] == "target", "{plan}");
+        Ok(name)
+    })
+    .await?;
+    fleet.run(&format!("plan apply {plan} --confirm-stopped --restore --recovery-key recovery.key --watch")).map(drop)
+}
+
+fn bank_in(site: &Site) -> Result<Bank> {
+    let host = site.kubectl("get pods -A -l app=db -o jsonpath={.items[0].status.podIP}")?;
+    ensure!(!host.is_empty(), "the database has no address");
+    Ok(Bank { host })
+}
+
+/// The trimmed standard output of a command that must succeed.
+fn output(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("failed to start {command:?}"))?;
+    ensure!(output.status.success(), "{command:?} failed:\n{}", Finished::new(&output).text);
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}

@@ -1,0 +1,41 @@
+//! Reads a tenant's backups with plain restic.
+
+use std::process::Command;
+
+use anyhow::Result;
+use roadstead_tests::testbed::{S3Server, programs};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::output;
+
+pub(super) struct Repository {
+    pub(super) location: String,
+    pub(super) password: String,
+}
+
+impl Repository {
+    fn restic(&self) -> Command {
+        let mut restic = Command::new(programs().join("restic"));
+        restic.env_clear().envs(S3Server::CREDENTIALS).env("RESTIC_PASSWORD", &self.password);
+        restic.args(["--no-cache", "--no-lock", "--repo", &self.location]);
+        restic
+    }
+
+    /// The tag of each requested backup, oldest first.
+    pub(super) fn requested(&self) -> Result<Vec<String>> {
+        let listed = output(self.restic().args(["snapshots", "--json", "--host", "tenant.json", "--tag", "cause=Requested"]))?;
+        let snapshots: Vec<Value> = serde_json::from_str(&listed)?;
+        let tags = snapshots.iter().filter_map(|snapshot| snapshot["tags"].as_array()).flatten().filter_map(Value::as_str);
+        Ok(tags.filter(|tag| tag.starts_with("backup=")).map(str::to_owned).collect())
+    }
+
+    /// Returns a folder with the volumes `data` and `wal` of a backup.
+    pub(super) fn fetch(&self, tag: &str) -> Result<TempDir> {
+        let folder = tempfile::tempdir()?;
+        for volume in ["data", "wal"] {
+            output(self.restic().args(["restore", "latest", "--host", volume, "--tag", tag, "--target"]).arg(folder.path().join(volume)))?;
+        }
+        Ok(folder)
+    }
+}
