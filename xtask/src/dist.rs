@@ -1,12 +1,13 @@
 //! `cargo xtask dist`: builds what people install. The same program and sources always give the same bytes.
 //!
 //! In reading order: [`archive`] (folders and reproducible archives), [`program`] (the static program and its symbols), [`licences`], [`packages`] (the
-//! tar file and the Debian package), [`image`] (the container image), [`index`] (one image for all architectures), [`charts`] (the Helm charts).
+//! tar file and the Debian package), [`restic`], [`image`] (the container image), [`index`] (one image for all architectures), [`charts`] (the Helm charts).
 
 pub(crate) mod archive;
 mod program;
 mod licences;
 mod packages;
+mod restic;
 mod image;
 mod index;
 mod charts;
@@ -28,7 +29,7 @@ pub(crate) struct Options {
     /// Folder for the results; target/dist/packages if omitted.
     #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
-    /// Compress less, and keep no debug symbols.
+    /// Compress less, keep no debug symbols, and leave restic out of the image.
     #[arg(long)]
     fast: bool,
     /// Build nothing, but join the images (.oci.tar) for amd64 and arm64 into one image index.
@@ -42,6 +43,8 @@ struct Release {
     /// A folder with the licences, which every artefact with the program contains.
     licences: PathBuf,
     compression: Compression,
+    /// Whether the image contains restic, whose first build takes minutes.
+    has_restic: bool,
     /// A temporary folder for the contents of archives.
     work: PathBuf,
     /// The folder for the artefacts.
@@ -67,7 +70,7 @@ pub(crate) fn build(options: &Options) -> Result<bool> {
     let compression = if options.fast { Compression::Fast } else { Compression::Best };
     let licences = work.join("licences");
     licences::write_all(&licences)?;
-    let release = Release { program, licences, compression, work, into };
+    let release = Release { program, licences, compression, has_restic: !options.fast, work, into };
 
     let mut files = Vec::new();
     if !options.fast {

@@ -9,7 +9,8 @@ use super::Release;
 use super::archive::{copy, gzip, tar, write};
 use crate::command::{command, output};
 
-/// The public authorities, on this machine and in the image. The forwarder checks the certificates of other clusters' entries against them.
+/// The public authorities, on this machine and in the image. The forwarder checks the certificates of other clusters' entries against them,
+/// and restic those of buckets.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The user and the group that the image runs as.
 const USER: u32 = 65532;
@@ -65,6 +66,9 @@ fn write_layer(release: &Release) -> Result<PathBuf> {
         copy(file, &folder.join(file.strip_prefix("/")?))?;
     }
     copy(&release.licences, &folder.join("usr/share/doc/roadstead"))?;
+    if release.has_restic {
+        super::restic::add_to(&folder)?;
+    }
     let users = format!("root:x:0:0::/:/sbin/nologin\nroadstead:x:{USER}:{USER}::/:/sbin/nologin\n");
     write(&folder.join("etc/passwd"), users)?;
     write(&folder.join("etc/group"), format!("root:x:0:\nroadstead:x:{USER}:\n"))?;

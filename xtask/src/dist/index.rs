@@ -51,7 +51,14 @@ mod tests {
         let program = Program { path: work.join("program"), version: version.to_owned(), architecture, libraries: Vec::new() };
         write(&program.path, architecture)?;
         let licences = empty_folder(&work.join("licences"))?;
-        image::write_archive(&Release { program, licences, compression: Compression::Fast, work, into: folder.to_owned() })
+        image::write_archive(&Release {
+            has_restic: false,
+            program,
+            licences,
+            compression: Compression::Fast,
+            work,
+            into: folder.to_owned(),
+        })
     }
 
     #[test]

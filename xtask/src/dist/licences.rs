@@ -56,7 +56,7 @@ fn linked_crates() -> Result<Vec<Value>> {
     Ok(packages)
 }
 
-fn licence_files(folder: &Path, depth: usize) -> Result<Vec<PathBuf>> {
+pub(super) fn licence_files(folder: &Path, depth: usize) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for path in entries(folder)? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_uppercase();
