@@ -17,6 +17,7 @@ use roadstead_core::reconcile::{
     self, Action, ClusterSeen, Condition, Limits, Memory, NamespaceSeen, Round, Step, TenantSeen, VolumeSeen, reconcile,
 };
 
+use crate::backup::{BackupIntents, Backups};
 use crate::cluster::Cluster;
 use crate::fleet;
 use crate::mover::Movers;
@@ -62,6 +63,7 @@ pub struct Agent {
     busy: BTreeMap<TenantId, TenantIntent>,
     /// Copies of the volumes of tenants that move.
     pub movers: Movers,
+    pub backups: Backups,
     /// Reports that the placement service has accepted.
     accepted: BTreeMap<TenantId, TenantReport>,
     /// Reports in the last message, which is not yet answered.
@@ -98,6 +100,7 @@ impl Agent {
             observed_with: Revision::default(),
             busy: BTreeMap::new(),
             movers: Movers::default(),
+            backups: Backups::default(),
             accepted: BTreeMap::new(),
             sent: BTreeMap::new(),
             next_full_report: 0,
@@ -125,6 +128,7 @@ impl Agent {
             observed_with: Revision::default(),
             busy: BTreeMap::new(),
             movers: Movers::default(),
+            backups: Backups::default(),
             accepted: BTreeMap::new(),
             sent: BTreeMap::new(),
             next_full_report: 0,
@@ -135,7 +139,8 @@ impl Agent {
     }
 
     /// Receives an intent, which may be late, duplicated, or from a replica that lags. `number` identifies the agent.
-    pub fn receive_intent(&mut self, intent: ClusterIntent, number: usize) {
+    pub fn receive_intent(&mut self, intent: ClusterIntent, backups: BackupIntents, number: usize) {
+        self.backups.follow(&intent, backups);
         self.movers.follow(&intent, (number, self.boot));
         for tenant in &intent.tenants {
             if self.intent_of(tenant.id) != Some(tenant) {
@@ -225,6 +230,12 @@ impl Agent {
         let deletes = |(id, step): &(TenantId, Step)| step.actions.contains(&Action::Delete).then_some(*id);
         let deleted = round.steps.iter().filter_map(deletes).collect();
         for (id, step) in round.steps {
+            if !self.busy.contains_key(&id)
+                && let Some(tenant) = self.intent.tenants.iter().find(|tenant| tenant.id == id)
+                && let Some(seen) = self.observed.tenants.get(&id)
+            {
+                self.backups.begin(tenant, seen, &step, Timestamp(now / 1000));
+            }
             if step.actions.is_empty() || self.busy.contains_key(&id) {
                 continue;
             }
@@ -287,6 +298,15 @@ impl Agent {
         let report = self.movers.report_findings(&self.intent, cluster)?;
         // Forget the unanswered report, so that the answer to this message does not count as the answer to that report.
         self.sent.clear();
+        Some(report)
+    }
+
+    /// Reports the news of backups and restores. `None` if there is none.
+    pub fn report_backups(&mut self, cluster: &Cluster) -> Option<Ask> {
+        let report = self.backups.report(cluster)?;
+        // Forget the unanswered reports, so that the answer to this message does not count as the answer to those reports.
+        self.sent.clear();
+        self.movers.forget_sent();
         Some(report)
     }
 
@@ -461,6 +481,7 @@ fn removal_intent(id: TenantId, home: &NamespaceSeen) -> Option<TenantIntent> {
         removal_approved: false,
         adoption: None,
         refill: None,
+        deny_egress: false,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use roadstead_consensus::interface::Answer;
 use roadstead_consensus::member::{MemberId, MemberInfo};
+use roadstead_core::model::backup::BackupCommand;
 use roadstead_core::model::capacity::CapacityAsk;
 use roadstead_core::model::intent::ClusterIntent;
 use roadstead_core::model::migration::{Control, MoveOptions, Stage};
@@ -16,6 +17,7 @@ use roadstead_core::model::{
 use roadstead_core::state::State;
 
 use crate::agent::Agent;
+use crate::backup::BackupIntents;
 use crate::fleet;
 use crate::network::Micros;
 use crate::profile::Profile;
@@ -59,7 +61,7 @@ pub enum ReadResult {
     /// The tenant's values, if it exists.
     Tenant(Option<String>),
     /// The cluster's intent, if the cluster exists.
-    Intent(Option<ClusterIntent>),
+    Intent(Option<(ClusterIntent, BackupIntents)>),
 }
 
 /// A message from a replica to a caller.
@@ -141,6 +143,7 @@ impl Caller {
             Task::Request(Ask::Rollout(RolloutAsk::Ready(_)) | Ask::Observe(_) | Ask::ReportGrowth(_) | Ask::ReportCopies(_)) => None,
             Task::Request(Ask::Capacity(CapacityAsk::Report { .. }) | Ask::ReportFindings(_) | Ask::ReportOrphans(_)) => None,
             Task::Request(Ask::Storage(StorageAsk::ReportDrivers { .. } | StorageAsk::ReportVolumes { .. })) => None,
+            Task::Request(Ask::Backup(command)) if matches!(**command, BackupCommand::Report(_)) => None,
             Task::Request(_) => Some(Retry { id, fingerprint: self.serial }),
             Task::Read(_) | Task::AddMember(..) | Task::RemoveMember(_) | Task::TransferLeadership | Task::Restore(_) => None,
         };
@@ -243,6 +246,7 @@ pub fn tenant(name: &Name, owner: u64, class: &str, value: u64) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

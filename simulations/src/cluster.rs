@@ -45,6 +45,17 @@ pub struct Volume {
 /// What a copy reads and writes: for each volume, the time of the last write that it contains.
 pub type Data = BTreeMap<Name, Micros>;
 
+/// The value of [`Volume::written`] while the volume has only a part of a backup. An empty volume has 0, and all writes of tenants are later.
+pub const HALF_WRITTEN: Micros = 1;
+
+/// What agents note in a namespace about its last restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreNote {
+    /// The attempt that began at this time.
+    Writing(Timestamp),
+    Written(Revision),
+}
+
 /// The applied objects of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct AppliedPart {
@@ -66,6 +77,7 @@ pub struct Namespace {
     pub gone_at: Option<Micros>,
     /// Whether the volumes receive data from another cluster, and the tenant never ran with them.
     pub receiving: bool,
+    pub restore: Option<RestoreNote>,
     /// The epoch in which the tenant was handed over to another cluster.
     pub handed_over: Option<Epoch>,
     /// The last change of the class version that an agent has acted on.
@@ -258,7 +270,7 @@ impl Cluster {
             }
             Action::MakeVolume(name) => {
                 let bytes = size(intent, name);
-                let (count, uid) = (self.created_volumes + 1, VolumeUid((number as u128 + 1) << 64 | u128::from(self.created_volumes + 1)));
+                let (count, uid) = (self.created_volumes + 1, volume_uid(number, self.created_volumes + 1));
                 namespace.volumes.entry(name.clone()).or_insert_with(|| {
                     self.created_volumes = count;
                     let disk = (!intent.role.is_receiver() || !intent.reattaches(name.as_str())).then_some(DiskId(uid));
@@ -312,6 +324,30 @@ impl Cluster {
         Some(namespace.data())
     }
 
+    /// Carries out one step of writing a backup, and returns whether that was the last step. Step `n` completes volume `n - 1` and empties
+    /// volume `n`, even if that volume already has the backup's data. `None` if the intent is outdated, or if the tenant may have used the
+    /// volumes.
+    pub fn refill(&mut self, intent: &TenantIntent, generation: Revision, data: &Data, step: usize) -> Option<bool> {
+        let namespace = self.namespaces.get_mut(&intent.id).filter(|it| it.epoch == intent.epoch && it.gone_at.is_none())?;
+        if generation < self.generation || !namespace.receiving || namespace.pods != Pods::None {
+            return None;
+        }
+        namespace.volumes.retain(|name, volume| volume.exists || !data.contains_key(name));
+        for (number, (name, written)) in data.iter().enumerate() {
+            let volume = namespace.volumes.entry(name.clone()).or_insert_with(|| {
+                self.created_volumes += 1;
+                let uid = volume_uid(self.number, self.created_volumes);
+                Volume { uid, bytes: size(intent, name), exists: true, written: HALF_WRITTEN, disk: Some(DiskId(uid)), awaited: None }
+            });
+            if number == step {
+                volume.written = HALF_WRITTEN;
+            } else if number + 1 == step {
+                volume.written = *written;
+            }
+        }
+        Some(step == data.len())
+    }
+
     /// Records that a tenant was handed over to another cluster. Returns `false` if the tenant runs, or has a newer epoch than the intent.
     pub fn hand_over(&mut self, intent: &TenantIntent) -> bool {
         let Some(namespace) = self.namespaces.get_mut(&intent.id) else { return false };
@@ -343,6 +379,7 @@ impl Namespace {
             pods: Pods::None,
             gone_at: None,
             receiving: false,
+            restore: None,
             handed_over: None,
             class_mark: None,
             held_in: None,
@@ -368,6 +405,12 @@ impl Namespace {
         self.volumes.iter().map(|(name, volume)| (name.clone(), volume.written)).collect()
     }
 
+    /// Like [`Self::data`], but without the volumes that were deleted by hand.
+    #[must_use]
+    pub fn existing_data(&self) -> Data {
+        self.volumes.iter().filter(|(_, volume)| volume.exists).map(|(name, volume)| (name.clone(), volume.written)).collect()
+    }
+
     /// When the present pods are ready; `None` if there are none.
     #[must_use]
     pub fn ready_at(&self) -> Option<Micros> {
@@ -389,6 +432,10 @@ impl Namespace {
     fn accept(&self, intent: &TenantIntent) -> Result<(), ActionError> {
         if self.epoch <= intent.epoch && self.gone_at.is_none() { Ok(()) } else { Err(ActionError::Retry) }
     }
+}
+
+fn volume_uid(cluster: usize, count: u64) -> VolumeUid {
+    VolumeUid((cluster as u128 + 1) << 64 | u128::from(count))
 }
 
 fn size(intent: &TenantIntent, name: &Name) -> u64 {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roadstead_core::apply::{Applied, Change};
+use roadstead_core::model::backup::RestoreStage;
 use roadstead_core::model::intent::ClusterIntent;
 use roadstead_core::model::migration::{Moving, Stage};
 use roadstead_core::model::{
@@ -15,6 +16,7 @@ use roadstead_core::reconcile::{Limits, TenantSeen, undone_class_change};
 use roadstead_core::rules::intent::of_tenant;
 use roadstead_core::state::State;
 
+use crate::backup_checks::runs_half_written;
 use crate::cluster::{Call, Cluster, Namespace, Pods};
 use crate::move_checks::MoveChecks;
 
@@ -194,7 +196,9 @@ impl ClusterChecks {
                 (tenant.spec.desired != Desired::Running, false)
             }
         };
-        if stop {
+        // If the state has later entries, the stage at this entry is unknown.
+        let restore = state.backups_of(tenant.id).and_then(|backups| backups.restore.as_ref());
+        if stop || restore.is_some_and(|it| matches!(it.stage, RestoreStage::Save | RestoreStage::Write) || state.revision() > at) {
             decided.stopped.insert((tenant.id, binding.epoch));
         }
         if remove {
@@ -287,6 +291,9 @@ impl ClusterChecks {
             && let Some(other) = clusters.iter().find(|other| elsewhere(other))
         {
             return wrong(&format!("it also runs in cluster {}", other.name));
+        }
+        if after.is_some_and(runs_half_written) {
+            return wrong("it runs on a half-written restore");
         }
         data.follow_writes(id, clusters);
         if let Some(after) = after.filter(|after| pods(before) == Pods::None && after.pods != Pods::None && !self.damaged.contains(&id)) {

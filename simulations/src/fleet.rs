@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Keep, StoreSpec};
+use roadstead_core::model::secret::PublicKey;
 use roadstead_core::model::shared_storage::StorageAsk;
 use roadstead_core::model::{
     Ask, Bytes, ClassVersion, ClusterSpec, Millicores, Millis, Name, PodSize, PolicySpec, PoolKind, PoolPolicy, PoolSpec, Requests,
-    Resources, Revision, TenantSpec, VolumeSpec,
+    Resources, Revision, Shape, TenantSpec, VolumeSpec,
 };
 
 use crate::caller::{REGISTERS, Task, register_name, tenant, value_in};
+use crate::focus::Focus;
 use crate::linearizable::{Effect, Operation};
 use crate::profile::Profile;
 use crate::rng::Rng;
@@ -58,8 +61,13 @@ pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Tas
     let pool = PoolSpec { name: name("home"), kind: PoolKind::Home, order: 0, price_micros: 0, policy };
     asks.push(Ask::PutPool { spec: pool, expected: None });
     asks.push(Ask::PutPolicy { spec: Box::new(self::policy(profile)), expected: None });
+    let backup = (profile.focus == Some(Focus::Backups)).then(|| {
+        let (every, keep) = (Millis(rng.between(2_000, 10_000)), Keep { hourly: 24, daily: 14, weekly: 0 });
+        BackupPolicy { verify: None, store: name("vault"), every, keep }
+    });
+    asks.extend(backup.as_ref().map(|policy| put_store(policy.store.clone())));
     for (class, cpu, volumes) in [("small", 100, &["data"][..]), ("large", 300, &["data", "logs"])] {
-        asks.push(Ask::PutClass { class: Box::new(self::class(class, cpu, volumes)) });
+        asks.push(Ask::PutClass { class: Box::new(ClassVersion { backup: backup.clone(), ..self::class(class, cpu, volumes) }) });
     }
     for number in 0..profile.clusters {
         let spec = Box::new(cluster(number, rng.between(6, 14) as u32));
@@ -74,6 +82,12 @@ pub fn set_up(profile: &Profile, rng: &mut Rng, last_value: &mut u64) -> Vec<Tas
         asks.push(Ask::PlaceTenant { spec: Box::new(tenant(&register_name(number), number, "small", *last_value)), wait: true });
     }
     asks.into_iter().map(Task::Request).collect()
+}
+
+fn put_store(name: Name) -> Ask {
+    let (location, recovery_key) = ("/backups".to_owned(), PublicKey([1; 32]));
+    let spec = StoreSpec { shape: Shape::V1, name, location, credentials: None, residency: String::new(), recovery_key };
+    Ask::Backup(Box::new(BackupCommand::PutStore { spec, expected: None }))
 }
 
 /// The policy of a run.

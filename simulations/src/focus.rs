@@ -1,7 +1,10 @@
-//! Runs with an operator who uses roll-outs, plans, or all features at once. They have the same faults as other runs, but calmer clients: a
-//! roll-out or a plan skips every tenant that changes before its turn.
+//! Runs with an operator who uses roll-outs, plans, backups, or all features at once. They have the same faults as other runs, but calmer
+//! clients: a roll-out or a plan skips every tenant that changes before its turn.
 
 use crate::profile::Profile;
+
+/// This seed and all later seeds have [`Focus::Backups`].
+pub const FIRST_BACKUP_SEED: u64 = 1_000_000_000;
 
 /// What the operator of a run does besides handling faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +15,8 @@ pub enum Focus {
     Plans,
     /// Uses all features at once, and repeats and contradicts commands.
     Everything,
+    /// Backs tenants up, restores them, and fails a lost cluster over to their backups.
+    Backups,
 }
 
 impl Focus {
@@ -19,6 +24,7 @@ impl Focus {
     #[must_use]
     pub fn of_seed(seed: u64) -> Option<Self> {
         match seed % 10 {
+            _ if seed >= FIRST_BACKUP_SEED => Some(Self::Backups),
             5 | 6 => Some(Self::Everything),
             7 => Some(Self::Rollouts),
             8 => Some(Self::Plans),
@@ -29,13 +35,13 @@ impl Focus {
     /// Whether the run has roll-outs.
     #[must_use]
     pub fn has_rollouts(self) -> bool {
-        self != Self::Plans
+        matches!(self, Self::Rollouts | Self::Everything)
     }
 
     /// Whether the run has plans.
     #[must_use]
     pub fn has_plans(self) -> bool {
-        self != Self::Rollouts
+        matches!(self, Self::Plans | Self::Everything)
     }
 
     /// Gives a profile this focus.
@@ -46,6 +52,10 @@ impl Focus {
         profile.round_pause_us = 2_000_000;
         profile.clusters = profile.clusters.max(3);
         profile.faults_end_us = profile.faults_end_us.max(14_000_000);
+        if self == Self::Backups {
+            // A tenant needs several seconds for its first backup, and as long again for a restore.
+            profile.faults_end_us = 20_000_000;
+        }
         if self == Self::Everything {
             // Operations must get far enough to meet each other.
             (profile.faults_end_us, profile.lost_cluster_percent) = (20_000_000, profile.lost_cluster_percent / 2);
@@ -85,6 +95,14 @@ pub struct FocusStats {
     pub drained: u64,
     /// Moves that began together with the move of another tenant.
     pub grouped_moves: u64,
+    /// Restores of tenants that were done after their data had been saved.
+    pub restored_in_place: u64,
+    /// Restores of tenants that were done in new volumes, as after a failover.
+    pub restored_elsewhere: u64,
+    /// Restores of tenants that were aborted.
+    pub aborted_restores: u64,
+    /// Volumes with data that restores overwrote.
+    pub overwritten_volumes: u64,
 }
 
 impl FocusStats {
@@ -105,6 +123,10 @@ impl FocusStats {
             repeated_orders,
             drained,
             grouped_moves,
+            restored_in_place,
+            restored_elsewhere,
+            aborted_restores,
+            overwritten_volumes,
         } = other;
         self.rolled_out += rolled_out;
         self.undone += undone;
@@ -120,5 +142,9 @@ impl FocusStats {
         self.repeated_orders += repeated_orders;
         self.drained += drained;
         self.grouped_moves += grouped_moves;
+        self.restored_in_place += restored_in_place;
+        self.restored_elsewhere += restored_elsewhere;
+        self.aborted_restores += aborted_restores;
+        self.overwritten_volumes += overwritten_volumes;
     }
 }

@@ -33,7 +33,7 @@ struct Arguments {
     /// ignore-budget, ignore-time-budget, repeat-failed-move, forget-waiting-moves, overlap-plans, lose-data-unasked, lift-any-cordon,
     /// hide-late-tenants, restart-stopped-rollout, release-cohort-untried, keep-rebalancing, wait-for-later-plans, wait-out-lasting-error,
     /// answer-before-commit, decide-before-first-entry, count-without-reservations, lose-request-ids-in-snapshot,
-    /// forget-fence.
+    /// forget-fence, skip-save, report-write-too-early.
     #[arg(long)]
     sabotage: Option<String>,
     /// With --seed: print all events.
@@ -59,6 +59,8 @@ fn planted(name: &str) -> anyhow::Result<PlantedFault> {
         "release-silent-tenants" => PlantedFault::ReleaseSilentTenants,
         "forget-silent-clusters" => PlantedFault::ForgetSilentClusters,
         "accept-old-copies" => PlantedFault::AcceptOldCopies,
+        "skip-save" => PlantedFault::SkipSave,
+        "report-write-too-early" => PlantedFault::ReportWriteTooEarly,
         "switch-without-verification" => PlantedFault::InCore(Fault::SwitchWithoutVerification),
         "forget-reservation" => PlantedFault::InCore(Fault::ForgetReservation),
         "delete-source-early" => PlantedFault::InCore(Fault::DeleteSourceEarly),

@@ -11,6 +11,7 @@ use roadstead_core::model::{Incarnation, Phase, Tenant, TenantId, Timestamp};
 use roadstead_core::state::State;
 
 use crate::cluster::{Cluster, Data, Namespace};
+use crate::network::Micros;
 use crate::verdict::Stats;
 
 /// The data that the checks keep between events.
@@ -26,6 +27,8 @@ pub struct MoveChecks {
     /// Tenants whose data was deleted on request. A restore may place them again while their old namespace is still being deleted, or
     /// while the target of a migration still has a part of their data.
     purged: BTreeSet<TenantId>,
+    /// When a restore last changed each tenant's volumes. Earlier writes in other clusters no longer count.
+    restored_at: BTreeMap<TenantId, Micros>,
     /// When each tenant's soak time began.
     soaks: BTreeMap<TenantId, Timestamp>,
 }
@@ -44,10 +47,18 @@ impl MoveChecks {
         let written = self.written.entry(id).or_default();
         let is_kept = |namespace: &&Namespace| (namespace.gone_at.is_none() && !namespace.receiving) || !self.purged.contains(&id);
         let data = clusters.iter().filter_map(|cluster| cluster.namespaces.get(&id)).filter(is_kept).flat_map(Namespace::data);
-        for (name, at) in data.filter(|(_, at)| *at > 0) {
+        let since = self.restored_at.get(&id).copied().unwrap_or_default();
+        for (name, at) in data.filter(|(_, at)| *at > since) {
             let last = written.entry(name).or_default();
             *last = at.max(*last);
         }
+    }
+
+    /// Records that a restore has replaced a tenant's data.
+    pub fn restored(&mut self, id: TenantId, data: Data, now: Micros) {
+        self.written.insert(id, data);
+        self.restored_at.insert(id, now);
+        self.confirmed.remove(&id);
     }
 
     /// Checks the volumes with which a tenant starts.

@@ -34,6 +34,10 @@ pub enum PlantedFault {
     ForgetSilentClusters,
     /// Clusters accept the data of copies that have ended.
     AcceptOldCopies,
+    /// Agents report the stage `Save` of a restore without saving the data.
+    SkipSave,
+    /// Agents report the stage `Write` of a restore after its first step.
+    ReportWriteTooEarly,
     /// A fault inside the replica.
     InReplica(Sabotage),
     /// A fault in the decisions of the core.
@@ -66,6 +70,10 @@ impl PlantedFault {
             }
             Self::InCore(Fault::AcceptOldReadiness | Fault::IgnoreFailedTenants | Fault::ApplyUndoesRollout) => {
                 Focus::Rollouts.adjust(profile);
+                none
+            }
+            Self::SkipSave | Self::ReportWriteTooEarly => {
+                Focus::Backups.adjust(profile);
                 none
             }
             Self::InCore(Fault::IgnoreTimeBudget) => {
@@ -138,6 +146,8 @@ impl PlantedFault {
             | Self::ReleaseSilentTenants
             | Self::ForgetSilentClusters
             | Self::AcceptOldCopies
+            | Self::SkipSave
+            | Self::ReportWriteTooEarly
             | Self::InCore(_) => None,
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roadstead_core::apply::{Applied, Change};
 use roadstead_core::model::capacity::{CapacityAsk, CapacityCommand};
 use roadstead_core::model::migration::{Control, Stage};
-use roadstead_core::model::plan::PlanCommand;
+use roadstead_core::model::plan::{LostData, PlanCommand};
 use roadstead_core::model::rollout::RolloutCommand;
 use roadstead_core::model::{
     Batch, Cluster, ClusterId, Command, Desired, Envelope, EventKind, Incarnation, Name, ObservedPhase, ObservedTenant, Phase, Place,
@@ -142,12 +142,14 @@ fn is_followed_after_restore(state: &State, before: &Tenant, after: Option<&Tena
     state.incarnation() > Incarnation::default() && (is_last || command.report().is_some_and(is_reported))
 }
 
-/// Whether a command carries out the failover of one of a tenant's clusters, and a person has given up the data. Every simulated tenant
-/// has volumes.
+/// Whether a command carries out the failover of one of a tenant's clusters, and a person has given up the data or ordered its
+/// restore. Every simulated tenant has volumes.
 fn is_accepted_loss(state: &State, envelope: &Envelope, tenant: &Tenant) -> bool {
     let Command::Plan(PlanCommand::BeginMove { name, .. } | PlanCommand::End { name }) = &envelope.command else { return false };
     let Some((stored, run)) = state.plan(name.as_str()).zip(state.plan_run(name.as_str())) else { return false };
-    let is_accepted = run.approval.as_ref().is_some_and(|approval| approval.lost_data.is_given_up() && is_person(&approval.by));
+    let covers =
+        |lost: LostData| lost.is_given_up() || matches!(lost, LostData::Restore { .. }) && state.recovery_point(tenant.id).is_some();
+    let is_accepted = run.approval.as_ref().is_some_and(|approval| covers(approval.lost_data) && is_person(&approval.by));
     is_accepted && stored.plan.purpose.is_failover() && stored.plan.subject().is_some_and(|subject| place_in(tenant, subject.id).is_some())
 }
 

@@ -5,13 +5,15 @@ use std::sync::OnceLock;
 
 use roadstead_consensus::config::Sabotage;
 use roadstead_core::sabotage::Fault;
-use roadstead_simulations::focus::FocusStats;
+use roadstead_simulations::focus::{FIRST_BACKUP_SEED, FocusStats};
 use roadstead_simulations::planted::PlantedFault;
 use roadstead_simulations::verdict::Stats;
 use roadstead_simulations::{promises, seeds};
 
 /// Number of seeds that must be sound. `cargo xtask simulate` runs more.
 const SEEDS: u64 = 300;
+/// Number of seeds about backups of tenants that must be sound.
+const BACKUP_SEEDS: u64 = 20;
 /// The search for a planted fault fails after this number of seeds. It usually needs only a few.
 const MAX_SEARCHED_SEEDS: u64 = 500;
 
@@ -81,8 +83,32 @@ fn three_hundred_seeds_are_sound() {
 }
 
 #[test]
+fn restores_of_tenants_end_in_every_way_and_destroy_no_data() {
+    let summary = seeds::search(FIRST_BACKUP_SEED..FIRST_BACKUP_SEED + BACKUP_SEEDS, None);
+    assert_eq!(summary.first.and_then(|first| first.violation), None);
+    let FocusStats { restored_in_place, restored_elsewhere, aborted_restores, overwritten_volumes, .. } = summary.stats.focused;
+    assert!(restored_in_place.min(aborted_restores).min(overwritten_volumes) > BACKUP_SEEDS, "{:?}", summary.stats);
+    assert!(restored_elsewhere.min(summary.stats.restores).min(summary.stats.moves) > 0, "{:?}", summary.stats);
+}
+
+#[test]
+fn a_failover_saves_the_unfinished_copy_that_its_restore_overwrites() {
+    assert_eq!(seeds::run(FIRST_BACKUP_SEED + 155, None, false).violation, None);
+}
+
+#[test]
+fn a_restore_that_overwrites_unsaved_data_is_found() {
+    assert_found_by(PlantedFault::SkipSave, "no backup has its writes");
+}
+
+#[test]
+fn a_tenant_that_runs_on_a_half_written_restore_is_found() {
+    assert_found_by(PlantedFault::ReportWriteTooEarly, "half-written");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
-    for seed in 0..8 {
+    for seed in (0..8).chain([FIRST_BACKUP_SEED]) {
         let (first, second) = (seeds::run(seed, None, false), seeds::run(seed, None, true));
         assert_eq!((first.hash, first.stats.events), (second.hash, second.stats.events), "seed {seed}");
     }

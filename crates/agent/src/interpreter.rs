@@ -126,6 +126,11 @@ pub trait Interpreter: Clone + Send + Sync + 'static {
     /// The error names the objects that must be listed or read first.
     fn find_orphans(&self, is_named: impl Fn(TenantId) -> bool) -> Result<Vec<(TenantId, TenantSeen)>, Failed>;
 
+    /// The state of one tenant that the intent does not name; `None` if it is unknown.
+    fn observe_orphan(&self, _id: TenantId) -> Option<TenantSeen> {
+        None
+    }
+
     /// Carries out an action. An action can safely be repeated.
     ///
     /// # Errors

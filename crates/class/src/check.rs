@@ -217,6 +217,9 @@ fn references(class: &Class, rendered: &Rendered, findings: &mut Findings) {
         };
         check(format!("spec.quiesce.steps[{index}]"), target);
     }
+    if let Some(hook) = class.template.backup_hook.as_ref().filter(|_| !class.template.files.is_empty()) {
+        check("spec.quiesce.backup".to_owned(), &hook.target);
+    }
     let mut patched = BTreeSet::new();
     for (id, patch) in rendered.stop_patches() {
         let mut report = |problem: &str| findings.add("spec.quiesce.steps", format!("{id}: {problem}"));

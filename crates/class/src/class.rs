@@ -133,6 +133,7 @@ impl Class {
             removal_approved: false,
             adoption: None,
             refill: None,
+            deny_egress: false,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),
@@ -210,7 +211,7 @@ impl Class {
     /// Whether stopping a tenant runs commands in its pods, for which an agent needs an additional right.
     #[must_use]
     pub fn runs_commands(&self) -> bool {
-        self.template.stop_steps.iter().any(|step| matches!(step, StopStep::Exec(_)))
+        self.template.backup_hook.is_some() || self.template.stop_steps.iter().any(|step| matches!(step, StopStep::Exec(_)))
     }
 }
 

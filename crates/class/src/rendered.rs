@@ -267,6 +267,8 @@ pub struct Rendered {
     pub ready_within: Option<Millis>,
     /// Steps to stop the tenant. All remaining workloads are scaled to zero after the last step.
     pub stop_steps: Vec<StopStep>,
+    /// The command that makes the files of the running tenant usable for a backup.
+    pub backup_hook: Option<Exec>,
     /// Maximum time for all stop steps together.
     pub stop_within: Option<Millis>,
     /// The longest time that the last copy of a move may take. This limit changes no object, so it is not part of the digest.

@@ -91,6 +91,7 @@ pub(crate) struct Template {
     pub(crate) ready_within: Option<Millis>,
     pub(crate) ready_conditions: Vec<ReadyCondition>,
     pub(crate) stop_steps: Vec<StopStep>,
+    pub(crate) backup_hook: Option<Exec>,
     pub(crate) stop_within: Option<Millis>,
     /// A duration, or an expression that evaluates to a duration.
     pub(crate) max_stop: Option<String>,
@@ -129,6 +130,7 @@ struct ReadyDoc {
 struct QuiesceDoc {
     within: Option<String>,
     steps: Vec<Value>,
+    backup: Option<Value>,
     #[serde(rename = "maxStop")]
     max_stop: Option<String>,
     deadline: Option<String>,
@@ -218,6 +220,12 @@ impl Template {
         (self.max_stop, self.deadline) = (quiesce.max_stop, quiesce.deadline);
         self.stop_within = within(field, quiesce.within, findings);
         self.stop_steps = each(&format!("{field}.steps"), Value::Array(quiesce.steps), findings, step);
+        let field = format!("{field}.backup");
+        match quiesce.backup.and_then(|value| step(&field, value, findings)) {
+            Some(StopStep::Exec(exec)) if exec.undo.is_empty() => self.backup_hook = Some(exec),
+            Some(_) => findings.add(field, "must be an `exec` without `undo`: the command ends its effect when its input ends"),
+            None => {}
+        }
     }
 
     fn local(&mut self, field: &str, value: Value, findings: &mut Findings) {

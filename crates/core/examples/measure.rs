@@ -55,6 +55,7 @@ fn spec(number: usize) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

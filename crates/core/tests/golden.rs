@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use crate::common::*;
 use roadstead_core::apply::apply;
 use roadstead_core::model::approval::APPROVAL_LIFETIME;
-use roadstead_core::model::backup::BackupCommand;
+use roadstead_core::model::backup::{BackupCommand, Consistency, News, Point, Verification};
 use roadstead_core::model::capacity::CapacityAsk;
 use roadstead_core::model::join::Digest;
 use roadstead_core::model::migration::{Control, Findings, MoveOptions, MoverState, MoverSupport, ObservedMover, Outlook};
@@ -183,6 +183,9 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     if level >= FeatureLevel::BACKUPS {
         back_up_and_restore(&mut fleet);
     }
+    if level >= FeatureLevel::RECOVERY {
+        verify_clone_and_erase(&mut fleet);
+    }
     fleet.command(Command::Incarnate { incarnation: Incarnation(1) });
     if level >= FeatureLevel(11) {
         report_after_restore(&mut fleet);
@@ -194,6 +197,20 @@ fn write_log(level: FeatureLevel) -> Vec<(u64, Batch)> {
     }
     fleet.check();
     fleet.log
+}
+
+/// Requires level 20.
+fn verify_clone_and_erase(fleet: &mut Fleet) {
+    fleet.must(backups::ask(BackupCommand::Verify(name("saved"))));
+    let point = Point { consistency: Consistency::Snapshot, ..backups::point(fleet.state.revision(), fleet.time) };
+    let verified = Verification { request: point.revision, time: fleet.time, backup: point.time, error: String::new() };
+    for news in [News::Made("saved".to_owned(), point.clone()), News::Verified(verified)] {
+        fleet.must(backups::news(fleet, "saved", news));
+    }
+    fleet.must(backups::clone_of("saved", "twin", &point));
+    fleet.must(backups::ask(BackupCommand::ForceRestore(name("saved"), point)));
+    backups::add_tenant(fleet, "erased", "saving");
+    backups::erase(fleet, "erased", Ok(()));
 }
 
 /// Adds a backup, an aborted restore and a complete one. Requires level 19.

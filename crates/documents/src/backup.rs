@@ -57,6 +57,9 @@ pub struct BackupPolicy {
     /// How many hours, days and weeks keep their last backup; 24 hours and 14 days if omitted.
     #[serde(default = "Keep::usual")]
     pub keep: Keep,
+    /// The time between two trial restores of the newest backup; none if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<Span>,
 }
 
 /// How many hours, days and weeks keep their last backup.
@@ -89,10 +92,11 @@ impl BackupPolicy {
 }
 
 impl From<&BackupPolicy> for v1::BackupPolicy {
-    fn from(BackupPolicy { store, every, keep }: &BackupPolicy) -> Self {
+    fn from(BackupPolicy { store, every, keep, verify }: &BackupPolicy) -> Self {
         Self {
             store: store.0.clone(),
             every: Some(duration_to_wire(*every)),
+            verify: verify.map(duration_to_wire),
             keep_hourly: keep.hourly,
             keep_daily: keep.daily,
             keep_weekly: keep.weekly,
@@ -103,6 +107,11 @@ impl From<&BackupPolicy> for v1::BackupPolicy {
 impl From<&v1::BackupPolicy> for BackupPolicy {
     fn from(wire: &v1::BackupPolicy) -> Self {
         let keep = Keep { hourly: wire.keep_hourly, daily: wire.keep_daily, weekly: wire.keep_weekly };
-        Self { store: Label(wire.store.clone()), every: duration_from_wire(&wire.every.unwrap_or_default()), keep }
+        Self {
+            store: Label(wire.store.clone()),
+            every: duration_from_wire(&wire.every.unwrap_or_default()),
+            keep,
+            verify: wire.verify.as_ref().map(duration_from_wire),
+        }
     }
 }

@@ -48,6 +48,9 @@ pub struct TenantSpec {
     /// Whether the service refuses to delete the tenant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
+    /// Whether the `egress` of the class is left out, as for a clone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deny_egress: bool,
     /// Time until which the tenant waits for room (RFC 3339); unlimited if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
@@ -177,6 +180,7 @@ impl From<&TenantSpec> for v1::TenantSpec {
             priority: doc.priority,
             backup: doc.backup.as_ref().map(Into::into),
             deletion_protection: doc.deletion_protection,
+            deny_egress: doc.deny_egress,
             deadline: doc.deadline.as_deref().and_then(|text| timestamp_to_wire(text).ok()),
             constraints: Some((&doc.constraints).into()),
         }
@@ -201,6 +205,7 @@ impl From<&v1::TenantSpec> for TenantSpec {
             priority: wire.priority,
             backup: wire.backup.as_ref().map(Into::into),
             deletion_protection: wire.deletion_protection,
+            deny_egress: wire.deny_egress,
             deadline: wire.deadline.as_ref().map(timestamp_from_wire),
             constraints: wire.constraints.as_ref().map(Into::into).unwrap_or_default(),
         }

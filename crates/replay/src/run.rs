@@ -242,6 +242,7 @@ fn spec(index: usize, life: &Life) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

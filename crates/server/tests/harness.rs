@@ -413,6 +413,7 @@ pub(crate) fn place(name: &str) -> Ask {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

@@ -3,10 +3,12 @@
 use std::time::SystemTime;
 
 use roadstead_api::v1;
-use roadstead_core::model::backup::{BackupCommand, BackupPolicy, Backups, Cause, Consistency, Keep, Point, RestoreStage, StoreSpec};
+use roadstead_core::model::backup::{
+    BackupCommand, BackupPolicy, Backups, Cause, Consistency, Erasure, Keep, Origin, Point, RestoreStage, StoreSpec, Verification,
+};
 use roadstead_core::model::limits::MAX_LABEL_LEN;
 use roadstead_core::model::secret::{PublicKey, Sealed};
-use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Shape, Timestamp};
+use roadstead_core::model::{Ask, MAX_VERSION_LEN, Millis, Name, Shape, Timestamp};
 use roadstead_seal::repository::{key_text, parse_key};
 
 use crate::check::{At, Check};
@@ -23,8 +25,12 @@ const MAX_LOCATION_BYTES: usize = 512;
 /// A sealed password has 130 bytes.
 const MAX_PASSWORD_BYTES: usize = 256;
 
-const CONSISTENCIES: [(Consistency, v1::BackupConsistency); 2] =
-    [(Consistency::Live, v1::BackupConsistency::Live), (Consistency::Stopped, v1::BackupConsistency::Stopped)];
+const CONSISTENCIES: [(Consistency, v1::BackupConsistency); 4] = [
+    (Consistency::Live, v1::BackupConsistency::Live),
+    (Consistency::Stopped, v1::BackupConsistency::Stopped),
+    (Consistency::Snapshot, v1::BackupConsistency::Snapshot),
+    (Consistency::Hook, v1::BackupConsistency::Hook),
+];
 const CAUSES: [(Cause, v1::BackupCause); 3] = [
     (Cause::Scheduled, v1::BackupCause::Scheduled),
     (Cause::Requested, v1::BackupCause::Requested),
@@ -102,21 +108,25 @@ pub fn wire_store(store: &StoreSpec) -> v1::BackupStore {
     v1::BackupStore { name: store.name.to_string(), spec: Some(spec), revision: None }
 }
 
-pub fn policy(check: &mut Check, at: At<'_>, wire: &v1::BackupPolicy) -> Option<BackupPolicy> {
-    let every = check.duration(at.field("every"), &wire.every.unwrap_or_default(), EVERY.1)?;
-    let [hourly, daily, weekly] = [("keep_hourly", wire.keep_hourly), ("keep_daily", wire.keep_daily), ("keep_weekly", wire.keep_weekly)]
-        .map(|(field, count)| check.within(at.field(field), count, 0, MAX_KEPT));
-    if every < EVERY.0 {
-        return check.refuse(at.field("every"), "must be at least one minute");
-    }
-    let keep = Keep { hourly: hourly?, daily: daily?, weekly: weekly? };
-    Some(BackupPolicy { shape: Shape::V1, store: check.name(at.field("store"), &wire.store)?, every, keep })
+fn interval(check: &mut Check, at: At<'_>, wire: &prost_types::Duration) -> Option<Millis> {
+    let every = check.duration(at, wire, EVERY.1)?;
+    if every < EVERY.0 { check.refuse(at, "must be at least one minute") } else { Some(every) }
 }
 
-pub(crate) fn wire_policy(BackupPolicy { store, every, keep, .. }: &BackupPolicy) -> v1::BackupPolicy {
+pub fn policy(check: &mut Check, at: At<'_>, wire: &v1::BackupPolicy) -> Option<BackupPolicy> {
+    let every = interval(check, at.field("every"), &wire.every.unwrap_or_default())?;
+    let verify = check.optional(at.field("verify"), wire.verify.as_ref(), interval)?;
+    let [hourly, daily, weekly] = [("keep_hourly", wire.keep_hourly), ("keep_daily", wire.keep_daily), ("keep_weekly", wire.keep_weekly)]
+        .map(|(field, count)| check.within(at.field(field), count, 0, MAX_KEPT));
+    let keep = Keep { hourly: hourly?, daily: daily?, weekly: weekly? };
+    Some(BackupPolicy { verify, store: check.name(at.field("store"), &wire.store)?, every, keep })
+}
+
+pub(crate) fn wire_policy(BackupPolicy { store, every, keep, verify }: &BackupPolicy) -> v1::BackupPolicy {
     v1::BackupPolicy {
         store: store.to_string(),
         every: Some(wire_duration(*every)),
+        verify: verify.map(wire_duration),
         keep_hourly: keep.hourly,
         keep_daily: keep.daily,
         keep_weekly: keep.weekly,
@@ -162,6 +172,25 @@ pub fn wire_password(copy: &Sealed) -> v1::SealedPassword {
     v1::SealedPassword { key: copy.key.0.to_vec().into(), sealed: copy.bytes.clone().into() }
 }
 
+/// The name of the tenant in the name of a repository; `None` if the text is no such name.
+#[must_use]
+pub fn tenant_of_repository(name: &str) -> Option<&str> {
+    name.split_once('.').filter(|(tenant, key)| Name::new(tenant).is_ok() && parse_key(key).is_some()).map(|(tenant, _)| tenant)
+}
+
+pub(crate) fn wire_verification(Verification { request, time, backup, error }: Verification) -> v1::Verification {
+    v1::Verification {
+        request: Some(wire_revision(request)),
+        time: Some(wire_timestamp(time)),
+        backup_time: Some(wire_timestamp(backup)),
+        error,
+    }
+}
+
+pub(crate) fn wire_erasure(Erasure { request, result }: Erasure) -> v1::Erasure {
+    v1::Erasure { request: Some(wire_revision(request)), error: result.map(|result| result.err().unwrap_or_default()) }
+}
+
 pub(crate) fn wire_status(record: &Backups, locked_out: &[PublicKey]) -> v1::BackupStatus {
     let (store, repository) = record.repository.as_ref().map(|it| (it.store.to_string(), it.name.clone())).unwrap_or_default();
     let (failed_at, error) = record.failure.clone().unzip();
@@ -177,6 +206,10 @@ pub(crate) fn wire_status(record: &Backups, locked_out: &[PublicKey]) -> v1::Bac
             stage: number(&STAGES, it.stage),
             error: it.error.clone(),
         }),
+        verified: record.extras.verified.clone().map(wire_verification),
+        erasure: record.extras.erasure.clone().map(wire_erasure),
+        earlier: record.extras.earlier.clone(),
+        origin: record.extras.origin.map(|origin| if let Origin::CloneOf(id) = origin { id.to_string() } else { String::new() }),
         locked_out: locked_out.iter().map(|key| key.0.to_vec().into()).collect(),
     }
 }

@@ -2,15 +2,16 @@
 
 use roadstead_api::v1;
 use roadstead_api::v1::backup_news::Kind;
-use roadstead_core::model::backup::{BackupIntent, Backups, News, Repository, Restore};
+use roadstead_core::model::backup::{BackupIntent, Backups, Erasure, Extras, News, Origin, Repository, Restore, Verification};
 use roadstead_core::model::secret::{MAX_SEALED_BYTES, MAX_SECRETS, Resealed, Sealed};
 use roadstead_core::model::{Epoch, MAX_TROUBLE_BYTES, Name, TenantId, Timestamp};
 
 use crate::backup::{
-    STAGES, number, password, point, policy, public_key, store, variant, wire_password, wire_point, wire_policy, wire_status, wire_store,
+    STAGES, number, password, point, policy, public_key, store, tenant_of_repository, variant, wire_erasure, wire_password, wire_point,
+    wire_policy, wire_status, wire_store, wire_verification,
 };
 use crate::check::{At, Check};
-use crate::values::{revision, wire_revision};
+use crate::values::{revision, tenant_id, wire_revision};
 
 /// The most pieces of news in one report.
 pub const MAX_NEWS: usize = 256;
@@ -26,6 +27,7 @@ pub fn wire_intent(intent: &BackupIntent, spec: v1::TenantSpec) -> v1::BackupInt
         requested: Some(wire_revision(intent.record.requested)),
         pinned_below: Some(wire_revision(intent.record.pinned_below)),
         spec: Some(spec),
+        verify_requested: Some(wire_revision(intent.record.extras.verify_requested)),
     }
 }
 
@@ -46,7 +48,15 @@ pub fn intent(wire: &v1::BackupIntent) -> Option<BackupIntent> {
             error: it.error.clone(),
         })
     })?;
+    let extras = Extras {
+        verify_requested: revision(&wire.verify_requested.unwrap_or_default())?,
+        verified: check.optional(at, status.verified.as_ref(), verification)?,
+        erasure: check.optional(at, status.erasure.as_ref(), erasure)?,
+        origin: status.origin.as_ref().map(|uid| tenant_id(uid).map_or(Origin::Gone, Origin::CloneOf)),
+        ..Extras::default()
+    };
     let record = Backups {
+        extras,
         repository: Name::new(&status.store).ok().map(|store| Repository { store, name: status.repository.clone(), copies }),
         newest: check.optional(at, status.newest.as_ref(), point)?,
         requested: revision(&wire.requested?)?,
@@ -64,6 +74,21 @@ pub fn intent(wire: &v1::BackupIntent) -> Option<BackupIntent> {
     })
 }
 
+fn verification(check: &mut Check, at: At<'_>, wire: &v1::Verification) -> Option<Verification> {
+    Some(Verification {
+        request: check.revision(at, &wire.request.unwrap_or_default())?,
+        time: check.timestamp(at, &wire.time.unwrap_or_default())?,
+        backup: check.timestamp(at, &wire.backup_time.unwrap_or_default())?,
+        error: check.text(at, &wire.error, MAX_TROUBLE_BYTES)?,
+    })
+}
+
+fn erasure(check: &mut Check, at: At<'_>, wire: &v1::Erasure) -> Option<Erasure> {
+    let error = check.optional(at, wire.error.as_ref(), |check, at, it| check.text(at, it, MAX_TROUBLE_BYTES))?;
+    let result = error.map(|why| if why.is_empty() { Ok(()) } else { Err(why) });
+    Some(Erasure { request: check.revision(at, &wire.request.unwrap_or_default())?, result })
+}
+
 #[must_use]
 pub fn wire_news(id: TenantId, epoch: Epoch, news: News) -> v1::BackupNews {
     let of = |kind| v1::BackupNews { uid: id.to_string(), epoch: Some(wire_revision(epoch)), kind: Some(kind), ..Default::default() };
@@ -76,6 +101,8 @@ pub fn wire_news(id: TenantId, epoch: Epoch, news: News) -> v1::BackupNews {
         News::Key(repository, copy) => v1::BackupNews { repository, ..of(Kind::Password(wire_password(&copy))) },
         News::Made(repository, point) => v1::BackupNews { repository, ..of(Kind::Made(wire_point(&point))) },
         News::Failed(at, error) => v1::BackupNews { error, ..of(Kind::Failed(wire_revision(at))) },
+        News::Verified(it) => of(Kind::Verified(wire_verification(it))),
+        News::Erased(it) => of(Kind::Erased(wire_erasure(it))),
         News::Stage(restore, stage, result) => {
             let secrets = result.iter().flatten().map(|Resealed { name, version, copy, .. }| {
                 let v1::SealedPassword { key, sealed } = wire_password(copy);
@@ -90,10 +117,8 @@ pub fn wire_news(id: TenantId, epoch: Epoch, news: News) -> v1::BackupNews {
 pub fn news(check: &mut Check, at: At<'_>, wire: &v1::BackupNews) -> Option<(TenantId, Epoch, News)> {
     let (tenant, epoch) = check.tenant_and_epoch(at, &wire.uid, wire.epoch.as_ref())?;
     let (name, error) = (wire.repository.clone(), check.text(at.field("error"), &wire.error, MAX_TROUBLE_BYTES)?);
-    let is_name =
-        name.split_once('.').is_some_and(|(tenant, key)| Name::new(tenant).is_ok() && roadstead_seal::repository::parse_key(key).is_some());
     let news = match check.required(at.field("kind"), wire.kind.as_ref())? {
-        Kind::Created(_) | Kind::Password(_) | Kind::Made(_) if !is_name => {
+        Kind::Created(_) | Kind::Password(_) | Kind::Made(_) if tenant_of_repository(&name).is_none() => {
             return check.refuse(at.field("repository"), "must be NAME.KEY");
         }
         Kind::Created(copy) => News::Repository(Repository {
@@ -104,6 +129,8 @@ pub fn news(check: &mut Check, at: At<'_>, wire: &v1::BackupNews) -> Option<(Ten
         Kind::Password(copy) => News::Key(name, password(check, at, copy)?),
         Kind::Made(made) => News::Made(name, point(check, at.field("made"), made)?),
         Kind::Failed(failed) => News::Failed(check.revision(at.field("failed"), failed)?, error),
+        Kind::Verified(it) => News::Verified(verification(check, at.field("verified"), it)?),
+        Kind::Erased(it) => News::Erased(erasure(check, at.field("erased"), it)?),
         Kind::Ended(ended) => {
             let secrets = check.list(at.field("secrets"), &ended.secrets, MAX_SECRETS, |check, at, it| {
                 check.at_most(at, it.sealed.len(), MAX_SEALED_BYTES, "bytes")?;

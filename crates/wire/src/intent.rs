@@ -37,6 +37,7 @@ pub fn intent(wire: &v1::TenantIntent) -> Result<TenantIntent, Unknown> {
         requests: requests_unchecked(wire.requests.as_ref()),
         removal_approved: wire.removal_agreed,
         adoption: wire.adoption.as_ref().map(adoption).transpose()?,
+        deny_egress: wire.deny_egress,
         refill: wire.refill.map(|is_saved| if is_saved { Refill::Saved } else { Refill::New }),
         restore: RestoreGuard {
             awaits_reports: wire.awaits_reports,
@@ -76,6 +77,7 @@ pub fn wire_intent(intent: &TenantIntent) -> v1::TenantIntent {
         volumes: intent.volumes.iter().map(volume).collect(),
         requests: Some(wire_requests(&intent.requests)),
         backup: None,
+        deny_egress: intent.deny_egress,
         refill: intent.refill.map(|refill| refill == Refill::Saved),
         removal_agreed: intent.removal_approved,
         awaits_reports: intent.restore.awaits_reports,

@@ -39,6 +39,7 @@ pub mod notices;
 pub mod secret;
 pub mod movers;
 pub mod backup_agents;
+pub mod clone;
 
 pub mod old_copy;
 pub mod move_troubles;

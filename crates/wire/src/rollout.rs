@@ -11,7 +11,8 @@ use roadstead_core::model::rollout::{
 };
 use roadstead_core::model::{Millis, TenantId, Timestamp};
 use roadstead_core::rules::rollout::{
-    Counts, Delay, Evidence, MAX_LISTED, Progress, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo, move_wait,
+    Counts, Delay, Evidence, MAX_LISTED, Progress, awaited_backup, delay, evidence, is_stopped_by_move, left_by_restore, left_by_undo,
+    move_wait,
 };
 use roadstead_core::state::State;
 
@@ -34,6 +35,7 @@ pub fn options(check: &mut Check, at: At<'_>, wire: Option<&v1::RolloutOptions>)
     Some(RolloutOptions {
         cohorts: if wire.cohorts.is_empty() { defaults.cohorts } else { cohorts? },
         shard_by_shard: wire.shard_by_shard,
+        backup: wire.backup,
         max_failing: max_failing?.unwrap_or(defaults.max_failing),
         ready_within: ready_within?.unwrap_or(defaults.ready_within),
         soak: soak?.unwrap_or(defaults.soak),
@@ -97,6 +99,7 @@ pub(crate) fn wire_options(options: &RolloutOptions) -> v1::RolloutOptions {
     v1::RolloutOptions {
         cohorts: options.cohorts.iter().map(wire_cohort).collect(),
         shard_by_shard: options.shard_by_shard,
+        backup: options.backup,
         max_failing: Some(wire_failure_limit(options.max_failing)),
         ready_within: Some(wire_duration(options.ready_within)),
         soak: Some(wire_duration(options.soak)),
@@ -215,7 +218,9 @@ fn why(state: &State, rollout: &Rollout, progress: &Progress, now: Timestamp) ->
             };
             let silent = || progress.silent.map(|id| awaited_canary(state, id));
             let has_soaked = rollout.options.soak > Millis(0) && progress.begun.waiting == 0;
+            let work = if rollout.is_undo { "restore" } else { "backup" };
             first_delay(state, rollout)
+                .or_else(|| Some(format!("waits for the {work} of tenant {}", awaited_backup(state, rollout)?.spec.name)))
                 .or_else(awaited)
                 .or_else(silent)
                 .or_else(|| has_soaked.then(|| "the soak time is over; waits for further reports of the tenants' agents".to_owned()))

@@ -72,6 +72,7 @@ fn an_intent_stays_the_same() {
         backup: None,
         adoption: None,
         refill: None,
+        deny_egress: false,
         uid: TENANT_UID.into(),
         epoch: revision(2),
         shard: 7,
@@ -127,6 +128,7 @@ fn a_tenants_spec_stays_the_same() {
         desired: v1::Desired::Hibernated.into(),
         priority: 3,
         deletion_protection: true,
+        deny_egress: false,
         namespace: "legacy".to_owned(),
         deadline: Some(Timestamp { seconds: 1_800_000_000, nanos: 5_000_000 }),
         constraints: Some(v1::Constraints { regions: vec!["eu".into()], ..v1::Constraints::default() }),
@@ -428,6 +430,7 @@ fn the_options_of_a_roll_out_stay_the_same() {
         let wire = v1::RolloutOptions {
             cohorts: selectors.iter().map(|selector| v1::Cohort { selector: Some(selector.clone()) }).collect(),
             shard_by_shard: true,
+            backup: true,
             max_failing: Some(v1::FailureLimit { limit: Some(limit) }),
             ready_within: duration(5),
             soak: duration(6),

@@ -54,6 +54,7 @@ pub fn spec_at(check: &mut Check, at: At<'_>, name: Option<Name>, wire: &v1::Ten
         desired: desired?,
         priority: wire.priority,
         deletion_protection: wire.deletion_protection,
+        deny_egress: wire.deny_egress,
         deadline: deadline?,
         constraints: Arc::new(constraints?),
         requests: Requests::default(),
@@ -183,8 +184,9 @@ pub fn wire_in(state: &State, tenant: &Tenant) -> v1::Tenant {
         status.trouble = stopped.or(lost).or_else(|| duplicate_warning(state, tenant).as_ref().map(wire_trouble));
     }
     status.backup = state.backups_of(tenant.id).map(|record| backup::wire_status(record, &locked_out(state, tenant)));
-    if should_run && status.trouble.is_none() {
-        status.trouble = backup_trouble(state, tenant).as_ref().map(wire_trouble);
+    if status.trouble.is_none() {
+        status.trouble =
+            backup_trouble(state, tenant).as_ref().map(wire_trouble).filter(|it| should_run || it.kind() == v1::trouble::Kind::Warning);
     }
     wire
 }
@@ -231,6 +233,7 @@ pub fn wire_spec(spec: &TenantSpec) -> v1::TenantSpec {
         .into(),
         priority: spec.priority,
         deletion_protection: spec.deletion_protection,
+        deny_egress: spec.deny_egress,
         deadline: spec.deadline.map(wire_timestamp),
         backup: spec.backup.as_deref().map(backup::wire_policy),
         constraints: constraints::wire(&spec.constraints),
@@ -291,6 +294,7 @@ fn merge_field(into: &mut v1::TenantSpec, from: &v1::TenantSpec, path: &str) -> 
         "desired" => into.desired = from.desired,
         "priority" => into.priority = from.priority,
         "deletion_protection" => into.deletion_protection = from.deletion_protection,
+        "deny_egress" => into.deny_egress = from.deny_egress,
         "backup" => into.backup.clone_from(&from.backup),
         "deadline" => into.deadline = from.deadline,
         "constraints" => into.constraints.clone_from(&from.constraints),

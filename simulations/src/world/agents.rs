@@ -12,6 +12,7 @@ use roadstead_core::reconcile::{Action, Part};
 use super::World;
 use super::events::{AgentEvent, Attempt, CallerEvent, Event, FaultEvent, MachineEvent, Work};
 use crate::agent::Agent;
+use crate::backup::BackupIntents;
 use crate::caller::{Kind, Task};
 use crate::cluster::{ActionError, Call, Namespace};
 use crate::focus::Focus;
@@ -33,6 +34,8 @@ const SILENT_SOURCE_PERCENT: u64 = 35;
 const GROWTH_PERCENT: u64 = 4;
 /// Percentage of reports that are about the readiness of tenants, in runs about roll-outs.
 const READINESS_PERCENT: u64 = 40;
+/// Percentage of reports that are about backups, if there is any news.
+const BACKUPS_PERCENT: u64 = 50;
 /// Percentage of reports that are about movers, if any mover has changed.
 const MOVERS_PERCENT: u64 = 50;
 /// Percentage of reports that are about the findings of movers, if any finding is new.
@@ -110,6 +113,7 @@ impl World {
         }
         let generation = agent.intent.generation;
         self.begin_copies(caller);
+        self.advance_backups(caller)?;
         self.stats.concurrent_agents += u64::from(!begun.is_empty() && self.other_agent_is_working(caller));
         for (tenant, actions) in begun {
             let mut remaining: VecDeque<Action> = actions.into();
@@ -189,7 +193,7 @@ impl World {
     }
 
     /// An agent receives an intent, either as the answer to its read or as a late copy.
-    pub(super) fn receive_intent(&mut self, caller: usize, intent: ClusterIntent) {
+    pub(super) fn receive_intent(&mut self, caller: usize, (intent, backups): (ClusterIntent, BackupIntents)) {
         let now = self.now;
         self.record("intent", &[caller as u64, intent.generation.index, intent.tenants.len() as u64], || {
             format!("agent {caller} receives the intent of {} with {} tenants", intent.generation, intent.tenants.len())
@@ -197,7 +201,7 @@ impl World {
         let Kind::Agent(agent) = &mut self.callers[caller].kind else { return };
         if agent.runs && agent.paused_until <= now {
             self.stats.outdated_intents += u64::from(intent.generation < self.clusters[agent.cluster].generation);
-            agent.receive_intent(intent, caller);
+            agent.receive_intent(intent, backups, caller);
         }
     }
 
@@ -222,6 +226,12 @@ impl World {
         }
         if self.profile.focus.is_some_and(Focus::has_rollouts) && caller.rng.percent(READINESS_PERCENT) {
             return Some(Task::Request(agent.report_readiness(cluster, now)));
+        }
+        if self.profile.focus == Some(Focus::Backups)
+            && caller.rng.percent(BACKUPS_PERCENT)
+            && let Some(ask) = agent.report_backups(cluster)
+        {
+            return Some(Task::Request(ask));
         }
         if self.profile.lasting_error_percent > 0
             && caller.rng.percent(FINDINGS_PERCENT)

@@ -2,7 +2,7 @@
 
 use roadstead_consensus::interface::{Answer, Ticket};
 use roadstead_core::model::{Incarnation, Outcome, Revision};
-use roadstead_core::rules::intent;
+use roadstead_core::rules::{backup, intent};
 use roadstead_core::state::State;
 
 use super::World;
@@ -112,8 +112,11 @@ impl World {
 fn read(state: &State, target: &ReadTarget) -> ReadResult {
     match target {
         ReadTarget::Tenant(name) => ReadResult::Tenant(state.tenant(name.as_str()).map(|tenant| tenant.spec.values.to_string())),
-        ReadTarget::Intent { cluster, .. } => {
-            ReadResult::Intent(state.cluster(cluster.as_str()).map(|cluster| intent::for_cluster(state, cluster.id)))
-        }
+        ReadTarget::Intent { cluster, .. } => ReadResult::Intent(state.cluster(cluster.as_str()).map(|cluster| {
+            let intent = intent::for_cluster(state, cluster.id);
+            let backed_up = intent.tenants.iter().map(|tenant| tenant.id).filter(|id| state.backups_of(*id).is_some());
+            let backups = backed_up.filter_map(|id| Some((id, backup::intent(state, &state.tenant_by_id(id)?, cluster.id)?))).collect();
+            (intent, backups)
+        })),
     }
 }

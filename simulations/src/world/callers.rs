@@ -1,7 +1,7 @@
 //! Handles callers' events: callers begin tasks, send attempts, time out, and receive replies.
 
 use roadstead_consensus::interface::{Answer, Input, Ticket};
-use roadstead_core::model::{Done, Outcome, Principal, Request, Revision};
+use roadstead_core::model::{Ask, Done, FeatureLevel, Outcome, Principal, Request, Revision};
 use roadstead_core::state::snapshot;
 
 use super::events::{Attempt, CallerEvent, Event, MachineEvent};
@@ -37,12 +37,17 @@ impl World {
         let report = if reports { self.next_report(number) } else { None };
         let is_client = matches!(self.callers[number].kind, Kind::Client);
         let moving = if is_client { self.moving_tenants() } else { Vec::new() };
+        let supports_backups = self.newest_state().is_some_and(|state| state.level() >= FeatureLevel::BACKUPS);
         let caller = &mut self.callers[number];
         if caller.job.is_some() || caller.serial != serial || (self.faults_ended && matches!(caller.kind, Kind::Client)) {
             return;
         }
         let mut register = None;
         let task = match &mut caller.kind {
+            // A new group refuses a backup store until its leader has raised the feature level.
+            Kind::Operator(tasks) if !supports_backups && matches!(tasks.front(), Some(Task::Request(Ask::Backup(_)))) => {
+                return self.schedule(RETRY_AFTER_US, Event::Caller(number, CallerEvent::NextTask { serial }));
+            }
             Kind::Operator(tasks) => match tasks.pop_front() {
                 Some(task) => task,
                 None => return self.start_clients_and_agents(),

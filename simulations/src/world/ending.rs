@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use roadstead_consensus::member::Membership;
 
 use super::World;
+use crate::backup_checks;
 use crate::caller::Caller;
 use crate::cluster_checks::orphans;
 use crate::focus::Focus;
@@ -89,7 +90,7 @@ impl World {
     /// The first difference between the clusters and the newest state, or a roll-out or plan that has not ended.
     fn unsettled_cluster(&self) -> Option<String> {
         let state = self.newest_state()?;
-        let in_clusters = || self.cluster_checks.unsettled(state, &self.clusters);
+        let in_clusters = || backup_checks::unsettled(state).or_else(|| self.cluster_checks.unsettled(state, &self.clusters));
         self.unsettled_loss(state).or_else(in_clusters).or_else(|| self.unsettled_cloud(state)).or_else(|| self.unsettled_focus())
     }
 

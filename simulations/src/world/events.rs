@@ -12,6 +12,7 @@ use roadstead_core::model::{ClusterId, FeatureLevel, Outcome, Retry, Revision};
 use roadstead_core::reconcile::Action;
 
 use super::spill::SpillEvent;
+use crate::backup::BackupIntents;
 use crate::caller::{Reply, Task};
 use crate::cluster::Call;
 use crate::disk::{SnapshotFile, SnapshotKey};
@@ -111,7 +112,7 @@ pub(super) enum AgentEvent {
     /// A round of copying from this agent's cluster ends.
     CopyEnds(Box<Copy>),
     /// A second copy of an intent arrives long after the first.
-    LateIntent(Box<ClusterIntent>),
+    LateIntent(Box<(ClusterIntent, BackupIntents)>),
 }
 
 /// An event that concerns the faults.
@@ -124,7 +125,7 @@ pub(super) enum FaultEvent {
     ConfirmStop,
     /// After all faults, an operator handles the migrations that wait for a person.
     AttendMigrations,
-    /// In a run with a focus, the operator decides about roll-outs or plans.
+    /// In a run with a focus, the operator decides about roll-outs, plans or backups.
     Manage,
     EndAll,
 }

@@ -10,6 +10,7 @@ use roadstead_core::model::plan::{PlanControl, PlanRequest, Purpose, RunState};
 use roadstead_core::state::State;
 
 use super::World;
+use crate::focus::Focus;
 use crate::network::Micros;
 
 /// The earliest loss of a cluster. Before, plans should have time to move tenants.
@@ -57,6 +58,9 @@ impl World {
         };
         let control = match run.state {
             RunState::Proposed if rng.percent(DISCARD_PERCENT) => PlanControl::Abort,
+            RunState::Proposed if self.profile.focus == Some(Focus::Backups) => {
+                PlanControl::Restore { accepts_loss: rng.percent(ACCEPTS_LOSS_PERCENT) }
+            }
             RunState::Proposed => PlanControl::FailOver { accepts_loss: rng.percent(ACCEPTS_LOSS_PERCENT) },
             RunState::Queued | RunState::Running | RunState::Paused | RunState::Done | RunState::Aborted => return None,
         };

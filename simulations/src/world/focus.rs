@@ -6,6 +6,8 @@ use roadstead_core::model::Ask;
 use super::World;
 use super::events::{Event, FaultEvent};
 use super::everything::place_twins;
+use crate::backup::Store;
+use crate::backup_checks;
 use crate::caller::{Task, tenant};
 use crate::fleet;
 use crate::focus::{Focus, FocusStats};
@@ -31,6 +33,7 @@ pub(super) struct Focused {
     pub(super) loss_at: Option<Micros>,
     /// The operator's requests that began a roll-out, a plan, a drain or a move.
     pub(super) orders: Vec<Ask>,
+    pub(super) store: Store,
     plan_checks: PlanChecks,
 }
 
@@ -42,12 +45,14 @@ impl Focused {
             automatic: Automatic::default(),
             loss_at: None,
             orders: Vec::new(),
+            store: Store::new(),
             plan_checks: PlanChecks::default(),
         }
     }
 
     /// Checks an entry that no replica had applied before.
     pub(super) fn check(&mut self, focus: Focus, entry: &Transition<'_>, stats: &mut FocusStats) -> Result<(), String> {
+        backup_checks::count_restores(entry, stats);
         if focus.has_rollouts() {
             self.rollout_checks.check(entry, stats)?;
         }
@@ -67,6 +72,10 @@ impl World {
             None => return Vec::new(),
             Some(Focus::Rollouts) => fleet::later_versions(),
             Some(Focus::Plans) => self.plan_settings(),
+            Some(Focus::Backups) => {
+                self.schedule_loss();
+                vec![Ask::PutPolicy { spec: Box::new(fleet::policy(&self.profile)), expected: None }]
+            }
             Some(Focus::Everything) => [fleet::later_versions(), self.plan_settings(), place_twins(&mut self.last_value)].concat(),
         };
         for number in 0..FIRST_TENANTS {
@@ -90,6 +99,7 @@ impl World {
             Some(Focus::Rollouts) => self.manage_rollouts(&state),
             Some(Focus::Plans) => self.attend_plans(&state).or_else(|| self.draw_plan_request(&state)),
             Some(Focus::Everything) => self.manage_everything(&state),
+            Some(Focus::Backups) => self.manage_backups(&state),
         };
         if let Some(ask) = ask {
             self.operate(Task::Request(ask));

@@ -3,8 +3,8 @@
 //!
 //! This file contains the state of a run, the event loop, and the dispatch of events to their handlers. `events` lists all events. `setup`
 //! creates the world of a seed, `driver`, `callers`, `agents`, `copies` and `faults` handle events, `backups` and `operator` choose what
-//! operators do, `spill` and `spill_operator` rent clusters, `focus` adds `rollouts`, `plans` with `failover`, or `everything` to some
-//! runs, `answers` checks what replicas answer, and `ending` decides when a run is over.
+//! operators do, `spill` and `spill_operator` rent clusters, `focus` adds `rollouts`, `plans` with `failover`, `everything` or
+//! `tenant_backups` to some runs, `answers` checks what replicas answer, and `ending` decides when a run is over.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -49,6 +49,7 @@ mod rollouts;
 mod plans;
 mod failover;
 mod everything;
+mod tenant_backups;
 mod ending;
 
 /// Wall time at which every run begins, in milliseconds since 1970.

@@ -78,6 +78,7 @@ fn draw_options(rng: &mut Rng) -> RolloutOptions {
     RolloutOptions {
         cohorts: vec![first, Cohort::Share(BasisPoints(if rng.percent(70) { 10_000 } else { 6000 }))],
         shard_by_shard: rng.percent(30),
+        backup: false,
         max_failing: if rng.percent(50) { FailureLimit::Share(BasisPoints(2500)) } else { FailureLimit::Tenants(rng.below(2) as u32) },
         ready_within: Millis(rng.between(1_500, 3_500)),
         soak: Millis(rng.below(500)),

@@ -48,7 +48,7 @@ impl World {
         }
         if profile.focus == Some(Focus::Everything) {
             profile.add_features(&mut rng);
-        } else if spill::rents(seed, planted) {
+        } else if profile.focus != Some(Focus::Backups) && spill::rents(seed, planted) {
             spill::favour(&mut profile);
         }
         let network = Network::new(&profile, rng.fork());

@@ -13,3 +13,5 @@ spec:
   volumes: [{name: data, size: 512Mi}, {name: wal, size: 512Mi}]
   manifests: [postgres.yaml]
   backup: {store: vault, every: 24h}
+  # The hook locks nothing, so only the snapshots make the backups usable.
+  quiesce: {backup: {exec: {in: StatefulSet/db, run: [sh, -c, "echo ready; read line"]}}}

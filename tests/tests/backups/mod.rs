@@ -30,6 +30,7 @@ async fn every_backup_of_a_busy_database_is_intact_and_the_last_one_survives_the
     for (tag, writes) in tags.iter().zip(&acknowledged) {
         bank::check_files(repository.fetch(tag)?.path(), writes).await.with_context(|| format!("in {tag}"))?;
     }
+    try_clone_and_erase(&fleet, &source, &target, &acknowledged[BACKUPS - 1]).with_context(|| source.state() + &target.state())?;
     until("only the tenant's own claims remain", || async {
         let left = source.kubectl("get -A pvc,volumesnapshots,volumegroupsnapshots -o name")?;
         ensure!(left.lines().eq(["persistentvolumeclaim/data", "persistentvolumeclaim/wal"]), "{left}");
@@ -74,9 +75,20 @@ fn back_up_under_load(fleet: &Fleet, source: &Site) -> Result<Vec<Writes>> {
     Ok(acknowledged)
 }
 
+fn try_clone_and_erase(fleet: &Fleet, source: &Site, target: &Site, acknowledged: &Writes) -> Result<()> {
+    for command in ["backup verify acme --wait", "cordon source", "clone acme twin --wait", "uncordon source"] {
+        println!("{}", fleet.run(command)?);
+    }
+    bank_in(target)?.check(acknowledged).context("in the clone")?;
+    fleet.run("backup twin --wait")?;
+    println!("{}", fleet.run("delete tenant twin --purge --erase --wait")?);
+    bank_in(source)?.check(acknowledged).context("in the original")
+}
+
 async fn fail_over(fleet: &Fleet) -> Result<()> {
     fleet.apply("Policy", "default", &json!({"silentAfter": "30s"}))?;
     let plan = until("a failover has a place for the tenant", || async {
+        ensure!(fleet.json("get cluster source")?["status"]["silent"] == true, "the source is not silent yet");
         let name = fleet.run("plan failover source -o name")?;
         let plan = fleet.json(&format!("plan show {name}"))?;
         ensure!(plan["moves"][0]["target"] == "target", "{plan}");

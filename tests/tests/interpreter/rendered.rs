@@ -100,6 +100,7 @@ impl Shop {
             removal_approved: false,
             adoption: None,
             refill: None,
+            deny_egress: false,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

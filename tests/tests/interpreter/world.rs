@@ -362,6 +362,7 @@ pub(crate) fn tenant(id: u64, namespace: &str, role: Role) -> DesiredTenant {
         removal_approved: false,
         adoption: None,
         refill: None,
+        deny_egress: false,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -197,3 +197,35 @@ async fn a_move_during_a_backup_loses_nothing_and_backups_go_on_in_the_target() 
     assert_eq!(last_saved(&fleet, "new")?, TARGET.as_bytes());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_cluster_that_returns_after_its_failover_stops_the_tenant_and_keeps_its_volume() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let (saved, writer) = (begin_backups(&fleet).await?, fleet.runs_in(SOURCE).await?);
+    let later = fleet.write_noise(NOISE_BYTES)?;
+    fs::write(fleet.path("hold-backup"), "")?;
+    fleet.run(&["backup", "acme"])?;
+    until_called(&fleet, "backup").await?;
+    fleet.cut_off(SOURCE)?;
+    fleet.set_policy("{silentAfter: 2s}")?;
+    fleet.until_cluster(SOURCE, "Silent").await?;
+    fleet.set_policy("{silentAfter: 1h}")?;
+    fleet.until_cluster(TARGET, "Active").await?;
+    let (plan, key) = (fleet.run(&["plan", "failover", SOURCE, "-o", "name"])?, fleet.path("recovery.key").display().to_string());
+    fleet.run(&["plan", "apply", plan.trim(), "--confirm-stopped", "--restore", "--recovery-key", &key, "--wait"])?;
+    fleet.run(&BACK_UP)?;
+
+    // The cut-off cluster writes the last backup, but the newest one is that of the tenant's present place.
+    let list = || fleet.run(&["get", "backups", "acme", "-o", "name"]).map(|text| Vec::from_iter(text.lines().map(str::to_owned)));
+    let before = list()?;
+    fs::remove_file(fleet.path("held-backup"))?;
+    let after =
+        until("both clusters have written", async || Some(list()?).filter(|all| all.len() > before.len()).context("no new backup")).await?;
+    assert_eq!(after.last(), before.last());
+
+    fleet.reconnect(SOURCE)?;
+    until("the first writer has ended", async || fs::read_link(format!("/proc/{}/exe", writer.as_raw_nonzero())).err().context("it runs"))
+        .await?;
+    has_noise(&fleet, SOURCE, &later)?;
+    has_noise(&fleet, TARGET, &saved)
+}

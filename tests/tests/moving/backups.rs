@@ -75,10 +75,12 @@ async fn a_backup_brings_files_and_secrets_back_after_a_mistake_and_after_the_lo
 
     says(&refusal(&world, &RESTORE[..2])?, &["nothing was changed", "--accept-loss"])?;
     flip_bits(&repository)?;
+    says(&refusal(&world, &["backup", "verify"])?, &["tenant/anvils", "cannot be restored"])?;
     says(&refusal(&world, &RESTORE)?, &["its data is unchanged"])?;
     assert_eq!(fs::read_to_string(orders(&world)?)?, LATER);
     flip_bits(&repository)?;
     assert_eq!(read_with_restic(&world, &repository, &key)?, SAVED);
+    says(&world.watch(&["backup", "verify", "anvils"])?, &["is intact"])?;
 
     world.watch(&RESTORE)?;
     assert_eq!(fs::read_to_string(orders(&world)?)?, SAVED);
@@ -119,4 +121,46 @@ fn change_the_store(world: &World) -> Result<()> {
         assert_eq!(world.get("tenant", "anvils")?["status"]["backup"]["store"], in_use);
     }
     Ok(())
+}
+
+/// The orders and the secrets.
+fn data_of(world: &World, tenant: &str) -> Result<Vec<String>> {
+    let volume = world.volume(tenant)?.context("no volume")?;
+    ["orders", "../../secrets/key/value", "../../secrets/smtp/password"]
+        .iter()
+        .map(|file| Ok(fs::read_to_string(volume.join(file))?))
+        .collect()
+}
+
+#[tokio::test]
+async fn a_backup_with_a_hook_gives_a_clone_and_a_new_fleet_the_data_until_it_is_erased() -> Result<()> {
+    let (world, other) = (World::start().await?, World::start().await?);
+    let hook =
+        "  quiesce: {backup: {exec: {in: Deployment/main, run: [sh, -c, 'cd volumes/data; echo ready; read _; echo > released']}}}\n";
+    until("the store exists", async || world.apply(&format!("{}{hook}", include_str!("backups.yaml")))).await?;
+    let spec = json!({"owner": "acme", "class": "saved@1.0.0", "hostnames": ["anvils.example"]});
+    world.apply(&json!({"apiVersion": "roadstead.dev/v1", "kind": "Tenant", "metadata": {"name": "anvils"}, "spec": spec}).to_string())?;
+    let set = ["secret", "set", "anvils", "smtp", "--from-file", "password=-"];
+    until("the agent has reported its key", async || world.run_with_input(&set, "given")).await?;
+    until("the schedule has begun", async || says(&world.run(&["get", "backups", "anvils"])?, &["Hook"])).await?;
+    fs::write(orders(&world)?, SAVED)?;
+    world.watch(&["backup", "anvils", "--watch"])?;
+    assert!(orders(&world)?.with_file_name("released").exists());
+    let saved = [SAVED.to_owned(), String::from_utf8(secrets(&world)?[0].clone())?, "given".to_owned()];
+
+    world.run(&["cordon", world.get("tenant", "anvils")?["status"]["cluster"].as_str().context("no cluster")?])?;
+    world.watch(&["clone", "anvils", "twin", "--watch"])?;
+    let spec = world.get("tenant", "twin")?["spec"].take();
+    assert_eq!((data_of(&world, "twin")?, &spec["denyEgress"], spec.get("hostnames")), (saved.to_vec(), &json!(true), None));
+
+    let (mut store, key) = (world.get("store", "local")?, world.path("fleet/recovery.key").display().to_string());
+    store["metadata"] = json!({"name": "found"});
+    other.apply(&store.to_string())?;
+    for outcome in ["created", "unchanged"] {
+        says(&other.watch(&["restore", "anvils", "--recovery-key", &key])?, &[outcome])?;
+    }
+    assert_eq!(data_of(&other, "anvils")?, saved);
+
+    world.watch(&["delete", "tenant", "anvils", "--purge", "--erase", "--watch"])?;
+    says(&refusal(&world, &["restore", "anvils", "--recovery-key", &key])?, &["wrong password"])
 }

@@ -71,6 +71,7 @@ impl World {
         command
             .args(arguments)
             .env("NO_COLOR", "1")
+            .env("PATH", roadstead_tests::testbed::search_path())
             .env("ROADSTEAD_CONFIG", self.path("fleet/config.yaml"))
             .env("ROADSTEAD_TIMEOUT", TIMEOUT);
         Ok(command)

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use roadstead_core::model::backup::{Cause, Consistency, Point};
 use roadstead_core::model::{Incarnation, Name, Revision, Shape, Timestamp};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::failed::Failed;
 
 /// The file with the manifest, and restic's host for its snapshot. The host of a volume's snapshot is the volume's name.
 pub(super) const MANIFEST: &str = "tenant.json";
@@ -39,6 +42,22 @@ pub(super) struct Manifest {
     pub(super) declared: Declared,
     pub(super) contents: Contents,
     pub(super) files: BTreeMap<String, Files>,
+    /// Its [`backup_tag`].
+    #[serde(default)]
+    pub(super) tag: String,
+}
+
+impl Manifest {
+    pub(super) fn intact(self) -> Result<Self, Failed> {
+        let why = "this backup lacks a volume or secret that was lost: read its files with restic";
+        if self.contents.is_damaged { Err(Failed::Refused(why.to_owned())) } else { Ok(self) }
+    }
+}
+
+pub(super) fn parsed<T: DeserializeOwned>(answer: Value) -> Result<T, Failed> {
+    // The text of the error could quote a secret.
+    serde_json::from_value(answer)
+        .map_err(|_| Failed::Refused("the backup has a format that this agent does not know: upgrade it".to_owned()))
 }
 
 /// The files of one volume.
@@ -112,7 +131,7 @@ mod tests {
 
         #[test]
         fn stored_tags_are_read_and_written_unchanged(
-            tags in r"backup=[0-9](\.[1-9][0-9]{0,18}){2},bytes=[1-9],consistency=(Live|Stopped),cause=(Scheduled|Requested|Replaced),class=shop@[0-9.+_-]{1,9}",
+            tags in r"backup=[0-9](\.[1-9][0-9]{0,18}){2},bytes=[1-9],consistency=(Live|Stopped|Snapshot|Hook),cause=(Scheduled|Requested|Replaced),class=shop@[0-9.+_-]{1,9}",
         ) {
             let point = read(&tags).unwrap();
             prop_assert_eq!(manifest_tags(&point), tags);

@@ -5,13 +5,16 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
+use roadstead_seal::repository::key_text;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::format::{Files, MANIFEST};
-use super::restic::{Error, LOCKED, NO_REPOSITORY, Repository, Restic};
+use super::format::{Files, MANIFEST, Snapshot};
+use super::restic::{DISCARD, Error, LOCKED, NO_REPOSITORY, Repository, Restic, WRONG_PASSWORD};
 use crate::failed::Failed;
 use crate::folders::{VOLUME_FILE, make_writable, mount_inside, remove};
+
+const NO_LABELS: &str = "--exclude-xattr=security.selinux";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Job {
@@ -30,6 +33,14 @@ pub enum Job {
     },
     /// Returns the manifest with this tag.
     Manifest(String),
+    /// Returns the manifest that was written last.
+    LastManifest,
+    /// Restores this snapshot into a new folder of a scratch volume, and reads the files again.
+    Verify(String),
+    /// Deletes all data, and gives the repository a password that is kept nowhere.
+    Erase {
+        must_exist: bool,
+    },
     /// Reads all data of this snapshot. restic checks the hash of each block.
     Read(String),
     /// Replaces everything in the volume.
@@ -50,7 +61,7 @@ impl Call {
     /// # Errors
     /// restic fails, or the volume cannot be read or written.
     pub async fn run(&self, volume: Option<&Path>, scratch: Option<&Path>) -> Result<Value, Failed> {
-        if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_)) {
+        if volume.is_none() && matches!(self.job, Job::Save { .. } | Job::Fill(_) | Job::Verify(_)) {
             return Err(Failed::Refused("the job names no volume".to_owned()));
         }
         Ok(self.job.run(&Restic { repository: &self.repository, folder: volume.unwrap_or(Path::new("/")), scratch }).await?)
@@ -64,9 +75,6 @@ impl Job {
             Self::List { may_create } => {
                 return match restic.run(&["snapshots", "--no-lock"], &[]).await {
                     Err(error) if error.code == Some(NO_REPOSITORY) && *may_create => restic.run(&["init"], &[]).await.map(|_| json!([])),
-                    Err(error) if error.code == Some(NO_REPOSITORY) => {
-                        Err(Error::of("its repository is gone: put it back, or give the tenant another store"))
-                    }
                     listed => Ok(serde_json::from_slice(&listed?)?),
                 };
             }
@@ -75,14 +83,27 @@ impl Job {
                 let found = restic.run(&["dump", "--no-lock", "--host", MANIFEST, "--tag", tag, "latest", MANIFEST], &[]).await?;
                 return Ok(serde_json::from_slice(&found)?);
             }
+            Self::LastManifest => {
+                return Ok(serde_json::from_slice(
+                    &restic.run(&["dump", "--no-lock", "--host", MANIFEST, "latest", MANIFEST], &[]).await?,
+                )?);
+            }
+            Self::Verify(snapshot) => drop(
+                restic
+                    .run(&["restore", "--no-lock", "--no-cache", "--verify", "--sparse", NO_LABELS, "--target=trial", "--", snapshot], &[])
+                    .await?,
+            ),
+            Self::Erase { must_exist } => match erase(restic).await {
+                // An earlier attempt has changed the password.
+                Err(error) if error.code == Some(WRONG_PASSWORD) || error.code == Some(NO_REPOSITORY) && !must_exist => {}
+                result => result?,
+            },
             Self::Commit { manifest, tags } => {
                 let arguments = ["backup", "--stdin", "--stdin-filename", MANIFEST, "--host", MANIFEST, "--tag", tags];
                 restic.run_locking(&arguments, manifest.to_string().as_bytes()).await?;
             }
             // The cache would hide damage in the store.
-            Self::Read(snapshot) => {
-                drop(restic.run(&["dump", "--no-lock", "--no-cache", "--target=/dev/null", "--", snapshot, "/"], &[]).await?)
-            }
+            Self::Read(snapshot) => drop(restic.run(&["dump", "--no-lock", "--no-cache", DISCARD, "--", snapshot, "/"], &[]).await?),
             Self::Fill(files) => fill(restic, files).await?,
             Self::Forget(ids) => {
                 let arguments: Vec<&str> = ["forget", "--prune", "--"].into_iter().chain(ids.iter().map(String::as_str)).collect();
@@ -114,14 +135,21 @@ async fn save(restic: &Restic<'_>, volume: &str, tag: &str) -> Result<Files, Err
     Ok(Files { snapshot: Some(summary.snapshot_id), bytes: summary.total_bytes_processed, top })
 }
 
+async fn erase(restic: &Restic<'_>) -> Result<(), Error> {
+    let all: Vec<Snapshot> = serde_json::from_slice(&restic.run(&["snapshots", "--no-lock"], &[]).await?)?;
+    restic.run(&["unlock", "--remove-all"], &[]).await?;
+    if !all.is_empty() {
+        restic.run(&Vec::from_iter(["forget", "--prune", "--"].into_iter().chain(all.iter().map(|it| it.id.as_str()))), &[]).await?;
+    }
+    restic.run(&["key", "passwd", "--new-password-file=/dev/stdin"], key_text(rand::random()).as_bytes()).await.map(drop)
+}
+
 async fn fill(restic: &Restic<'_>, files: &Files) -> Result<(), Error> {
     let (folder, [owner, group, mode]) = (restic.folder.to_owned(), files.top);
     let folder = tokio::task::spawn_blocking(move || empty(&folder).map(|()| folder)).await??;
     if let Some(snapshot) = &files.snapshot {
         let own = format!("--exclude=/{VOLUME_FILE}");
-        restic
-            .run(&["restore", "--no-lock", "--sparse", "--exclude-xattr=security.selinux", &own, "--target=.", "--", snapshot], &[])
-            .await?;
+        restic.run(&["restore", "--no-lock", "--sparse", NO_LABELS, &own, "--target=.", "--", snapshot], &[]).await?;
     }
     let finish = move || -> io::Result<()> {
         let (opened, top) = (File::open(&folder)?, fs::metadata(&folder)?);

@@ -2,17 +2,21 @@
 //!
 //! A backup is one restic snapshot for each volume, and a last one with the manifest. Without its manifest, a backup does not exist.
 //!
-//! Modules in reading order: `restic` (runs the program), `format` (manifest and tags), `job` (what runs beside the volumes), `session`
-//! (whole backups and restores, for every kind of cluster).
+//! Modules in reading order: `restic` (runs the program), `format` (manifest and tags), `job` (what runs beside the volumes), `hook`
+//! (the class's command), `session` (whole backups and restores, for every kind of cluster), `reading` (a repository without a cluster).
 
 mod restic;
 mod format;
 mod job;
+mod hook;
 mod session;
+mod reading;
 
 pub use format::Contents;
 pub(crate) use format::Declared;
+pub(crate) use hook::Hook;
 pub use job::{Call, Job};
-pub use restic::{Credentials, Repository};
+pub use reading::Saved;
+pub use restic::{Credentials, NO_KEY, Repository};
+pub(crate) use session::Session;
 pub use session::TenantData;
-pub(crate) use session::{Session, list};

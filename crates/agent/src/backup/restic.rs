@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -19,13 +20,18 @@ use crate::failed::Failed;
 /// restic's exit codes from version 0.17 on.
 pub(super) const NO_REPOSITORY: i32 = 10;
 pub(super) const LOCKED: i32 = 11;
+pub(super) const WRONG_PASSWORD: i32 = 12;
+/// The error for that last code.
+pub const NO_KEY: &str = "wrong password: the repository was erased, or its key is damaged";
+/// Lets `dump` only read.
+pub(super) const DISCARD: &str = "--target=/dev/null";
 /// The starts of the variables that credentials may set. Others could make restic run a program.
 const ALLOWED: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "RESTIC_CACERT"];
 /// Variables that name a file. The credentials have its content.
 const FILES: [&str; 2] = ["GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT"];
 /// The only variables of this process that restic gets.
 const INHERITED: [&str; 4] = ["PATH", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"];
-/// The limit for commands that move no data. restic itself retries an unreachable store for a quarter of an hour.
+/// The limit for the first line of output. restic itself retries an unreachable store for a quarter of an hour.
 const QUICK: Duration = Duration::from_secs(120);
 /// How much of restic's output and of its errors is kept.
 const MAX_OUTPUT_BYTES: (usize, usize) = (64 << 20, 2048);
@@ -39,6 +45,19 @@ pub struct Repository {
     pub location: String,
     pub password: String,
     pub credentials: Credentials,
+}
+
+impl Repository {
+    /// With the credentials in this process's variables.
+    #[must_use]
+    pub fn of_environment(location: String, password: String) -> Self {
+        let credentials = std::env::vars_os().filter_map(|(name, value)| {
+            let name = name.into_string().ok()?;
+            let value = if FILES.contains(&name.as_str()) { std::fs::read_to_string(value).ok() } else { value.into_string().ok() };
+            Some((name, value?))
+        });
+        Self { location, password, credentials: credentials.collect() }
+    }
 }
 
 impl std::fmt::Debug for Repository {
@@ -102,18 +121,31 @@ impl Restic<'_> {
         let (child, mut output, mut errors) = (&mut running.0, Vec::new(), Vec::new());
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let write = async move { stdin?.write_all(input).await.ok() };
+        // These two commands show no progress.
+        let is_at_work = AtomicBool::new(verb == "forget" || arguments.contains(&DISCARD));
+        let silence = async {
+            tokio::time::sleep(QUICK).await;
+            !is_at_work.load(Ordering::Relaxed)
+        };
         let all = async {
             tokio::join!(
                 child.wait(),
                 write,
-                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0),
-                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1)
+                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0, || is_at_work.store(true, Ordering::Relaxed)),
+                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1, || {})
             )
             .0
         };
-        let limit = if ["snapshots", "init", "unlock"].contains(&verb) { QUICK } else { Duration::MAX };
-        match tokio::time::timeout(limit, all).await.ok().transpose()? {
+        let status = tokio::select! {
+            status = all => Some(status?),
+            true = silence => None,
+        };
+        match status {
             Some(status) if status.success() => Ok(output),
+            Some(status) if status.code() == Some(WRONG_PASSWORD) => Err(Error { code: status.code(), why: NO_KEY.to_owned() }),
+            Some(status) if status.code() == Some(NO_REPOSITORY) => {
+                Err(Error { code: status.code(), why: "its repository is gone: put it back, or give the tenant another store".to_owned() })
+            }
             Some(status) => Err(Error { code: status.code(), why: format!("restic {verb} ({status}): {}", messages(&errors)) }),
             None => Err(Error::of(format!("the store has not answered within {} s: {}", QUICK.as_secs(), messages(&errors)))),
         }
@@ -153,10 +185,11 @@ impl Restic<'_> {
     }
 }
 
-async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_bytes: usize) -> Option<()> {
+async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_bytes: usize, on_line: impl Fn()) -> Option<()> {
     let mut lines = BufReader::new(pipe?).split(b'\n');
     loop {
         let line = lines.next_segment().await.ok()??;
+        on_line();
         if into.len() < max_bytes && !line.starts_with(br#"{"message_type":"status""#) {
             into.extend(line.iter().chain(b"\n"));
         }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roadstead_core::model::backup::{Backups, Cause, Keep, Point};
+use roadstead_core::model::backup::{Backups, Cause, Consistency, Keep, Point};
 use roadstead_core::model::{Millis, Revision};
 use roadstead_core::reconcile::backup::expired;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::format::{Contents, Declared, Files, Manifest, Snapshot, backup_tag, manifest_tags};
+use super::format::{Contents, Declared, Files, Manifest, Snapshot, backup_tag, manifest_tags, parsed};
 use super::job::{Call, Job};
 use super::restic::Repository;
 use crate::failed::Failed;
@@ -19,10 +19,18 @@ const ABANDONED_AFTER: Millis = Millis::from_secs(24 * 3600);
 /// The volumes and secrets of one tenant.
 #[tonic::async_trait]
 pub trait TenantData: Send {
-    /// Lists what the tenant has, and makes its volumes readable. A lost volume or secret is an error unless it `may_be_damaged`.
+    /// Lists what the tenant has. A lost volume or secret is an error unless it `may_be_damaged`.
     async fn read(&mut self, may_be_damaged: bool) -> Result<Contents, Failed>;
+    /// Makes the listed volumes readable. If the tenant may write, as `Live` says, uses its hook and snapshots. Returns what that achieves.
+    async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed>;
+    /// Ends the hook after the files were read.
+    async fn release(&mut self) -> Result<(), Failed>;
+    /// Lets calls reach empty, temporary volumes with these names. Returns false if the cluster cannot make them.
+    async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed>;
     /// Creates the volumes that are missing or lost, makes all of them writable, and writes the secrets.
     async fn receive(&mut self, contents: &Contents) -> Result<(), Failed>;
+    /// Returns the note beside the volumes about the last restore. If it is the first text of `change`, it atomically becomes the second.
+    async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed>;
     /// Runs a call where it reaches this volume.
     async fn run(&mut self, volume: Option<&str>, call: Call) -> Result<Value, Failed>;
 }
@@ -30,44 +38,36 @@ pub trait TenantData: Send {
 pub(crate) struct Session {
     data: Box<dyn TenantData>,
     repository: Repository,
-    /// The snapshots from before the last backup.
-    earlier: Vec<Snapshot>,
-}
-
-fn parsed<T: DeserializeOwned>(answer: Value) -> Result<T, Failed> {
-    // The text of the error could quote a secret.
-    serde_json::from_value(answer)
-        .map_err(|_| Failed::Refused("the backup has a format that this agent does not know: upgrade it".to_owned()))
-}
-
-/// All backups, newest last. Runs restic in this process's own container.
-pub(crate) async fn list(repository: Repository) -> Result<BTreeSet<Point>, Failed> {
-    let all: Vec<Snapshot> = parsed(Call { repository, job: Job::List { may_create: false } }.run(None, None).await?)?;
-    Ok(all.iter().filter_map(Snapshot::point).collect())
+    /// The manifest that [`Self::is_last`] has read.
+    last: Option<Manifest>,
 }
 
 impl Session {
     pub(crate) fn new(data: Box<dyn TenantData>, repository: Repository) -> Self {
-        Self { data, repository, earlier: Vec::new() }
+        Self { data, repository, last: None }
     }
 
     async fn run<T: DeserializeOwned>(&mut self, volume: Option<&str>, job: Job) -> Result<T, Failed> {
         parsed(self.data.run(volume, Call { repository: self.repository.clone(), job }).await?)
     }
 
-    /// Makes a backup, and sets the size of `point`. Returns the claims that are left out.
+    /// Makes a backup, and sets the size and the consistency of `point`. Returns the claims that are left out.
     pub(crate) async fn back_up(&mut self, point: &mut Point, declared: Declared, known: &Backups) -> Result<Vec<String>, Failed> {
         let (contents, mut files) = (self.data.read(point.cause == Cause::Replaced).await?, BTreeMap::<_, Files>::new());
-        self.earlier = self.run(None, Job::List { may_create: known.newest.is_none() }).await?;
+        if known.newest.is_none() {
+            self.run::<Value>(None, Job::List { may_create: true }).await?;
+        }
+        point.consistency = self.data.hold(point.consistency).await?;
         for volume in contents.volumes.keys() {
             files.insert(volume.clone(), self.run(Some(volume), Job::Save { volume: volume.clone(), tag: backup_tag(point) }).await?);
         }
+        self.data.release().await?;
         // restic does not write a block again that the store has, even a damaged one.
         if point.cause != Cause::Scheduled || known.may_be_damaged() {
             self.read(&files).await?;
         }
         point.bytes = files.values().map(|files| files.bytes).sum();
-        let manifest = Manifest { declared, contents, files };
+        let manifest = Manifest { declared, contents, files, tag: backup_tag(point) };
         self.run::<()>(None, Job::Commit { manifest: json!(manifest), tags: manifest_tags(point) }).await?;
         Ok(manifest.contents.left_out)
     }
@@ -80,12 +80,13 @@ impl Session {
 
     /// Deletes what has expired with the backup that this session has made.
     pub(crate) async fn prune(&mut self, newest: &Point, keep: Keep, pinned_below: Revision) -> Result<(), Failed> {
-        let all: Vec<Point> = self.earlier.iter().filter_map(Snapshot::point).chain([newest.clone()]).collect();
+        let snapshots: Vec<Snapshot> = self.run(None, Job::List { may_create: false }).await?;
+        let all: Vec<Point> = snapshots.iter().filter_map(Snapshot::point).collect();
         let key = |point: &Point| (point.revision, point.time);
         let complete: BTreeSet<_> = all.iter().map(key).collect();
         let old: BTreeSet<_> = expired(&all, newest, keep, pinned_below).into_iter().map(key).collect();
         let goes = |backup| old.contains(&backup) || !complete.contains(&backup) && newest.time.since(backup.1) > ABANDONED_AFTER;
-        let ids: Vec<String> = self.earlier.iter().filter(|it| it.backup().is_some_and(goes)).map(|it| it.id.clone()).collect();
+        let ids: Vec<String> = snapshots.iter().filter(|it| it.backup().is_some_and(goes)).map(|it| it.id.clone()).collect();
         if ids.is_empty() { Ok(()) } else { self.run(None, Job::Forget(ids)).await }
     }
 
@@ -104,21 +105,60 @@ impl Session {
         Ok(())
     }
 
-    /// Overwrites the tenant's volumes and generated secrets.
-    pub(crate) async fn write(&mut self, point: &Point) -> Result<Declared, Failed> {
-        let Manifest { declared, contents, files } = self.manifest(point).await?;
-        self.data.receive(&contents).await?;
-        for (volume, files) in files {
-            self.run::<()>(Some(&volume), Job::Fill(files)).await?;
+    /// Overwrites the tenant's volumes and generated secrets, unless the restore with this id has done so. An earlier agent may have
+    /// reported that already, and the tenant would start in the middle of a second attempt.
+    pub(crate) async fn write(&mut self, id: Revision, point: &Point) -> Result<Declared, Failed> {
+        let Manifest { declared, contents, files, .. } = self.manifest(point).await?;
+        let (writing, written) = (format!("writing {:x}", rand::random::<u64>()), format!("written {id}"));
+        let found = self.data.swap_note(None).await?;
+        if found != written {
+            self.note(&found, &writing).await?;
+            self.data.receive(&contents).await?;
+            for (volume, files) in files {
+                self.note(&writing, &writing).await?;
+                self.run::<()>(Some(&volume), Job::Fill(files)).await?;
+            }
+            self.note(&writing, &written).await?;
         }
         Ok(declared)
     }
 
-    async fn manifest(&mut self, point: &Point) -> Result<Manifest, Failed> {
-        let manifest: Manifest = self.run(None, Job::Manifest(backup_tag(point))).await?;
-        if manifest.contents.is_damaged {
-            return Err(Failed::Refused("this backup lacks a volume or secret that was lost: read its files with restic".to_owned()));
+    /// Whether the volumes have only what a restore has written.
+    pub(crate) async fn has_begun_to_write(&mut self, id: Revision) -> Result<bool, Failed> {
+        self.data.swap_note(None).await.map(|note| note.starts_with("writing") || note == format!("written {id}"))
+    }
+
+    async fn note(&mut self, old: &str, new: &str) -> Result<(), Failed> {
+        let is_own = self.data.swap_note(Some((old, new))).await? == old;
+        if is_own { Ok(()) } else { Err(Failed::Refused("another agent of its cluster writes the backup".to_owned())) }
+    }
+
+    /// Whether no backup was made after this one. It then costs no further run of restic to write it.
+    pub(crate) async fn is_last(&mut self, point: &Point) -> bool {
+        self.last = self.run::<Manifest>(None, Job::LastManifest).await.ok().filter(|last| last.tag == backup_tag(point));
+        self.last.is_some()
+    }
+
+    /// Restores a backup into scratch volumes, and compares the files with their hashes. Without such volumes, only reads it.
+    pub(crate) async fn verify(&mut self, point: &Point) -> Result<(), Failed> {
+        let files = self.manifest(point).await?.files;
+        if !self.data.use_scratch(files.keys().cloned().collect()).await? {
+            return self.read(&files).await;
         }
-        Ok(manifest)
+        for (volume, snapshot) in files.into_iter().filter_map(|(volume, files)| Some((volume, files.snapshot?))) {
+            self.run::<()>(Some(&volume), Job::Verify(snapshot)).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn erase(&mut self, known: &Backups) -> Result<(), Failed> {
+        self.run(None, Job::Erase { must_exist: known.newest.is_some() }).await
+    }
+
+    async fn manifest(&mut self, point: &Point) -> Result<Manifest, Failed> {
+        match self.last.take() {
+            Some(last) => last.intact(),
+            None => self.run::<Manifest>(None, Job::Manifest(backup_tag(point))).await?.intact(),
+        }
     }
 }

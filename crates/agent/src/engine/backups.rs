@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use prost::Message;
 use roadstead_api::v1;
-use roadstead_core::model::backup::{BackupIntent, Cause, News, Point, Repository};
+use roadstead_core::model::backup::{BackupIntent, Cause, News, Repository};
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::{Epoch, Revision, TenantId};
-use roadstead_core::reconcile::backup::{Work, next};
+use roadstead_core::reconcile::backup::{RESTORES_AT_ONCE, Work, next};
 use roadstead_core::reconcile::{Step, TenantSeen};
 use roadstead_seal::ClusterKey;
 use roadstead_seal::repository::{create, seal_password};
@@ -31,7 +31,7 @@ use super::intent::ReceivedIntent;
 use crate::interpreter::Interpreter;
 
 /// How many backups run at a time in a cluster, and how many restores. Customers wait for restores.
-const AT_ONCE: [usize; 2] = [4, 8];
+const AT_ONCE: [usize; 2] = [4, RESTORES_AT_ONCE];
 /// The pause after a failure, for backups and for restores. A new request ends it.
 const RETRY_AFTER: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(10)];
 /// A report takes no further news above this size, because the end of a restore carries secrets.
@@ -130,14 +130,17 @@ impl Backups {
             let Some((tenant, backup, priority)) = intent.backup_of(id) else { continue };
             let known = self.tenants.entry(id).or_insert_with(|| Known { epoch: tenant.intent.epoch, ..Known::default() });
             known.share_password(key, &tenant.intent, backup);
-            let backup = known.with_successor(backup);
-            let newest = known.newest().or(backup.record.newest.as_ref());
+            let backup = known.updated(backup);
+            let newest = backup.record.newest.as_ref();
             let Some(work) = next(&tenant.intent, &backup, newest, (seen, step), now).filter(|work| known.may_begin(*work, key, &backup))
             else {
                 continue;
             };
             // Failed work goes last, so that a broken store does not take every turn.
-            let (is_scheduled, priority) = (matches!(work, Work::BackUp(Cause::Scheduled, _)), if lane(work) == 0 { 0 } else { priority });
+            let (is_scheduled, priority) = (
+                matches!(work, Work::BackUp(Cause::Scheduled, _) | Work::Verify(Cause::Scheduled)),
+                if lane(work) == 0 { 0 } else { priority },
+            );
             due.push((
                 (known.failed.map(|it| it.2), is_scheduled, Reverse(priority), newest.map(|it| it.time)),
                 work,
@@ -149,7 +152,12 @@ impl Backups {
         due.sort_by_key(|it| it.0);
         let mut free = AT_ONCE;
         self.tenants.values().flat_map(|known| &known.running).for_each(|running| free[lane(running.work)] -= 1);
-        for (_, work, tenant, backup, seen) in due {
+        let has_restores = free[1] < AT_ONCE[1] || due.iter().any(|it| lane(it.1) == 1);
+        for ((_, is_scheduled, ..), work, tenant, backup, seen) in due {
+            // Customers wait for restores, so the schedule gets one turn only.
+            if is_scheduled && has_restores && free[0] < AT_ONCE[0] {
+                continue;
+            }
             let Some(left) = free[lane(work)].checked_sub(1) else { continue };
             let ((sender, receiver), declared) = (watch::channel(backup.clone()), intent.declared(&tenant.intent));
             let task = Task {
@@ -205,23 +213,33 @@ impl Backups {
 }
 
 impl Known {
-    fn newest(&self) -> Option<&Point> {
-        self.unconfirmed.iter().find_map(|news| if let News::Made(_, point) = news { Some(point) } else { None })
-    }
-
     fn may_begin(&self, work: Work, key: &ClusterKey, backup: &BackupIntent) -> bool {
         let has_password =
             backup.record.repository.as_ref().is_some_and(|it| it.store == backup.store.name && it.copy_for(key.public()).is_some());
         let rests =
             self.failed.is_some_and(|(what, at, when)| (what, at) == (work, backup.revision) && when.elapsed() < RETRY_AFTER[lane(work)]);
-        has_password && !rests && self.running.is_none() && !self.unconfirmed.iter().any(|news| matches!(news, News::Stage(..)))
+        let awaits = |news: &News| matches!(news, News::Stage(..) | News::Erased(_));
+        has_password && !rests && self.running.is_none() && !self.unconfirmed.iter().any(awaits)
     }
 
-    fn with_successor<'a>(&self, backup: &'a BackupIntent) -> Cow<'a, BackupIntent> {
+    /// The intent with what the placement service has not recorded yet.
+    fn updated<'a>(&self, backup: &'a BackupIntent) -> Cow<'a, BackupIntent> {
         let mut backup = Cow::Borrowed(backup);
         if let Some(new) = &self.successor {
             let record = &mut backup.to_mut().record;
             (record.repository, record.newest) = (Some(new.clone()), None);
+        }
+        for news in &self.unconfirmed {
+            match news {
+                News::Made(_, point) if backup.record.restoring().is_none() => backup.to_mut().record.newest = Some(point.clone()),
+                News::Verified(verified) => backup.to_mut().record.extras.verified = Some(verified.clone()),
+                News::Made(..) | News::Repository(_) | News::Key(..) | News::Failed(..) | News::Stage(..) | News::Erased(_) => {}
+            }
+        }
+        // A requested backup that keeps failing must not hold a requested verification up.
+        let extras = &backup.record.extras;
+        if self.failed.is_some() && extras.verify_requested > extras.verified.as_ref().map(|it| it.request).unwrap_or_default() {
+            backup.to_mut().record.requested = Revision::default();
         }
         backup
     }

@@ -225,6 +225,14 @@ impl ReceivedIntent {
         Ok(DesiredTenant { intent, rendered })
     }
 
+    /// Renders the tenants of a message that are no part of the intent.
+    pub(super) fn render_others(&self, message: &v1::WatchIntentResponse) -> Vec<DesiredTenant> {
+        let mut others = Self::new(self.site.clone());
+        message.classes.iter().for_each(|class| others.receive_class(class));
+        let intents = message.tenants.iter().filter_map(|tenant| intent::intent(tenant).ok());
+        intents.filter(|intent| !self.tenants.contains_key(&intent.id)).map(|intent| others.render(intent)).collect()
+    }
+
     fn receive_class(&mut self, class: &v1::Class) {
         let version = match class_unchecked(class) {
             Ok(version) => version,

@@ -10,7 +10,7 @@
 //! - [`fence`]: prevents actions for an intent that is too old;
 //! - [`observations`]: the observed state of the cluster;
 //! - [`planner`]: the next actions;
-//! - [`orphans`]: tenants and volumes that are not in the intent;
+//! - [`orphans`]: tenants and volumes that are not in the intent, and [`superseded`]: those that run elsewhere now;
 //! - [`removals`]: recent removals, which all agents of the cluster share;
 //! - [`slots`] and [`workers`]: the tasks that carry out actions, and limits for their number;
 //! - [`move_check`] and [`movers`]: checks and copies of volumes for tenants that move to another cluster;
@@ -27,6 +27,7 @@ mod fence;
 mod observations;
 mod planner;
 mod orphans;
+mod superseded;
 mod removals;
 mod slots;
 mod workers;
@@ -65,6 +66,7 @@ use removals::StoredRemovals;
 use report::{Closed, Reporter};
 use secret_key::KeyLoader;
 use slots::SlotLimits;
+use superseded::Superseded;
 use workers::{Ended, Finished, Workers};
 
 /// The largest number of tenants that the agent works on at a time. Each tenant has at most one request in progress. A new tenant needs
@@ -129,6 +131,7 @@ pub struct Engine<I: Interpreter> {
     observations: Observations,
     planner: Planner,
     orphans: Orphans,
+    superseded: Superseded,
     removals: StoredRemovals,
     workers: Workers,
     movers: Movers,
@@ -170,6 +173,7 @@ impl<I: Interpreter> Engine<I> {
             removals: StoredRemovals::new(planner.removals().clone()),
             planner,
             orphans: Orphans::default(),
+            superseded: Superseded::new(),
             workers: Workers::new(slots),
             movers: Movers::new(),
             backups: Backups::new(),
@@ -215,7 +219,7 @@ impl<I: Interpreter> Engine<I> {
             }
             self.reporter.follow_trials(&mut self.wake_up);
         }
-        self.backups = Backups::new();
+        (self.backups, self.superseded) = (Backups::new(), Superseded::new());
         self.workers.finish().await;
     }
 
@@ -226,7 +230,10 @@ impl<I: Interpreter> Engine<I> {
                 self.reporter.restart();
             }
             ServiceEvent::Intent(message) => self.receive_intent(&message),
-            ServiceEvent::ReportAccepted(answer) => self.reporter.accepted(&answer),
+            ServiceEvent::ReportAccepted(answer) => {
+                self.reporter.accepted(&answer);
+                answer.superseded.iter().for_each(|named| self.superseded.begin(&self.interpreter, &self.intent, named));
+            }
             ServiceEvent::ReportFailed => self.reporter.failed(),
             ServiceEvent::DiffRequested(question, answers) if question.list_backups => {
                 let listed =
@@ -250,6 +257,7 @@ impl<I: Interpreter> Engine<I> {
             self.reporter.repeat();
         }
         self.backups.follow(&self.intent);
+        self.superseded.follow(&self.intent);
         self.movers.follow(&self.interpreter, self.intent.tenants());
         self.set_copies();
         self.tenants_changed(changed);

@@ -1,4 +1,4 @@
-//! Tenants and volumes that exist in the cluster but not in the intent. The agent does not change these tenants and volumes. In the
+//! Tenants and volumes that exist in the cluster but not in the intent. The agent never deletes these tenants and volumes. In the
 //! reported capacity, their resources count as `used_by_others`.
 
 use std::collections::BTreeSet;

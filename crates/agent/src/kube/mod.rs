@@ -199,6 +199,11 @@ impl Interpreter for KubeInterpreter {
         Ok(unnamed.filter_map(|(id, names)| names.first().map(|name| (*id, observe::unnamed(&cluster, *id, name)))).collect())
     }
 
+    fn observe_orphan(&self, id: TenantId) -> Option<TenantSeen> {
+        let cluster = self.writer.store.read();
+        Some(observe::unnamed(&cluster, id, cluster.by_tenant.get(&id)?.first()?))
+    }
+
     async fn execute(&self, desired: &DesiredTenant, action: &Action) -> Result<(), Failed> {
         let work = TenantWork::new(&self.writer, desired);
         if *action == Action::Stop {

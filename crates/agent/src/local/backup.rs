@@ -1,22 +1,72 @@
 //! Lets backups and restores reach the folders of a local tenant.
 
-use roadstead_core::model::backup::StoreSpec;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use roadstead_core::model::Name;
+use roadstead_core::model::backup::{Consistency, StoreSpec};
 use serde_json::Value;
 
 use super::cluster::{LocalInterpreter, lock};
+use super::record::write_whole;
 use super::secrets;
-use crate::backup::{Call, Contents, Credentials, TenantData};
+use crate::backup::{Call, Contents, Credentials, Hook, TenantData};
+use crate::folders::remove_folder;
 use crate::interpreter::{DesiredTenant, Failed};
 
 pub(super) struct Folders {
-    pub(super) cluster: LocalInterpreter,
-    pub(super) desired: DesiredTenant,
+    cluster: LocalInterpreter,
+    desired: DesiredTenant,
+    hooks: Vec<Hook>,
+    /// The folder whose subfolders take the place of the volumes.
+    scratch: Option<PathBuf>,
+}
+
+impl Folders {
+    pub(super) fn new(cluster: &LocalInterpreter, desired: &DesiredTenant) -> Self {
+        Self { cluster: cluster.clone(), desired: desired.clone(), hooks: Vec::new(), scratch: None }
+    }
+}
+
+impl Drop for Folders {
+    fn drop(&mut self) {
+        let _removed_by_next_trial = self.scratch.as_deref().map(remove_folder);
+    }
 }
 
 #[tonic::async_trait]
 impl TenantData for Folders {
     async fn read(&mut self, may_be_damaged: bool) -> Result<Contents, Failed> {
         self.cluster.read_tenant(&self.desired, |tenant| tenant.contents(&self.desired, may_be_damaged)).await
+    }
+
+    async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {
+        let command = self.cluster.read_tenant(&self.desired, |tenant| tenant.backup_hook(&self.desired)).await;
+        let Some(mut command) = command.filter(|_| consistency == Consistency::Live) else { return Ok(consistency) };
+        let failed = |why: String| Failed::Refused(format!("the command of `quiesce.backup` has failed: {why}"));
+        let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = started.map_err(|error| failed(error.to_string()))?;
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let result = async move {
+            let ended = child.wait_with_output().await.map_err(|error| failed(error.to_string()))?;
+            ended
+                .status
+                .success()
+                .then_some(())
+                .ok_or_else(|| failed(format!("{}: {}", ended.status, String::from_utf8_lossy(&ended.stderr))))
+        };
+        self.hooks.extend(Hook::begin(pipes, result).await?);
+        Ok(Consistency::Hook)
+    }
+
+    async fn release(&mut self) -> Result<(), Failed> {
+        Hook::end_all(&mut self.hooks).await
+    }
+
+    async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed> {
+        let folder = self.scratch.insert(self.cluster.scratch(self.desired.intent.id).join("_trial"));
+        let _usually_absent = remove_folder(folder);
+        Ok(volumes.iter().all(|name| Name::new(name).is_ok() && std::fs::create_dir_all(folder.join(name)).is_ok()))
     }
 
     async fn receive(&mut self, contents: &Contents) -> Result<(), Failed> {
@@ -26,8 +76,21 @@ impl TenantData for Folders {
         Ok(())
     }
 
+    async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed> {
+        let folder = self.cluster.read_tenant(&self.desired, |tenant| tenant.folder().to_owned()).await;
+        let swap = || -> std::io::Result<String> {
+            let (locked, file) = (std::fs::File::open(&folder)?, folder.join("restore"));
+            locked.lock()?;
+            let found = if file.try_exists()? { std::fs::read_to_string(&file)? } else { String::new() };
+            change.filter(|(old, new)| *old == found && old != new).map(|(_, new)| write_whole(&file, new.as_bytes())).transpose()?;
+            Ok(found)
+        };
+        swap().map_err(|error| Failed::Refused(format!("the restore cannot be recorded: {error}")))
+    }
+
     async fn run(&mut self, volume: Option<&str>, call: Call) -> Result<Value, Failed> {
         let folder = self.cluster.read_tenant(&self.desired, |tenant| volume.map(|name| tenant.volume(name))).await;
+        let folder = self.scratch.as_ref().map_or(folder, |scratch| volume.map(|name| scratch.join(name)));
         call.run(folder.as_deref(), None).await
     }
 }

@@ -123,6 +123,11 @@ impl Interpreter for LocalInterpreter {
         Ok(orphans.collect())
     }
 
+    fn observe_orphan(&self, id: TenantId) -> Option<TenantSeen> {
+        let tenant = lock(&self.tenants).get(&id).cloned()?;
+        tenant.try_lock().ok().map(|mut tenant| tenant.observe(None))
+    }
+
     async fn execute(&self, desired: &DesiredTenant, action: &Action) -> Result<(), Failed> {
         let (local, desired, action) = (self.clone(), desired.clone(), action.clone());
         let done = tokio::task::spawn_blocking(move || local.carry_out(&desired, &action)).await;
@@ -163,7 +168,7 @@ impl Interpreter for LocalInterpreter {
     }
 
     fn open_data(&self, desired: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
-        Ok(Box::new(backup::Folders { cluster: self.clone(), desired: desired.clone() }))
+        Ok(Box::new(backup::Folders::new(self, desired)))
     }
 
     type Copier = FolderCopier;

@@ -90,7 +90,7 @@ impl Renderer<'_> {
             policy("dns", json!({"podSelector": all_pods, "policyTypes": ["Egress"], "egress": self.egress_to_dns()?})),
         ];
         let egress = self.egress()?;
-        if !egress.is_empty() {
+        if !egress.is_empty() && !self.tenant.deny_egress {
             policies.push(policy("egress", json!({"podSelector": all_pods, "policyTypes": ["Egress"], "egress": egress})));
         }
         if let (Some(from), Some(expose)) = (self.entry_peers()?, &self.class.template.expose) {

@@ -106,6 +106,7 @@ fn render_with_budget(budget_factor: u64, class: &Class, tenant: &TenantIntent, 
         ready_conditions: class.template.ready_conditions.clone(),
         ready_within: class.template.ready_within,
         stop_steps: class.template.stop_steps.clone(),
+        backup_hook: class.template.backup_hook.clone(),
         stop_within: class.template.stop_within,
         max_stop: stop_limit("quiesce.maxStop", class.template.max_stop.as_deref(), &engine, &context)?,
         // A deadline of 0 would abort every move.

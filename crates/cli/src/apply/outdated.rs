@@ -67,6 +67,7 @@ fn safeguards(object: &Object) -> Vec<(&'static str, &'static str)> {
         cluster.is_some_and(|spec| spec.cordoned).then_some(("lift the cordon", "`cordoned: true`")),
         cluster.is_some_and(|spec| spec.draining).then_some(("end the drain", "`draining: true`")),
         tenant.is_some_and(|spec| spec.deletion_protection).then_some(("remove the deletion protection", "`deletionProtection: true`")),
+        tenant.is_some_and(|spec| spec.deny_egress).then_some(("allow the egress", "`denyEgress: true`")),
     ];
     all.into_iter().flatten().collect()
 }

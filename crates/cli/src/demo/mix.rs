@@ -49,6 +49,7 @@ fn one(number: usize, owners: usize, random: &mut StdRng) -> DemoTenant {
         volumes: std::collections::BTreeMap::new(),
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         namespace: None,
         deadline: None,
         constraints: Constraints::default(),

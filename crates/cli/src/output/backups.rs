@@ -15,10 +15,15 @@ pub fn time(backup: &v1::Backup) -> String {
     timestamp_from_wire(&backup.time.unwrap_or_default())
 }
 
-/// In whole seconds, minutes or hours.
 #[must_use]
 pub fn age(backup: &v1::Backup) -> String {
-    let seconds = u64::try_from(jiff::Timestamp::now().as_second() - backup.time.unwrap_or_default().seconds).unwrap_or(0);
+    span(jiff::Timestamp::now().as_second() - backup.time.unwrap_or_default().seconds)
+}
+
+/// In whole seconds, minutes or hours.
+#[must_use]
+pub fn span(seconds: i64) -> String {
+    let seconds = u64::try_from(seconds).unwrap_or(0);
     let unit = [3600, 60].into_iter().find(|unit| seconds >= 2 * unit).unwrap_or(1);
     Span(seconds / unit * unit * 1000).to_string()
 }
@@ -40,7 +45,7 @@ fn words(backup: &v1::Backup) -> [String; 3] {
 
 /// `status.backup` of a tenant's document.
 pub(super) fn status(status: &v1::BackupStatus) -> Value {
-    let v1::BackupStatus { store, repository, newest, error, restore, .. } = status;
+    let v1::BackupStatus { store, repository, newest, error, restore, verified, .. } = status;
     let restore = restore.as_ref().map(|it| {
         filled([("stage", json!(format!("{:?}", it.stage()))), ("backup", json!(it.backup.as_ref().map(time))), ("error", json!(it.error))])
     });
@@ -50,7 +55,14 @@ pub(super) fn status(status: &v1::BackupStatus) -> Value {
         ("newest", json!(newest.as_ref().map(document))),
         ("error", json!(error)),
         ("restore", json!(restore)),
+        ("verified", json!(verified.as_ref().map(verification))),
     ])
+}
+
+#[must_use]
+pub fn verification(it: &v1::Verification) -> Value {
+    let [time, backup] = [it.time, it.backup_time].map(|time| json!(time.as_ref().map(timestamp_from_wire)));
+    filled([("time", time), ("backup", backup), ("error", json!(it.error))])
 }
 
 fn filled<const N: usize>(fields: [(&str, Value); N]) -> Value {

@@ -11,6 +11,7 @@ use roadstead_documents::quantity::{Span, duration_from_wire};
 use roadstead_documents::tenant::{ClassRef, timestamp_from_wire};
 use roadstead_wire::cluster::orphan_warning;
 
+use super::backup::erase::{erase, kept_backups};
 use super::deletions::{read_unless_gone, until_released};
 use super::kinds::{Word, connect_for_tenants, named};
 use super::settling::until_settled_as_is;
@@ -44,6 +45,9 @@ pub struct Delete {
     /// Remove a tenant's volumes instead of keeping them for the retention of its class.
     #[arg(long)]
     purge: bool,
+    /// With --purge: first make the tenant's backups unreadable.
+    #[arg(long, requires = "purge", conflicts_with = "ignore_not_found")]
+    erase: bool,
     /// Delete even if this loses a volume that is being deleted, or that only the target of a move has.
     #[arg(long)]
     i_know: bool,
@@ -89,6 +93,16 @@ impl Delete {
                 );
             }
             let is_protected = before.as_ref().and_then(|tenant| tenant.spec.as_ref()).is_some_and(|spec| spec.deletion_protection);
+            if self.erase && kind == Kind::Tenant {
+                let waiting = waiting.unwrap_or_else(|| Waiting::within(self.connection.timeout));
+                match erase(&client, &name, self.i_know, self.dry_run, waiting).await {
+                    Ok(left) => left.into_iter().try_for_each(|left| all.add(Err(left)))?,
+                    Err(failure) => {
+                        all.add(Err(failure))?;
+                        continue;
+                    }
+                }
+            }
             let mut deleted = self.one(&client, kind, &name).await;
             // The service deletes a limited client's tenant only in the revision whose owner it has checked.
             if deleted.as_ref().is_err_and(|failure| failure.exit == Exit::Conflict) {
@@ -119,6 +133,7 @@ impl Delete {
                 // Of the roles that may delete, only `client` may not read classes, and only `client` may not undelete.
                 released.needs_operator |= retain.as_ref().is_err_and(|failure| failure.exit == Exit::Permission);
                 out(&indented(&fate_of_volumes(&name, &before, retain.ok().flatten(), self.purge, !released.needs_operator)));
+                kept_backups(&before).filter(|_| self.purge && !self.erase).into_iter().for_each(|line| out(&indented(&line)));
                 released.damaged.extend(loses_volume(&before).then(|| name.clone()));
                 released.names.push(name);
             }

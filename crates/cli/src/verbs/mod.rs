@@ -118,6 +118,8 @@ enum Verb {
     Backup(Box<backup::Backup>),
     /// Give a tenant the data of a backup.
     Restore(backup::Restore),
+    /// Create a copy of a tenant from its backup, without hostnames and egress.
+    Clone(backup::CloneTenant),
     /// Move tenants to other clusters, with their volumes.
     Move(moves::Move),
     /// Show and control tenants that move.
@@ -261,6 +263,7 @@ impl Verb {
             Self::Wake(verb) => verb.run().await,
             Self::Backup(verb) => verb.run().await,
             Self::Restore(verb) => verb.run().await,
+            Self::Clone(verb) => verb.run().await,
             Self::Secret(verb) => verb.run().await,
             Self::Move(verb) => verb.run().await,
             Self::Migration(verb) => verb.run().await,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use roadstead_api::v1;
-use roadstead_client::Client;
 use roadstead_client::leader::LeaderLookup;
+use roadstead_client::{Client, send};
 use roadstead_documents::document::API_VERSION;
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use super::rollout;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::flags::Report;
-use crate::output::{Paint, colour, paint, status};
+use crate::output::{Paint, backups, colour, paint, status};
 
 /// The most objects that a finding names in the text.
 const MAX_NAMED: usize = 3;
@@ -56,6 +56,7 @@ struct Fleet {
     drains: Vec<v1::Drain>,
     plans: Vec<v1::Plan>,
     rollouts: Vec<v1::Rollout>,
+    backups: v1::ListBackupStoresResponse,
 }
 
 impl Fleet {
@@ -74,11 +75,13 @@ impl Fleet {
             client.plans(false),
         )?;
         let rollouts = rollout::read::read_all(client, false).await?;
+        // An older service lacks this call.
+        let backups = send!(client, "list stores", backup, list_backup_stores, v1::ListBackupStoresRequest::default()).unwrap_or_default();
         let mut drains = Vec::new();
         for cluster in clusters.iter().filter(|it| it.spec.as_ref().is_some_and(|spec| spec.draining)) {
             drains.push(super::moves::drains::read(client, &cluster.name, None).await?);
         }
-        Ok(Self { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts })
+        Ok(Self { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts, backups })
     }
 }
 
@@ -96,7 +99,17 @@ struct Health {
     migrations: Counts,
     plans: Counts,
     rollouts: Counts,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest_backup: Option<OldestBackup>,
     findings: Vec<Finding>,
+}
+
+/// The tenant that would lose most if its cluster were lost now.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OldestBackup {
+    tenant: String,
+    age_seconds: i64,
 }
 
 /// A number of objects, and how many of them are in each state that occurs.
@@ -160,6 +173,10 @@ impl Health {
             migrations: Counts::of(migrations.iter().map(|it| super::moves::stage_name(it.stage()))),
             plans: Counts::of(plans.iter().map(|it| super::plans::state_name(super::plans::state_of(it)))),
             rollouts: Counts::of(rollouts.iter().map(rollout::document::state_name)),
+            oldest_backup: fleet
+                .backups
+                .oldest_age
+                .map(|age| OldestBackup { tenant: fleet.backups.oldest_tenant.clone(), age_seconds: age.seconds }),
             findings,
         }
     }
@@ -174,6 +191,9 @@ impl Health {
             ("Roll-outs", &self.rollouts),
         ];
         let mut text: String = rows.map(|(heading, counts)| format!("{heading:<12}{}\n", counts.text())).concat();
+        if let Some(OldestBackup { tenant, age_seconds }) = &self.oldest_backup {
+            text += &format!("{:<12}at most {} of writes have no backup ({tenant})\n", "Backups", backups::span(*age_seconds));
+        }
         let (verdict, tint) = if self.healthy { ("Nothing needs attention.", Paint::Green) } else { ("Needs attention:", Paint::Red) };
         text += &format!("\n{}\n", paint(verdict, tint, colour()));
         for Finding { message, objects, next, .. } in &self.findings {
@@ -191,7 +211,7 @@ impl Health {
 
 /// The findings, the most urgent first. They depend on typed states, never on the text of a message.
 fn findings(fleet: &Fleet) -> Vec<Finding> {
-    let Fleet { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts } = fleet;
+    let Fleet { service, clusters, pending, in_trouble, misplaced, migrations, drains, plans, rollouts, backups: _ } = fleet;
     let mut found = Vec::new();
     // In `next`, NAME stands for the first object.
     let mut add = |reason, message: &str, next: &str, objects: Vec<String>| {

@@ -98,6 +98,7 @@ pub fn place(number: u64, wait: bool) -> Request {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

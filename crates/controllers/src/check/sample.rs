@@ -124,6 +124,7 @@ impl Run {
             removal_approved: false,
             adoption: None,
             refill: None,
+            deny_egress: false,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

@@ -166,6 +166,13 @@ fn rules(wanted: &RuleInputs<'_>) -> Vec<Rule> {
     if wanted.moves {
         rules.push(rule("", &["pods"], &["create"], "the pods that keep a tenant's volumes mounted while they are copied"));
         rules.push(rule("", &["persistentvolumeclaims"], &["delete"], "old volumes whose namespace still forwards requests"));
+        for (group, classes, snapshots) in [
+            ("snapshot.storage.k8s.io", "volumesnapshotclasses", "volumesnapshots"),
+            ("groupsnapshot.storage.k8s.io", "volumegroupsnapshotclasses", "volumegroupsnapshots"),
+        ] {
+            rules.push(rule(group, &[classes], &["list"], "whether the storage can make snapshots"));
+            rules.push(rule(group, &[snapshots], &["list", "create", "delete"], "backups that show one moment"));
+        }
         rules.push(rule(RBAC, &["roles", "rolebindings"], &["list"], "naming the roles that a move does not copy"));
         rules.push(rule("discovery.k8s.io", &["endpointslices"], &["list"], "naming the addresses that a move does not copy"));
     }

@@ -1,12 +1,15 @@
 //! Commands about backup stores and backups.
 
 use super::applier::{Applier, CommandResult};
-use crate::model::backup::{BackupCommand, Backups, News, RestoreStage, Store};
+use crate::model::backup::{BackupCommand, Backups, Erasure, News, RestoreStage, Store};
 use crate::model::secret::Sealed;
-use crate::model::{ClusterId, Tenant, TenantId};
-use crate::rules::backup::{check_backup, is_news};
+use crate::model::{ClusterId, FeatureLevel, Tenant, TenantId};
+use crate::rules::backup::{check_backup, is_news, key_holders};
 use crate::rules::{find_cluster, find_tenant};
 use crate::state::clusters_of;
+
+/// How many earlier repositories of a tenant are remembered.
+const MAX_EARLIER: usize = 16;
 
 impl Applier<'_> {
     pub(super) fn backup(&mut self, command: &BackupCommand) -> CommandResult {
@@ -18,7 +21,21 @@ impl Applier<'_> {
                 self.state.backed_up().collect::<Vec<_>>().into_iter().for_each(|id| self.change_backups(id, |_| {}));
             }
             BackupCommand::DeleteStore(name) => drop(self.state.records.backup_stores.remove(name)),
-            BackupCommand::Request(name) => self.change_backups(find_tenant(self.state, name)?.id, |backups| backups.requested = revision),
+            BackupCommand::Request(name) => {
+                self.change_backups(find_tenant(self.state, name)?.id, |it| (it.requested, it.extras.erasure) = (revision, None))
+            }
+            BackupCommand::Verify(name) => {
+                self.change_backups(find_tenant(self.state, name)?.id, |it| it.extras.verify_requested = revision)
+            }
+            BackupCommand::Erase(name) => self.change_backups(find_tenant(self.state, name)?.id, |it| {
+                it.extras.erasure = Some(Erasure { request: revision, result: it.repository.is_none().then_some(Ok(())) });
+            }),
+            BackupCommand::Create(new) => return self.create_from_backup(new),
+            BackupCommand::ForceRestore(name, point) => {
+                let tenant = find_tenant(self.state, name)?;
+                self.request_restore(&tenant, point);
+                self.change_backups(tenant.id, |it| it.extras.forced = it.restoring().map(|restore| restore.id));
+            }
             BackupCommand::Restore(name, point) => self.request_restore(&find_tenant(self.state, name)?, point),
             BackupCommand::AbortRestore(name) => {
                 self.abort_restore(find_tenant(self.state, name)?.id, &format!("{} has aborted the restore", self.caller()))
@@ -38,29 +55,60 @@ impl Applier<'_> {
 
     fn record_news(&mut self, cluster: ClusterId, id: TenantId, news: News) {
         match news {
-            News::Repository(new) => self.change_backups(id, |backups| (backups.repository, backups.newest) = (Some(new), None)),
+            News::Repository(new) => {
+                self.remember_repository(id);
+                self.change_backups(id, |it| (it.repository, it.newest, it.extras.verified) = (Some(new), None, None));
+            }
             News::Key(_, copy) => self.add_password(id, &copy),
             News::Made(_, point) => {
                 if self.state.restore_of(id).is_some_and(|it| it.wants_newest && it.stage == RestoreStage::Write) {
                     self.write_instead(id, &point);
                 }
-                self.change_backups(id, |backups| (backups.newest, backups.failure) = (Some(point), None));
+                let now = self.time();
+                self.change_backups(id, |backups| {
+                    if let Some(work) = backups.extras.rollout.as_mut().filter(|work| point.revision >= work.request) {
+                        work.made.get_or_insert(now);
+                    }
+                    (backups.newest, backups.failure) = (Some(point), None);
+                });
             }
             News::Failed(revision, why) => self.change_backups(id, |backups| backups.failure = Some((revision, why))),
             News::Stage(_, stage, result) => self.end_stage(cluster, id, stage, result),
+            News::Verified(verified) => self.change_backups(id, |backups| backups.extras.verified = Some(verified)),
+            News::Erased(erasure) => self.change_backups(id, |it| {
+                if erasure.result == Some(Ok(())) {
+                    (it.repository, it.newest, it.failure) = (None, None, None);
+                }
+                it.extras.erasure = Some(erasure);
+            }),
+        }
+    }
+
+    /// Records where a repository with backups stays behind, so that an erasure can name it.
+    pub(super) fn remember_repository(&mut self, id: TenantId) {
+        let record = self.state.backups_of(id).filter(|it| it.newest.is_some() && self.state.level() >= FeatureLevel::RECOVERY);
+        if let Some(old) = record.and_then(|it| it.repository.as_ref())
+            && let Some(location) = self.state.backup_store(&old.store).map(|store| store.spec.location_of(&old.name))
+        {
+            self.change_backups(id, |backups| {
+                backups.extras.earlier.insert(0, location);
+                backups.extras.earlier.truncate(MAX_EARLIER);
+            });
         }
     }
 
     /// Also drops the copies of the clusters that the tenant has left.
     fn add_password(&mut self, id: TenantId, copy: &Sealed) {
-        let keys: Vec<_> =
-            self.state.tenant_by_id(id).iter().flat_map(clusters_of).filter_map(|cluster| self.state.secret_key(cluster)).collect();
+        let Some(tenant) = self.state.tenant_by_id(id) else { return };
+        let mut keys = key_holders(self.state, &tenant);
+        keys.extend(clusters_of(&tenant).filter_map(|cluster| self.state.secret_key(cluster)));
         self.change_backups(id, |backups| {
             if let Some(repository) = &mut backups.repository {
                 repository.copies.retain(|known| keys.contains(&known.key));
                 repository.copies.push(copy.clone());
             }
         });
+        self.pass_password_on(id);
     }
 
     /// Changes a tenant's record if it has one, and lets its agents and watchers know.

@@ -1,9 +1,10 @@
-//! The stages of a tenant's restore. Only a tenant without volumes skips `Save`, so a restore never overwrites the only copy of any data.
+//! The stages of a tenant's restore. Only a tenant without volumes skips `Save`, so only a forced restore can overwrite the only copy
+//! of any data.
 
 use super::applier::Applier;
-use crate::model::backup::{Point, Restore, RestoreStage};
+use crate::model::backup::{LostPlace, Point, Restore, RestoreStage};
 use crate::model::secret::Resealed;
-use crate::model::{Binding, ClusterId, EventKind, Phase, Revision, Tenant, TenantFacts, TenantId};
+use crate::model::{Binding, ClusterId, EventKind, FeatureLevel, Phase, Revision, Tenant, TenantFacts, TenantId};
 use crate::rules::backup::with_version_of;
 
 impl Applier<'_> {
@@ -27,7 +28,7 @@ impl Applier<'_> {
         self.return_to_version(id);
     }
 
-    fn begin_restore(&mut self, id: TenantId, point: Point, stage: RestoreStage) {
+    pub(super) fn begin_restore(&mut self, id: TenantId, point: Point, stage: RestoreStage) {
         self.add_event(id, EventKind::RestoreBegan(point.time));
         let restore =
             Restore { id: self.revision(), began: self.time(), point, wants_newest: false, stage, saved_in: None, error: String::new() };
@@ -50,17 +51,22 @@ impl Applier<'_> {
         }
     }
 
-    /// After a restore of the service, these restores have probably ended long ago.
+    /// After a restore of the service, these restores and erasures have probably ended long ago.
     pub(super) fn abort_unwritten_restores(&mut self) {
         let is_unwritten = |id: &TenantId| self.state.restore_of(*id).is_some_and(|restore| restore.stage != RestoreStage::Write);
         let unwritten: Vec<_> = self.state.backed_up().filter(is_unwritten).collect();
         unwritten.into_iter().for_each(|id| self.abort_restore(id, "the placement service was restored"));
+        let erasing: Vec<_> =
+            self.state.backed_up().filter(|id| self.state.backups_of(*id).is_some_and(|it| it.erasing().is_some())).collect();
+        erasing.into_iter().for_each(|id| self.change_backups(id, |backups| backups.extras.erasure = None));
     }
 
     pub(super) fn end_stage(&mut self, cluster: ClusterId, id: TenantId, stage: RestoreStage, result: Result<Vec<Resealed>, String>) {
+        let is_forced = self.state.backups_of(id).is_some_and(|it| it.restoring().is_some_and(|open| Some(open.id) == it.extras.forced));
         match (stage, result) {
             (RestoreStage::Check, Ok(_)) => self.change_restore(id, |restore| restore.stage = RestoreStage::Save),
             (RestoreStage::Save, Ok(_)) => self.begin_to_write(id),
+            (RestoreStage::Save, Err(_)) if is_forced => self.begin_to_write(id),
             (RestoreStage::Write, Ok(secrets)) => self.finish_restore(cluster, id, secrets),
             (RestoreStage::Check | RestoreStage::Save, Err(why)) => {
                 let what = if stage == RestoreStage::Check { "the chosen backup" } else { "the backup of its present data" };
@@ -91,7 +97,10 @@ impl Applier<'_> {
             && let Some(tenant) = self.state.tenant_by_id(id)
             && let Ok(spec) = with_version_of(self.state, &tenant, &restore.point)
         {
-            let _reported_by_agent = self.update_tenant(&spec, None);
+            let undone = self.undone_by_restore(&tenant, &spec.version);
+            if self.update_tenant(&spec, None).is_ok() {
+                undone.into_iter().for_each(|rolled| self.await_restored_member(&tenant, rolled));
+            }
         }
     }
 
@@ -107,6 +116,8 @@ impl Applier<'_> {
         self.change_backups(id, |backups| (backups.newest, backups.failure) = (backups.restoring().map(|it| it.point.clone()), None));
         self.change_restore(id, |restore| (restore.stage, restore.error) = (RestoreStage::Done, String::new()));
         self.add_event(id, EventKind::RestoreEnded(Ok(())));
+        self.leave_origin(id);
+        self.restart_time_of_member(id);
     }
 
     /// Takes a tenant out of a lost cluster. If it `restores`, it gets its backup, unless it has a newer copy elsewhere.
@@ -115,6 +126,9 @@ impl Applier<'_> {
         let (before, was_restoring) = (place(self).filter(|binding| binding.cluster == lost), self.state.restore_of(id).is_some());
         self.forget_tenant(lost, id);
         let Some(before) = before else { return };
+        if self.state.level() >= FeatureLevel::RECOVERY && self.state.tenant_by_id(id).is_some() {
+            self.state.records.lost_places.insert(id, LostPlace::V1(before.epoch));
+        }
         let (point, has_copy) = (self.state.recovery_point(id).filter(|_| restores || was_restoring).cloned(), place(self).is_some());
         if has_copy || point.is_none() {
             self.pin_backups(id);

@@ -50,6 +50,8 @@ mod join;
 mod secret;
 mod backup;
 mod from_backup;
+mod clone;
+mod rollout_backups;
 mod cluster;
 mod fleet;
 mod capacity;

@@ -14,6 +14,33 @@ pub fn take_over(backup: &mut State, replaced: &State) {
         keep_endangered_tenants_running(backup, replaced);
         keep_failed_versions(backup, replaced);
     }
+    if replaced.level().min(backup.level()) >= FeatureLevel::RECOVERY {
+        keep_repositories(backup, replaced);
+    }
+}
+
+/// Keeps track of the repositories that tenants have begun or erased since the backup. Otherwise a failover would not find their newest
+/// data, and an erasure would leave it readable.
+fn keep_repositories(backup: &mut State, replaced: &State) {
+    for (id, now) in replaced.records.backups.iter().filter(|(_, now)| now.extras.origin.is_none()) {
+        let name = |state: &State| state.tenant_by_id(*id).map(|tenant| tenant.spec.name);
+        let mut record = backup.backups_of(*id).cloned().unwrap_or_default();
+        let [old, new] = [&record, now].map(|it| it.repository.as_ref());
+        if name(backup) != name(replaced)
+            || old.map(|it| &it.name) == new.map(|it| &it.name)
+            || new.is_none() && now.extras.erasure.is_none()
+        {
+            continue;
+        }
+        if let Some(new) = new.filter(|new| backup.backup_store(&new.store).is_none()) {
+            record.extras.earlier.extend(replaced.backup_store(&new.store).map(|store| store.spec.location_of(&new.name)));
+        } else {
+            // The repository changes only between restores, so the recorded one has ended.
+            (record.repository, record.newest, record.restore) = (new.cloned(), now.newest.clone(), None);
+            (record.extras.origin, record.extras.earlier) = (None, now.extras.earlier.clone());
+        }
+        backup.records.backups.insert(*id, record);
+    }
 }
 
 /// Lets a tenant run on that the backup has as hibernated, if a stop would destroy one of its volumes.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::applier::{Applier, CommandResult};
 use crate::model::rollout::{Member, MemberStatus, RolledOut, Rollout, RolloutState, RolloutStep};
 use crate::model::{ClusterId, FeatureLevel, Name, Rejection, Requests, Revision, ShardId, TenantId, TenantSpec};
-use crate::rules::rollout::{Evidence, Progress, evidence, has_trouble, is_broken, reports_readiness};
+use crate::rules::rollout::{Evidence, Prepared, Progress, evidence, has_trouble, is_broken, prepared, reports_readiness};
 
 type Shards = BTreeSet<(ClusterId, ShardId)>;
 
@@ -29,6 +29,7 @@ impl Applier<'_> {
                     let changing = MemberStatus::Changing { since: self.time(), was_troubled: false };
                     self.update_member(class, *id, |status| (*status == MemberStatus::Unverified).then_some(changing));
                 }
+                RolloutStep::Backup(id) => self.prepare_member(&rollout, *id),
                 RolloutStep::Remove(id) => _ = self.state.records.rollout_members.remove(&(class.clone(), *id)),
                 RolloutStep::Stop | RolloutStep::BeginCohort(_) | RolloutStep::Finish => self.advance_rollout(&rollout, step),
             }
@@ -62,10 +63,12 @@ impl Applier<'_> {
         if limited.as_ref().is_some_and(|(shards, place)| !shards.is_empty() && !shards.contains(place)) {
             return None;
         }
+        let Ok(Prepared::Yes(backup)) = prepared(self.state, rollout, &tenant, self.time()) else { return None };
         let version = rollout.version_for(self.state, &tenant)?.to_owned();
         let rolled = RolledOut::after(self.state.rolled_out(id), rollout, &tenant.spec.version, &version);
         self.update_tenant(&TenantSpec { version, requests, ..tenant.spec.clone() }, Some(expected)).ok()?;
         self.state.records.rolled_out.insert(id, rolled);
+        self.keep_backup_for_undo(&tenant, backup);
         // A corrected version has to repair the tenants that the failed version broke, so their failures count.
         let was_troubled = has_trouble(self.state, id) && !is_broken(self.state, &tenant);
         let changing = MemberStatus::Changing { since: self.time(), was_troubled };
@@ -78,7 +81,7 @@ impl Applier<'_> {
     }
 
     /// Gives a member the status that `next` returns for its present status, if any.
-    fn update_member(&mut self, class: &Name, id: TenantId, next: impl FnOnce(&MemberStatus) -> Option<MemberStatus>) {
+    pub(super) fn update_member(&mut self, class: &Name, id: TenantId, next: impl FnOnce(&MemberStatus) -> Option<MemberStatus>) {
         if let Some(member) = self.state.member_of(class, id)
             && let Some(status) = next(&member.status)
         {

@@ -43,6 +43,7 @@ impl Applier<'_> {
         let after = Tenant { phase: Phase::Bound { binding, running: false }, reason: bounded(&placement.reason), ..tenant };
         let done = self.keep_and_answer(after, EventKind::Placed { cluster: binding.cluster, shard: binding.shard });
         self.return_to_version(id);
+        self.announce_original(id);
         Ok(done)
     }
 

@@ -389,6 +389,10 @@ fn secret(state: &State, command: &SecretCommand) -> Decided {
 }
 
 fn backup(state: &State, command: &BackupCommand) -> Decided {
+    // An error would fail the agent's whole report. It repeats its news.
+    if matches!(command, BackupCommand::Report(_)) && command.needs_recovery() && state.level() < FeatureLevel::RECOVERY {
+        return Ok(Decision::unchanged(state.revision()));
+    }
     rules::backup::check_backup(state, command)?;
     if let BackupCommand::Report(report) = command {
         let cluster = find_cluster(state, &report.cluster)?;

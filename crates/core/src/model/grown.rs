@@ -34,6 +34,21 @@ pub enum Shape {
     V1,
 }
 
+/// For `#[serde(with)]` on a field that takes the place of a [`Shape`]. Its default has the bytes of `V1`.
+pub(super) mod in_shape {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Shape;
+
+    pub(crate) fn serialize<T: Serialize + Default + PartialEq, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
+        (*value != T::default()).then_some((Shape::V1, value)).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+        Ok(Option::<(Shape, T)>::deserialize(deserializer)?.unwrap_or_default().1)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -60,6 +60,7 @@ pub struct TenantIntent {
     pub adoption: Option<Box<Adoption>>,
     /// Set while the volumes receive the data of a backup.
     pub refill: Option<Refill>,
+    pub deny_egress: bool,
 }
 
 /// Which volumes a restore may write to.

@@ -177,9 +177,12 @@ impl FeatureLevel {
 
     /// Tenants have backups, and can be restored from them.
     pub const BACKUPS: Self = Self(19);
+
+    /// Backups can come from snapshots, be verified, cloned and erased, and take part in roll-outs. A lost cluster that returns stops its tenants.
+    pub const RECOVERY: Self = Self(20);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(19);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(20);

@@ -65,10 +65,12 @@ pub struct TenantSpec {
     pub adoption: Option<Box<Adoption>>,
     /// Replaces the policy of the class.
     pub backup: Option<Box<BackupPolicy>>,
+    /// Whether the `egress` of the class is left out, as for a clone.
+    pub deny_egress: bool,
 }
 
 /// The deadline, and the fields that were added later.
-pub(crate) type GrownDeadline = Grown<Timestamp, Grown<Box<Adoption>, Option<Box<BackupPolicy>>>>;
+pub(crate) type GrownDeadline = Grown<Timestamp, Grown<Box<Adoption>, Grown<Box<BackupPolicy>, bool>>>;
 
 /// The fields of a [`TenantSpec`] in the order of their encoding.
 type StoredSpec =
@@ -79,7 +81,8 @@ impl From<StoredSpec> for TenantSpec {
         let ((name, owner, class, version, values, hostnames, volumes), rest) = stored;
         let (desired, priority, deletion_protection, grown, constraints, requests) = rest;
         let (deadline, later) = grown.split();
-        let (adoption, backup) = later.split();
+        let (adoption, latest) = later.split();
+        let (backup, deny_egress) = latest.split();
         Self {
             name,
             owner,
@@ -96,6 +99,7 @@ impl From<StoredSpec> for TenantSpec {
             requests,
             adoption,
             backup,
+            deny_egress,
         }
     }
 }
@@ -103,7 +107,7 @@ impl From<StoredSpec> for TenantSpec {
 impl Serialize for TenantSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let first = (&self.name, &self.owner, &self.class, &self.version, &self.values, &self.hostnames, &self.volumes);
-        let grown = Grown::of(self.deadline, Grown::of(self.adoption.as_ref(), self.backup.as_ref()));
+        let grown = Grown::of(self.deadline, Grown::of(self.adoption.as_ref(), Grown::of(self.backup.as_ref(), self.deny_egress)));
         (first, (self.desired, self.priority, self.deletion_protection, grown, &self.constraints, self.requests)).serialize(serializer)
     }
 }

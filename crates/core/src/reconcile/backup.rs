@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::{Condition, NamespaceSeen, Step, TenantSeen, undone_class_change};
-use crate::model::backup::{BackupIntent, Cause, Consistency, Keep, Point, RestoreStage};
+use crate::model::backup::{BackupIntent, Backups, Cause, Consistency, Keep, Point, RestoreStage};
 use crate::model::intent::TenantIntent;
 use crate::model::{Millis, Revision, Role, Timestamp};
 
+/// How many restores run at a time in a cluster.
+pub const RESTORES_AT_ONCE: usize = 8;
 const HOUR: Millis = Millis::from_secs(3600);
 const DAY: Millis = Millis(24 * HOUR.0);
 /// Also how long requested backups and replaced data stay.
@@ -14,9 +16,14 @@ const WEEK: Millis = Millis(7 * DAY.0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
+    /// `Live` stands for every backup of a tenant that may write.
     BackUp(Cause, Consistency),
     /// A stage of the restore with this id.
     Restore(Revision, RestoreStage),
+    /// A trial restore of the newest backup.
+    Verify(Cause),
+    /// The erasure with this request.
+    Erase(Revision),
 }
 
 impl Work {
@@ -26,6 +33,8 @@ impl Work {
         match self {
             Self::BackUp(_, consistency) => backup.policy.is_some() && (consistency == Consistency::Live || tenant.role == Role::Stopped),
             Self::Restore(id, stage) => backup.record.restoring().is_some_and(|it| (it.id, it.stage) == (id, stage)),
+            Self::Verify(_) => backup.policy.is_some(),
+            Self::Erase(request) => backup.record.erasing() == Some(request),
         }
     }
 }
@@ -49,6 +58,9 @@ pub fn next(
         };
         return may_begin.then_some(Work::Restore(restore.id, restore.stage));
     }
+    if let Some(request) = backup.record.erasing() {
+        return Some(Work::Erase(request));
+    }
     let policy = backup.policy.as_ref()?;
     let is_stopped = tenant.role == Role::Stopped;
     let consistency = if is_stopped && seen.stopped { Consistency::Stopped } else { Consistency::Live };
@@ -61,11 +73,23 @@ pub fn next(
     }
     let is_due = match newest {
         None => is_settled,
-        Some(point) if is_stopped => is_settled && (point.consistency == Consistency::Live || point.revision < backup.revision),
+        Some(point) if is_stopped => is_settled && (point.consistency != Consistency::Stopped || point.revision < backup.revision),
         // The difference also covers a clock that was set back.
         Some(point) => now.0.abs_diff(point.time.0) >= policy.every.0 || is_settled && is_outdated(point, tenant),
     };
-    (is_intact && is_due).then_some(Work::BackUp(Cause::Scheduled, consistency))
+    // The verification goes first, because backups that take longer than their interval are always due.
+    let verify = due_verification(&backup.record, policy.verify, now).filter(|_| is_claimed && newest.is_some()).map(Work::Verify);
+    verify.or((is_intact && is_due).then_some(Work::BackUp(Cause::Scheduled, consistency)))
+}
+
+/// A failed verification is repeated each hour, so that its trouble ends after a repair.
+fn due_verification(record: &Backups, every: Option<Millis>, now: Timestamp) -> Option<Cause> {
+    let (answered, last) = record.extras.verified.as_ref().map(|it| (it.request, it.time)).unwrap_or_default();
+    if record.extras.verify_requested > answered {
+        return Some(Cause::Requested);
+    }
+    let every = every.into_iter().chain(record.failed_verification().map(|_| HOUR)).min()?;
+    (now.since(last) >= every).then_some(Cause::Scheduled)
 }
 
 /// Whether a failover to this backup would undo a roll-out or a restore, or lack a secret.

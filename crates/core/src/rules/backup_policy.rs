@@ -8,10 +8,19 @@ pub(crate) fn check_backups_supported(state: &State) -> Result<(), Rejection> {
     if state.level() >= FeatureLevel::BACKUPS { Ok(()) } else { Err(invalid("backup", "needs newer replicas: upgrade all of them first")) }
 }
 
+pub(crate) fn check_recovery_supported(state: &State, field: &str, is_used: bool) -> Result<(), Rejection> {
+    if is_used && state.level() < FeatureLevel::RECOVERY {
+        Err(invalid(field, "needs newer replicas: upgrade all of them first"))
+    } else {
+        Ok(())
+    }
+}
+
 /// Checks the policy of a class, or the one that holds for a `tenant`.
 pub(crate) fn check_backup_policy(state: &State, policy: Option<&BackupPolicy>, tenant: Option<&TenantSpec>) -> Result<(), Rejection> {
-    let Some(BackupPolicy { store, .. }) = policy else { return Ok(()) };
+    let Some(BackupPolicy { store, verify, .. }) = policy else { return Ok(()) };
     check_backups_supported(state)?;
+    check_recovery_supported(state, "backup.verify", verify.is_some())?;
     let store = state.backup_store(store).ok_or_else(|| not_found(Kind::BackupStore, store.as_str()))?;
     tenant.map_or(Ok(()), |tenant| check_residency(&store.spec, tenant))
 }

@@ -3,12 +3,12 @@
 use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
 use super::{routes, secret};
-use crate::model::backup::RestoreStage;
-use crate::model::intent::{ClusterIntent, CopyIntent, Refill, RestoreGuard, TenantIntent, VolumeIntent};
+use crate::model::backup::{LostPlace, RestoreStage};
+use crate::model::intent::{ClusterIntent, CopyIntent, Links, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use crate::model::migration::{OldCopy, Side, Stage};
 use crate::model::secret::SecretsIntent;
 use crate::model::shared_storage::ReattachIntent;
-use crate::model::{ClusterId, FeatureLevel, Phase, Revision, Role, Tenant, VolumeSpec, VolumeUid, place_in};
+use crate::model::{ClusterId, Epoch, FeatureLevel, Phase, Revision, Role, Tenant, VolumeSpec, VolumeUid, place_in};
 use crate::state::State;
 
 /// The desired state of a tenant in one cluster; `None` if the tenant has no place in the cluster, or if a restore makes that place uncertain.
@@ -67,6 +67,7 @@ pub fn of_tenant(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<T
         requests: spec.requests,
         adoption: spec.adoption.clone(),
         refill,
+        deny_egress: spec.deny_egress,
         // Objects and volumes that a migration leaves behind are removed without an operator's approval.
         removal_approved: role == Role::Absent && (is_left_behind || state.removal_approval(tenant.id, &place).is_some()),
         vacated: vacated_of(state, tenant.id),
@@ -159,6 +160,24 @@ pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: 
         reattach: None,
     });
     Some(intent)
+}
+
+/// The intent with which a cluster stops an orphan of this epoch; `None` unless that place was lost, and the tenant has another one.
+#[must_use]
+pub fn of_superseded(state: &State, tenant: &Tenant, cluster: ClusterId, epoch: Epoch) -> Option<TenantIntent> {
+    let LostPlace::V1(lost) = state.records.lost_places.get(&tenant.id)?;
+    let is_superseded = epoch <= *lost && place_in(tenant, cluster).is_none() && state.fenced_count() == 0;
+    let mut intent = of_tenant(state, tenant, tenant.phase.binding().filter(|_| is_superseded)?.cluster)?;
+    intent.volumes.iter_mut().for_each(|volume| volume.uid = None);
+    Some(TenantIntent {
+        epoch,
+        role: Role::Stopped,
+        copy: None,
+        refill: None,
+        links: Links::default(),
+        secrets: SecretsIntent::default(),
+        ..intent
+    })
 }
 
 /// The desired state of a cluster.

@@ -35,7 +35,7 @@ pub mod secret;
 pub mod backup;
 mod backup_policy;
 
-pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_not_restoring};
+pub(crate) use backup_policy::{check_backup_policy, check_backups_supported, check_not_restoring, check_recovery_supported};
 pub mod intent;
 mod orphans;
 mod static_volumes;

@@ -31,6 +31,7 @@ pub fn resolve(state: &State, spec: &mut TenantSpec) -> Result<(), Rejection> {
     }
     check_constraints(&spec.constraints)?;
     check_names(state, class, spec)?;
+    super::check_recovery_supported(state, "spec.deny_egress", spec.deny_egress)?;
     super::check_backup_policy(state, spec.backup.as_deref().or(class.backup.as_ref()), Some(spec))?;
     spec.requests = requests_of(class, spec)?;
     Ok(())

@@ -90,6 +90,7 @@ fn spec(number: usize, owner_number: u8, cpu: u64, constraints: Constraints) -> 
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

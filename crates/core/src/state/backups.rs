@@ -1,7 +1,7 @@
 //! Queries about backups.
 
 use super::State;
-use crate::model::backup::{BackupPolicy, Backups, Point, Restore, Store};
+use crate::model::backup::{BackupPolicy, Backups, Origin, Point, Restore, Store};
 use crate::model::{Name, TenantId, TenantSpec};
 
 impl State {
@@ -34,6 +34,12 @@ impl State {
     #[must_use]
     pub fn restore_of(&self, id: TenantId) -> Option<&Restore> {
         self.backups_of(id)?.restoring()
+    }
+
+    /// The clones that still read a tenant's repository.
+    pub fn unfinished_clones(&self, id: TenantId) -> impl Iterator<Item = TenantId> {
+        let clones = self.backups_of(id).into_iter().flat_map(|backups| &backups.extras.clones).copied();
+        clones.filter(move |clone| self.backups_of(*clone).is_some_and(|it| it.extras.origin == Some(Origin::CloneOf(id))))
     }
 
     /// The backup that a tenant gets if its cluster is lost.

@@ -143,6 +143,7 @@ mod tests {
                 desired: Desired::Hibernated,
                 priority: -5,
                 deletion_protection: true,
+                deny_egress: false,
                 adoption: None,
                 backup: None,
                 deadline: Some(Timestamp(99)),

@@ -35,12 +35,17 @@ pub fn news(fleet: &Fleet, tenant: &str, news: News) -> Ask {
 /// Adds a store, a class with backups, and a tenant with one backup.
 pub fn add_tenant(fleet: &mut Fleet, tenant: &str, cluster: &str) -> Point {
     fleet.must(put_store(1));
-    let policy = BackupPolicy { shape: Shape::V1, store: name("vault"), every: Millis::from_secs(60), keep: KEEP };
+    let policy = BackupPolicy { verify: None, store: name("vault"), every: Millis::from_secs(60), keep: KEEP };
     fleet.must(Ask::PutClass { class: Box::new(ClassVersion { backup: Some(policy), ..class("saved", 100) }) });
     let spec = Box::new(TenantSpec { version: "saved".to_owned(), ..spec(tenant) });
     fleet.must(Ask::AdoptTenant { spec, cluster: name(cluster), shard: None });
     fleet.report_facts(tenant, &[("data", 1)], None);
     fleet.must(news(fleet, tenant, News::Repository(Repository { store: name("vault"), name: tenant.to_owned(), copies: Vec::new() })));
+    back_up(fleet, tenant)
+}
+
+/// The agent reports a backup that answers all requests.
+pub fn back_up(fleet: &mut Fleet, tenant: &str) -> Point {
     let point = point(fleet.state.revision(), fleet.time);
     fleet.must(news(fleet, tenant, News::Made(tenant.to_owned(), point.clone())));
     point
@@ -56,4 +61,19 @@ pub fn end_stage(fleet: &mut Fleet, tenant: &str, error: Option<&str>) -> Restor
     fleet.must(news(fleet, tenant, News::Stage(id, stage, error.map_or(Ok(Vec::new()), |why| Err(why.to_owned())))));
     fleet.check();
     restore_of(fleet, tenant).stage
+}
+
+pub fn record_of(fleet: &Fleet, tenant: &str) -> Backups {
+    fleet.state.backups_of(fleet.tenant(tenant).id).expect("a record").clone()
+}
+
+pub fn clone_of(original: &str, new: &str, point: &Point) -> Ask {
+    let spec = TenantSpec { deny_egress: true, owner: super::owner("support"), ..spec(new) };
+    ask(BackupCommand::Create(Box::new(NewTenant { source: Source::Tenant(name(original)), spec, point: point.clone() })))
+}
+
+/// Requests an erasure, and lets the agent report its result.
+pub fn erase(fleet: &mut Fleet, tenant: &str, result: Result<(), String>) {
+    fleet.must(ask(BackupCommand::Erase(name(tenant))));
+    fleet.must(news(fleet, tenant, News::Erased(Erasure { request: fleet.state.revision(), result: Some(result) })));
 }

@@ -100,6 +100,7 @@ pub fn spec(text: &str) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

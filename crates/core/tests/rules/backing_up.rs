@@ -4,12 +4,13 @@ use super::plan_fleet::*;
 use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
-use roadstead_core::model::backup::{BackupCommand, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point};
+use roadstead_core::model::backup::{BackupCommand, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point, Repository};
 use roadstead_core::model::migration::MoveOptions;
 use roadstead_core::model::plan::{PlanControl, Purpose};
 use roadstead_core::model::{Ask, Command, Constraints, Millis, Revision, TenantSpec, Timestamp, TroubleKind};
 use roadstead_core::reconcile::backup::expired;
 use roadstead_core::rules::backup::trouble;
+use roadstead_core::rules::intent::of_superseded;
 
 /// In `c0`, the tenant `a` has a backup, and `bare` has none.
 fn saved() -> (Fleet, Point) {
@@ -133,4 +134,67 @@ fn old_backups_expire_unless_a_rule_keeps_them() {
     assert_eq!(hours(9, first), [1, 2, 24, 25, 201]);
     assert_eq!(hours(3, first), [2], "later backups stay");
     assert_eq!(hours(9, next), [0; 0]);
+}
+
+#[test]
+fn a_forced_restore_passes_a_failed_save_but_no_failed_check() {
+    let (mut fleet, point) = saved();
+    let forced = || ask(BackupCommand::ForceRestore(name("a"), point.clone()));
+    fleet.must(forced());
+    assert_eq!(end_stage(&mut fleet, "a", Some("damaged")), Aborted);
+    for (request, last) in [(restore(&point), Aborted), (forced(), Write)] {
+        fleet.must(request);
+        assert_eq!([None, Some("full")].map(|error| end_stage(&mut fleet, "a", error)), [Save, last]);
+    }
+}
+
+#[test]
+fn a_clone_uses_the_repository_of_its_original_only_until_it_is_written() {
+    let (mut fleet, point) = saved();
+    fleet.must(clone_of("a", "twin", &point));
+    fleet.refused(clone_of("a", "twin", &point));
+    act(&mut fleet);
+    assert_eq!(record_of(&fleet, "twin").repository, record_of(&fleet, "a").repository);
+    for command in [BackupCommand::Erase(name("a")), BackupCommand::Erase(name("twin")), BackupCommand::Request(name("twin"))] {
+        fleet.refused(ask(command));
+    }
+    fleet.report_facts("twin", &[("data", 2)], None);
+    assert_eq!(end_stage(&mut fleet, "twin", None), Done);
+    assert_eq!((record_of(&fleet, "twin").repository, record_of(&fleet, "a").newest), (None, Some(point)));
+}
+
+#[test]
+fn only_a_confirmed_erasure_forgets_the_repository() {
+    let (mut fleet, _) = saved();
+    for result in [Err("the store is down".to_owned()), Ok(())] {
+        erase(&mut fleet, "a", result.clone());
+        assert_eq!(record_of(&fleet, "a").repository.is_none(), result.is_ok());
+        assert!(trouble(&fleet.state, &fleet.tenant("a"), fleet.time).unwrap().why.contains("erased"));
+    }
+}
+
+#[test]
+fn only_an_orphan_from_a_lost_place_is_stopped() {
+    let (mut fleet, _) = saved();
+    let old = fleet.tenant("a").phase.binding().unwrap();
+    let is_stopped =
+        |fleet: &Fleet, cluster, epoch| of_superseded(&fleet.state, &fleet.tenant("a"), id_of(fleet, cluster), epoch).is_some();
+    assert!(!is_stopped(&fleet, "c1", old.epoch));
+    fail_over(&mut fleet);
+    assert_eq!([old.epoch, fleet.state.revision()].map(|epoch| is_stopped(&fleet, "c0", epoch)), [true, false]);
+}
+
+#[test]
+fn a_restore_of_the_service_keeps_track_of_new_and_erased_repositories() {
+    let (mut fleet, point) = saved();
+    fleet.must(clone_of("a", "twin", &point));
+    act(&mut fleet);
+    let mut restored = fleet.state.clone();
+    fleet.report_facts("twin", &[("data", 2)], None);
+    end_stage(&mut fleet, "twin", None);
+    let own = Repository { store: name("vault"), name: "twin".to_owned(), copies: Vec::new() };
+    fleet.must(news(&fleet, "twin", News::Repository(own.clone())));
+    erase(&mut fleet, "a", Ok(()));
+    roadstead_core::apply::take_over(&mut restored, &fleet.state);
+    assert_eq!(["a", "twin"].map(|it| restored.backups_of(fleet.tenant(it).id).unwrap().repository.clone()), [None, Some(own)]);
 }

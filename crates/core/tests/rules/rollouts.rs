@@ -4,6 +4,7 @@ mod changes;
 mod evidence;
 mod failures;
 mod undoing;
+mod with_backups;
 
 use crate::common::*;
 use roadstead_core::model::rollout::{

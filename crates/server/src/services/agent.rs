@@ -191,6 +191,7 @@ impl AgentService for Agents {
         if let Some(progress) = progress.filter(|_| state.level() >= FeatureLevel::MIGRATION) {
             self.context.submit(by, None, Ask::ReportProgress(Box::new(progress))).await?;
         }
-        Ok(Response::new(v1::ObserveResponse { revision: Some(revision), tell_within: Some(report_within), complete_wanted }))
+        let superseded = super::superseded::intents(&*self.context.state(false).await?, &name, &message.running_orphans);
+        Ok(Response::new(v1::ObserveResponse { superseded, revision: Some(revision), tell_within: Some(report_within), complete_wanted }))
     }
 }

@@ -6,15 +6,18 @@ use roadstead_api::v1;
 use roadstead_api::v1::backup_service_server::BackupService;
 use roadstead_core::model::backup::BackupCommand;
 use roadstead_core::model::{Ask, Retry};
-use roadstead_wire::backup::{password, point, put_store, wire_store};
+use roadstead_core::rules::backup::oldest;
+use roadstead_wire::backup::{password, point, put_store, wall_time, wire_store};
 use roadstead_wire::check::{At, Check};
+use roadstead_wire::clone::new_tenant;
 use roadstead_wire::errors::ApiError;
 use roadstead_wire::tenant::wire_backup_intent;
-use roadstead_wire::values::wire_revision;
+use roadstead_wire::values::{wire_duration, wire_revision};
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::change::ChangeCall;
+use super::class_checks::check_values;
 use super::context::Context;
 use super::dry_run::commit_or_try;
 use crate::auth::Access;
@@ -51,7 +54,10 @@ impl BackupService for Backups {
     ) -> Result<Response<v1::ListBackupStoresResponse>, Status> {
         let state = self.context.read(request.into_inner().consistency).await?;
         let stores = state.backup_stores().map(|it| v1::BackupStore { revision: Some(wire_revision(it.changed)), ..wire_store(&it.spec) });
-        Ok(Response::new(v1::ListBackupStoresResponse { stores: stores.collect() }))
+        let stores = stores.collect();
+        let found = self.context.heavy(move || Ok(oldest(&state, wall_time()))).await?;
+        let (oldest_age, name) = found.map(|(age, tenant)| (wire_duration(age), tenant.spec.name.to_string())).unzip();
+        Ok(Response::new(v1::ListBackupStoresResponse { stores, oldest_tenant: name.unwrap_or_default(), oldest_age }))
     }
 
     async fn delete_backup_store(
@@ -91,7 +97,8 @@ impl BackupService for Backups {
         let call = ChangeCall::receive(request)?;
         let checked = call.check(|check, it| {
             let backup = check.required(At::Top("backup"), it.backup.as_ref())?;
-            Some(ask(BackupCommand::Restore(check.name(TENANT, &it.tenant)?, point(check, At::Top("backup"), backup)?)))
+            let restore = if it.i_know { BackupCommand::ForceRestore } else { BackupCommand::Restore };
+            Some(ask(restore(check.name(TENANT, &it.tenant)?, point(check, At::Top("backup"), backup)?)))
         })?;
         Ok(Response::new(v1::RestoreTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
     }
@@ -100,6 +107,27 @@ impl BackupService for Backups {
         let call = ChangeCall::receive(request)?;
         let checked = call.check(|check, it| Some(ask(BackupCommand::AbortRestore(check.name(TENANT, &it.tenant)?))))?;
         Ok(Response::new(v1::AbortRestoreResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn verify_backup(&self, request: Request<v1::VerifyBackupRequest>) -> Result<Response<v1::VerifyBackupResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| Some(ask(BackupCommand::Verify(check.name(TENANT, &it.tenant)?))))?;
+        Ok(Response::new(v1::VerifyBackupResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn erase_backups(&self, request: Request<v1::EraseBackupsRequest>) -> Result<Response<v1::EraseBackupsResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let checked = call.check(|check, it| Some(ask(BackupCommand::Erase(check.name(TENANT, &it.tenant)?))))?;
+        Ok(Response::new(v1::EraseBackupsResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
+    }
+
+    async fn clone_tenant(&self, request: Request<v1::CloneTenantRequest>) -> Result<Response<v1::CloneTenantResponse>, Status> {
+        let call = ChangeCall::receive(request)?;
+        let (retry, mut new) = call.check(new_tenant)?;
+        (new.spec.class, new.spec.version) = new.point.class.clone();
+        check_values(&self.context, &new.spec).await?;
+        let checked = (retry, ask(BackupCommand::Create(Box::new(new))));
+        Ok(Response::new(v1::CloneTenantResponse { revision: self.change(&call.access, checked, call.message.dry_run).await? }))
     }
 
     async fn unlock_backups(&self, request: Request<v1::UnlockBackupsRequest>) -> Result<Response<v1::UnlockBackupsResponse>, Status> {

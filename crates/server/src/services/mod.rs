@@ -34,6 +34,8 @@ mod watch_route;
 
 pub mod secret;
 pub mod backup;
+mod superseded;
+mod failover_notes;
 
 pub mod fleet;
 mod cluster_facts;

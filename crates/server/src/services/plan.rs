@@ -1,18 +1,13 @@
 //! `PlanService`: computes, stores and controls plans, and reads the headroom.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roadstead_api::v1;
 use roadstead_api::v1::plan_service_server::PlanService;
-use roadstead_class::Class;
 use roadstead_core::decide::planning::{make_at, name_for};
-use roadstead_core::model::backup::{Consistency, Point};
-use roadstead_core::model::plan::{Plan, PlanControl, PlanRequest};
-use roadstead_core::model::{Ask, Failure, Kind, Name, Outcome, Rejection, RequestId, TenantSpec};
+use roadstead_core::model::plan::{PlanControl, PlanRequest};
+use roadstead_core::model::{Ask, Failure, Kind, Name, Outcome, Rejection, RequestId};
 use roadstead_core::rules::headroom::headroom;
-use roadstead_core::state::State;
-use roadstead_wire::backup::{HAVE_BACKUPS, wall_time};
 use roadstead_wire::check::{At, Check};
 use roadstead_wire::errors::{ApiError, rejection_error};
 use roadstead_wire::values::{wire_resources, wire_revision};
@@ -58,10 +53,7 @@ impl Plans {
         let (now, frozen) = (self.context.now(&state, LINEARIZABLE).await?, Arc::clone(&state));
         let make = move || {
             let mut made = make_at(&frozen, &order, seed, now, class_obstacle).map_err(|why| no_plan(&why))?;
-            made.notes.extend(notes_on_failover(&frozen, &made));
-            for planned in made.moves.iter_mut().filter(|_| order.purpose.is_failover()) {
-                planned.why.extend(frozen.recovery_point(planned.id).map(|point| format!(", {} min old", minutes_since(point))));
-            }
+            super::failover_notes::add(&frozen, &mut made);
             Ok(made)
         };
         let made = self.context.heavy(make).await?;
@@ -71,49 +63,6 @@ impl Plans {
         self.context.submit(principal, Some(retry), Ask::Plan(PlanRequest::Store { plan: Box::new(made), apply: false })).await?;
         self.read(name, LINEARIZABLE).await
     }
-}
-
-/// Warns of what tenants will lack after a failover, even those without volumes.
-fn notes_on_failover(state: &State, plan: &Plan) -> Vec<String> {
-    let note = |text: &str, concerns: &mut dyn FnMut(&TenantSpec) -> bool| {
-        let restarted = plan.moves.iter().filter(|_| plan.purpose.is_failover()).filter_map(|planned| state.tenant_by_id(planned.id));
-        let mut concerned =
-            restarted.filter(|tenant| state.recovery_point(tenant.id).is_none()).map(|tenant| tenant.spec).filter(|spec| concerns(spec));
-        let first = concerned.next()?.name;
-        let more = Some(concerned.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}"));
-        Some(format!("{first} {text}{}", more.unwrap_or_default()))
-    };
-    let mut by_class = BTreeMap::new();
-    let secrets = note("loses its secrets: generated ones get new values, and given ones must be set again", &mut |spec| {
-        let parsed = || Class::parse(state.class(spec.class.as_str(), &spec.version)?).ok();
-        *by_class.entry((spec.class.clone(), spec.version.clone())).or_insert_with(|| parsed().is_some_and(|class| class.has_own_secrets()))
-    });
-    let adopted = "was adopted: it loses all Secrets and Helm's records, and starts only if its namespace's name is free in the target";
-    secrets.into_iter().chain(note(adopted, &mut |spec| spec.adoption.is_some())).chain(notes_on_backups(state, plan)).collect()
-}
-
-fn minutes_since(point: &Point) -> u64 {
-    wall_time().since(point.time).0 / 60_000
-}
-
-/// Sums up what `--restore` would lose.
-fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
-    let Some(lost) = plan.subject().filter(|_| plan.purpose.is_failover()) else { return Vec::new() };
-    let tenants =
-        state.tenants_of_cluster(lost.id).filter(|it| it.phase.binding().is_some_and(|it| it.cluster == lost.id) && !it.phase.is_deleted());
-    let points: Vec<_> = tenants.filter_map(|tenant| Some((state.recovery_point(tenant.id)?, tenant.spec.name))).collect();
-    let oldest = points.iter().min_by_key(|(point, _)| point.time).map(|(point, name)| {
-        let (count, minutes) = (points.len(), minutes_since(point));
-        format!("{HAVE_BACKUPS}: {count}; the oldest, of {name}, is {minutes} min old")
-    });
-    let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live).count();
-    let live = (live > 0)
-        .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
-    let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(|it| state.migration_of(it.id).is_some()));
-    let moving = moving.map(|(_, name)| {
-        format!("moving tenants such as {name} may have a newer copy than their backup; --restore saves that copy as `Replaced`")
-    });
-    oldest.into_iter().chain(live).chain(moving).collect()
 }
 
 /// The error for a plan that cannot be made. The usual message speaks of a change, but making a plan changes nothing.

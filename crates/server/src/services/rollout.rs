@@ -15,7 +15,7 @@ use roadstead_core::model::{
 };
 use roadstead_core::rules::rollout::{
     Progress, all_troubled_with, diverged_from, has_failed, later_versions, left_by_restore, left_by_undo, select_undo, select_with_retry,
-    troubled_after_undo, troubled_canary,
+    skip_without_backups, troubled_after_undo, troubled_canary,
 };
 use roadstead_core::state::State;
 use roadstead_wire::check::{At, Check};
@@ -71,7 +71,8 @@ impl Rollouts {
     ) -> Result<Option<v1::Rollout>, ApiError> {
         let chosen_in = Arc::clone(&state);
         let chosen = move || {
-            let start = choose(&chosen_in)?;
+            let mut start = choose(&chosen_in)?;
+            skip_without_backups(&chosen_in, &mut start);
             let need = need_for(&chosen_in, &start, may_have_failed);
             if matches!(need, Need::Nothing) {
                 check_records_hold(&chosen_in, &start)?;
@@ -379,6 +380,12 @@ impl RolloutService for Rollouts {
             return Ok(Response::new(v1::UndoRolloutResponse { rollout: Some(rollout) }));
         }
         let latest = find(&state, &class)?;
+        let restore = call.message.restore;
+        let has_returned = |(_, member): (_, &Member)| !matches!(member.status, MemberStatus::Skipped(_));
+        if restore && latest.is_undo && !latest.options.backup && state.members_of(&class).any(has_returned) {
+            let problem = "an undo without --restore has begun already; give tenants their data with `roadstead restore --at`".to_owned();
+            return Err(refused(&state, &Rejection::InUse { kind: Kind::Class, name: class.to_string(), problem }).into());
+        }
         if latest.is_undo && !latest.state.has_ended() {
             return Ok(Response::new(v1::UndoRolloutResponse { rollout: Some(self.read(state, class).await?) }));
         }
@@ -393,7 +400,11 @@ impl RolloutService for Rollouts {
                 self.context.state(true).await?
             };
         }
-        let choose = move |state: &State| Ok(select_undo(state, find(state, &class)?, refusal_of_values(state)));
+        let choose = move |state: &State| {
+            let mut start = select_undo(state, find(state, &class)?, refusal_of_values(state));
+            start.options.backup = restore;
+            Ok(start)
+        };
         let rollout = self.begin(state, by, (!call.message.dry_run).then_some(retry), false, choose).await?;
         Ok(Response::new(v1::UndoRolloutResponse { rollout }))
     }

@@ -47,6 +47,7 @@ pub(super) fn tenant(number: u64) -> Arc<Tenant> {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

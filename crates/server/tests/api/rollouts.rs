@@ -147,7 +147,7 @@ async fn only_an_undo_or_an_explicit_update_brings_the_old_version_back() {
     assert_eq!(trial.world.placement.update_tenant(outdated.clone()).await.unwrap_err().code(), Code::FailedPrecondition);
     trial.world.placement.update_tenant(v1::UpdateTenantRequest { undo_rollout: true, dry_run: true, ..outdated }).await.unwrap();
 
-    let undo = |dry_run| v1::UndoRolloutRequest { request_id: new_id(), class: "shop".into(), dry_run };
+    let undo = |dry_run| v1::UndoRolloutRequest { request_id: new_id(), class: "shop".into(), dry_run, restore: false };
     let tried = trial.rollouts.undo_rollout(undo(true)).await.unwrap().into_inner().rollout.unwrap();
     assert_eq!((&tried.cohorts[0].examples[..], trial.read().await.unwrap().state()), (&["anvils".to_owned()][..], State::Running));
     assert!(trial.rollouts.undo_rollout(undo(false)).await.unwrap().into_inner().rollout.unwrap().undo);

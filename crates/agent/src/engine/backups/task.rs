@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use roadstead_api::v1;
-use roadstead_core::model::backup::{self as model, BackupIntent, Cause, Consistency, News, Point, RestoreStage};
+use roadstead_core::model::backup::{
+    self as model, BackupIntent, Cause, Consistency, Erasure, News, Origin, Point, RestoreStage, Verification,
+};
+use roadstead_core::model::intent::Refill;
 use roadstead_core::model::secret::{Resealed, SecretValues};
-use roadstead_core::model::{MAX_TROUBLE_BYTES, Shape, TenantId, one_line};
+use roadstead_core::model::{MAX_TROUBLE_BYTES, Revision, Shape, TenantId, one_line};
 use roadstead_core::reconcile::backup::Work;
-use roadstead_core::reconcile::{NamespaceSeen, TenantSeen};
+use roadstead_core::reconcile::{NamespaceSeen, TenantSeen, VolumeSeen};
 use roadstead_seal::repository::open_password;
 use roadstead_seal::{ClusterKey, seal};
 use roadstead_wire::backup::{wall_time, wire_point};
@@ -15,11 +18,13 @@ use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use super::Update;
-use crate::backup::{self, Declared, Repository, Session};
+use crate::backup::{Declared, Repository, Session};
 use crate::interpreter::{DesiredTenant, Failed, Interpreter};
 
 /// How long a backup waits for the placement service to record it. Without that, the tenant may run elsewhere, so nothing is deleted.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
+/// Backups expire by the hour, so only the first backup of each hour deletes others.
+const PRUNE_EVERY_MS: u64 = 3_600_000;
 
 pub(super) struct Task {
     pub(super) tenant: DesiredTenant,
@@ -43,7 +48,9 @@ async fn open(interpreter: &impl Interpreter, key: &ClusterKey, id: TenantId, ba
             backup.store.name, old.store
         )));
     }
-    let found = backup.record.repository.as_ref().and_then(|it| Some((backup.store.location_of(&it.name), password(key, id, it)?)));
+    let original = if let Some(Origin::CloneOf(original)) = backup.record.extras.origin { original } else { id };
+    let opened = |it| password(key, original, it).or_else(|| password(key, id, it));
+    let found = backup.record.repository.as_ref().and_then(|it| Some((backup.store.location_of(&it.name), opened(it)?)));
     let (location, password) =
         found.ok_or_else(|| Failed::Refused("its cluster lacks the password: run `roadstead backup unlock`".to_owned()))?;
     Ok(Repository { location, password, credentials: interpreter.store_credentials(&backup.store).await? })
@@ -58,7 +65,7 @@ pub(in crate::engine) async fn list(
     let asked = roadstead_wire::values::tenant_id(&tenant.uid).zip(tenant.backup.as_ref().and_then(roadstead_wire::backup_agents::intent));
     let (key, (id, intent)) =
         key.zip(asked).ok_or_else(|| Failed::Refused("its agent does not know the repository at present".to_owned()))?;
-    let backups = backup::list(open(&interpreter, &key, id, &intent).await?).await?.iter().map(wire_point).collect();
+    let backups = open(&interpreter, &key, id, &intent).await?.list().await?.iter().map(wire_point).collect();
     Ok(v1::AnswerDiffRequest { backups: Some(v1::ListBackupsResponse { backups }), ..Default::default() })
 }
 
@@ -73,6 +80,13 @@ impl Task {
             (Work::BackUp(..), Ok(_)) => {}
             (Work::BackUp(..), Err(why)) => self.send(Some(News::Failed(self.backup.revision, why))),
             (Work::Restore(id, stage), result) => self.send(Some(News::Stage(id, stage, result))),
+            (Work::Erase(request), result) => self.send(Some(News::Erased(Erasure { request, result: Some(result.map(drop)) }))),
+            (Work::Verify(_), result) => self.send(Some(News::Verified(Verification {
+                request: self.backup.record.extras.verify_requested,
+                time: wall_time(),
+                backup: self.backup.record.newest.as_ref().map(|point| point.time).unwrap_or_default(),
+                error: result.err().unwrap_or_default(),
+            }))),
         }
         self.send(None);
     }
@@ -93,13 +107,16 @@ impl Task {
             (Work::BackUp(..), _) if !has_data => return Err(Failed::Refused("it has no data in its cluster".to_owned())),
             (Work::BackUp(cause, consistency), _) => self.back_up(&mut session, self.point(cause, consistency)).await?,
             (Work::Restore(_, RestoreStage::Check), Some(point)) => session.check(&point).await?,
-            (Work::Restore(_, RestoreStage::Save), _) if has_data => {
-                let mut replaced = self.point(Cause::Replaced, Consistency::Stopped);
-                session.back_up(&mut replaced, self.declared.clone(), &self.backup.record).await?;
-            }
+            (Work::Restore(_, RestoreStage::Save), _) if has_data => self.save(&mut session).await?,
             // If the tenant has run in this epoch, a restored service has only forgotten the end of this stage.
-            (Work::Restore(_, RestoreStage::Write), Some(point)) if self.seen.receiving => return self.write(&mut session, &point).await,
+            (Work::Restore(id, RestoreStage::Write), Some(point)) if self.seen.receiving => {
+                return self.write(&mut session, id, &point).await;
+            }
             (Work::Restore(..), _) => {}
+            (Work::Verify(_), _) => {
+                session.verify(self.backup.record.newest.as_ref().ok_or_else(|| Failed::Refused("it has no backup".to_owned()))?).await?;
+            }
+            (Work::Erase(_), _) => session.erase(&self.backup.record).await?,
         }
         Ok(Vec::new())
     }
@@ -109,12 +126,17 @@ impl Task {
         Point { shape: Shape::V1, revision: self.backup.revision, time: wall_time(), bytes: 0, consistency, cause, class }
     }
 
+    async fn save(&self, session: &mut Session) -> Result<(), Failed> {
+        session.back_up(&mut self.point(Cause::Replaced, Consistency::Stopped), self.declared.clone(), &self.backup.record).await.map(drop)
+    }
+
     async fn back_up(&mut self, session: &mut Session, mut point: Point) -> Result<(), Failed> {
         let left_out = session.back_up(&mut point, self.declared.clone(), &self.backup.record).await?;
         self.announce(&point);
         let recorded = self.later.wait_for(|later| later.record.newest.as_ref() == Some(&point));
         let confirmed = tokio::time::timeout(CONFIRMED_WITHIN, recorded).await.ok().and_then(|later| Some(later.ok()?.clone()));
-        if let Some(BackupIntent { policy: Some(policy), record, .. }) = confirmed {
+        let is_due = self.backup.record.newest.as_ref().is_some_and(|last| last.time.0 / PRUNE_EVERY_MS != point.time.0 / PRUNE_EVERY_MS);
+        if let Some(BackupIntent { policy: Some(policy), record, .. }) = confirmed.filter(|_| is_due) {
             session.prune(&point, policy.keep, record.pinned_below).await?;
         }
         left_out
@@ -123,8 +145,10 @@ impl Task {
     }
 
     /// Returns the given secrets that this cluster cannot open yet.
-    async fn write(&mut self, session: &mut Session, point: &Point) -> Result<Vec<Resealed>, Failed> {
-        if let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
+    async fn write(&mut self, session: &mut Session, id: Revision, point: &Point) -> Result<Vec<Resealed>, Failed> {
+        let is_new_tenant = self.backup.record.extras.origin.is_some();
+        let is_certain = is_new_tenant || self.tenant.intent.refill == Some(Refill::New) && session.is_last(point).await;
+        if !is_certain && let Some(unknown) = session.newest().await?.filter(|found| Some(found) > self.backup.record.newest.as_ref()) {
             self.announce(&unknown);
             // If the service prefers this backup, its answer ends the task.
             let is_known = self.later.wait_for(|later| later.record.newest.as_ref() >= Some(&unknown)).await.is_ok();
@@ -136,14 +160,19 @@ impl Task {
         if (&intent.class, &intent.version) != (class, version) {
             return Err(Failed::Refused(format!("the backup was made with {class}@{version}: give the tenant that class")));
         }
-        let mut given = session.write(point).await?.given;
+        // The unfinished copy of a move from the lost cluster may be newer than the backup.
+        let has_volumes = self.seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
+        if intent.refill == Some(Refill::New) && has_volumes && !is_new_tenant && !session.has_begun_to_write(id).await? {
+            self.save(session).await?;
+        }
+        let mut given = session.write(id, point).await?.given;
         let resealed = intent.secrets.given.iter().filter(|secret| secret.sealed.is_none()).filter_map(|secret| {
             let (version, values) = given.remove(secret.name.as_str())?;
             let values = SecretValues::new(values.into_iter().map(|(key, value)| (key, value.0)).collect()).ok()?;
             Some(Resealed {
                 tenant: intent.id,
                 name: secret.name.clone(),
-                version,
+                version: if is_new_tenant { secret.version } else { version },
                 copy: seal(self.key.public(), intent.id, &secret.name, &values).ok()?,
             })
         });

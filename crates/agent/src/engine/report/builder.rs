@@ -164,11 +164,13 @@ impl ReportBuilder {
             return None;
         }
         (self.secrets, self.backups) = (status.secrets.cloned(), status.backups.clone());
+        let running = status.orphans.iter().filter(|(_, seen)| !seen.stopped).filter_map(|(id, seen)| TenantReport::orphan(*id, seen));
         let report = v1::ObserveRequest {
             uid: status.uid.to_owned(),
             notices: notices.clone(),
             secrets: self.secrets.clone(),
             backups: self.backups.clone(),
+            running_orphans: running.map(|report| report.to_wire()).collect(),
             capacity: contents.capacity.as_ref().map(inventory::wire_capacity),
             info: contents.info.as_ref().map(inventory::wire_info),
             tenants: contents.tenants.values().map(TenantReport::to_wire).collect(),

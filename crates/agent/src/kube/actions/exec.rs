@@ -16,10 +16,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tracing::info;
 
 use super::work::TenantWork;
+use crate::backup::Hook;
 use crate::interpreter::Failed;
 use crate::kube::errors;
 use crate::kube::record::StopCommand;
-use crate::kube::requests::call_opt;
+use crate::kube::requests::{call, call_opt};
 
 /// Time limit for an undo. The tenant is down meanwhile, and a new pod is the alternative.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(30);
@@ -104,6 +105,25 @@ impl TenantWork<'_> {
         self.delete_pod(&command.pod, command.uid).await?;
         self.writer.notices.add_repair(&self.desired.intent, &format!("pod {} was replaced, because {because}", command.pod));
         Ok(())
+    }
+
+    /// Runs the class's hook for backups in each pod of its workload. Returns the commands that hold writes back; `None` if none has run.
+    pub(crate) async fn begin_backup_hooks(&self) -> Result<Option<Vec<Hook>>, Failed> {
+        let Some(hook) = self.rendered().ok().and_then(|rendered| rendered.backup_hook.as_ref()) else { return Ok(None) };
+        let (pods, mut holding) = (Api::<Pod>::namespaced(self.writer.client.clone(), &self.namespace), None::<Vec<Hook>>);
+        for (pod, uid) in self.running_pods(&hook.target) {
+            let Some(container) = self.first_container(&pod, &uid).await? else { continue };
+            let what = format!("the command of `quiesce.backup` in pod {pod}");
+            let mut process = call(&what, pods.exec(&pod, &hook.run, &AttachParams::default().container(container).stdin(true))).await?;
+            let pipes = process.stdin().zip(process.stdout());
+            let ended = async move {
+                let (errors, status) = (process.stderr(), process.take_status());
+                let (errors, status) = tokio::join!(first_bytes(errors), async { status?.await });
+                result(&what, status.as_ref(), &errors)
+            };
+            holding.get_or_insert_default().extend(Hook::begin(pipes, ended).await?);
+        }
+        Ok(holding)
     }
 
     /// The name of a pod's first container; `None` if the pod does not run.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
+use kube::api::Patch;
 use kube::{Api, ResourceExt};
-use roadstead_core::model::backup::StoreSpec;
+use roadstead_core::model::backup::{Consistency, StoreSpec};
 use roadstead_core::reconcile::{Action, Part};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -13,18 +14,23 @@ use tokio::task::JoinSet;
 use super::connection::MoverCall;
 use super::mounter::{Mounted, Mounter, Places};
 use super::pods::CopyPods;
+use super::room::{ROOM_ANNOTATION, Room};
+use super::snapshots::{self, Snapshots};
+use super::stand_ins::{self, StandIns};
 use super::totals::Meter;
 use super::volumes::{self, MovingVolume};
-use super::{MoveSettings, guard, manifests};
-use crate::backup::{Call, Contents, Credentials, Job, TenantData};
+use super::{MOVE_MANAGER, MoveSettings, guard, manifests};
+use crate::backup::{Call, Contents, Credentials, Hook, Job, TenantData};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
 use crate::kube::errors;
 use crate::kube::observe::namespace::namespace_of;
-use crate::kube::requests::call;
+use crate::kube::requests::{call, patch_as};
 use crate::mover_pod::protocol::{Event, Order, SecretData};
 
+/// See [`TenantData::swap_note`].
+const RESTORE_ANNOTATION: &str = "roadstead.dev/restore";
 /// How long the pods may need to start. Clouds take minutes to attach a disk.
 const MOUNT_WITHIN: Duration = Duration::from_secs(300);
 /// Kubernetes needs a moment to enforce a raised quota, and the agent to confirm that a claim is new.
@@ -47,6 +53,8 @@ impl KubeInterpreter {
             settings: self.move_settings()?.clone(),
             pods: CopyPods { writer: self.writer.clone(), tenant: desired.intent.id, namespace: namespace_of(desired) },
             desired: desired.clone(),
+            listed: Default::default(),
+            hooks: Vec::new(),
             mounter: JoinSet::new(),
             mounted: watch::channel(Some(Ok(Places::new()))).1,
         }))
@@ -58,15 +66,19 @@ struct Claims {
     settings: MoveSettings,
     pods: CopyPods,
     desired: DesiredTenant,
+    /// The volumes that `read` has found, and their claims.
+    listed: (Vec<MovingVolume>, Vec<PersistentVolumeClaim>),
+    hooks: Vec<Hook>,
     mounter: JoinSet<()>,
     mounted: watch::Receiver<Mounted>,
 }
 
 impl Claims {
-    async fn mount(&mut self, volumes: &[MovingVolume], is_source: bool) -> Result<(), Failed> {
+    async fn mount(&mut self, volumes: &[MovingVolume], stand_ins: &StandIns, is_source: bool) -> Result<(), Failed> {
+        self.mounter.shutdown().await;
         let mut pauses = CLAIM_PAUSES.into_iter();
         let groups = loop {
-            match self.cluster.prepare_mounts(&self.pods, &self.desired, volumes, is_source).await {
+            match self.cluster.prepare_mounts(&self.pods, &self.desired, volumes, stand_ins, is_source).await {
                 Ok(groups) => break groups,
                 Err(failed) => tokio::time::sleep(pauses.next().ok_or(failed)?).await,
             }
@@ -80,6 +92,34 @@ impl Claims {
     async fn places(&mut self) -> Result<Places, Failed> {
         drop(tokio::time::timeout(MOUNT_WITHIN, self.mounted.wait_for(|it| matches!(it, Some(Ok(_))))).await);
         self.mounted.borrow().clone().unwrap_or_else(|| Err(errors::retry("the volumes are not mounted")))
+    }
+
+    /// Returns whether the class's hook has run.
+    async fn begin_hooks(&mut self) -> Result<bool, Failed> {
+        Ok(TenantWork::new(&self.pods.writer, &self.desired).begin_backup_hooks().await?.map(|hooks| self.hooks = hooks).is_some())
+    }
+
+    /// `None` if snapshots would make the backup no better.
+    async fn plan_snapshots(&self) -> Result<Option<Snapshots>, Failed> {
+        let Some(volumes) = stand_ins::find(&self.pods.writer.client, &self.listed.1).await?.filter(|it| !it.is_empty()) else {
+            return Ok(None);
+        };
+        let has_hook = self.desired.rendered.as_ref().is_ok_and(|rendered| rendered.backup_hook.is_some());
+        Ok(Snapshots::plan(&self.pods, volumes).await?.filter(|snapshots| has_hook || snapshots.show_one_moment()))
+    }
+
+    async fn hold_with(&mut self, snapshots: Snapshots) -> Result<Consistency, Failed> {
+        // The keeper cleans only namespaces with this annotation.
+        self.pods.annotate(ROOM_ANNOTATION, Some(json!(Room::default()).to_string())).await?;
+        snapshots::remove(&self.pods).await?;
+        let consistency = match (self.begin_hooks().await?, snapshots.show_one_moment()) {
+            (_, true) => Consistency::Snapshot,
+            (true, false) => Consistency::Hook,
+            (false, false) => Consistency::Live,
+        };
+        snapshots.cut().await?;
+        Hook::end_all(&mut self.hooks).await?;
+        self.mount(&self.listed.0.clone(), &snapshots.stand_ins().await?, true).await.map(|()| consistency)
     }
 
     async fn check_may_write(&self) -> Result<(), Failed> {
@@ -103,16 +143,40 @@ impl TenantData for Claims {
             return Err(failed);
         }
         let intact = volumes::list(&record, &desired.intent.volumes, &claims, storage).and(others.clone()).and(secrets.clone());
-        let (is_damaged, (of_operators, left_out)) = (intact.is_err(), others.unwrap_or_default());
+        let is_half_written = TenantWork::new(&self.pods.writer, desired).read_namespace(|_, ns| Some(ns.object.as_ref()?.receiving));
+        let (is_damaged, (of_operators, left_out)) = (intact.is_err() || is_half_written == Some(true), others.unwrap_or_default());
         if !may_be_damaged {
             intact?;
         }
         let existing: Vec<_> =
             desired.intent.volumes.iter().filter(|it| claims.iter().any(|claim| claim.name_any() == it.name.as_str())).cloned().collect();
         let all = [volumes::list(&record, &existing, &claims, storage)?, of_operators].concat();
-        self.mount(&all, true).await?;
+        self.listed = (all.clone(), claims.into_iter().filter(|claim| all.iter().any(|it| it.name == claim.name_any())).collect());
         let volumes = all.into_iter().map(|it| (it.name.clone(), json!(MovingVolume { copy_of: None, ..it }))).collect();
         Ok(Contents { volumes, secrets: json!(secrets.ok()), left_out, is_damaged })
+    }
+
+    async fn hold(&mut self, consistency: Consistency) -> Result<Consistency, Failed> {
+        let may_write = consistency == Consistency::Live;
+        if may_write && let Some(snapshots) = self.plan_snapshots().await? {
+            return self.hold_with(snapshots).await;
+        }
+        self.mount(&self.listed.0.clone(), &StandIns::new(), true).await?;
+        // Writes must not wait for the start of pods.
+        self.places().await?;
+        Ok(if may_write && self.begin_hooks().await? { Consistency::Hook } else { consistency })
+    }
+
+    async fn release(&mut self) -> Result<(), Failed> {
+        Hook::end_all(&mut self.hooks).await
+    }
+
+    async fn use_scratch(&mut self, volumes: Vec<String>) -> Result<bool, Failed> {
+        self.read(true).await?;
+        let found = stand_ins::find(&self.pods.writer.client, &self.listed.1).await?;
+        let Some(empty) = found.filter(|found| volumes.iter().all(|name| found.contains_key(name))) else { return Ok(false) };
+        self.listed.0.retain(|volume| volumes.contains(&volume.name));
+        self.mount(&self.listed.0.clone(), &empty, true).await.map(|()| true)
     }
 
     async fn receive(&mut self, contents: &Contents) -> Result<(), Failed> {
@@ -121,8 +185,20 @@ impl TenantData for Claims {
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
         self.check_may_write().await?;
         TenantWork::new(&self.pods.writer, &self.desired).forget_lost(&all).await?;
-        self.mount(&all, false).await?;
+        self.mount(&all, &StandIns::new(), false).await?;
         TenantWork::new(&self.pods.writer, &self.desired).put_received_secrets(&secrets).await
+    }
+
+    async fn swap_note(&mut self, change: Option<(&str, &str)>) -> Result<String, Failed> {
+        let (api, name) = (Api::<Namespace>::all(self.pods.writer.client.clone()), &self.pods.namespace);
+        let namespace = call("the tenant's namespace", api.get_metadata(name)).await?;
+        let found = namespace.annotations().get(RESTORE_ANNOTATION).cloned().unwrap_or_default();
+        if let Some((_, new)) = change.filter(|(old, new)| *old == found && old != new) {
+            self.check_may_write().await?;
+            let patch = json!({"metadata": {"resourceVersion": namespace.resource_version(), "annotations": {RESTORE_ANNOTATION: new}}});
+            call("the tenant's namespace", api.patch_metadata(name, &patch_as(MOVE_MANAGER), &Patch::Merge(patch))).await?;
+        }
+        Ok(found)
     }
 
     async fn run(&mut self, volume: Option<&str>, call: Call) -> Result<Value, Failed> {

@@ -26,12 +26,14 @@ pub(super) struct Group {
     pub(super) workload: Option<ObjectId>,
     /// The node selector terms of the reattached disks that the group's pods use.
     pub(super) disk_terms: HashSet<Vec<Value>>,
+    /// For all volumes or none: the template of the temporary claim that the holder mounts instead.
+    pub(super) stand_ins: Vec<Value>,
 }
 
 impl Group {
     /// Whether only one pod at a time can mount the group.
     pub(super) fn is_exclusive(&self) -> bool {
-        self.volumes.iter().any(|volume| volume.has_mode(AccessMode::ReadWriteOncePod))
+        self.stand_ins.is_empty() && self.volumes.iter().any(|volume| volume.has_mode(AccessMode::ReadWriteOncePod))
     }
 
     /// Whether a pod with this claim must run on the node on which the group is mounted.
@@ -66,6 +68,7 @@ pub(super) fn groups(workloads: &[Manifest], all: &[MovingVolume]) -> Vec<Group>
             let pod = Group {
                 volumes,
                 template: template.clone(),
+                stand_ins: Vec::new(),
                 workload: runs.then(|| workload.id.clone()),
                 disk_terms: disks.map(Disk::node_terms).filter(|terms| !terms.is_empty()).map(<[Value]>::to_vec).collect(),
             };
@@ -121,6 +124,9 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn access(&mut self, cluster: &ClusterState, ns: &NamespaceState, group: &Group) -> Access {
+        if !group.stand_ins.is_empty() {
+            return Access::Holder(None);
+        }
         let key = group.volumes.first().map(|volume| volume.name.clone()).unwrap_or_default();
         let is_user = |pod: &&SlimPod| !pod.ended && !pod.is_named_holder && pod.claims.iter().any(|claim| group.needs_same_node(claim));
         let user = ns.pods.values().filter(is_user).min_by_key(|pod| (pod.deleting, !pod.started, pod.node.is_none()));

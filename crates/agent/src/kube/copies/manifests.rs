@@ -105,8 +105,12 @@ pub(super) fn holder(
     is_source: bool,
     node: Option<&str>,
 ) -> Value {
-    let claim =
-        |(number, name)| json!({"name": format!("volume-{number}"), "persistentVolumeClaim": {"claimName": name, "readOnly": is_source}});
+    let claim = |(number, name): (usize, _)| match group.stand_ins.get(number) {
+        Some(template) => {
+            json!({"name": format!("volume-{number}"), "ephemeral": {"volumeClaimTemplate": template}})
+        }
+        None => json!({"name": format!("volume-{number}"), "persistentVolumeClaim": {"claimName": name, "readOnly": is_source}}),
+    };
     let claims: Vec<Value> = group.volumes.iter().map(|volume| &volume.name).enumerate().map(claim).collect();
     let name = format!("{HOLDER}-{}", suffix(&json!(claims)));
     let mut pod = waiting_pod(&settings.image, tenant, &name, &claims, holder_requests(group, is_source));
@@ -121,8 +125,10 @@ pub(super) fn holder(
     if is_source && node.is_none() {
         scheduling::tolerate_cordon(&mut pod);
     }
-    if !is_source {
+    if !is_source || !group.stand_ins.is_empty() {
         group.disk_terms.iter().for_each(|terms| scheduling::require_nodes(terms, &mut pod));
+    }
+    if !is_source {
         scheduling::copy_pod_rules(&group.template, &all.iter().map(|group| &group.template).collect::<Vec<_>>(), &mut pod);
     }
     pod

@@ -7,7 +7,7 @@
 //!   pods of ended copies).
 //! - Copying: `totals` (one result for all volumes), `connection` (orders for a mover), `stream` (one volume), `exchange` (the list of volumes),
 //!   `listing` and `left_behind` (objects that do not move), `preparation`, `rounds` (one side of a copy).
-//! - `backup`: the same pods for backups and restores.
+//! - `backup`: the same pods for backups and restores, with `stand_ins` (temporary volumes) and `snapshots`.
 
 pub(crate) mod volumes;
 mod layout;
@@ -21,6 +21,8 @@ mod listing;
 mod pods;
 mod images;
 mod mounter;
+mod stand_ins;
+mod snapshots;
 mod keeper;
 mod totals;
 mod connection;

@@ -132,8 +132,10 @@ impl Mounter {
             };
             let on_node = nodes.entry(node).or_default();
             on_node.has_exclusive |= group.is_exclusive();
-            for volume in &group.volumes {
-                let (persistent_volume, below) = self.folder_of(&volume.name).await?;
+            for (number, volume) in group.volumes.iter().enumerate() {
+                let stand_in =
+                    holder.filter(|_| !group.stand_ins.is_empty()).map(|holder| format!("{}-volume-{number}", holder.name_any()));
+                let (persistent_volume, below) = self.folder_of(stand_in.as_ref().unwrap_or(&volume.name)).await?;
                 on_node.mounts.volumes.push((uid.clone(), below));
                 on_node.volumes.push(MountedVolume { name: volume.name.clone(), pod: uid.clone(), persistent_volume });
             }
@@ -195,7 +197,8 @@ impl Mounter {
             true => Some(self.pods.start_mover(&manifests::scratch_holder(&self.settings, self.pods.tenant, node)).await?),
             false => None,
         };
-        let mounts = Mounts { scratch: scratch.as_ref().and_then(Pod::uid), is_read_only: self.is_source, ..volumes.mounts.clone() };
+        let is_read_only = self.is_source && self.groups.iter().any(|group| group.stand_ins.is_empty());
+        let mounts = Mounts { scratch: scratch.as_ref().and_then(Pod::uid), is_read_only, ..volumes.mounts.clone() };
         let manifest = manifests::node_mover(&self.settings, self.pods.tenant, &mounts, node);
         self.end_movers(|mover, _| node_of(mover) == Some(node) && mover.name_any() != name_of(&manifest)).await?;
         Ok((self.pods.start_mover(&manifest).await?, scratch))

@@ -7,6 +7,7 @@ use super::layout::{self, Group};
 use super::manifests::holder_requests;
 use super::pods::CopyPods;
 use super::room::{ROOM_ANNOTATION, Room};
+use super::stand_ins::StandIns;
 use super::volumes::{self, MovingVolume};
 use crate::interpreter::{DesiredTenant, Failed};
 use crate::kube::actions::TenantWork;
@@ -19,13 +20,15 @@ impl KubeInterpreter {
         pods: &CopyPods,
         desired: &DesiredTenant,
         volumes: &[MovingVolume],
+        stand_ins: &StandIns,
         is_source: bool,
     ) -> Result<Vec<Group>, Failed> {
         let rendered = desired.rendered.as_ref().map_err(|why| Failed::Refused(why.clone()))?;
-        let copied = volumes::copied(volumes);
+        let (replaced, copied): (Vec<_>, _) = volumes::copied(volumes).into_iter().partition(|it| stand_ins.contains_key(&it.name));
         let workloads = rendered.parts.get(&Part::Workloads).map_or(&[][..], Vec::as_slice);
-        let groups =
+        let mut groups =
             if is_source { layout::split_exclusive(layout::groups(workloads, &copied)) } else { layout::groups(workloads, volumes) };
+        groups.extend(layout::groups(workloads, &replaced).into_iter().map(|group| with_stand_ins(group, stand_ins)));
 
         let (work, put_quota) = (TenantWork::new(&pods.writer, desired), Action::Put(Part::Bounds));
         self.shared.fence.allows(&put_quota).await?;
@@ -38,12 +41,24 @@ impl KubeInterpreter {
     }
 }
 
+fn with_stand_ins(mut group: Group, all: &StandIns) -> Group {
+    // The holder's name depends on this value, so no earlier holder passes for it.
+    let metadata = json!({"annotations": {"roadstead.dev/stand-in": rand::random::<u32>().to_string()}});
+    for stand_in in group.volumes.iter().map(|volume| &all[&volume.name]) {
+        group.stand_ins.push(json!({"metadata": metadata, "spec": stand_in.spec}));
+        group.disk_terms.extend(Some(stand_in.node_terms.clone()).filter(|terms| !terms.is_empty()));
+    }
+    group
+}
+
 /// What a side needs beyond the tenant's own quota.
 fn room(desired: &DesiredTenant, groups: &[Group], volumes: &[MovingVolume], is_source: bool) -> Room {
     let mut room = Room::default();
     for group in groups {
         let (millicores, memory_bytes) = holder_requests(group, is_source);
         room.pods += 1;
+        room.claims += group.stand_ins.len() as u64;
+        room.storage_bytes += group.volumes.iter().take(group.stand_ins.len()).map(|volume| volume.bytes).sum::<u64>();
         room.millicores += millicores;
         room.memory_bytes += memory_bytes;
     }

@@ -264,7 +264,8 @@ impl PodCopier {
             return Ok(());
         }
         let Shared { pods, settings, start: Start { is_source, .. }, .. } = &*self.shared;
-        let (groups, copied) = (self.interpreter.prepare_mounts(pods, desired, &volumes, *is_source).await?, volumes::copied(&volumes));
+        let (groups, copied) =
+            (self.interpreter.prepare_mounts(pods, desired, &volumes, &Default::default(), *is_source).await?, volumes::copied(&volumes));
 
         // If only sizes have changed, the running streams continue.
         let has_same_names = |known: &Vec<MovingVolume>| known.iter().map(|one| &one.name).eq(volumes.iter().map(|one| &one.name));

@@ -1,17 +1,20 @@
 //! What a backup takes from a tenant's folder, and how a restore puts it back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::process::CommandExt;
 
 use k8s_openapi::ByteString;
 use roadstead_core::model::Name;
 use roadstead_core::model::intent::TenantIntent;
 use roadstead_core::model::secret::is_key;
 use serde_json::json;
+use tokio::process::Command;
 
-use super::Tenant;
 use super::execute::io_failed;
+use super::{Tenant, log};
 use crate::backup::Contents;
 use crate::interpreter::{DesiredTenant, Failed};
+use crate::local::mark::Mark;
 use crate::local::record::write_whole;
 use crate::local::secrets;
 
@@ -35,6 +38,17 @@ impl Tenant {
                 values.into_iter().filter(|(key, _)| keys.contains(key)).map(|(key, value)| (key, json!(ByteString(value)))).collect();
         }
         Ok(contents)
+    }
+
+    /// The class's hook, with the folder and the variables of the process that has the name of its workload; `None` without that process.
+    pub(in crate::local) fn backup_hook(&self, desired: &DesiredTenant) -> Option<Command> {
+        let hook = desired.rendered.as_ref().ok()?.backup_hook.as_ref()?;
+        let (name, process) = self.processes.get_key_value(hook.target.split_once('/')?.1)?;
+        // As in a pod, the hook survives a dead agent, and ends with the workload.
+        let mut command = std::process::Command::new("sh");
+        command.args(["-c", r#"trap "" PIPE; exec "$@""#, "hook"]).args(&hook.run).envs(&process.program.env).current_dir(&self.folder);
+        Mark::of(&log(&self.folder, name)).ok()?.put_on(command.process_group(0));
+        Some(command.into())
     }
 
     pub(in crate::local) fn receive(&mut self, intent: &TenantIntent, contents: &Contents) -> Result<(), Failed> {

@@ -296,7 +296,7 @@ async fn a_complete_report_is_sent_only_after_an_intent_of_the_new_incarnation_w
         world.send(ServiceEvent::StreamStarted).await;
         world.send(intent(5, vec![tenant(Role::Run)])).await;
         let report = tokio::time::timeout(PATIENCE, world.reports.recv()).await.unwrap().unwrap();
-        world.send(ServiceEvent::ReportAccepted(answer)).await;
+        world.send(ServiceEvent::ReportAccepted(answer.clone())).await;
         assert_eq!(report.complete_at, None, "the intent that was acted on is older than the restore");
     }
     let new = v1::Revision { incarnation: 1, index: 1 };
@@ -306,7 +306,7 @@ async fn a_complete_report_is_sent_only_after_an_intent_of_the_new_incarnation_w
     let complete = async {
         loop {
             let report = world.reports.recv().await.unwrap();
-            world.send(ServiceEvent::ReportAccepted(answer)).await;
+            world.send(ServiceEvent::ReportAccepted(answer.clone())).await;
             if report.complete_at == Some(restored) {
                 return report;
             }

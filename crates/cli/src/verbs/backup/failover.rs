@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use roadstead_api::v1;
 use roadstead_client::Client;
+use roadstead_core::model::Revision;
+use roadstead_wire::values::revision;
 
 use super::keys::{KeyFiles, Keys};
-use super::restore::{check, is_open};
+use super::restoring::{check, is_open};
 use super::{READ_EVERY, status_of};
 use crate::failure::{BatchResult, Failure};
 use crate::output::backups::phrase;
@@ -17,6 +19,8 @@ use crate::verbs::waiting::Waiting;
 pub(in crate::verbs) struct Recovery {
     keys: Keys,
     plan: String,
+    /// Restores from before this revision are not the plan's.
+    planned_at: Option<Revision>,
     /// The tenants with a backup whose outcome is open.
     open: BTreeSet<String>,
 }
@@ -32,7 +36,7 @@ impl Recovery {
                 open.insert(tenant.name);
             }
         }
-        Ok(Self { keys, plan: plan.name, open })
+        Ok(Self { keys, planned_at: plan.revision.as_ref().and_then(revision), plan: plan.name, open })
     }
 
     /// Returns when the plan has ended, and each restore has ended or failed.
@@ -44,7 +48,8 @@ impl Recovery {
             for (name, tenant) in read_tenants(client, &self.open).await? {
                 let tenant = tenant.unwrap_or_default();
                 self.keys.unlock(client, &tenant).await?;
-                let restore = status_of(&tenant).restore.unwrap_or_default();
+                let restore =
+                    status_of(&tenant).restore.filter(|it| it.id.as_ref().and_then(revision) > self.planned_at).unwrap_or_default();
                 let status = tenant.status.unwrap_or_default();
                 unplaced += usize::from(status.binding.is_none());
                 if let Some(trouble) = status.trouble.filter(|it| it.kind() == v1::trouble::Kind::Blocked && is_open(&restore))
@@ -56,6 +61,8 @@ impl Recovery {
                     all.add(check(&name, &restore))?;
                     if let Some(backup) = restore.backup.as_ref().filter(|_| restore.stage() == v1::RestoreStage::Done) {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));
+                    } else if restore.id.is_none() {
+                        print_note!("tenant/{name} got no backup: `roadstead events {name}` shows with which copy it goes on");
                     }
                     self.open.remove(&name);
                 }

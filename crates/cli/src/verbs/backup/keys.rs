@@ -104,6 +104,10 @@ pub(in crate::verbs) struct KeyFiles {
 }
 
 impl KeyFiles {
+    pub(super) fn is_empty(&self) -> bool {
+        self.recovery_key.is_empty()
+    }
+
     pub(super) async fn open(&self, client: &Client) -> Result<Keys, Failure> {
         Ok(Keys { keys: self.recovery_key.iter().map(|file| read(file)).collect::<Result<_, _>>()?, stores: client.stores(false).await? })
     }
@@ -115,10 +119,17 @@ pub(super) struct Keys {
 }
 
 impl Keys {
+    /// The stores that these keys open, each with its name and its key.
+    pub(super) fn stores(&self) -> impl Iterator<Item = (&str, &v1::BackupStoreSpec, &ClusterKey)> {
+        self.stores.iter().filter_map(|store| {
+            let spec = store.spec.as_ref()?;
+            Some((&*store.name, spec, self.keys.iter().find(|key| Some(key.public().0) == parse_key(&spec.recovery_key))?))
+        })
+    }
+
     pub(super) fn password(&self, tenant: &v1::Tenant) -> Result<String, Failure> {
         let v1::BackupStatus { store, repository, .. } = status_of(tenant);
-        let public = self.stores.iter().find(|it| it.name == store).and_then(|it| parse_key(&it.spec.as_ref()?.recovery_key));
-        self.keys.iter().find(|key| Some(key.public().0) == public).and_then(|key| recover(&repository, key)).ok_or_else(|| {
+        self.stores().find(|(name, ..)| *name == store).and_then(|(.., key)| recover(&repository, key)).ok_or_else(|| {
             Failure::usage(format!("tenant/{} needs the recovery key of store/{store}", tenant.name))
                 .hint("give its file with --recovery-key")
         })

@@ -1,16 +1,23 @@
-//! `backup` and `get backups`. Further modules: `keys` (the recovery key), `restore`, `failover` (`plan apply --restore`).
+//! `backup` and `get backups`. Further modules: `keys` (the recovery key), `verify`, `erase`, `restoring` (what all
+//! restores share), `gone` (tenants that only a store has), `restore`, `clone`, `failover` (`plan apply --restore`).
 
 pub(crate) mod keys;
+mod verify;
+pub(super) mod erase;
+mod restoring;
+mod gone;
 mod restore;
+mod clone;
 pub(super) mod failover;
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
 use roadstead_wire::values::revision;
 
+pub use self::clone::CloneTenant;
 pub use self::restore::Restore;
 use super::waiting::{WAIT_FLAGS, WaitFlags};
 use crate::connection::Connection;
@@ -30,13 +37,14 @@ const READ_EVERY: Duration = Duration::from_millis(500);
     after_help = "Examples:
   roadstead backup acme --wait
   roadstead get backups acme
+  roadstead backup verify acme
   roadstead backup key recovery.key
 
 The tenant or its class needs the field `backup`. `roadstead admin backup` saves the placement service instead."
 )]
 pub struct Backup {
     #[command(subcommand)]
-    keys: Option<keys::KeyVerb>,
+    verb: Option<Verb>,
     /// Tenant: NAME or tenant/NAME.
     #[arg(required = true, value_parser = tenant_name)]
     tenant: Option<String>,
@@ -51,6 +59,14 @@ pub struct Backup {
     connection: Connection,
 }
 
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Restore the newest backups into scratch volumes, and compare the files with their hashes.
+    Verify(Box<verify::Verify>),
+    #[command(flatten)]
+    Keys(keys::KeyVerb),
+}
+
 fn tenant_name(text: &str) -> Result<String, String> {
     Ok(roadstead_documents::tenant::checked_name(text.strip_prefix("tenant/").unwrap_or(text))?.0)
 }
@@ -59,8 +75,10 @@ impl Backup {
     /// # Errors
     /// The tenant cannot be backed up at present, its backup fails, or a call fails.
     pub async fn run(self) -> Result<(), Failure> {
-        if let Some(verb) = self.keys {
-            return verb.run().await;
+        match self.verb {
+            Some(Verb::Verify(verb)) => return verb.run().await,
+            Some(Verb::Keys(verb)) => return verb.run().await,
+            None => {}
         }
         let (client, name) = (self.connection.connect()?, self.tenant.unwrap_or_default());
         let request = v1::CreateBackupRequest { request_id: request_id(), tenant: name.clone(), dry_run: self.dry_run };

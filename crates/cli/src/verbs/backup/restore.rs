@@ -2,16 +2,18 @@
 
 use clap::Args;
 use roadstead_api::v1;
-use roadstead_api::v1::RestoreStage as Stage;
 use roadstead_client::{Client, request_id, send};
+use roadstead_wire::backup::tenant_of_repository;
 
-use super::{READ_EVERY, backups_of, status_of, tenant_name};
+use super::gone::Gone;
+use super::keys::KeyFiles;
+use super::restoring::{choose, follow, warn_if_live};
+use super::tenant_name;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::backups::{document, phrase, time};
 use crate::output::flags::Report;
-use crate::output::print_note;
-use crate::verbs::settling::until_settled;
+use crate::verbs::moves::move_to;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
 
 /// Arguments of `roadstead restore`.
@@ -21,21 +23,30 @@ use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags, Waiting};
   roadstead restore acme --accept-loss --watch
   roadstead restore acme --at 2027-01-31T12:00:00Z --accept-loss
   roadstead restore acme --abort
+  roadstead restore acme.DIGITS --recovery-key recovery.key   # a purged tenant
 
 The backup is read before the tenant stops. The replaced data stays for a week, as a backup that --at restores by its
 exact time. `roadstead admin restore` restores the placement service instead.")]
 pub struct Restore {
-    /// Tenant: NAME or tenant/NAME.
-    #[arg(value_parser = tenant_name)]
-    tenant: String,
+    /// Tenant: NAME or tenant/NAME. With --recovery-key: the repositories of tenants that this fleet does not have.
+    #[arg(required = true, value_name = "TENANT", value_parser = tenant_or_repository)]
+    tenants: Vec<String>,
     /// Use the last backup that began at or before this time (RFC 3339), instead of the newest.
     #[arg(long, value_name = "TIME")]
     at: Option<jiff::Timestamp>,
     /// Give up what the tenant has written since the backup.
     #[arg(long)]
     accept_loss: bool,
+    /// Overwrite the present data even if it cannot be saved, as when the store is full.
+    #[arg(long)]
+    i_know: bool,
+    /// Move the restored tenant to this cluster. Implies --watch.
+    #[arg(long, value_name = "CLUSTER")]
+    to: Option<String>,
+    #[command(flatten)]
+    keys: KeyFiles,
     /// End a restore that has not begun to write. The tenant goes on with its data.
-    #[arg(long, conflicts_with_all = ["at", "accept_loss", WAIT_FLAGS])]
+    #[arg(long, conflicts_with_all = ["at", "accept_loss", "i_know", "to", "recovery_key", WAIT_FLAGS])]
     abort: bool,
     /// Show what would be lost, but change nothing.
     #[arg(long, conflicts_with = WAIT_FLAGS)]
@@ -52,93 +63,67 @@ impl Restore {
     /// # Errors
     /// There is no such backup, the loss is not accepted, the restore fails, or a call fails.
     pub async fn run(self) -> Result<(), Failure> {
-        let (client, name) = (self.connection.connect()?, &self.tenant);
-        let (what, dry) = (format!("restore tenant/{name}"), if self.dry_run { " (dry run)" } else { "" });
-        if self.abort {
-            let request = v1::AbortRestoreRequest { request_id: request_id(), tenant: name.clone(), dry_run: self.dry_run };
-            send!(client, &what, backup, abort_restore, request)?;
-            self.report.text(&format!("tenant/{name}: restore aborted{dry}\n"));
-            return self.report.document(&serde_json::json!({"tenant": name}));
+        let client = self.connection.connect()?;
+        if let Some(cluster) = &self.to
+            && client.cluster(cluster, false).await?.spec.is_some_and(|spec| spec.cordoned || spec.draining)
+        {
+            return Err(Failure::failed(format!("cluster/{cluster} takes no tenants")).hint("uncordon it, or choose another one"));
         }
-        let (backup, dry_run) = (self.choose(&client).await?, self.dry_run || !self.accept_loss);
-        let request = v1::RestoreTenantRequest { request_id: request_id(), tenant: name.clone(), backup: Some(backup.clone()), dry_run };
-        send!(client, &what, backup, restore_tenant, request)?;
-        let verb = if dry_run { "would get" } else { "gets" };
-        self.report.text(&format!(
-            "tenant/{name} {verb} {} with {}@{}, in place of all later writes{dry}\n",
-            phrase(&backup),
-            backup.class,
-            backup.version
-        ));
-        if backup.consistency() == v1::BackupConsistency::Live {
-            print_note!("warning: its files may have changed while they were read: check its databases afterwards");
-        }
+        // The later steps of these two need this process.
+        let must_wait = self.to.is_some() || !self.keys.is_empty();
+        let waiting = self.waiting.begin(&self.connection).or(must_wait.then_some(Waiting::WATCH)).filter(|_| !self.dry_run);
+        let restored = match &self.tenants[..] {
+            names if !self.keys.is_empty() => {
+                Gone { client: &client, keys: self.keys.open(&client).await?, at: self.at, report: self.report }
+                    .restore(names, waiting)
+                    .await?
+            }
+            [name] if self.abort => return self.abort(&client, name).await,
+            [name] if !name.contains('.') => self.in_place(&client, name, waiting).await.map(|()| vec![name.clone()])?,
+            _ => return Err(Failure::usage("name one tenant").hint("repositories and several names need --recovery-key")),
+        };
+        let Some((cluster, waiting)) = self.to.as_ref().zip(waiting) else { return Ok(()) };
+        let moved = move_to(&client, &restored, cluster, self.report, waiting).await;
+        moved.map_err(|failure| failure.hint("the data is restored: go on with `roadstead move`"))
+    }
+
+    async fn abort(&self, client: &Client, name: &str) -> Result<(), Failure> {
+        let request = v1::AbortRestoreRequest { request_id: request_id(), tenant: name.to_owned(), dry_run: self.dry_run };
+        send!(client, &format!("abort the restore of tenant/{name}"), backup, abort_restore, request)?;
+        self.report.text(&format!("tenant/{name}: restore aborted{}\n", if self.dry_run { " (dry run)" } else { "" }));
+        self.report.document(&serde_json::json!({"tenant": name}))
+    }
+
+    async fn in_place(&self, client: &Client, name: &str, waiting: Option<Waiting>) -> Result<(), Failure> {
+        let tenant = client.tenant(name, false).await.map_err(Failure::from).map_err(|failure| match failure.exit {
+            Exit::NotFound => failure.hint("--recovery-key restores a tenant that was purged, or belongs to another fleet"),
+            _ => failure,
+        })?;
+        let (backup, dry_run) = (choose(client, &tenant, self.at).await?, self.dry_run || !self.accept_loss);
+        let request = v1::RestoreTenantRequest {
+            request_id: request_id(),
+            tenant: tenant.name,
+            backup: Some(backup.clone()),
+            dry_run,
+            i_know: self.i_know,
+        };
+        send!(client, &format!("restore tenant/{name}"), backup, restore_tenant, request)?;
+        let (verb, dry) = (if dry_run { "would get" } else { "gets" }, if self.dry_run { " (dry run)" } else { "" });
+        let v1::Backup { class, version, .. } = &backup;
+        self.report.text(&format!("tenant/{name} {verb} {} with {class}@{version}, in place of all later writes{dry}\n", phrase(&backup)));
+        warn_if_live(name, &backup);
         if dry_run && !self.dry_run {
-            return Err(Failure::failed("nothing was changed")
-                .hint(format!("to go on: roadstead restore {name} --at {} --accept-loss", time(&backup))));
+            return Err(Failure::failed("nothing was changed").hint(format!("to go on, add: --at {} --accept-loss", time(&backup))));
         }
-        if let Some(waiting) = self.waiting.begin(&self.connection) {
-            follow(&client, name, &backup, waiting).await?;
+        if let Some(waiting) = waiting {
+            follow(client, name, &backup, waiting).await?;
             self.report.text(&format!("tenant/{name} is restored\n"));
         }
         self.report.document(&document(&backup))
     }
-
-    async fn choose(&self, client: &Client) -> Result<v1::Backup, Failure> {
-        let name = &self.tenant;
-        let found = match self.at.map(|at| (at.as_second(), at.subsec_nanosecond())) {
-            None => {
-                let status = status_of(&client.tenant(name, false).await?);
-                status.restore.filter(is_open).and_then(|open| open.backup).or(status.newest)
-            }
-            Some(at) => {
-                let (all, began) = (backups_of(client, name).await?, |it: &v1::Backup| it.time.map(|time| (time.seconds, time.nanos)));
-                let earlier = all.iter().rfind(|it| began(it) < Some(at) && it.cause() != v1::BackupCause::Replaced);
-                all.iter().find(|it| began(it) == Some(at)).or(earlier).cloned()
-            }
-        };
-        found.ok_or_else(|| {
-            Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup")).hint(format!("see `roadstead get backups {name}`"))
-        })
-    }
 }
 
-pub(super) fn is_open(restore: &v1::Restore) -> bool {
-    matches!(restore.stage(), Stage::Check | Stage::Save | Stage::Write)
-}
-
-/// Fails if the restore was aborted, or cannot write.
-pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
-    let next = if is_open(restore) {
-        "the tenant stays stopped, and its agent tries again: remove the cause, or restore another backup"
-    } else {
-        "its data is unchanged"
-    };
-    if restore.error.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::failed(format!("tenant/{name} is not restored: {}", restore.error)).hint(next))
-    }
-}
-
-async fn follow(client: &Client, name: &str, backup: &v1::Backup, waiting: Waiting) -> Result<(), Failure> {
-    let mut printed = "";
-    loop {
-        let status = status_of(&client.tenant(name, false).await?);
-        let restore = status.restore.filter(|it| it.backup.as_ref() == Some(backup));
-        let restore = restore.ok_or_else(|| Failure::failed(format!("another request has replaced the restore of tenant/{name}")))?;
-        check(name, &restore)?;
-        let state = match restore.stage() {
-            Stage::Done => return until_settled(client, &[name.to_owned()], &[name.to_owned()].into(), waiting).await,
-            _ if !status.locked_out.is_empty() => "waiting for `roadstead backup unlock`",
-            Stage::Check => "checking the backup",
-            Stage::Save => "stopping the tenant, and saving its present data",
-            Stage::Write | Stage::Aborted | Stage::Unspecified => "writing the backup",
-        };
-        if std::mem::replace(&mut printed, state) != state {
-            print_note!("tenant/{name}: {state}");
-        }
-        waiting.check(state, &format!("the restore goes on; see `roadstead describe tenant {name}`"))?;
-        tokio::time::sleep(READ_EVERY).await;
-    }
+fn tenant_or_repository(text: &str) -> Result<String, String> {
+    let last = text.trim().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+    if tenant_of_repository(last).is_some() { Ok(last.to_owned()) } else { tenant_name(text) }
 }

@@ -18,7 +18,7 @@ use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::flags::Report;
 use crate::output::print_note;
 use crate::verbs::kinds::connect_for_tenants;
-use crate::verbs::waiting::WaitFlags;
+use crate::verbs::waiting::{WaitFlags, Waiting};
 
 /// Arguments of `roadstead move`.
 #[derive(Debug, Args)]
@@ -82,6 +82,25 @@ pub struct Move {
 }
 
 const BEGUN_WITHOUT_DEADLINE: &str = "--deadline has no effect, because the move had begun already";
+
+/// Moves the tenants that are not in a cluster there, with the usual options, and waits for their switch.
+pub(in crate::verbs) async fn move_to(
+    client: &Client,
+    names: &[String],
+    cluster: &str,
+    report: Report,
+    waiting: Waiting,
+) -> Result<(), Failure> {
+    let mut moving = Vec::new();
+    for name in names {
+        if client.tenant(name, false).await?.status.and_then(|status| status.binding).is_none_or(|binding| binding.cluster != cluster) {
+            let request =
+                v1::MoveTenantRequest { request_id: request_id(), name: name.clone(), to: cluster.to_owned(), ..Default::default() };
+            moving.extend(send!(client, &format!("move tenant/{name}"), migration, move_tenant, request)?.migration);
+        }
+    }
+    until_moved(client, moving, Goal::Moved, &mut Display::new(Some(waiting), report), waiting).await.1
+}
 
 impl Move {
     /// Begins to move tenants.

@@ -22,6 +22,7 @@ mod ways;
 pub(super) mod stops;
 
 pub use begin::Move;
+pub(super) use begin::move_to;
 pub use control::MigrationVerb;
 pub(super) use document::stage_name;
 pub use drain::Drain;

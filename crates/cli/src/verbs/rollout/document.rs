@@ -33,6 +33,8 @@ struct RolloutSpec {
     undo: bool,
     cohorts: Vec<String>,
     shard_by_shard: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    backup: bool,
     max_failing: String,
     ready_within: String,
     soak: String,
@@ -121,6 +123,7 @@ impl From<&v1::Rollout> for RolloutDocument {
                 undo: rollout.undo,
                 cohorts: rollout.cohorts.iter().map(|cohort| cohort.name.clone()).collect(),
                 shard_by_shard: options.shard_by_shard,
+                backup: options.backup,
                 max_failing,
                 ready_within: time(options.ready_within),
                 soak: time(options.soak),
@@ -218,11 +221,12 @@ fn cohorts(rollout: &v1::Rollout) -> Table {
 
 fn next_steps(rollout: &v1::Rollout) -> String {
     let class = &rollout.class;
+    let restore = if rollout.options.as_ref().is_some_and(|options| options.backup) { " --restore" } else { "" };
     let failures = if rollout.state() == State::Stopped { "and accepts the failures so far" } else { "unless too many have failed" };
     match rollout.state() {
         State::Running => format!("Next: roadstead rollout status {class} --watch\n"),
         State::Paused | State::Stopped => format!(
-            "Next: one of these\n  roadstead rollout undo {class}      # returns the changed tenants\n  \
+            "Next: one of these\n  roadstead rollout undo {class}{restore}      # returns the changed tenants\n  \
              roadstead rollout resume {class}    # gives the version to further tenants, {failures}\n"
         ),
         State::Unspecified | State::Done | State::Aborted => String::new(),

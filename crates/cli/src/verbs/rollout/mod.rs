@@ -77,6 +77,9 @@ pub struct Rollout {
     /// Begin although an earlier roll-out of this version has stopped, or was aborted or undone.
     #[arg(long, requires = "class")]
     retry: bool,
+    /// Back each tenant up before its change, for `undo --restore`. A tenant without that backup is skipped.
+    #[arg(long, requires = "class")]
+    backup: bool,
     #[command(flatten)]
     begin: BeginFlags,
 }
@@ -154,6 +157,9 @@ struct UndoArgs {
     /// Name of the class.
     #[arg(value_name = "CLASS", value_parser = class_name)]
     class: String,
+    /// Also return the data, to the backups of `rollout --backup`. Later writes stay for a week as `Replaced` backups.
+    #[arg(long)]
+    restore: bool,
     #[command(flatten)]
     begin: BeginFlags,
 }
@@ -203,6 +209,7 @@ impl Rollout {
         let options = v1::RolloutOptions {
             cohorts: self.cohort.iter().map(wire_cohort).collect(),
             shard_by_shard: self.shard_by_shard,
+            backup: self.backup,
             max_failing: self.max_failing.map(wire_failure_limit),
             ready_within: wire(self.ready_within),
             soak: wire(self.soak),
@@ -255,9 +262,9 @@ impl RolloutVerb {
             Self::Pause(of) => control(&of, Action::Pause, None).await,
             Self::Resume(StatusArgs { waiting, of }) => control(&of, Action::Resume, waiting.begin(&of.common.connection)).await,
             Self::Abort(of) => control(&of, Action::Abort, None).await,
-            Self::Undo(UndoArgs { class, begin }) => {
+            Self::Undo(UndoArgs { class, restore, begin }) => {
                 let client = begin.connect()?;
-                let request = v1::UndoRolloutRequest { request_id: request_id(), class: class.clone(), dry_run: begin.dry_run };
+                let request = v1::UndoRolloutRequest { request_id: request_id(), class: class.clone(), dry_run: begin.dry_run, restore };
                 let begun = send!(client, &format!("undo rollout/{class}"), rollout, undo_rollout, request)?.rollout;
                 begin.go_on(&client, begun, &format!("no tenant of class {class} has to return")).await
             }

@@ -206,6 +206,7 @@ fn stand_in(requests: Requests, region: &str) -> TenantSpec {
         desired: Desired::Running,
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

@@ -1,10 +1,10 @@
-//! Requests and reports about backups, and what an agent is told.
+//! Requests and reports about backups, and the intent for agents.
 
 use serde::{Deserialize, Serialize};
 
-use super::{BackupPolicy, Backups, News, Point, StoreSpec};
+use super::{BackupPolicy, Backups, Consistency, News, Point, StoreSpec};
 use crate::model::secret::{PublicKey, Sealed};
-use crate::model::{Epoch, Name, Revision, TenantId};
+use crate::model::{Epoch, Name, Revision, TenantId, TenantSpec};
 
 /// A request, which is also its command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +21,47 @@ pub enum BackupCommand {
     /// Give a tenant's cluster the password that the caller has derived with the recovery key.
     Unlock(Name, Sealed),
     Report(BackupReport),
+    /// Like `Restore`, but also if the present data cannot be saved.
+    ForceRestore(Name, Point),
+    Verify(Name),
+    Erase(Name),
+    Create(Box<NewTenant>),
+}
+
+impl BackupCommand {
+    /// Whether it requires [`crate::model::FeatureLevel::RECOVERY`].
+    pub(crate) fn needs_recovery(&self) -> bool {
+        let is_new = |point: &Point| point.consistency > Consistency::Stopped;
+        match self {
+            Self::PutStore { .. } | Self::DeleteStore(_) | Self::Request(_) | Self::AbortRestore(_) | Self::Unlock(..) => false,
+            Self::Restore(_, point) => is_new(point),
+            Self::Report(report) => report.news.iter().any(|(.., news)| match news {
+                News::Repository(_) | News::Key(..) | News::Failed(..) | News::Stage(..) => false,
+                News::Made(_, point) => is_new(point),
+                News::Verified(_) | News::Erased(_) => true,
+            }),
+            Self::ForceRestore(..) | Self::Verify(_) | Self::Erase(_) | Self::Create(_) => true,
+        }
+    }
+}
+
+/// A tenant that starts with the backup of another one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewTenant {
+    pub source: Source,
+    pub spec: TenantSpec,
+    pub point: Point,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    Tenant(Name),
+    /// The repository of a tenant that the state does not have, with the keys of the backup's given secrets.
+    Repository {
+        store: Name,
+        name: String,
+        secrets: Vec<(Name, Vec<String>)>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,14 +1,16 @@
 //! Backups of tenants' data, and restores from them. Requires [`super::FeatureLevel::BACKUPS`].
 //!
-//! Modules in reading order: `settings` (stores and policies), `point` (one backup), `record` (what the state knows of a tenant's backups),
-//! `command` (requests, reports and the intent).
+//! Modules in reading order: `settings` (stores and policies), `point` (one backup), `extras` and `record` (what the state knows of a
+//! tenant's backups), `command` (requests, reports and the intent).
 
 mod settings;
 mod point;
+mod extras;
 mod record;
 mod command;
 
-pub use command::{BackupCommand, BackupIntent, BackupReport};
+pub use command::{BackupCommand, BackupIntent, BackupReport, NewTenant, Source};
+pub use extras::{Erasure, Extras, LostPlace, Origin, RolloutWork, Verification};
 pub use point::{Cause, Consistency, Point};
 pub use record::{Backups, FINDS_OWN_VOLUMES, News, Repository, Restore, RestoreStage};
 pub use settings::{BackupPolicy, Keep, Store, StoreSpec};

@@ -27,6 +27,10 @@ pub enum Consistency {
     Live,
     /// Nothing could write.
     Stopped,
+    /// The storage has copied all volumes at one moment, as a power cut would leave them.
+    Snapshot,
+    /// The class's own command has made the files usable.
+    Hook,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

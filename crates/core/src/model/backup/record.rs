@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Point;
+use super::{Erasure, Extras, Point, Verification};
 use crate::model::secret::{PublicKey, Resealed, Sealed};
-use crate::model::{ClusterId, Name, Revision, Shape, Timestamp};
+use crate::model::{ClusterId, Name, Revision, Timestamp};
 
 /// The trouble of a tenant that a failover has brought back to a cluster that still has its volumes.
 pub const FINDS_OWN_VOLUMES: &str =
@@ -12,7 +12,8 @@ pub const FINDS_OWN_VOLUMES: &str =
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {
-    pub shape: Shape,
+    #[serde(with = "crate::model::grown::in_shape")]
+    pub extras: Extras,
     /// When the tenant first had a policy, by the wall clock.
     pub since: Timestamp,
     pub repository: Option<Repository>,
@@ -49,7 +50,7 @@ pub struct Restore {
     pub id: Revision,
     pub began: Timestamp,
     pub point: Point,
-    /// Nobody has chosen `point`, so a newer backup in the repository takes its place. A cut-off cluster or a restored service causes those.
+    /// No caller has chosen `point`, so a newer backup in the repository takes its place. A cut-off cluster or a restored service causes those.
     pub wants_newest: bool,
     pub stage: RestoreStage,
     /// The cluster whose volumes may be overwritten, because their data is saved.
@@ -83,6 +84,8 @@ pub enum News {
     Failed(Revision, String),
     /// A stage of the restore with this id has ended. `Write` returns the backup's given secrets, encrypted for the agent's own cluster.
     Stage(Revision, RestoreStage, Result<Vec<Resealed>, String>),
+    Verified(Verification),
+    Erased(Erasure),
 }
 
 impl Backups {
@@ -92,10 +95,22 @@ impl Backups {
         self.restore.as_ref().filter(|restore| !matches!(restore.stage, RestoreStage::Done | RestoreStage::Aborted))
     }
 
-    /// Whether the last restore was aborted, and the last use of the repository has failed.
+    /// The request for an erasure that has no result yet.
+    #[must_use]
+    pub fn erasing(&self) -> Option<Revision> {
+        self.extras.erasure.as_ref().filter(|it| it.result.is_none()).map(|it| it.request)
+    }
+
+    #[must_use]
+    pub fn failed_verification(&self) -> Option<&Verification> {
+        self.extras.verified.as_ref().filter(|it| !it.error.is_empty())
+    }
+
+    /// Whether a verification or a restore has failed, and nothing has refuted that.
     #[must_use]
     pub fn may_be_damaged(&self) -> bool {
-        self.failure.is_some() && self.restore.as_ref().is_some_and(|restore| restore.stage == RestoreStage::Aborted)
+        self.failed_verification().is_some()
+            || self.failure.is_some() && self.restore.as_ref().is_some_and(|restore| restore.stage == RestoreStage::Aborted)
     }
 
     /// Whether a report would change this record.
@@ -107,6 +122,8 @@ impl Backups {
             News::Key(name, copy) => named(name).is_some_and(|known| known.copy_for(copy.key).is_none()),
             News::Made(name, point) => named(name).is_some() && self.newest.as_ref() < Some(point),
             News::Failed(revision, why) => self.failure.as_ref().is_none_or(|known| (&known.0, &known.1) != (revision, why)),
+            News::Verified(new) => self.extras.verified.as_ref() < Some(new),
+            News::Erased(new) => self.erasing() == Some(new.request),
             News::Stage(id, stage, result) => {
                 self.restoring().is_some_and(|it| (it.id, it.stage) == (*id, *stage) && result.as_ref().err() != Some(&it.error))
             }

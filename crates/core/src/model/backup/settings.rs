@@ -42,7 +42,9 @@ pub struct Store {
 /// What a class or a tenant asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPolicy {
-    pub shape: Shape,
+    /// The time between two verifications.
+    #[serde(with = "crate::model::grown::in_shape")]
+    pub verify: Option<Millis>,
     pub store: Name,
     pub every: Millis,
     pub keep: Keep,

@@ -138,4 +138,6 @@ pub enum RolloutStep {
     Finish,
     /// Wait for an unverified member that should run now. Requires [`crate::model::FeatureLevel::FAILED_VERSIONS`].
     Await(TenantId),
+    /// Request the backup of a waiting member; in an undo, begin its restore. Requires [`crate::model::FeatureLevel::RECOVERY`].
+    Backup(TenantId),
 }

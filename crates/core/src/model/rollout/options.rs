@@ -139,6 +139,7 @@ impl FromStr for FailureLimit {
 
 /// How a roll-out proceeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredOptions", into = "StoredOptions")]
 pub struct RolloutOptions {
     /// The cohorts, in order.
     pub cohorts: Vec<Cohort>,
@@ -150,6 +151,32 @@ pub struct RolloutOptions {
     pub ready_within: Millis,
     /// How long all changed tenants must stay ready before the next cohort begins, or the roll-out ends.
     pub soak: Millis,
+    /// Whether each tenant is backed up before its change. In an undo, whether it gets that backup.
+    pub backup: bool,
+}
+
+type StoredOptions = (Vec<Cohort>, StoredFlags, FailureLimit, Millis, Millis);
+
+/// The first two variants have the bytes of `shard_by_shard`.
+#[derive(Serialize, Deserialize)]
+enum StoredFlags {
+    None,
+    ShardByShard,
+    Backup { shard_by_shard: bool },
+}
+
+impl From<RolloutOptions> for StoredOptions {
+    fn from(RolloutOptions { cohorts, shard_by_shard, max_failing, ready_within, soak, backup }: RolloutOptions) -> Self {
+        let plain = if shard_by_shard { StoredFlags::ShardByShard } else { StoredFlags::None };
+        (cohorts, if backup { StoredFlags::Backup { shard_by_shard } } else { plain }, max_failing, ready_within, soak)
+    }
+}
+
+impl From<StoredOptions> for RolloutOptions {
+    fn from((cohorts, flags, max_failing, ready_within, soak): StoredOptions) -> Self {
+        let shard_by_shard = matches!(flags, StoredFlags::ShardByShard | StoredFlags::Backup { shard_by_shard: true });
+        Self { cohorts, shard_by_shard, max_failing, ready_within, soak, backup: matches!(flags, StoredFlags::Backup { .. }) }
+    }
 }
 
 impl Default for RolloutOptions {
@@ -160,6 +187,7 @@ impl Default for RolloutOptions {
             max_failing: FailureLimit::Share(BasisPoints(200)),
             ready_within: Millis::from_secs(600),
             soak: Millis(0),
+            backup: false,
         }
     }
 }

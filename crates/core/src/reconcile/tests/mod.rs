@@ -42,6 +42,7 @@ fn wanted(id: u64, index: u64, role: Role) -> TenantIntent {
         removal_approved: false,
         adoption: None,
         refill: None,
+        deny_egress: false,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -1,6 +1,7 @@
 //! Checks the commands about backups.
 
-use super::status::{LOCKED, is_locked, locked_out, why_paused};
+use super::check_new_tenant;
+use super::status::{ERASED, LOCKED, is_locked, locked_out, why_paused};
 use crate::model::backup::{BackupCommand, FINDS_OWN_VOLUMES, News, Point, RestoreStage, StoreSpec};
 use crate::model::{
     ClusterId, Epoch, Kind, Name, Phase, Rejection, Revision, Tenant, TenantId, TenantSpec, VolumeSpec, expect, in_use, invalid, not_found,
@@ -9,11 +10,14 @@ use crate::model::{
 use crate::rules::backup_policy::check_residency;
 use crate::rules::migration::check_stop;
 use crate::rules::tenant::check_sizes_in;
-use crate::rules::{check_backups_supported, find_tenant, reporting_cluster, resolve};
+use crate::rules::{
+    check_backups_supported, check_fence, check_not_restoring, check_recovery_supported, find_tenant, reporting_cluster, resolve,
+};
 use crate::state::State;
 
 pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(), Rejection> {
     check_backups_supported(state)?;
+    check_recovery_supported(state, "backup", command.needs_recovery())?;
     match command {
         BackupCommand::PutStore { spec, expected } => check_store(state, spec, *expected),
         BackupCommand::DeleteStore(name) => {
@@ -25,9 +29,20 @@ pub(crate) fn check_backup(state: &State, command: &BackupCommand) -> Result<(),
         }
         BackupCommand::Request(name) => {
             let tenant = find_tenant(state, name)?;
-            refuse(name, why_paused(state, &tenant).or(is_locked(state, &tenant).then_some(LOCKED)))
+            refuse(name, why_paused(state, &tenant).filter(|why| *why != ERASED).or(is_locked(state, &tenant).then_some(LOCKED)))
         }
-        BackupCommand::Restore(name, point) => check_restore(state, &find_tenant(state, name)?, point),
+        BackupCommand::Verify(name) => {
+            let tenant = find_tenant(state, name)?;
+            refuse(name, why_paused(state, &tenant).or(is_locked(state, &tenant).then_some(LOCKED)))?;
+            let is_silent = tenant.phase.binding().and_then(|it| state.cluster_by_id(it.cluster)).is_some_and(|cluster| cluster.silent);
+            refuse(name, is_silent.then_some("its cluster is silent"))?;
+            refuse(name, state.recovery_point(tenant.id).is_none().then_some("it has no backups"))
+        }
+        BackupCommand::Erase(name) => check_erase(state, &find_tenant(state, name)?),
+        BackupCommand::Create(new) => check_new_tenant(state, new).map(drop),
+        BackupCommand::Restore(name, point) | BackupCommand::ForceRestore(name, point) => {
+            check_restore(state, &find_tenant(state, name)?, point)
+        }
         BackupCommand::AbortRestore(name) => {
             let id = find_tenant(state, name)?.id;
             let restore = state.backups_of(id).and_then(|backups| backups.restore.as_ref());
@@ -74,12 +89,30 @@ fn check_store(state: &State, spec: &StoreSpec, expected: Option<Revision>) -> R
     })
 }
 
+fn check_erase(state: &State, tenant: &Tenant) -> Result<(), Rejection> {
+    check_fence(state)?;
+    check_not_restoring(state, tenant)?;
+    let cluster = tenant.phase.binding().and_then(|binding| state.cluster_by_id(binding.cluster));
+    let problem = match cluster {
+        _ if tenant.spec.deletion_protection => Some("deletion protection is on; switch it off first"),
+        _ if state.backups_of(tenant.id).is_none_or(|backups| backups.repository.is_none()) => None,
+        _ if state.unfinished_clones(tenant.id).next().is_some() => {
+            Some("a clone still reads its backups; wait for that clone, or purge it")
+        }
+        Some(cluster) if !cluster.silent && !tenant.phase.is_purged() => is_locked(state, tenant).then_some(LOCKED),
+        Some(_) | None => Some("no agent can erase its backups: delete the folder of `status.backup.repository` in the store"),
+    };
+    refuse(&tenant.spec.name, problem)
+}
+
 fn check_restore(state: &State, tenant: &Tenant, point: &Point) -> Result<(), Rejection> {
     if state.restore_of(tenant.id).is_some_and(|restore| restore.point == *point) {
         return Ok(());
     }
     let problem = match tenant.phase {
-        _ if state.backups_of(tenant.id).is_none_or(|backups| backups.repository.is_none()) => Some("it has no backups"),
+        _ if state.backups_of(tenant.id).is_none_or(|backups| backups.repository.is_none() || backups.erasing().is_some()) => {
+            Some("it has no backups")
+        }
         phase if phase.is_deleted() => Some("it has been deleted; undelete it first"),
         Phase::Pending { .. } => None,
         Phase::Bound { binding, .. } if state.cluster_by_id(binding.cluster).is_some_and(|cluster| cluster.silent) => {
@@ -131,6 +164,6 @@ pub(crate) fn is_news(state: &State, cluster: ClusterId, (id, epoch, news): &(Te
             let mut volumes = state.class(spec.class.as_str(), &spec.version).into_iter().flat_map(|class| &class.volumes);
             serves && volumes.all(|volume| known.iter().any(|(name, _)| *name == volume.name_for(&spec.name)))
         }
-        News::Made(..) | News::Failed(..) | News::Stage(..) => serves,
+        News::Made(..) | News::Failed(..) | News::Stage(..) | News::Verified(_) | News::Erased(_) => serves,
     }
 }

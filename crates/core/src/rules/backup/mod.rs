@@ -1,7 +1,11 @@
-//! The rules for [backups](crate::model::backup): `commands` (what is allowed), `status` (what agents and people are told).
+//! The rules for [backups](crate::model::backup): `commands` (what is allowed), `status` (intents and troubles),
+//! `new_tenant` (clones, and tenants that return from a store).
 
 mod commands;
 mod status;
+mod new_tenant;
 
 pub(crate) use commands::{check_backup, is_news, with_version_of};
-pub use status::{age, intent, locked_out, trouble};
+pub(crate) use new_tenant::check_new_tenant;
+pub use status::{age, intent, locked_out, oldest, trouble};
+pub(crate) use status::{key_holders, why_paused};

@@ -1,6 +1,6 @@
-//! What agents and people are told about a tenant's backups.
+//! The intent and the trouble of a tenant's backups.
 
-use crate::model::backup::{BackupIntent, Backups, Consistency, Restore, RestoreStage};
+use crate::model::backup::{BackupIntent, Backups, Consistency, Origin, Restore, RestoreStage};
 use crate::model::migration::Stage;
 use crate::model::secret::PublicKey;
 use crate::model::{ClusterId, Desired, Millis, Phase, Revision, Tenant, Timestamp, Trouble, TroubleKind};
@@ -9,6 +9,8 @@ use crate::state::{State, clusters_of};
 /// A backup is late after two intervals and this time, in which it may wait for its turn.
 const LATE_AFTER: Millis = Millis::from_secs(600);
 pub(super) const LOCKED: &str = "its cluster lacks the password of its backups: run `roadstead backup unlock`";
+pub(super) const ERASED: &str =
+    "its backups are being erased: finish with `delete --purge --erase`, or begin new ones with `roadstead backup`";
 
 /// `None` also while a restore of the service makes the tenant's place uncertain.
 #[must_use]
@@ -18,6 +20,7 @@ pub fn intent(state: &State, tenant: &Tenant, cluster: ClusterId) -> Option<Back
     let store = policy.map(|policy| &policy.store).or(record.repository.as_ref().map(|repository| &repository.store))?;
     let (store, revision) = (state.backup_store(store)?.spec.clone(), revision(state, tenant, &record));
     record.restore.take_if(|_| !tenant.is_served_by(cluster));
+    record.extras.erasure.take_if(|_| !tenant.is_served_by(cluster));
     Some(BackupIntent { record, store, policy: policy.cloned(), revision, locked_out: locked_out(state, tenant) })
 }
 
@@ -27,7 +30,7 @@ fn revision(state: &State, tenant: &Tenant, record: &Backups) -> Revision {
 }
 
 /// Why no backup of a tenant is made at present.
-pub(super) fn why_paused(state: &State, tenant: &Tenant) -> Option<&'static str> {
+pub(crate) fn why_paused(state: &State, tenant: &Tenant) -> Option<&'static str> {
     match tenant.phase {
         _ if state.backup_policy(&tenant.spec).is_none() => Some("neither it nor its class has `backup`"),
         _ if state.restore_of(tenant.id).is_some() => Some("it is being restored"),
@@ -36,16 +39,23 @@ pub(super) fn why_paused(state: &State, tenant: &Tenant) -> Option<&'static str>
         Phase::Moving(moving) if !matches!(moving.stage, Stage::Soak | Stage::Cleanup) => {
             Some("it moves, and backups go on after the switch")
         }
+        _ if state.backups_of(tenant.id).is_some_and(|it| it.extras.erasure.is_some()) => Some(ERASED),
         Phase::Bound { .. } | Phase::Moving(_) | Phase::Releasing { .. } | Phase::Retained { .. } | Phase::Purging { .. } => None,
     }
 }
 
-/// The keys of the tenant's clusters that lack the password of its repository.
+/// The keys of the clusters that need the password of a tenant's repository: its own, and those of its unfinished clones.
+pub(crate) fn key_holders(state: &State, tenant: &Tenant) -> Vec<PublicKey> {
+    let own = clusters_of(tenant).filter(|cluster| tenant.old_copy_in(*cluster).is_none());
+    let of_clones = state.unfinished_clones(tenant.id).filter_map(|id| Some(state.tenant_by_id(id)?.phase.binding()?.cluster));
+    own.chain(of_clones).filter_map(|cluster| state.secret_key(cluster)).collect()
+}
+
+/// The keys of the clusters that need the password of a tenant's repository, and lack it.
 #[must_use]
 pub fn locked_out(state: &State, tenant: &Tenant) -> Vec<PublicKey> {
     let Some(repository) = state.backups_of(tenant.id).and_then(|backups| backups.repository.as_ref()) else { return Vec::new() };
-    let clusters = clusters_of(tenant).filter(|cluster| tenant.old_copy_in(*cluster).is_none());
-    clusters.filter_map(|cluster| state.secret_key(cluster)).filter(|key| repository.copy_for(*key).is_none()).collect()
+    key_holders(state, tenant).into_iter().filter(|key| repository.copy_for(*key).is_none()).collect()
 }
 
 pub(super) fn is_locked(state: &State, tenant: &Tenant) -> bool {
@@ -65,6 +75,13 @@ pub fn age(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Millis> {
     Some(if is_complete && tenant.spec.desired != Desired::Running { Millis(0) } else { now.since(since) })
 }
 
+/// The highest [`age`] in the fleet, with its tenant.
+#[must_use]
+pub fn oldest(state: &State, now: Timestamp) -> Option<(Millis, Tenant)> {
+    let tenants = state.backed_up().filter_map(|id| state.tenant_by_id(id));
+    tenants.filter_map(|tenant| Some((age(state, &tenant, now)?, tenant))).max_by_key(|(age, _)| *age)
+}
+
 /// What a restore waits for, or that a backup has failed or is late.
 #[must_use]
 pub fn trouble(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Trouble> {
@@ -72,6 +89,9 @@ pub fn trouble(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Trouble
     let is_locked = is_locked(state, tenant);
     if let Some(Restore { stage, error, began, .. }) = record.restoring() {
         let (kind, why) = match stage {
+            _ if is_locked && matches!(record.extras.origin, Some(Origin::CloneOf(_))) => {
+                (TroubleKind::Waits, "its cluster waits for the password from the original's agent, or from `roadstead backup unlock`")
+            }
             _ if is_locked => (TroubleKind::Waits, LOCKED),
             _ if !error.is_empty() => (TroubleKind::Blocked, error.as_str()),
             RestoreStage::Check => (TroubleKind::Waits, "the backup is being checked"),
@@ -83,7 +103,9 @@ pub fn trouble(state: &State, tenant: &Tenant, now: Timestamp) -> Option<Trouble
     let limit = Millis(2 * state.backup_policy(&tenant.spec)?.every.0 + LATE_AFTER.0);
     let why = match &record.failure {
         _ if is_locked => LOCKED.to_owned(),
+        _ if record.extras.erasure.is_some() => ERASED.to_owned(),
         Some((_, why)) => format!("its backup has failed: {why}"),
+        None if let Some(failed) = record.failed_verification() => format!("the trial restore of its backup has failed: {}", failed.error),
         None if age(state, tenant, now)? <= limit => return None,
         None => format!("its backup is late: {}", why_paused(state, tenant).unwrap_or("check that its agent runs, and is up to date")),
     };

@@ -18,8 +18,11 @@ mod start;
 mod reports;
 mod progress;
 mod evidence;
+mod backups;
 mod next;
 
+pub(crate) use backups::{Prepared, prepared};
+pub use backups::{awaited_backup, skip_without_backups};
 pub use evidence::{Evidence, evidence};
 pub use failed::{all_troubled_with, has_failed, left_by_undo, troubled_after_undo, troubled_canary, troubled_with};
 pub use health::is_stopped_by_move;

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use super::evidence::TIME_TO_PROVE;
 use super::select::spec_with;
 use super::versions::fingerprint;
-use super::{Evidence, Progress, evidence, is_broken, is_stopped_by_move, is_troubled, reports_readiness, silent_cluster};
+use super::{
+    Evidence, Prepared, Progress, evidence, is_broken, is_stopped_by_move, is_troubled, prepared, reports_readiness, silent_cluster,
+};
 use crate::model::migration::Stage;
 use crate::model::rollout::{Member, MemberStatus, Rollout, RolloutState, RolloutStep, Skip};
 use crate::model::{ClusterId, FeatureLevel, Kind, Phase, Rejection, Tenant, TenantId, Timestamp, TroubleKind};
@@ -140,6 +142,9 @@ fn judge(state: &State, rollout: &Rollout, (id, member): (TenantId, &Member), si
     }
     // A failure stays if the tenant stops, because nothing has refuted it.
     let since = since?;
+    if let Some(restore) = state.restore_of(id).filter(|_| rollout.is_undo && rollout.options.backup) {
+        return (!restore.error.is_empty()).then(|| RolloutStep::Fail(id, format!("its backup cannot be written: {}", restore.error)));
+    }
     if !reports_readiness(state, &tenant) {
         return Some(RolloutStep::Unverify(id));
     }
@@ -226,7 +231,13 @@ fn change_members(state: &State, rollout: &Rollout, now: Timestamp) -> (Vec<Roll
             Some(Delay::Moves) => moving += 1,
             None if has_turn(place) && (!is_on_trial || rollout.is_undo || was_broken(id)) => {
                 is_on_trial |= was_broken(id);
-                steps.push(change(state, rollout, member, &tenant));
+                steps.extend(match (change(state, rollout, member, &tenant), prepared(state, rollout, &tenant, now)) {
+                    (step @ RolloutStep::Skip(..), _) if state.restore_of(id).is_none() => Some(step),
+                    (step, Ok(Prepared::Yes(_))) => Some(step),
+                    (_, Ok(Prepared::Needs(_))) => Some(RolloutStep::Backup(id)),
+                    (_, Ok(Prepared::Waits)) => None,
+                    (_, Err(why)) => Some(RolloutStep::Skip(id, Skip::Refused(why))),
+                });
                 if let Some(place) = place.filter(|_| reports_readiness(state, &tenant)) {
                     *busy.entry(place.0).or_default() += 1;
                     only_shard = rollout.options.shard_by_shard.then_some(place);

@@ -94,6 +94,7 @@ pub(crate) fn check_rollout_start(state: &State, start: &Start) -> Result<(), Re
         return Err(in_use(Kind::Class, class, "not every replica supports roll-outs yet; upgrade all replicas first"));
     }
     start.options.check()?;
+    crate::rules::check_recovery_supported(state, "options.backup", start.options.backup)?;
     if start.members.len() > MAX_MEMBERS || start.members.iter().any(|chosen| usize::from(chosen.cohort) >= start.options.cohorts.len()) {
         return Err(invalid("members", format!("must be at most {MAX_MEMBERS}, each in one of the cohorts")));
     }

@@ -187,6 +187,7 @@ impl Renderer {
             removal_approved: false,
             adoption: None,
             refill: None,
+            deny_egress: false,
             links: Default::default(),
             restore: Default::default(),
             vacated: Default::default(),

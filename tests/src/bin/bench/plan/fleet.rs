@@ -176,6 +176,7 @@ fn tenant(name: String, shape: Shape, region: usize) -> Result<TenantSpec> {
         desired: if shape.is_hibernated { Desired::Hibernated } else { Desired::Running },
         priority: 0,
         deletion_protection: false,
+        deny_egress: false,
         adoption: None,
         backup: None,
         deadline: None,

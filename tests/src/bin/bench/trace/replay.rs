@@ -95,6 +95,7 @@ impl Fleet {
             desired: Desired::Running,
             priority: 0,
             deletion_protection: false,
+            deny_egress: false,
             adoption: None,
             backup: None,
             deadline: None,

@@ -31,6 +31,7 @@ fn tenant(id: u64) -> TenantIntent {
         removal_approved: false,
         adoption: None,
         refill: None,
+        deny_egress: false,
         links: Default::default(),
         restore: Default::default(),
         vacated: Default::default(),

@@ -165,6 +165,7 @@ impl Tenants {
             desired: Desired::Running,
             priority: 0,
             deletion_protection: false,
+            deny_egress: false,
             adoption: None,
             backup: None,
             deadline: None,

@@ -1,0 +1,52 @@
+//! `delete --purge --erase`. The backups go first, because the service forgets their password together with the tenant.
+
+use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+
+use super::{READ_EVERY, status_of};
+use crate::failure::{Exit, Failure};
+use crate::output::out;
+use crate::verbs::waiting::Waiting;
+
+/// Returns a failure for the earlier repositories that stay readable, if there are any. They do not prevent the purge.
+pub(in crate::verbs) async fn erase(
+    client: &Client,
+    name: &str,
+    i_know: bool,
+    dry_run: bool,
+    waiting: Waiting,
+) -> Result<Option<Failure>, Failure> {
+    let what = format!("erase the backups of tenant/{name}");
+    let purge = v1::ReleaseTenantRequest {
+        request_id: request_id(),
+        name: name.to_owned(),
+        purge: true,
+        dry_run: true,
+        i_know,
+        expected_revision: None,
+    };
+    send!(client, &what, placement, release_tenant, purge).map_err(Failure::from).map_err(|failure| match failure.exit {
+        Exit::NotFound => failure.hint(format!("if it was purged, delete the folders {name}.* in its store")),
+        _ => failure,
+    })?;
+    send!(client, &what, backup, erase_backups, v1::EraseBackupsRequest { request_id: request_id(), tenant: name.to_owned(), dry_run })?;
+    let next = "the tenant is not deleted: run this command again";
+    loop {
+        let status = status_of(&client.tenant(name, false).await?);
+        if dry_run || status.repository.is_empty() {
+            out(&format!("tenant/{name}: backups erased{}\n", if dry_run { " (dry run)" } else { "" }));
+            let left = Failure::failed(format!("earlier backups of tenant/{name} may still be readable: {}", status.earlier.join(", ")));
+            return Ok((!status.earlier.is_empty()).then(|| left.hint("no cluster has their passwords: delete these folders")));
+        }
+        if let Some(why) = status.erasure.map_or_else(|| Some("a request for a backup has ended the erasure".to_owned()), |it| it.error) {
+            return Err(Failure::failed(format!("cannot {what}: {why}")).hint(next));
+        }
+        waiting.check("the backups are being erased", next)?;
+        tokio::time::sleep(READ_EVERY).await;
+    }
+}
+
+pub(in crate::verbs) fn kept_backups(tenant: &v1::Tenant) -> Option<String> {
+    let v1::BackupStatus { store, repository, newest, .. } = status_of(tenant);
+    newest.map(|_| format!("its backups stay in store/{store}, for `roadstead restore {repository} --recovery-key FILE`"))
+}

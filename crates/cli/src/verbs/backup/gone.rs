@@ -1,0 +1,191 @@
+//! `restore --recovery-key`: creates the tenants that only a store has. This process reads their specs and classes with restic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, stream};
+use roadstead_agent::backup::{NO_KEY, Repository, Saved};
+use roadstead_api::v1;
+use roadstead_client::{Client, request_id, send};
+use roadstead_seal::repository::recover;
+use roadstead_wire::backup::{tenant_of_repository, wire_point};
+use serde_json::json;
+
+use super::keys::Keys;
+use super::restoring::{began, check, is_open, last_at, warn_if_live};
+use super::{READ_EVERY, status_of};
+use crate::failure::{BatchResult, Exit, Failure};
+use crate::output::backups::{document, phrase};
+use crate::output::flags::Report;
+use crate::output::{print_note, status};
+use crate::verbs::settling::{read_tenants, until_settled};
+use crate::verbs::waiting::Waiting;
+
+/// How many tenants' repositories are read at a time. Each run of restic keeps a core busy for half a second.
+const AT_ONCE: usize = 8;
+
+pub(super) struct Gone<'a> {
+    pub(super) client: &'a Client,
+    pub(super) keys: Keys,
+    pub(super) at: Option<jiff::Timestamp>,
+    pub(super) report: Report,
+}
+
+struct Found {
+    store: String,
+    repository: String,
+    backup: v1::Backup,
+    saved: Saved,
+}
+
+impl Gone<'_> {
+    /// `names` are repositories, or tenants in folders. Without `waiting`, this is a dry run. Returns the restored tenants.
+    pub(super) async fn restore(&self, names: &[String], waiting: Option<Waiting>) -> Result<Vec<String>, Failure> {
+        if self.keys.stores().next().is_none() {
+            return Err(Failure::usage("no store has this recovery key").hint("apply its BackupStore first; see `roadstead get stores`"));
+        }
+        let (mut all, mut open, mut documents) = (BatchResult::default(), BTreeSet::new(), Vec::new());
+        let wanted = self.repositories(names);
+        let begin = |(name, repositories): (String, BTreeSet<String>)| async move {
+            (self.begin(&name, &repositories, waiting.is_none()).await, name)
+        };
+        let mut begun = stream::iter(wanted).map(begin).buffered(AT_ONCE);
+        while let Some((result, name)) = begun.next().await {
+            all.add(result.map(|backup| {
+                documents.push(json!({"tenant": name, "backup": document(&backup)}));
+                open.insert(name);
+            }))?;
+        }
+        let mut restored = Vec::new();
+        if let Some(waiting) = waiting {
+            restored = self.follow(open, &mut all, waiting).await?;
+            until_settled(self.client, &restored, &restored.iter().cloned().collect(), waiting)
+                .await
+                .or_else(|failure| all.add(Err(failure)))?;
+        }
+        self.report.document(&documents)?;
+        all.finish().map(|()| restored)
+    }
+
+    /// By tenant. restic cannot list the folders of a bucket.
+    fn repositories(&self, names: &[String]) -> BTreeMap<String, BTreeSet<String>> {
+        let entries = self.keys.stores().filter_map(|(_, store, _)| std::fs::read_dir(&store.location).ok()).flatten().flatten();
+        let in_folders = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let mut found = BTreeMap::<String, BTreeSet<_>>::new();
+        for name in
+            in_folders.filter(|it| tenant_of_repository(it).is_some_and(|it| names.iter().any(|name| name == it))).chain(names.to_vec())
+        {
+            let tenant = tenant_of_repository(&name);
+            found.entry(tenant.unwrap_or(&name).to_owned()).or_default().extend(tenant.map(|_| name.clone()));
+        }
+        found
+    }
+
+    async fn begin(&self, name: &str, repositories: &BTreeSet<String>, dry_run: bool) -> Result<v1::Backup, Failure> {
+        let (client, what) = (self.client, format!("restore tenant/{name}"));
+        if let Ok(tenant) = client.tenant(name, false).await {
+            return self.begun_earlier(&tenant, repositories).ok_or_else(|| {
+                Failure::failed(format!("tenant/{name} exists, and stays as it is"))
+                    .hint("restore it without --recovery-key, or wait until it is purged")
+            });
+        }
+        let Found { store, repository, backup, saved: Saved { tenant, class, secrets } } = self.find(name, repositories).await?;
+        let has_class = client.class(&class.name, &class.version, false).await.is_ok();
+        if !has_class {
+            let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true };
+            send!(client, &what, fleet, put_class, request)?;
+        }
+        let (spec, original) = (tenant.spec, String::new());
+        let line = format!("tenant/{name} of {} created from {}", spec.as_ref().map_or("", |spec| &spec.owner), phrase(&backup));
+        if has_class || !dry_run {
+            let (tenant, backup) = (name.to_owned(), Some(backup.clone()));
+            let request =
+                v1::CloneTenantRequest { request_id: request_id(), tenant, dry_run, spec, backup, original, store, repository, secrets };
+            send!(client, &what, backup, clone_tenant, request)?;
+        }
+        self.report.text(&format!("{line}{}\n", if dry_run { " (dry run)" } else { "" }));
+        warn_if_live(name, &backup);
+        Ok(backup)
+    }
+
+    /// The backup with which an earlier run of this command has created a tenant.
+    fn begun_earlier(&self, tenant: &v1::Tenant, repositories: &BTreeSet<String>) -> Option<v1::Backup> {
+        let known = status_of(tenant);
+        let source = if known.origin.is_some() {
+            &known.repository
+        } else {
+            known.earlier.last().filter(|_| self.at.is_none())?.rsplit('/').next()?
+        };
+        let backup = known.restore.filter(|_| repositories.contains(source) && status::deletion(tenant).is_none())?.backup?;
+        self.report.text(&format!("tenant/{} unchanged: it was created from {}\n", tenant.name, phrase(&backup)));
+        Some(backup)
+    }
+
+    /// The latest backup in any of a tenant's repositories. All of them must be readable, because each could have the latest.
+    async fn find(&self, name: &str, repositories: &BTreeSet<String>) -> Result<Found, Failure> {
+        let mut found = Vec::new();
+        for repository in repositories {
+            let mut errors = Vec::new();
+            for (store, spec, key) in self.keys.stores() {
+                let location = format!("{}/{repository}", spec.location.trim_end_matches('/'));
+                let opened = Repository::of_environment(location, recover(repository, key).unwrap_or_default());
+                match self.read(opened).await {
+                    Ok(read) => found.extend(read.map(|(backup, saved)| Found {
+                        store: store.to_owned(),
+                        repository: repository.clone(),
+                        backup,
+                        saved,
+                    })),
+                    Err(why) if why.to_string() == NO_KEY => print_note!("warning: {repository} is left out: {why}"),
+                    Err(why) => errors.push(format!("store/{store}: {why}")),
+                }
+            }
+            if errors.len() == self.keys.stores().count() {
+                return Err(Failure::failed(format!("cannot read {repository}: {}", errors.join("; ")))
+                    .hint("restic needs the store's credentials in the environment"));
+            }
+        }
+        let owners: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.saved.tenant.spec.as_ref()?.owner)).collect();
+        if owners.len() > 1 {
+            let each: Vec<_> = found.iter().map(|it| format!("{} has {}", it.repository, phrase(&it.backup))).collect();
+            return Err(Failure::failed(format!("several owners had a tenant/{name}: {}", each.join("; "))).hint("name one repository"));
+        }
+        found.into_iter().max_by_key(|it| began(&it.backup)).ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup"))
+                .hint(format!("for a bucket, name its folder {name}.DIGITS"))
+        })
+    }
+
+    async fn read(&self, repository: Repository) -> Result<Option<(v1::Backup, Saved)>, roadstead_agent::interpreter::Failed> {
+        let points = repository.clone().list().await?;
+        let chosen = last_at(&Vec::from_iter(points.iter().map(wire_point)), self.at.unwrap_or(jiff::Timestamp::MAX));
+        let Some(point) = points.iter().find(|point| Some(wire_point(point)) == chosen) else { return Ok(None) };
+        Ok(chosen.zip(Some(repository.saved(point).await?)))
+    }
+
+    /// Gives each tenant's cluster the password, and returns the tenants whose backups are written.
+    async fn follow(&self, mut open: BTreeSet<String>, all: &mut BatchResult, waiting: Waiting) -> Result<Vec<String>, Failure> {
+        let (mut restored, mut printed) = (Vec::new(), String::new());
+        while !open.is_empty() {
+            tokio::time::sleep(READ_EVERY).await;
+            let mut unplaced = 0;
+            for (name, tenant) in read_tenants(self.client, &open).await? {
+                let tenant = tenant.unwrap_or_default();
+                self.keys.unlock(self.client, &tenant).await?;
+                let restore = status_of(&tenant).restore.unwrap_or_default();
+                unplaced += usize::from(tenant.status.is_some_and(|status| status.binding.is_none()));
+                if !is_open(&restore) || !restore.error.is_empty() {
+                    open.remove(&name);
+                    check(&name, &restore).map(|()| restored.push(name)).or_else(|failure| all.add(Err(failure)))?;
+                }
+            }
+            let state = format!("tenants to restore: {}, of which {unplaced} wait for room", open.len());
+            if !open.is_empty() {
+                waiting.check(&state, "run this command again: tenants that get a place later need the recovery key")?;
+                if std::mem::replace(&mut printed, state) != printed {
+                    print_note!("{printed}");
+                }
+            }
+        }
+        Ok(restored)
+    }
+}

@@ -1,0 +1,84 @@
+//! Chooses a backup, and follows its restore.
+
+use roadstead_api::v1;
+use roadstead_api::v1::RestoreStage as Stage;
+use roadstead_client::Client;
+
+use super::{READ_EVERY, backups_of, status_of};
+use crate::failure::{Exit, Failure};
+use crate::output::print_note;
+use crate::verbs::settling::until_settled;
+use crate::verbs::waiting::Waiting;
+
+pub(super) fn began(backup: &v1::Backup) -> (i64, i32) {
+    backup.time.map(|time| (time.seconds, time.nanos)).unwrap_or_default()
+}
+
+/// The last backup that began at or before a time. Replaced data needs its exact time.
+pub(super) fn last_at(all: &[v1::Backup], at: jiff::Timestamp) -> Option<v1::Backup> {
+    let at = (at.as_second(), at.subsec_nanosecond());
+    let earlier = all.iter().rfind(|it| began(it) < at && it.cause() != v1::BackupCause::Replaced);
+    all.iter().find(|it| began(it) == at).or(earlier).cloned()
+}
+
+pub(super) async fn choose(client: &Client, tenant: &v1::Tenant, at: Option<jiff::Timestamp>) -> Result<v1::Backup, Failure> {
+    let (name, status) = (&tenant.name, status_of(tenant));
+    let found = match at {
+        None => status.restore.filter(is_open).and_then(|open| open.backup).or(status.newest),
+        Some(at) => last_at(&backups_of(client, name).await?, at),
+    };
+    found.ok_or_else(|| {
+        Failure::new(Exit::NotFound, format!("tenant/{name} has no such backup")).hint(format!("see `roadstead get backups {name}`"))
+    })
+}
+
+pub(super) fn warn_if_live(name: &str, backup: &v1::Backup) {
+    if backup.consistency() == v1::BackupConsistency::Live {
+        print_note!("warning: the files of tenant/{name} may have changed while they were read: check its databases afterwards");
+    }
+}
+
+pub(super) fn is_open(restore: &v1::Restore) -> bool {
+    matches!(restore.stage(), Stage::Check | Stage::Save | Stage::Write)
+}
+
+/// Fails if the restore was aborted, or cannot write.
+pub(super) fn check(name: &str, restore: &v1::Restore) -> Result<(), Failure> {
+    let next = if is_open(restore) {
+        "the tenant stays stopped, and its agent tries again: remove the cause, or restore another backup"
+    } else if restore.error.starts_with("the backup of its present data") {
+        "its data is unchanged; --i-know overwrites that data without a copy"
+    } else {
+        "its data is unchanged"
+    };
+    if restore.error.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!("tenant/{name} is not restored: {}", restore.error)).hint(next))
+    }
+}
+
+pub(super) async fn follow(client: &Client, name: &str, backup: &v1::Backup, waiting: Waiting) -> Result<(), Failure> {
+    let mut printed = "";
+    loop {
+        let tenant = client.tenant(name, false).await?;
+        let status = status_of(&tenant);
+        let restore = status.restore.filter(|it| it.backup.as_ref() == Some(backup));
+        let restore = restore.ok_or_else(|| Failure::failed(format!("another request has replaced the restore of tenant/{name}")))?;
+        check(name, &restore)?;
+        let state = match restore.stage() {
+            Stage::Done => return until_settled(client, &[name.to_owned()], &[name.to_owned()].into(), waiting).await,
+            _ if tenant.status.is_some_and(|it| it.binding.is_none()) => "waiting for a place; see `roadstead explain`",
+            _ if !status.locked_out.is_empty() && status.origin.is_some() => "waiting for the password of the backup",
+            _ if !status.locked_out.is_empty() => "waiting for `roadstead backup unlock`",
+            Stage::Check => "checking the backup",
+            Stage::Save => "stopping the tenant, and saving its present data",
+            Stage::Write | Stage::Aborted | Stage::Unspecified => "writing the backup",
+        };
+        if std::mem::replace(&mut printed, state) != state {
+            print_note!("tenant/{name}: {state}");
+        }
+        waiting.check(state, &format!("the restore goes on; see `roadstead describe tenant {name}`"))?;
+        tokio::time::sleep(READ_EVERY).await;
+    }
+}

@@ -1,0 +1,68 @@
+//! The records of [`FeatureLevel::RECOVERY`](crate::model::FeatureLevel::RECOVERY).
+
+use serde::{Deserialize, Serialize};
+
+use super::Point;
+use crate::model::{Epoch, Revision, TenantId, Timestamp};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extras {
+    /// The last request for a verification.
+    pub verify_requested: Revision,
+    pub verified: Option<Verification>,
+    /// While it is set, the tenant gets no backups.
+    pub erasure: Option<Erasure>,
+    /// Set while a new tenant reads the repository of another tenant. It never writes there.
+    pub origin: Option<Origin>,
+    /// The clones that may still need this tenant's password.
+    pub clones: Vec<TenantId>,
+    /// The locations of the tenant's earlier repositories, which no agent can erase.
+    pub earlier: Vec<String>,
+    /// The restore that may go on although the present data cannot be saved.
+    pub forced: Option<Revision>,
+    pub rollout: Option<RolloutWork>,
+    /// The backup from before the last change by a roll-out.
+    pub before_rollout: Option<Point>,
+}
+
+/// The result of a trial restore. Later results are greater.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Verification {
+    /// The last request that it answers.
+    pub request: Revision,
+    /// When it ended, and when its backup began, by the wall clock.
+    pub time: Timestamp,
+    pub backup: Timestamp,
+    /// Empty after a success.
+    pub error: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Erasure {
+    pub request: Revision,
+    /// `None` until the agent has reported.
+    pub result: Option<Result<(), String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Origin {
+    /// The copies of the password are sealed for this tenant.
+    CloneOf(TenantId),
+    /// A tenant that was purged, or belongs to another fleet.
+    Gone,
+}
+
+/// The backup that a roll-out has requested, or the restore that its undo has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutWork {
+    pub rollout: Revision,
+    pub request: Revision,
+    /// When the backup was recorded.
+    pub made: Option<Timestamp>,
+}
+
+/// The last place that a tenant has lost with its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LostPlace {
+    V1(Epoch),
+}

@@ -1,0 +1,31 @@
+//! Checks a tenant that starts with the backup of another one.
+
+use crate::model::backup::{NewTenant, Source};
+use crate::model::{Kind, Rejection, TENANT_NAME, TenantSpec, in_use, not_found};
+use crate::rules::{check_fence, check_new, find_class, find_tenant, resolve};
+use crate::state::State;
+
+/// Returns the tenant's spec, with the class version of the backup.
+pub(crate) fn check_new_tenant(state: &State, NewTenant { source, spec, point }: &NewTenant) -> Result<TenantSpec, Rejection> {
+    check_fence(state)?;
+    let (class, version) = point.class.clone();
+    let mut spec = TenantSpec { class, version, deadline: None, ..spec.clone() };
+    check_new(state, &spec)?;
+    match source {
+        Source::Repository { store, .. } => _ = state.backup_store(store).ok_or_else(|| not_found(Kind::BackupStore, store.as_str()))?,
+        Source::Tenant(name) => {
+            let (original, class) = (find_tenant(state, name)?, find_class(state, &spec.class, &spec.version)?);
+            let record = state.backups_of(original.id).filter(|it| it.newest.is_some() && it.extras.erasure.is_none());
+            let refused = |problem: &str| Err(in_use(Kind::Tenant, name.as_str(), problem));
+            if record.is_none() || original.phase.is_purged() {
+                return refused("it has no backups");
+            }
+            if class.template.contains(TENANT_NAME) || class.volumes.iter().any(|volume| volume.name.as_str().contains(TENANT_NAME)) {
+                return refused("its class names objects after the tenant, so a clone would not find its data");
+            }
+            spec.adoption = None;
+        }
+    }
+    resolve(state, &mut spec)?;
+    Ok(spec)
+}

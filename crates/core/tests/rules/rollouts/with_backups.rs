@@ -1,0 +1,55 @@
+//! `rollout --backup`, and its undo.
+
+use roadstead_core::model::backup::News;
+
+use super::*;
+use crate::common::backups::{add_tenant, back_up, end_stage, news, restore_of};
+
+/// `a` and `b` wait for their backups, and `t0` has no policy.
+fn begun() -> Fleet {
+    let mut fleet = fleet_of(1);
+    for tenant in ["a", "b"] {
+        add_tenant(&mut fleet, tenant, "c0");
+    }
+    start(&mut fleet, "2", RolloutOptions { backup: true, ..cohorts("100%") });
+    fleet
+}
+
+#[test]
+fn only_a_tenant_with_a_fresh_backup_is_changed() {
+    let mut fleet = begun();
+    fleet.must(news(&fleet, "b", News::Failed(fleet.state.revision(), "full".to_owned())));
+    fleet.must(control(RolloutControl::Pause));
+    back_up(&mut fleet, "a");
+    pass(&mut fleet, 61);
+    fleet.must(control(RolloutControl::Resume));
+    pass(&mut fleet, 1);
+    assert!(having(&fleet, "2").is_empty());
+    back_up(&mut fleet, "a");
+    pass(&mut fleet, 1);
+    assert_eq!((having(&fleet, "2"), counts(&fleet).skipped), (vec!["a".to_owned()], 2));
+}
+
+#[test]
+fn an_undo_returns_the_version_only_together_with_the_data() {
+    let mut fleet = begun();
+    let [saved, _] = ["a", "b"].map(|tenant| back_up(&mut fleet, tenant));
+    pass(&mut fleet, 1);
+    all_ready(&mut fleet, "2");
+    back_up(&mut fleet, "a");
+    let mut start = select_undo(&fleet.state, fleet.state.rollout_of("shop").unwrap(), |_| None);
+    start.options.backup = true;
+    fleet.must(Ask::Rollout(RolloutAsk::Start(Box::new(start))));
+    pass(&mut fleet, 1);
+    assert_eq!(restore_of(&fleet, "a").point, saved);
+    end_stage(&mut fleet, "b", Some("damaged"));
+    for _stage in 0..3 {
+        pass(&mut fleet, 3600);
+        fleet.report_facts("a", &[("data", 1)], None);
+        end_stage(&mut fleet, "a", None);
+    }
+    pass(&mut fleet, 1);
+    assert_eq!(counts(&fleet).changing, 1, "the time to become ready begins after the restore");
+    all_ready(&mut fleet, "saved");
+    assert_eq!((having(&fleet, "2"), counts(&fleet).skipped, state(&fleet)), (vec!["b".to_owned()], 1, RolloutState::Done));
+}

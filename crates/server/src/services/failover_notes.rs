@@ -1,0 +1,77 @@
+//! Adds to a failover's plan what its tenants will lose, and how long their restores will take.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use roadstead_class::Class;
+use roadstead_core::model::backup::{Consistency, Point};
+use roadstead_core::model::plan::Plan;
+use roadstead_core::model::{ClusterId, TenantSpec};
+use roadstead_core::reconcile::backup::RESTORES_AT_ONCE;
+use roadstead_core::state::State;
+use roadstead_wire::backup::{HAVE_BACKUPS, wall_time};
+
+/// The assumed time for a restore's volumes and pods, in seconds.
+const PREPARATION_S: u64 = 30;
+/// The assumed speed of one restore, in MB per second.
+const RATE_MB: u64 = 50;
+
+pub(super) fn add(state: &State, plan: &mut Plan) {
+    plan.notes.extend(notes_on_failover(state, plan));
+    let mut moves: Vec<_> = plan.moves.iter_mut().filter(|_| plan.purpose.is_failover()).collect();
+    moves.sort_by_cached_key(|planned| Reverse(state.tenant_by_id(planned.id).map(|tenant| tenant.spec.priority)));
+    // For each cluster, the seconds until each of its turns is free.
+    let mut turns = BTreeMap::<ClusterId, [u64; RESTORES_AT_ONCE]>::new();
+    for (point, planned) in moves.into_iter().filter_map(|planned| Some((state.recovery_point(planned.id)?, planned))) {
+        let turns = turns.entry(planned.target).or_default();
+        turns.sort_unstable();
+        turns[0] += PREPARATION_S + point.bytes / (RATE_MB * 1_000_000);
+        planned.why += &format!(", {} min old; back in about {} min", minutes_since(point), turns[0].div_ceil(60));
+    }
+    plan.notes.extend(turns.into_values().flatten().max().map(|seconds| {
+        format!("the restores take about {} min, if each needs {PREPARATION_S} s and then reaches {RATE_MB} MB/s", seconds.div_ceil(60))
+    }));
+}
+
+/// Warns of what tenants will lack after a failover, even those without volumes.
+fn notes_on_failover(state: &State, plan: &Plan) -> Vec<String> {
+    let note = |text: &str, concerns: &mut dyn FnMut(&TenantSpec) -> bool| {
+        let restarted = plan.moves.iter().filter(|_| plan.purpose.is_failover()).filter_map(|planned| state.tenant_by_id(planned.id));
+        let mut concerned =
+            restarted.filter(|tenant| state.recovery_point(tenant.id).is_none()).map(|tenant| tenant.spec).filter(|spec| concerns(spec));
+        let first = concerned.next()?.name;
+        let more = Some(concerned.count()).filter(|more| *more > 0).map(|more| format!("; further tenants like it: {more}"));
+        Some(format!("{first} {text}{}", more.unwrap_or_default()))
+    };
+    let mut by_class = BTreeMap::new();
+    let secrets = note("loses its secrets: generated ones get new values, and given ones must be set again", &mut |spec| {
+        let parsed = || Class::parse(state.class(spec.class.as_str(), &spec.version)?).ok();
+        *by_class.entry((spec.class.clone(), spec.version.clone())).or_insert_with(|| parsed().is_some_and(|class| class.has_own_secrets()))
+    });
+    let adopted = "was adopted: it loses all Secrets and Helm's records, and starts only if its namespace's name is free in the target";
+    secrets.into_iter().chain(note(adopted, &mut |spec| spec.adoption.is_some())).chain(notes_on_backups(state, plan)).collect()
+}
+
+fn minutes_since(point: &Point) -> u64 {
+    wall_time().since(point.time).0 / 60_000
+}
+
+/// Sums up what `--restore` would lose.
+fn notes_on_backups(state: &State, plan: &Plan) -> Vec<String> {
+    let Some(lost) = plan.subject().filter(|_| plan.purpose.is_failover()) else { return Vec::new() };
+    let tenants =
+        state.tenants_of_cluster(lost.id).filter(|it| it.phase.binding().is_some_and(|it| it.cluster == lost.id) && !it.phase.is_deleted());
+    let points: Vec<_> = tenants.filter_map(|tenant| Some((state.recovery_point(tenant.id)?, tenant.spec.name))).collect();
+    let oldest = points.iter().min_by_key(|(point, _)| point.time).map(|(point, name)| {
+        let (count, minutes) = (points.len(), minutes_since(point));
+        format!("{HAVE_BACKUPS}: {count}; the oldest, of {name}, is {minutes} min old")
+    });
+    let live = points.iter().filter(|(point, _)| point.consistency == Consistency::Live).count();
+    let live = (live > 0)
+        .then(|| format!("backups of files that may have changed while they were read: {live}; check their databases afterwards"));
+    let moving = points.iter().find(|(_, name)| state.tenant(name.as_str()).is_some_and(|it| state.migration_of(it.id).is_some()));
+    let moving = moving.map(|(_, name)| {
+        format!("moving tenants such as {name} may have a newer copy than their backup; --restore saves that copy as `Replaced`")
+    });
+    oldest.into_iter().chain(live).chain(moving).collect()
+}

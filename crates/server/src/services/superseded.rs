@@ -1,0 +1,31 @@
+//! Answers which of a cluster's running orphans a failover has replaced.
+
+use prost::Message;
+use roadstead_api::v1;
+use roadstead_core::model::Name;
+use roadstead_core::model::orphans::MAX_ORPHANS;
+use roadstead_core::rules::intent::of_superseded;
+use roadstead_core::state::State;
+use roadstead_wire::class;
+use roadstead_wire::intent::wire_intent;
+use roadstead_wire::values::{revision, tenant_id};
+
+/// An answer takes no further tenant above this size. The next report names the others again.
+const MAX_BYTES: usize = 1 << 20;
+
+pub(super) fn intents(state: &State, cluster: &Name, running: &[v1::SeenTenant]) -> Option<v1::WatchIntentResponse> {
+    let (cluster, mut answer, mut bytes) = (state.cluster(cluster.as_str())?.id, v1::WatchIntentResponse::default(), 0);
+    let intent =
+        |seen: &v1::SeenTenant| of_superseded(state, &state.tenant_by_id(tenant_id(&seen.uid)?)?, cluster, revision(&seen.epoch?)?);
+    for wanted in running.iter().take(MAX_ORPHANS).filter_map(intent).map(|intent| wire_intent(&intent)) {
+        let is_new = answer.classes.iter().all(|it| (&it.name, &it.version) != (&wanted.class, &wanted.version));
+        let class = state.class(&wanted.class, &wanted.version).filter(|_| is_new).map(|found| class::wire(found, 0));
+        bytes += wanted.encoded_len() + class.as_ref().map_or(0, Message::encoded_len);
+        answer.classes.extend(class);
+        answer.tenants.push(wanted);
+        if bytes > MAX_BYTES {
+            break;
+        }
+    }
+    (bytes > 0).then_some(answer)
+}
