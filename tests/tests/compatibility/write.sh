@@ -44,8 +44,9 @@ for tenant in running hibernated deleted moved; do
   echo "written by $tenant" > "$(echo dev/clusters/*/tenants/*"$tenant"*/volumes/data)/note"
 done
 "$roadstead" hibernate hibernated --wait
-"$roadstead" get tenant hibernated -o yaml | sed 's/^spec:$/&\n  backup: {store: local, every: 24h}/' | "$roadstead" apply -f -
+"$roadstead" get tenant hibernated -o yaml | sed 's/^spec:$/&\n  backup: {store: local, every: 24h, verify: 300d}/' | "$roadstead" apply -f -
 "$roadstead" backup hibernated --watch
+"$roadstead" backup verify hibernated
 "$roadstead" delete tenant deleted --wait
 retry "$roadstead" move moved --soak 30d --watch
 expect dev
