@@ -107,8 +107,9 @@ impl File {
     }
 }
 
-/// The file that defines what `path` names in the file `from`. `None` for modules and for items of other crates.
-fn defining_file(files: &BTreeMap<Segments, File>, from: &[String], path: &[String]) -> Option<Segments> {
+/// The file that defines what `path` names in the file `from`. `None` for modules and for items of other crates. At most `hops`
+/// imports are followed, because `use super::A` in an inline module seems to lead in a circle.
+fn defining_file(files: &BTreeMap<Segments, File>, from: &[String], path: &[String], hops: u8) -> Option<Segments> {
     let mut module = from.to_vec();
     for (position, segment) in path.iter().enumerate() {
         let (child, rest) = ([&module, std::slice::from_ref(segment)].concat(), &path[position + 1..]);
@@ -119,7 +120,7 @@ fn defining_file(files: &BTreeMap<Segments, File>, from: &[String], path: &[Stri
             "super" => _ = module.pop(),
             "self" => {}
             _ if files.contains_key(&child) && !(rest.is_empty() && declared.is_some()) => module = child,
-            _ if let Some(declared) = declared => return defining_file(files, &module, &[declared, rest].concat()),
+            _ if let Some(declared) = declared => return defining_file(files, &module, &[declared, rest].concat(), hops.checked_sub(1)?),
             _ => return (position > 0).then_some(module),
         }
     }
@@ -128,7 +129,7 @@ fn defining_file(files: &BTreeMap<Segments, File>, from: &[String], path: &[Stri
 
 fn imports(files: &BTreeMap<Segments, File>) -> Imports {
     let imported = |from: &Segments, file: &File| {
-        file.paths.iter().filter_map(|path| defining_file(files, from, path)).filter(|other| other != from).collect()
+        file.paths.iter().filter_map(|path| defining_file(files, from, path, u8::MAX)).filter(|other| other != from).collect()
     };
     files.iter().map(|(module, file)| (module.clone(), imported(module, file))).collect()
 }
@@ -192,6 +193,12 @@ mod tests {
         let files = [("m", "pub use a::A; pub(crate) use b::{b, B};"), ("m::a", "use super::{b};"), ("m::b", "use crate::m::A;")];
         assert!(circle(&imports_of(&files), "").is_some_and(|problem| problem.contains("m::a -> m::b -> m::a")));
         assert_eq!(circle(&imports_of(&files), "other"), None);
+    }
+
+    #[test]
+    fn an_inline_module_may_import_from_its_own_file() {
+        let files = [("m", "pub use a::A;"), ("m::a", "pub struct A; mod inner { use super::A; }")];
+        assert_eq!(circle(&imports_of(&files), ""), None);
     }
 
     #[test]
