@@ -97,6 +97,11 @@ fn a_failover_saves_the_unfinished_copy_that_its_restore_overwrites() {
 }
 
 #[test]
+fn a_purge_ends_after_the_service_has_forgotten_a_half_written_restore() {
+    assert_eq!(seeds::run(FIRST_BACKUP_SEED + 49, None, false).violation, None);
+}
+
+#[test]
 fn a_restore_that_overwrites_unsaved_data_is_found() {
     assert_found_by(PlantedFault::SkipSave, "no backup has its writes");
 }

@@ -117,14 +117,11 @@ impl Applier<'_> {
 
     pub(super) fn delete_cluster(&mut self, name: &Name, forget: bool) -> CommandResult {
         let cluster = named_cluster(self.state, name)?.clone();
-        let tenants: Vec<TenantId> = self.state.tenants.of_cluster(cluster.id).collect();
-        check_delete(name, tenants.len(), forget)?;
+        check_delete(name, self.state.tenants.of_cluster(cluster.id).count(), forget)?;
         if !forget {
             check_no_orphans(self.state, &cluster)?;
         }
-        for id in tenants {
-            self.lose_place(cluster.id, id, false);
-        }
+        self.give_up_tenants(cluster.id);
         self.state.remove_cluster(cluster.id);
         self.changes.push(Change::Cluster { before: Some(cluster), after: None });
         self.end_order_of(name);

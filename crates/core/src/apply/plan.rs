@@ -184,7 +184,12 @@ impl Applier<'_> {
                     self.recover_the_rest(subject.id);
                 }
                 if let Some(subject) = plan.subject().filter(|_| run.accepts_loss()) {
-                    self.delete_cluster(&subject.name, true)?;
+                    // The agent of a forgotten cluster is refused, so it could not stop the replaced tenants if it returns.
+                    if run.restores() && self.state.level() >= FeatureLevel::LOST_CLUSTERS {
+                        self.give_up_tenants(subject.id);
+                    } else {
+                        self.delete_cluster(&subject.name, true)?;
+                    }
                 }
                 if plan.purpose.version_in_place().is_some() {
                     self.lift_cordon(plan, &run);

@@ -7,7 +7,7 @@ use crate::model::{
     Binding, Cluster, ClusterId, Done, EventKind, ObservedFacts, ObservedPhase, ObservedTenant, Phase, Rejection, Report, ShardId, Tenant,
     place_in, places,
 };
-use crate::rules::{all_shards, has_later_epoch, has_moved, is_restoring, may_be_adopted, reporting_cluster};
+use crate::rules::{all_shards, has_later_epoch, has_moved, is_restoring, may_be_adopted, purges_forgotten_write, reporting_cluster};
 
 impl Applier<'_> {
     /// Applies a report. `facts` are the facts that came with the report; only claims after a restore use them.
@@ -77,6 +77,14 @@ impl Applier<'_> {
         let binding = place.binding;
         if has_later_epoch(self.state, &place, &seen) {
             return self.renew_epoch(tenant, binding, seen.phase);
+        }
+        if purges_forgotten_write(self.state, &place, &seen) {
+            let mut tenant = tenant;
+            if let Phase::Releasing { binding, .. } | Phase::Purging { binding, .. } = &mut tenant.phase {
+                binding.epoch = self.revision();
+            }
+            self.keep_tenant(tenant, None);
+            return;
         }
         if binding.epoch != seen.epoch {
             return;

@@ -157,7 +157,7 @@ fn changes_phase(state: &State, cluster: &Cluster, seen: &ObservedTenant) -> boo
         let is_restoring = rules::is_restoring(state, cluster);
         return rules::moving_after(state, &tenant, cluster.id, seen, is_restoring).is_some();
     }
-    if rules::has_later_epoch(state, &place, seen) {
+    if rules::has_later_epoch(state, &place, seen) || rules::purges_forgotten_write(state, &place, seen) {
         return true;
     }
     place.binding.epoch == seen.epoch

@@ -180,9 +180,13 @@ impl FeatureLevel {
 
     /// Backups can come from snapshots, be verified, cloned and erased, and take part in roll-outs. A lost cluster that returns stops its tenants.
     pub const RECOVERY: Self = Self(20);
+
+    /// Lost places name their clusters, and a failover that restores keeps its cluster declared. A half-written tenant can be purged after
+    /// a restore of the service.
+    pub const LOST_CLUSTERS: Self = Self(21);
 }
 
 /// The level of the first release.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
 /// The highest level that this version understands.
-pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(20);
+pub const SUPPORTED_LEVEL: FeatureLevel = FeatureLevel(21);

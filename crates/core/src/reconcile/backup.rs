@@ -66,7 +66,9 @@ pub fn next(
     let consistency = if is_stopped && seen.stopped { Consistency::Stopped } else { Consistency::Live };
     let is_settled = matches!(step.condition, Condition::Running | Condition::Stopped);
     let is_intact = is_claimed && !seen.receiving && undone_class_change(tenant, seen).is_none();
-    if backup.record.requested > newest.map(|point| point.revision).unwrap_or_default() {
+    let verify = due_verification(&backup.record, policy.verify, now).filter(|_| is_claimed && newest.is_some()).map(Work::Verify);
+    // A requested backup is repeated until it succeeds, so it must not hold a requested verification up.
+    if verify != Some(Work::Verify(Cause::Requested)) && backup.record.requested > newest.map(|point| point.revision).unwrap_or_default() {
         // A tenant without data fails, which answers the request.
         return (is_intact || seen.namespace == NamespaceSeen::None && step.actions.is_empty())
             .then_some(Work::BackUp(Cause::Requested, consistency));
@@ -78,7 +80,6 @@ pub fn next(
         Some(point) => now.0.abs_diff(point.time.0) >= policy.every.0 || is_settled && is_outdated(point, tenant),
     };
     // The verification goes first, because backups that take longer than their interval are always due.
-    let verify = due_verification(&backup.record, policy.verify, now).filter(|_| is_claimed && newest.is_some()).map(Work::Verify);
     verify.or((is_intact && is_due).then_some(Work::BackUp(Cause::Scheduled, consistency)))
 }
 

@@ -27,7 +27,12 @@ pub(super) fn step(wanted: &TenantIntent, seen: &TenantSeen) -> Step {
         }
         NamespaceSeen::Foreign(what) => idle(Condition::Blocked(format!("the name of its namespace is taken by {what}"))),
         NamespaceSeen::Ours(epoch) if *epoch > wanted.epoch => {
-            idle(Condition::Blocked(format!("its namespace has epoch {epoch}, which is newer than epoch {} of the intent", wanted.epoch)))
+            let is_half_written = seen.receiving && wanted.copy.is_none() && !wanted.restore.awaits_reports;
+            let next = if is_half_written { "; if it was being restored, run `roadstead restore` again" } else { "" };
+            idle(Condition::Blocked(format!(
+                "its namespace has epoch {epoch}, which is newer than epoch {} of the intent{next}",
+                wanted.epoch
+            )))
         }
         NamespaceSeen::Terminating(cause) => {
             let cause = cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();

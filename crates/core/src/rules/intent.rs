@@ -3,7 +3,7 @@
 use super::migration::old_volumes;
 use super::shared_storage::{reattach_intent, vacated_of, volume_plan};
 use super::{routes, secret};
-use crate::model::backup::{LostPlace, RestoreStage};
+use crate::model::backup::RestoreStage;
 use crate::model::intent::{ClusterIntent, CopyIntent, Links, Refill, RestoreGuard, TenantIntent, VolumeIntent};
 use crate::model::migration::{OldCopy, Side, Stage};
 use crate::model::secret::SecretsIntent;
@@ -165,8 +165,10 @@ pub fn of_planned_move(state: &State, tenant: &Tenant, target: ClusterId, side: 
 /// The intent with which a cluster stops an orphan of this epoch; `None` unless that place was lost, and the tenant has another one.
 #[must_use]
 pub fn of_superseded(state: &State, tenant: &Tenant, cluster: ClusterId, epoch: Epoch) -> Option<TenantIntent> {
-    let LostPlace::V1(lost) = state.records.lost_places.get(&tenant.id)?;
-    let is_superseded = epoch <= *lost && place_in(tenant, cluster).is_none() && state.fenced_count() == 0;
+    let (lost, clusters) = state.lost_places(tenant.id)?;
+    // An agent can name any UID, but may read only the tenants that its own cluster has had.
+    let is_own_loss = clusters.contains(&state.cluster_by_id(cluster)?.spec.name);
+    let is_superseded = is_own_loss && epoch <= lost && place_in(tenant, cluster).is_none() && state.fenced_count() == 0;
     let mut intent = of_tenant(state, tenant, tenant.phase.binding().filter(|_| is_superseded)?.cluster)?;
     intent.volumes.iter_mut().for_each(|volume| volume.uid = None);
     Some(TenantIntent {

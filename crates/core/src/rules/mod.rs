@@ -59,5 +59,6 @@ pub(crate) use reports::{
 };
 pub(crate) use restore::{
     check_fence, ends_wait_for_orders, has_later_epoch, has_moved, has_waiver, is_newer_place, is_restoring, may_be_adopted, moving_after,
+    purges_forgotten_write,
 };
 pub(crate) use tenant::{all_shards, check_adopt, check_new, check_undelete, check_update, find_tenant};

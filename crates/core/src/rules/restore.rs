@@ -40,6 +40,12 @@ pub(crate) fn has_later_epoch(state: &State, place: &Place, seen: &ObservedTenan
         && seen.epoch > place.binding.epoch
 }
 
+/// Whether a purge finds volumes that a forgotten restore of the tenant has begun to write. The agent needs a newer epoch to remove them.
+pub(crate) fn purges_forgotten_write(state: &State, place: &Place, seen: &ObservedTenant) -> bool {
+    let is_half_written = seen.phase == ObservedPhase::Receiving && seen.epoch > place.binding.epoch && state.backups_of(seen.id).is_some();
+    is_half_written && place.role == Role::Absent && state.fenced_count() == 0 && state.level() >= FeatureLevel::LOST_CLUSTERS
+}
+
 /// The phase of a moving tenant after a cluster's report; `None` if the report changes nothing. For `is_restoring`, see
 /// [`Moving::observed`].
 pub(crate) fn moving_after(

@@ -1,8 +1,8 @@
 //! Queries about backups.
 
 use super::State;
-use crate::model::backup::{BackupPolicy, Backups, Origin, Point, Restore, Store};
-use crate::model::{Name, TenantId, TenantSpec};
+use crate::model::backup::{BackupPolicy, Backups, LostPlace, Origin, Point, Restore, Store};
+use crate::model::{Epoch, EventKind, Name, TenantId, TenantSpec};
 
 impl State {
     #[must_use]
@@ -40,6 +40,15 @@ impl State {
     pub fn unfinished_clones(&self, id: TenantId) -> impl Iterator<Item = TenantId> {
         let clones = self.backups_of(id).into_iter().flat_map(|backups| &backups.extras.clones).copied();
         clones.filter(move |clone| self.backups_of(*clone).is_some_and(|it| it.extras.origin == Some(Origin::CloneOf(id))))
+    }
+
+    /// The epoch of the last place that a tenant has lost, and the clusters that have lost the tenant.
+    pub(crate) fn lost_places(&self, id: TenantId) -> Option<(Epoch, Vec<Name>)> {
+        let forgotten = |event: &EventKind| if let EventKind::ClusterForgotten { name, .. } = event { Some(name.clone()) } else { None };
+        Some(match self.records.lost_places.get(&id)? {
+            LostPlace::V1(epoch) => (*epoch, self.events_of(id).0.iter().rev().filter_map(|event| forgotten(&event.kind)).collect()),
+            LostPlace::V2(epoch, clusters) => (*epoch, clusters.clone()),
+        })
     }
 
     /// The backup that a tenant gets if its cluster is lost.

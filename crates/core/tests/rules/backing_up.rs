@@ -5,9 +5,11 @@ use crate::common::backups::*;
 use crate::common::*;
 use roadstead_core::model::backup::RestoreStage::{Aborted, Done, Save, Write};
 use roadstead_core::model::backup::{BackupCommand, Cause, Consistency, FINDS_OWN_VOLUMES, News, Point, Repository};
-use roadstead_core::model::migration::MoveOptions;
+use roadstead_core::model::migration::{MoveOptions, Stage};
 use roadstead_core::model::plan::{PlanControl, Purpose};
-use roadstead_core::model::{Ask, Command, Constraints, Millis, Revision, TenantSpec, Timestamp, TroubleKind};
+use roadstead_core::model::{
+    Ask, Command, Constraints, MAX_EVENTS_PER_TENANT, Millis, ObservedPhase, ObservedTenant, Revision, TenantSpec, Timestamp, TroubleKind,
+};
 use roadstead_core::reconcile::backup::expired;
 use roadstead_core::rules::backup::trouble;
 use roadstead_core::rules::intent::of_superseded;
@@ -20,9 +22,13 @@ fn saved() -> (Fleet, Point) {
 }
 
 fn fail_over(fleet: &mut Fleet) {
+    fail_over_with(fleet, PlanControl::Restore { accepts_loss: false });
+}
+
+fn fail_over_with(fleet: &mut Fleet, approval: PlanControl) {
     fleet.command(Command::MarkSilent { cluster: id_of(fleet, "c0") });
     fleet.must(store(made(fleet, Purpose::Failover { cluster: name("c0") })));
-    fleet.must(control("p", PlanControl::Restore { accepts_loss: false }));
+    fleet.must(control("p", approval));
     act(fleet);
 }
 
@@ -180,7 +186,12 @@ fn only_an_orphan_from_a_lost_place_is_stopped() {
     let is_stopped =
         |fleet: &Fleet, cluster, epoch| of_superseded(&fleet.state, &fleet.tenant("a"), id_of(fleet, cluster), epoch).is_some();
     assert!(!is_stopped(&fleet, "c1", old.epoch));
-    fail_over(&mut fleet);
+    fail_over_with(&mut fleet, PlanControl::Restore { accepts_loss: true });
+    assert_ne!(home_of(&fleet, "bare"), "c0");
+    for _ in 0..MAX_EVENTS_PER_TENANT {
+        fleet.must(restore(&point(fleet.state.revision(), fleet.time)));
+    }
+    assert_eq!(["c1", "c2", "c3"].map(|other| is_stopped(&fleet, other, old.epoch)), [false; 3]);
     assert_eq!([old.epoch, fleet.state.revision()].map(|epoch| is_stopped(&fleet, "c0", epoch)), [true, false]);
 }
 
@@ -197,4 +208,30 @@ fn a_restore_of_the_service_keeps_track_of_new_and_erased_repositories() {
     erase(&mut fleet, "a", Ok(()));
     roadstead_core::apply::take_over(&mut restored, &fleet.state);
     assert_eq!(["a", "twin"].map(|it| restored.backups_of(fleet.tenant(it).id).unwrap().repository.clone()), [None, Some(own)]);
+}
+
+#[test]
+fn only_a_purge_takes_over_volumes_that_a_forgotten_restore_was_writing() {
+    for purge in [false, true] {
+        let (mut fleet, _) = saved();
+        let seen = ObservedTenant { id: fleet.tenant("a").id, epoch: fleet.state.revision(), phase: ObservedPhase::Receiving };
+        fleet.must(Ask::ReleaseTenant { name: name("a"), purge, expected: None });
+        fleet.must(Ask::Report(Box::new(report("c0", None, vec![seen]))));
+        assert_eq!(fleet.tenant("a").phase.binding().unwrap().epoch > seen.epoch, purge);
+    }
+}
+
+#[test]
+fn a_failover_prefers_even_a_backup_from_an_earlier_epoch_to_the_live_copy_of_a_move() {
+    let (mut fleet, point) = saved();
+    for (target, stage) in [("c1", Stage::Soak), ("c2", Stage::Quiesce)] {
+        fleet.must(Ask::MoveTenant { name: name("a"), to: Some(name(target)), options: MoveOptions::default() });
+        carry(&mut fleet, "a", stage);
+    }
+    fleet.command(Command::MarkSilent { cluster: id_of(&fleet, "c1") });
+    fleet.must(store(made(&fleet, Purpose::Failover { cluster: name("c1") })));
+    fleet.must(control("p", PlanControl::Restore { accepts_loss: false }));
+    act(&mut fleet);
+    let restore = restore_of(&fleet, "a");
+    assert_eq!((restore.point, restore.stage), (point, Save));
 }

@@ -2,8 +2,8 @@
 
 use prost::Message;
 use roadstead_api::v1;
+use roadstead_core::model::Name;
 use roadstead_core::model::orphans::MAX_ORPHANS;
-use roadstead_core::model::{EventKind, Name, TenantEvent};
 use roadstead_core::rules::intent::of_superseded;
 use roadstead_core::state::State;
 use roadstead_wire::class;
@@ -15,12 +15,7 @@ const MAX_BYTES: usize = 1 << 20;
 
 pub(super) fn intents(state: &State, cluster: &Name, running: &[v1::SeenTenant]) -> Option<v1::WatchIntentResponse> {
     let (own, mut answer, mut bytes) = (state.cluster(cluster.as_str())?.id, v1::WatchIntentResponse::default(), 0);
-    // An agent can name any UID, but may read only the tenants that its own cluster has had.
-    let is_own_loss = |event: &TenantEvent| matches!(&event.kind, EventKind::ClusterForgotten { name, .. } if name == cluster);
-    let intent = |seen: &v1::SeenTenant| {
-        let id = tenant_id(&seen.uid).filter(|id| state.events_of(*id).0.iter().any(is_own_loss))?;
-        of_superseded(state, &state.tenant_by_id(id)?, own, revision(&seen.epoch?)?)
-    };
+    let intent = |seen: &v1::SeenTenant| of_superseded(state, &state.tenant_by_id(tenant_id(&seen.uid)?)?, own, revision(&seen.epoch?)?);
     for wanted in running.iter().take(MAX_ORPHANS).filter_map(intent).map(|intent| wire_intent(&intent)) {
         let is_new = answer.classes.iter().all(|it| (&it.name, &it.version) != (&wanted.class, &wanted.version));
         let class = state.class(&wanted.class, &wanted.version).filter(|_| is_new).map(|found| class::wire(found, 0));

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Point;
-use crate::model::{Epoch, Revision, TenantId, Timestamp};
+use crate::model::{Epoch, Name, Revision, TenantId, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
@@ -62,7 +62,9 @@ pub struct RolloutWork {
 }
 
 /// The last place that a tenant has lost with its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LostPlace {
     V1(Epoch),
+    /// Also the clusters that have lost the tenant, the last one first.
+    V2(Epoch, Vec<Name>),
 }
