@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use roadstead_api::v1::MigrationStage;
 use roadstead_tests::disk::{SmallDisk, not_run};
-use roadstead_tests::process::until;
+use roadstead_tests::process::{free_address, until};
 use roadstead_tests::testbed::programs;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -174,6 +174,20 @@ async fn an_unreachable_folder_fails_backups_until_it_is_back() -> Result<()> {
     let (store, away) = (fleet.path("store"), fleet.path("away"));
     fs::rename(&store, &away)?;
     fails_until_repaired(&fleet, &saved, "its repository is gone", || Ok(fs::rename(&away, &store)?)).await
+}
+
+#[tokio::test]
+async fn an_unreachable_bucket_fails_backups_until_its_location_is_right() -> Result<()> {
+    let fleet = Fleet::start(1).await?;
+    let saved = begin_backups(&fleet).await?;
+    let mut right: Value = serde_json::from_str(&fleet.run(&["get", "store", "vault", "-o", "json"])?)?;
+    right["metadata"] = json!({"name": "vault"});
+    let (mut wrong, keys) = (right.clone(), fleet.volume(SOURCE)?.join("../../../../credentials/keys"));
+    (wrong["spec"]["location"], wrong["spec"]["credentials"]) = (json!(format!("s3:http://{}/tenants", free_address()?)), json!("keys"));
+    fs::create_dir_all(&keys)?;
+    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].iter().try_for_each(|name| fs::write(keys.join(name), "test"))?;
+    fleet.apply(&wrong.to_string())?;
+    fails_until_repaired(&fleet, &saved, "connection refused", || fleet.apply(&right.to_string()).map(drop)).await
 }
 
 #[tokio::test]

@@ -3,8 +3,10 @@
 //! A command that writes a dump just ends. A command that holds writes back prints `ready`, and waits for a line or the end of its input.
 //! Its input also ends if the agent dies, so no crash leaves a database locked.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures::future::{Either, select};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,6 +17,8 @@ use crate::failed::Failed;
 /// The time for a dump, or until the line `ready`.
 const READY_WITHIN: Duration = Duration::from_secs(3600);
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
+/// How long the output is read after the command has ended.
+const OUTPUT_WITHIN: Duration = Duration::from_secs(2);
 /// Longer lines of the output are read in pieces.
 const MAX_LINE_BYTES: u64 = 4096;
 
@@ -26,6 +30,17 @@ pub(crate) struct Hook {
 
 fn failed(what: &str) -> Failed {
     Failed::Refused(format!("the command of `quiesce.backup` {what}"))
+}
+
+/// Waits for the end of a command while `read` takes its output. A child of the command may keep that output open for good.
+pub(crate) async fn with_output<T>(ended: impl Future<Output = T>, read: impl Future<Output = ()>) -> T {
+    match select(pin!(ended), pin!(read)).await {
+        Either::Left((result, read)) => {
+            let _kept_open = timeout(OUTPUT_WITHIN, read).await;
+            result
+        }
+        Either::Right(((), ended)) => ended.await,
+    }
 }
 
 impl Hook {
@@ -43,7 +58,7 @@ impl Hook {
             }
         };
         let mut hook = Self { input: Box::new(input), ended: JoinSet::new() };
-        hook.ended.spawn(async { tokio::join!(read, result).1 });
+        hook.ended.spawn(with_output(result, read));
         let begun = async {
             let holds = ready.wait_for(|is_ready| *is_ready).await.is_ok();
             if holds { Ok(Some(hook)) } else { result_of(&mut hook.ended).await.map(|()| None) }

@@ -14,9 +14,9 @@ mod reading;
 
 pub use format::Contents;
 pub(crate) use format::Declared;
-pub(crate) use hook::Hook;
+pub(crate) use hook::{Hook, with_output};
 pub use job::{Call, Job};
 pub use reading::Saved;
-pub use restic::{Credentials, NO_KEY, Repository};
+pub use restic::{Credentials, Repository};
 pub(crate) use session::Session;
 pub use session::TenantData;

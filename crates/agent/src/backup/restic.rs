@@ -14,6 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::failed::Failed;
 
@@ -22,7 +24,7 @@ pub(super) const NO_REPOSITORY: i32 = 10;
 pub(super) const LOCKED: i32 = 11;
 pub(super) const WRONG_PASSWORD: i32 = 12;
 /// The error for that last code.
-pub const NO_KEY: &str = "wrong password: the repository was erased, or its key is damaged";
+const NO_KEY: &str = "wrong password: the repository was erased, or its key is damaged";
 /// Lets `dump` only read.
 pub(super) const DISCARD: &str = "--target=/dev/null";
 /// The starts of the variables that credentials may set. Others could make restic run a program.
@@ -33,6 +35,10 @@ const FILES: [&str; 2] = ["GOOGLE_APPLICATION_CREDENTIALS", "RESTIC_CACERT"];
 const INHERITED: [&str; 4] = ["PATH", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"];
 /// The limit for the first line of output. restic itself retries an unreachable store for a quarter of an hour.
 const QUICK: Duration = Duration::from_secs(120);
+/// How restic reports that it repeats its first request.
+const RETRIES_FIRST: &str = "Stat(<config/>) returned error, retrying";
+/// This many of those reports end any command. restic doubles its pauses, which begin at a second.
+const MAX_FIRST_RETRIES: usize = 4;
 /// How much of restic's output and of its errors is kept.
 const MAX_OUTPUT_BYTES: (usize, usize) = (64 << 20, 2048);
 
@@ -123,16 +129,18 @@ impl Restic<'_> {
         let write = async move { stdin?.write_all(input).await.ok() };
         // These two commands show no progress.
         let is_at_work = AtomicBool::new(verb == "forget" || arguments.contains(&DISCARD));
+        let retries = watch::Sender::new(0);
+        let count_retry = |line: &[u8]| retries.send_modify(|it| *it += usize::from(String::from_utf8_lossy(line).contains(RETRIES_FIRST)));
         let silence = async {
-            tokio::time::sleep(QUICK).await;
-            !is_at_work.load(Ordering::Relaxed)
+            let is_unreachable = timeout(QUICK, retries.subscribe().wait_for(|it| *it >= MAX_FIRST_RETRIES)).await.is_ok();
+            is_unreachable || !is_at_work.load(Ordering::Relaxed)
         };
         let all = async {
             tokio::join!(
                 child.wait(),
                 write,
-                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0, || is_at_work.store(true, Ordering::Relaxed)),
-                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1, || {})
+                collect(stdout, &mut output, MAX_OUTPUT_BYTES.0, |_| is_at_work.store(true, Ordering::Relaxed)),
+                collect(stderr, &mut errors, MAX_OUTPUT_BYTES.1, count_retry)
             )
             .0
         };
@@ -147,7 +155,7 @@ impl Restic<'_> {
                 Err(Error { code: status.code(), why: "its repository is gone: put it back, or give the tenant another store".to_owned() })
             }
             Some(status) => Err(Error { code: status.code(), why: format!("restic {verb} ({status}): {}", messages(&errors)) }),
-            None => Err(Error::of(format!("the store has not answered within {} s: {}", QUICK.as_secs(), messages(&errors)))),
+            None => Err(Error::of(format!("the store cannot be reached: {}", messages(&errors)))),
         }
     }
 
@@ -185,11 +193,11 @@ impl Restic<'_> {
     }
 }
 
-async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_bytes: usize, on_line: impl Fn()) -> Option<()> {
+async fn collect(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>, max_bytes: usize, on_line: impl Fn(&[u8])) -> Option<()> {
     let mut lines = BufReader::new(pipe?).split(b'\n');
     loop {
         let line = lines.next_segment().await.ok()??;
-        on_line();
+        on_line(&line);
         if into.len() < max_bytes && !line.starts_with(br#"{"message_type":"status""#) {
             into.extend(line.iter().chain(b"\n"));
         }

@@ -78,7 +78,7 @@ impl Session {
         Ok(all.iter().filter_map(Snapshot::point).filter(|point| point.cause != Cause::Replaced).max())
     }
 
-    /// Deletes what has expired with the backup that this session has made.
+    /// Deletes what has expired now that `newest` exists.
     pub(crate) async fn prune(&mut self, newest: &Point, keep: Keep, pinned_below: Revision) -> Result<(), Failed> {
         let snapshots: Vec<Snapshot> = self.run(None, Job::List { may_create: false }).await?;
         let all: Vec<Point> = snapshots.iter().filter_map(Snapshot::point).collect();

@@ -154,8 +154,10 @@ impl Backups {
         self.tenants.values().flat_map(|known| &known.running).for_each(|running| free[lane(running.work)] -= 1);
         let has_restores = free[1] < AT_ONCE[1] || due.iter().any(|it| lane(it.1) == 1);
         for ((_, is_scheduled, ..), work, tenant, backup, seen) in due {
-            // Customers wait for restores, so the schedule gets one turn only.
-            if is_scheduled && has_restores && free[0] < AT_ONCE[0] {
+            // Customers wait for restores, so the schedule gets one turn only, and none before the interval has passed.
+            let is_early =
+                backup.record.newest.as_ref().zip(backup.policy.as_ref()).is_some_and(|(last, it)| now.since(last.time) < it.every);
+            if is_scheduled && has_restores && (is_early || free[0] < AT_ONCE[0]) {
                 continue;
             }
             let Some(left) = free[lane(work)].checked_sub(1) else { continue };
@@ -235,11 +237,6 @@ impl Known {
                 News::Verified(verified) => backup.to_mut().record.extras.verified = Some(verified.clone()),
                 News::Made(..) | News::Repository(_) | News::Key(..) | News::Failed(..) | News::Stage(..) | News::Erased(_) => {}
             }
-        }
-        // A requested backup that keeps failing must not hold a requested verification up.
-        let extras = &backup.record.extras;
-        if self.failed.is_some() && extras.verify_requested > extras.verified.as_ref().map(|it| it.request).unwrap_or_default() {
-            backup.to_mut().record.requested = Revision::default();
         }
         backup
     }

@@ -6,11 +6,12 @@ use std::process::Stdio;
 use roadstead_core::model::Name;
 use roadstead_core::model::backup::{Consistency, StoreSpec};
 use serde_json::Value;
+use tokio::io::AsyncReadExt;
 
 use super::cluster::{LocalInterpreter, lock};
 use super::record::write_whole;
 use super::secrets;
-use crate::backup::{Call, Contents, Credentials, Hook, TenantData};
+use crate::backup::{Call, Contents, Credentials, Hook, TenantData, with_output};
 use crate::folders::remove_folder;
 use crate::interpreter::{DesiredTenant, Failed};
 
@@ -48,12 +49,14 @@ impl TenantData for Folders {
         let mut child = started.map_err(|error| failed(error.to_string()))?;
         let pipes = child.stdin.take().zip(child.stdout.take());
         let result = async move {
-            let ended = child.wait_with_output().await.map_err(|error| failed(error.to_string()))?;
-            ended
-                .status
-                .success()
-                .then_some(())
-                .ok_or_else(|| failed(format!("{}: {}", ended.status, String::from_utf8_lossy(&ended.stderr))))
+            let (pipe, mut errors) = (child.stderr.take(), Vec::new());
+            let read = async {
+                if let Some(mut pipe) = pipe {
+                    let _only_for_the_message = pipe.read_to_end(&mut errors).await;
+                }
+            };
+            let status = with_output(child.wait(), read).await.map_err(|error| failed(error.to_string()))?;
+            if status.success() { Ok(()) } else { Err(failed(format!("{status}: {}", String::from_utf8_lossy(&errors)))) }
         };
         self.hooks.extend(Hook::begin(pipes, result).await?);
         Ok(Consistency::Hook)

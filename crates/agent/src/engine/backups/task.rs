@@ -161,7 +161,8 @@ impl Task {
             return Err(Failed::Refused(format!("the backup was made with {class}@{version}: give the tenant that class")));
         }
         // The unfinished copy of a move from the lost cluster may be newer than the backup.
-        let has_volumes = self.seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
+        let has_volumes =
+            self.seen.has_operator_claims || self.seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Present { .. }));
         if intent.refill == Some(Refill::New) && has_volumes && !is_new_tenant && !session.has_begun_to_write(id).await? {
             self.save(session).await?;
         }

@@ -84,7 +84,10 @@ impl TenantWork<'_> {
         for name in volumes::foreign(&self.read_record().await?, &claims, &names) {
             let id = core_object(CLAIM, &name);
             match self.live(&id).filter(|live| !live.deleting) {
-                Some(live) if was_created_for(&live, intent.id, intent.epoch) => self.writer.delete(&id, &self.namespace, &live).await?,
+                // A restore has saved all of an operator's claims.
+                Some(live) if intent.refill.is_some() || was_created_for(&live, intent.id, intent.epoch) => {
+                    self.writer.delete(&id, &self.namespace, &live).await?
+                }
                 Some(_) => {
                     let step = "delete it if its data is not needed";
                     return Err(Failed::Refused(format!(

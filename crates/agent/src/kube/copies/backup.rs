@@ -26,7 +26,7 @@ use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
 use crate::kube::errors;
 use crate::kube::observe::namespace::namespace_of;
-use crate::kube::requests::{call, patch_as};
+use crate::kube::requests::{call, call_opt, patch_as};
 use crate::mover_pod::protocol::{Event, Order, SecretData};
 
 /// See [`TenantData::swap_note`].
@@ -41,10 +41,16 @@ impl KubeInterpreter {
         let Some(name) = store.credentials.as_ref().filter(|_| !store.is_folder()) else {
             return Err(Failed::Refused(format!("store {} is a folder, which pods cannot reach: use a bucket", store.name)));
         };
-        let namespace = &self.shared.own_namespace;
-        let secrets: Api<Secret> = Api::namespaced(self.writer.client.clone(), namespace);
-        let data = call(&format!("Secret/{name} in {namespace}"), secrets.get(name.as_str())).await?.data.unwrap_or_default();
-        Ok(data.into_iter().map(|(name, value)| (name, String::from_utf8_lossy(&value.0).into_owned())).collect())
+        // A rented cluster gets the Secrets of its pool in the second namespace.
+        let (own, templates) = (&self.shared.own_namespace, self.writer.store.read().template_namespace.clone());
+        for namespace in [own, &templates] {
+            let secrets: Api<Secret> = Api::namespaced(self.writer.client.clone(), namespace);
+            if let Some(secret) = call_opt(&format!("Secret/{name} in {namespace}"), secrets.get(name.as_str())).await? {
+                let data = secret.data.unwrap_or_default();
+                return Ok(data.into_iter().map(|(name, value)| (name, String::from_utf8_lossy(&value.0).into_owned())).collect());
+            }
+        }
+        Err(Failed::Refused(format!("its cluster lacks the credentials of store {}: create Secret/{name} in {own}", store.name)))
     }
 
     pub(crate) fn claims_of(&self, desired: &DesiredTenant) -> Result<Box<dyn TenantData>, Failed> {
