@@ -135,8 +135,7 @@ fn data_of(world: &World, tenant: &str) -> Result<Vec<String>> {
 #[tokio::test]
 async fn a_backup_with_a_hook_gives_a_clone_and_a_new_fleet_the_data_until_it_is_erased() -> Result<()> {
     let (world, other) = (World::start().await?, World::start().await?);
-    let hook =
-        "  quiesce: {backup: {exec: {in: Deployment/main, run: [sh, -c, 'cd volumes/data; echo ready; read _; echo > released']}}}\n";
+    let hook = "  quiesce: {backup: {exec: {in: Deployment/main, run: [sh, -c, 'cd volumes/data; echo ready; read _; sleep 600 & echo > released']}}}\n";
     until("the store exists", async || world.apply(&format!("{}{hook}", include_str!("backups.yaml")))).await?;
     let spec = json!({"owner": "acme", "class": "saved@1.0.0", "hostnames": ["anvils.example"]});
     world.apply(&json!({"apiVersion": "roadstead.dev/v1", "kind": "Tenant", "metadata": {"name": "anvils"}, "spec": spec}).to_string())?;
@@ -160,6 +159,13 @@ async fn a_backup_with_a_hook_gives_a_clone_and_a_new_fleet_the_data_until_it_is
         says(&other.watch(&["restore", "anvils", "--recovery-key", &key])?, &[outcome])?;
     }
     assert_eq!(data_of(&other, "anvils")?, saved);
+
+    other.watch(&["delete", "tenant", "anvils", "--purge", "--watch"])?;
+    let rehearse = ["restore", "anvils", "--recovery-key", &key, "--dry-run"];
+    other.watch(&rehearse)?;
+    other.run(&["delete", "class", "saved@1.0.0"])?;
+    other.apply(include_str!("backups.yaml"))?;
+    says(&refusal(&other, &rehearse)?, &["the class of its backup"])?;
 
     world.watch(&["delete", "tenant", "anvils", "--purge", "--erase", "--watch"])?;
     says(&refusal(&world, &["restore", "anvils", "--recovery-key", &key])?, &["wrong password"])

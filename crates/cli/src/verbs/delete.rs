@@ -132,8 +132,10 @@ impl Delete {
                 let retain = if self.purge { Ok(None) } else { retention(&client, &before).await };
                 // Of the roles that may delete, only `client` may not read classes, and only `client` may not undelete.
                 released.needs_operator |= retain.as_ref().is_err_and(|failure| failure.exit == Exit::Permission);
-                out(&indented(&fate_of_volumes(&name, &before, retain.ok().flatten(), self.purge, !released.needs_operator)));
-                kept_backups(&before).filter(|_| self.purge && !self.erase).into_iter().for_each(|line| out(&indented(&line)));
+                out(&indented(&match kept_backups(&before).filter(|_| self.purge && !self.erase) {
+                    Some(kept) => format!("its volumes are removed as soon as the tenant is stopped; {kept}"),
+                    None => fate_of_volumes(&name, &before, retain.ok().flatten(), self.purge, !released.needs_operator),
+                }));
                 released.damaged.extend(loses_volume(&before).then(|| name.clone()));
                 released.names.push(name);
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, stream};
-use roadstead_agent::backup::{NO_KEY, Repository, Saved};
+use roadstead_agent::backup::{Repository, Saved};
 use roadstead_api::v1;
 use roadstead_client::{Client, request_id, send};
 use roadstead_seal::repository::recover;
@@ -11,13 +11,14 @@ use roadstead_wire::backup::{tenant_of_repository, wire_point};
 use serde_json::json;
 
 use super::keys::Keys;
-use super::restoring::{began, check, is_open, last_at, warn_if_live};
-use super::{READ_EVERY, status_of};
+use super::recovery::Recovery;
+use super::restoring::{began, last_at, warn_if_live};
+use super::status_of;
 use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::backups::{document, phrase};
 use crate::output::flags::Report;
-use crate::output::{print_note, status};
-use crate::verbs::settling::{read_tenants, until_settled};
+use crate::output::status;
+use crate::verbs::settling::until_settled;
 use crate::verbs::waiting::Waiting;
 
 /// How many tenants' repositories are read at a time. Each run of restic keeps a core busy for half a second.
@@ -57,7 +58,7 @@ impl Gone<'_> {
         }
         let mut restored = Vec::new();
         if let Some(waiting) = waiting {
-            restored = self.follow(open, &mut all, waiting).await?;
+            restored = Recovery::of_new_tenants(self.keys.clone(), open).follow(self.client, &mut all, waiting).await?;
             until_settled(self.client, &restored, &restored.iter().cloned().collect(), waiting)
                 .await
                 .or_else(|failure| all.add(Err(failure)))?;
@@ -90,10 +91,9 @@ impl Gone<'_> {
         }
         let Found { store, repository, backup, saved: Saved { tenant, class, secrets } } = self.find(name, repositories).await?;
         let has_class = client.class(&class.name, &class.version, false).await.is_ok();
-        if !has_class {
-            let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true };
-            send!(client, &what, fleet, put_class, request)?;
-        }
+        // The service refuses this if it has another class with that version, which might not find the data.
+        let request = v1::PutClassRequest { request_id: request_id(), class: Some(class), dry_run, skip_newest: true };
+        send!(client, &format!("{what} with the class of its backup"), fleet, put_class, request)?;
         let (spec, original) = (tenant.spec, String::new());
         let line = format!("tenant/{name} of {} created from {}", spec.as_ref().map_or("", |spec| &spec.owner), phrase(&backup));
         if has_class || !dry_run {
@@ -135,13 +135,12 @@ impl Gone<'_> {
                         backup,
                         saved,
                     })),
-                    Err(why) if why.to_string() == NO_KEY => print_note!("warning: {repository} is left out: {why}"),
                     Err(why) => errors.push(format!("store/{store}: {why}")),
                 }
             }
             if errors.len() == self.keys.stores().count() {
                 return Err(Failure::failed(format!("cannot read {repository}: {}", errors.join("; ")))
-                    .hint("restic needs the store's credentials in the environment"));
+                    .hint("restic needs the store's credentials in the environment; to do without this repository, name only the others"));
             }
         }
         let owners: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.saved.tenant.spec.as_ref()?.owner)).collect();
@@ -160,32 +159,5 @@ impl Gone<'_> {
         let chosen = last_at(&Vec::from_iter(points.iter().map(wire_point)), self.at.unwrap_or(jiff::Timestamp::MAX));
         let Some(point) = points.iter().find(|point| Some(wire_point(point)) == chosen) else { return Ok(None) };
         Ok(chosen.zip(Some(repository.saved(point).await?)))
-    }
-
-    /// Gives each tenant's cluster the password, and returns the tenants whose backups are written.
-    async fn follow(&self, mut open: BTreeSet<String>, all: &mut BatchResult, waiting: Waiting) -> Result<Vec<String>, Failure> {
-        let (mut restored, mut printed) = (Vec::new(), String::new());
-        while !open.is_empty() {
-            tokio::time::sleep(READ_EVERY).await;
-            let mut unplaced = 0;
-            for (name, tenant) in read_tenants(self.client, &open).await? {
-                let tenant = tenant.unwrap_or_default();
-                self.keys.unlock(self.client, &tenant).await?;
-                let restore = status_of(&tenant).restore.unwrap_or_default();
-                unplaced += usize::from(tenant.status.is_some_and(|status| status.binding.is_none()));
-                if !is_open(&restore) || !restore.error.is_empty() {
-                    open.remove(&name);
-                    check(&name, &restore).map(|()| restored.push(name)).or_else(|failure| all.add(Err(failure)))?;
-                }
-            }
-            let state = format!("tenants to restore: {}, of which {unplaced} wait for room", open.len());
-            if !open.is_empty() {
-                waiting.check(&state, "run this command again: tenants that get a place later need the recovery key")?;
-                if std::mem::replace(&mut printed, state) != printed {
-                    print_note!("{printed}");
-                }
-            }
-        }
-        Ok(restored)
     }
 }

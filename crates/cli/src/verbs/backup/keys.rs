@@ -113,6 +113,7 @@ impl KeyFiles {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Keys {
     keys: Vec<ClusterKey>,
     stores: Vec<v1::BackupStore>,

@@ -1,14 +1,14 @@
 //! `backup` and `get backups`. Further modules: `keys` (the recovery key), `verify`, `erase`, `restoring` (what all
-//! restores share), `gone` (tenants that only a store has), `restore`, `clone`, `failover` (`plan apply --restore`).
+//! restores share), `recovery` (restores that need the recovery key), `gone` (tenants that only a store has), `restore`, `clone`.
 
 pub(crate) mod keys;
 mod verify;
 pub(super) mod erase;
 mod restoring;
+pub(super) mod recovery;
 mod gone;
 mod restore;
 mod clone;
-pub(super) mod failover;
 
 use std::time::Duration;
 

@@ -9,11 +9,11 @@ use super::follow::{until_done, until_tenants_stay};
 use super::read::print;
 use super::{plan_name, text};
 use crate::connection::Connection;
-use crate::failure::{Exit, Failure};
+use crate::failure::{BatchResult, Exit, Failure};
 use crate::output::flags::Output;
 use crate::output::out;
-use crate::verbs::backup::failover::Recovery;
 use crate::verbs::backup::keys::KeyFiles;
+use crate::verbs::backup::recovery::Recovery;
 use crate::verbs::waiting::{WAIT_FLAGS, WaitFlags};
 
 /// Arguments of the commands that concern one stored plan.
@@ -104,7 +104,7 @@ pub struct Apply {
     /// For a failover: give up the data that the plan lists. These tenants start with empty volumes, and the cluster is forgotten.
     #[arg(long, requires = "confirm_stopped")]
     accept_loss: bool,
-    /// For a failover: give tenants their newest backups. Needs --recovery-key, and --watch or --wait.
+    /// For a failover: give tenants their newest backups, and keep the cluster declared. Needs --recovery-key, and --watch or --wait.
     #[arg(long, requires_all = ["confirm_stopped", "recovery_key", WAIT_FLAGS])]
     restore: bool,
     #[command(flatten)]
@@ -121,7 +121,7 @@ impl Apply {
         if require_empty && !confirm_stopped && !text::empties(&client.plan(&name).await?) {
             return Err(Failure::usage(format!("plan/{name} empties no cluster or shard")).hint("leave out --require-empty"));
         }
-        let recovery = if restore { Some(Recovery::prepare(&client, &name, &keys).await?) } else { None };
+        let recovery = if restore { Some(Recovery::of_failover(&client, &name, &keys).await?) } else { None };
         let request =
             v1::ControlPlanRequest { name, action: Action::Apply.into(), confirm_stopped, accept_loss, restore, ..Default::default() };
         match client.send_plan_control(request).await.map_err(Failure::from) {
@@ -148,7 +148,9 @@ impl Apply {
         }
         let Some(waiting) = waiting else { return Ok(()) };
         if let Some(recovery) = recovery {
-            recovery.follow(&client, waiting).await?;
+            let mut all = BatchResult::default();
+            recovery.follow(&client, &mut all, waiting).await?;
+            all.finish()?;
         }
         until_done(&client, &control.plan, control.output.format, waiting, require_empty).await
     }

@@ -1,5 +1,6 @@
-//! `plan apply --restore`: gives each tenant's new cluster the password of its backups, and follows the restores.
+//! Gives each tenant's new cluster the password of its backups, and follows the restores.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use roadstead_api::v1;
@@ -18,7 +19,8 @@ use crate::verbs::waiting::Waiting;
 
 pub(in crate::verbs) struct Recovery {
     keys: Keys,
-    plan: String,
+    /// The failover that begins the restores.
+    plan: Option<String>,
     /// Restores from before this revision are not the plan's.
     planned_at: Option<Revision>,
     /// The tenants with a backup whose outcome is open.
@@ -26,8 +28,12 @@ pub(in crate::verbs) struct Recovery {
 }
 
 impl Recovery {
+    pub(super) fn of_new_tenants(keys: Keys, open: BTreeSet<String>) -> Self {
+        Self { keys, plan: None, planned_at: None, open }
+    }
+
     /// Checks that the keys open the backups of all tenants of a plan.
-    pub(in crate::verbs) async fn prepare(client: &Client, plan: &str, files: &KeyFiles) -> Result<Self, Failure> {
+    pub(in crate::verbs) async fn of_failover(client: &Client, plan: &str, files: &KeyFiles) -> Result<Self, Failure> {
         let (keys, plan, mut open) = (files.open(client).await?, client.plan(plan).await?, BTreeSet::new());
         let names = plan.moves.into_iter().map(|it| it.tenant).chain(plan.staying.into_iter().map(|it| it.tenant)).collect();
         for tenant in read_tenants(client, &names).await?.into_iter().filter_map(|(_, tenant)| tenant) {
@@ -36,17 +42,32 @@ impl Recovery {
                 open.insert(tenant.name);
             }
         }
-        Ok(Self { keys, planned_at: plan.revision.as_ref().and_then(revision), plan: plan.name, open })
+        Ok(Self { keys, planned_at: plan.revision.as_ref().and_then(revision), plan: Some(plan.name), open })
     }
 
-    /// Returns when the plan has ended, and each restore has ended or failed.
-    pub(in crate::verbs) async fn follow(mut self, client: &Client, waiting: Waiting) -> Result<(), Failure> {
-        let (mut all, mut printed, mut blocked) = (BatchResult::default(), String::new(), BTreeSet::new());
+    /// Waits until the plan has ended, and each restore has ended or failed. Returns the restored tenants.
+    pub(in crate::verbs) async fn follow(
+        mut self,
+        client: &Client,
+        all: &mut BatchResult,
+        waiting: Waiting,
+    ) -> Result<Vec<String>, Failure> {
+        let (mut restored, mut printed, mut blocked) = (Vec::new(), String::new(), BTreeSet::new());
         loop {
-            let state = client.plan(&self.plan).await?.status.unwrap_or_default().state();
+            let state = match &self.plan {
+                Some(plan) => client.plan(plan).await?.status.unwrap_or_default().state(),
+                None => v1::PlanState::Done,
+            };
             let (has_ended, mut unplaced) = (matches!(state, v1::PlanState::Done | v1::PlanState::Aborted), 0);
-            for (name, tenant) in read_tenants(client, &self.open).await? {
-                let tenant = tenant.unwrap_or_default();
+            let mut tenants = read_tenants(client, &self.open).await?;
+            // The first tenants with a password take all turns of their agent.
+            tenants.sort_by_key(|(_, tenant)| Reverse(tenant.as_ref().and_then(|it| it.spec.as_ref()).map(|spec| spec.priority)));
+            for (name, tenant) in tenants {
+                let Some(tenant) = tenant else {
+                    self.open.remove(&name);
+                    all.add(Err(Failure::failed(format!("tenant/{name} was purged before its restore ended"))))?;
+                    continue;
+                };
                 self.keys.unlock(client, &tenant).await?;
                 let restore =
                     status_of(&tenant).restore.filter(|it| it.id.as_ref().and_then(revision) > self.planned_at).unwrap_or_default();
@@ -61,6 +82,7 @@ impl Recovery {
                     all.add(check(&name, &restore))?;
                     if let Some(backup) = restore.backup.as_ref().filter(|_| restore.stage() == v1::RestoreStage::Done) {
                         print_note!("tenant/{name} was restored from {}", phrase(backup));
+                        restored.push(name.clone());
                     } else if restore.id.is_none() {
                         print_note!("tenant/{name} got no backup: `roadstead events {name}` shows with which copy it goes on");
                     }
@@ -68,7 +90,7 @@ impl Recovery {
                 }
             }
             if self.open.is_empty() {
-                return all.finish();
+                return Ok(restored);
             }
             let state = format!("tenants to restore: {}, of which {unplaced} wait for room", self.open.len());
             waiting.check(&state, "run this command again: tenants that get a place later need the recovery key")?;
