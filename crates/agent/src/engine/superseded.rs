@@ -56,6 +56,8 @@ async fn stop(interpreter: &impl Interpreter, tenant: &DesiredTenant, turns: &Se
         let Some(seen) = found.filter(|seen| !seen.stopped && seen.namespace == NamespaceSeen::Ours(tenant.intent.epoch)) else {
             return Ok(());
         };
+        // A stop finds only objects of watched kinds, and no other tenant may have an operator's kind.
+        let _starts_watches = interpreter.observe(tenant);
         interpreter.execute(tenant, &Action::Unroute).await?;
         if seen.volumes.values().any(|volume| matches!(volume, VolumeSeen::Deleting { .. })) {
             return Err(Failed::Refused("a stop would lose a volume that is being deleted".to_owned()));

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
-use kube::api::Patch;
+use kube::api::{DeleteParams, Patch, Preconditions};
 use kube::{Api, ResourceExt};
 use roadstead_core::model::backup::{Consistency, StoreSpec};
+use roadstead_core::model::intent::Refill;
 use roadstead_core::reconcile::{Action, Part};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::connection::MoverCall;
 use super::mounter::{Mounted, Mounter, Places};
@@ -26,6 +28,7 @@ use crate::kube::actions::TenantWork;
 use crate::kube::cluster::KubeInterpreter;
 use crate::kube::errors;
 use crate::kube::observe::namespace::namespace_of;
+use crate::kube::record::Record;
 use crate::kube::requests::{call, call_opt, patch_as};
 use crate::mover_pod::protocol::{Event, Order, SecretData};
 
@@ -33,8 +36,9 @@ use crate::mover_pod::protocol::{Event, Order, SecretData};
 const RESTORE_ANNOTATION: &str = "roadstead.dev/restore";
 /// How long the pods may need to start. Clouds take minutes to attach a disk.
 const MOUNT_WITHIN: Duration = Duration::from_secs(300);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Kubernetes needs a moment to enforce a raised quota, and the agent to confirm that a claim is new.
-const CLAIM_PAUSES: [Duration; 5] = [Duration::from_secs(1); 5];
+const CLAIM_PAUSES: [Duration; 5] = [RETRY_PAUSE; 5];
 
 impl KubeInterpreter {
     pub(crate) async fn read_credentials(&self, store: &StoreSpec) -> Result<Credentials, Failed> {
@@ -65,6 +69,11 @@ impl KubeInterpreter {
             mounted: watch::channel(Some(Ok(Places::new()))).1,
         }))
     }
+}
+
+/// Whether a claim has the name of a recorded volume, but another UID.
+fn is_replacement(record: &Record, claim: &PersistentVolumeClaim) -> bool {
+    record.volumes.values().any(|volume| volume.claim == claim.name_any() && volume.uid.is_some() && volume.uid != claim.uid())
 }
 
 struct Claims {
@@ -98,6 +107,39 @@ impl Claims {
     async fn places(&mut self) -> Result<Places, Failed> {
         drop(tokio::time::timeout(MOUNT_WITHIN, self.mounted.wait_for(|it| matches!(it, Some(Ok(_))))).await);
         self.mounted.borrow().clone().unwrap_or_else(|| Err(errors::retry("the volumes are not mounted")))
+    }
+
+    /// Starts the mover for calls that need no volume, and returns its name.
+    async fn mover_without_volumes(&self) -> Result<String, Failed> {
+        let (manifest, began) = (manifests::secrets_mover(&self.settings, self.pods.tenant), Instant::now());
+        loop {
+            match self.pods.start_mover(&manifest).await {
+                Err(Failed::Transient { .. }) if began.elapsed() < MOUNT_WITHIN => tokio::time::sleep(RETRY_PAUSE).await,
+                started => return Ok(started?.name_any()),
+            }
+        }
+    }
+
+    /// Deletes the saved claims that have replaced one of these volumes. An adopted StatefulSet creates such claims.
+    async fn delete_replacements(&self, volumes: &[MovingVolume]) -> Result<(), Failed> {
+        let (api, began) =
+            (Api::<PersistentVolumeClaim>::namespaced(self.pods.writer.client.clone(), &self.pods.namespace), Instant::now());
+        loop {
+            let (record, claims) = self.cluster.record_and_claims(&self.desired).await?;
+            let found = claims.iter().find(|claim| is_replacement(&record, claim) && volumes.iter().any(|it| it.name == claim.name_any()));
+            let Some((name, uid)) = found.map(|claim| (claim.name_any(), claim.uid())) else {
+                return Ok(());
+            };
+            if began.elapsed() > MOUNT_WITHIN {
+                return Err(errors::retry(format!("claim {name} has replaced the tenant's volume, and its deletion does not end")));
+            }
+            self.check_may_write().await?;
+            self.pods.end(&self.pods.movers().await?).await?;
+            self.pods.end(&self.pods.holders().await?).await?;
+            let same = DeleteParams { preconditions: Some(Preconditions { uid, resource_version: None }), ..DeleteParams::default() };
+            call_opt(&format!("PersistentVolumeClaim/{name}"), api.delete(&name, &same)).await?;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Returns whether the class's hook has run.
@@ -139,7 +181,7 @@ impl Claims {
 impl TenantData for Claims {
     async fn read(&mut self, may_be_damaged: bool) -> Result<Contents, Failed> {
         let (desired, storage) = (&self.desired, &self.settings.storage);
-        let (record, claims) = self.cluster.record_and_claims(desired).await?;
+        let (mut record, mut claims) = self.cluster.record_and_claims(desired).await?;
         let secrets = TenantWork::new(&self.pods.writer, desired).generated_secrets().await;
         let others = match volumes::of_operators(desired, &record, &claims, storage) {
             Err(failed) if !volumes::foreign(&record, &claims, &[]).is_empty() => return Err(failed),
@@ -154,6 +196,10 @@ impl TenantData for Claims {
         if !may_be_damaged {
             intact?;
         }
+        // A restore also saves a claim that has replaced a volume, unless that claim is not bound: it has no data, and may never mount.
+        let is_bound = |claim: &PersistentVolumeClaim| claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some());
+        claims.retain(|claim| is_bound(claim) || !is_replacement(&record, claim));
+        record.volumes.values_mut().for_each(|volume| volume.uid = None);
         let existing: Vec<_> =
             desired.intent.volumes.iter().filter(|it| claims.iter().any(|claim| claim.name_any() == it.name.as_str())).cloned().collect();
         let all = [volumes::list(&record, &existing, &claims, storage)?, of_operators].concat();
@@ -190,6 +236,9 @@ impl TenantData for Claims {
         let (all, secrets): (Vec<MovingVolume>, SecretData) =
             parsed.map_err(|_| Failed::Refused("this is no backup of a Kubernetes cluster".to_owned()))?;
         self.check_may_write().await?;
+        if self.desired.intent.refill == Some(Refill::Saved) {
+            self.delete_replacements(&all).await?;
+        }
         TenantWork::new(&self.pods.writer, &self.desired).forget_lost(&all).await?;
         self.mount(&all, &StandIns::new(), false).await?;
         TenantWork::new(&self.pods.writer, &self.desired).put_received_secrets(&secrets).await
@@ -211,7 +260,7 @@ impl TenantData for Claims {
         let place = self.places().await?.into_iter().find(|(name, _)| volume.is_none_or(|wanted| wanted == name));
         let (mover, mounted) = match place {
             Some((_, (mover, mounted))) => (mover, volume.map(|_| mounted)),
-            None => (self.pods.start_mover(&manifests::secrets_mover(&self.settings, self.pods.tenant)).await?.name_any(), None),
+            None => (self.mover_without_volumes().await?, None),
         };
         if matches!(call.job, Job::Fill(_)) {
             self.check_may_write().await?;
